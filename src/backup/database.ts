@@ -105,7 +105,9 @@ export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
     const because = `the server is PostgreSQL ${summary.serverVersion}`;
     const tool = await findPgTool('pg_dump', { majorMin: summary.serverMajor, because, binDir });
     signal?.throwIfAborted();
-    await writeDump(options, tool.path, rows[0]?.snapshot as string, summary.bytes);
+    // The snapshot exists only on the server that exported it.
+    const env = libpqEnvironment(database, client, options.env);
+    await writeDump({ ...options, env }, tool.path, rows[0]?.snapshot as string, summary.bytes);
     await verifyDump(options, tool.major);
     await client.query('COMMIT');
     return { ...summary, s3Keys, pgDumpVersion: tool.version, masterKeyIds: masterKeys.rows.map(({ id }) => id) };
@@ -121,7 +123,7 @@ async function writeDump(options: DumpOptions, path: string, snapshot: string, d
     const { child, exited } = runPgTool({
       path,
       args: ['--format=custom', '--no-password', `--snapshot=${snapshot}`],
-      env: libpqEnvironment(options.database, options.env),
+      env: options.env,
       code: 'backup_failed',
       consequence: 'no backup was created',
       signal: options.signal,
@@ -223,7 +225,9 @@ export const findPgRestore = (pgDumpMajor: number, binDir: string | undefined) =
 export async function restoreDatabase(options: RestoreOptions): Promise<DatabaseSummary> {
   const { database, file, pgDumpMajor, replace, binDir, signal } = options;
   const tool = await findPgRestore(pgDumpMajor, binDir);
-  const env = libpqEnvironment(database, options.env);
+  const env = await withConnection(database, 'finding the primary', async (client) =>
+    libpqEnvironment(database, client, options.env),
+  );
   if (env.PGDATABASE === undefined)
     throw new ZkraftError('config_invalid', 'no database name is configured; set DATABASE_URL');
   const { child, exited } = runPgTool({

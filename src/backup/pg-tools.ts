@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { Client } from 'pg';
 import { tryReadFile, ZkraftError } from '../common/index.ts';
 import { binDirectories } from '../dev/postgres/index.ts';
-import { clientConfig, type DatabaseOptions, MAINTENANCE_CONNECTION } from '../store/index.ts';
+import { type DatabaseOptions, type Host, MAINTENANCE_CONNECTION, parseDatabaseOptions } from '../store/index.ts';
 
 export type PgToolName = 'pg_dump' | 'pg_restore';
 
@@ -125,11 +125,15 @@ export function runPgTool({ path, args, env, code, consequence, signal }: PgTool
 }
 
 /**
- * Returns the environment `base` plus the libpq connection variables. Passing the connection details in the environment
- * keeps the password off the command line, which other users can read.
+ * Returns the environment `base` plus the libpq variables for connecting to one of the configured hosts. Passing the
+ * connection details in the environment keeps the password off the command line, which other users can read.
  */
-export function libpqEnvironment(options: DatabaseOptions, base: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  const { host, port, user, database, password } = new Client(clientConfig(options));
+export function libpqEnvironment(
+  options: DatabaseOptions,
+  { host, port }: Host,
+  base: NodeJS.ProcessEnv,
+): NodeJS.ProcessEnv {
+  const { user, database, password } = new Client(parseDatabaseOptions(options).config);
   const query = new URLSearchParams(options.connectionString?.split('?')[1] ?? '');
   const sslMode = options.connectionString === undefined ? (options.sslMode ?? 'disable') : query.get('sslmode');
   const variables: readonly (readonly [string, string | null | undefined])[] = [

@@ -3,7 +3,7 @@
  * need a port, a directory or the database.
  */
 import type { Config } from '../config/index.ts';
-import { clientConfig, noMasterKey } from '../store/index.ts';
+import { noMasterKey, parseDatabaseOptions } from '../store/index.ts';
 import { checkCoordinatorSettings } from './coordinator.ts';
 import { databaseOptions } from './database.ts';
 import { masterKeysOf } from './encryption.ts';
@@ -19,7 +19,7 @@ export function checkSettings(command: ServiceCommand, config: Config): void {
     checkCoordinatorSettings(devClusterConfig(config), { dir: '', raftPort: 0 });
     checkWorkerSettings(devClusterConfig(config));
   } else if (command !== 'worker') {
-    clientConfig(databaseOptions(config));
+    parseDatabaseOptions(databaseOptions(config));
     if (masterKeysOf(config).length === 0 && command === 'gateway') throw noMasterKey();
   }
   if (command === 'coordinator') checkCoordinatorSettings(config);

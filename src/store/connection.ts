@@ -1,107 +1,272 @@
 /**
- * Converts a database URL or individual settings into a `pg` configuration, and opens maintenance connections.
+ * Opens every connection to PostgreSQL: finds the primary among the configured hosts, rejects a pooler that does not
+ * keep sessions, and applies the session's settings.
  *
- * In both the URL and the settings, TLS modes mean the same as in libpq: `require` encrypts without verification,
- * `verify-ca` verifies the certificate chain, and `verify-full` also verifies the host name. `prefer` and `allow` are
- * rejected, because `pg` cannot fall back between encrypted and unencrypted connections.
+ * Settings are applied by a query instead of startup parameters, which PgBouncer rejects or discards.
  */
-
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, type ClientConfig } from 'pg';
-import { ZkraftError } from '../common/index.ts';
-import { DEFAULT_SETTINGS } from '../config/index.ts';
-import { mapPgError } from './pg-errors.ts';
+import { type Logger, ZkraftError } from '../common/index.ts';
+import { silentLogger } from '../common/logging/index.ts';
+import { type DatabaseOptions, type Host, parseDatabaseOptions, type Target } from './connection-options.ts';
+import { ConnectionFailure, mapPgError, noPrimaryError } from './pg-errors.ts';
 
-const SSL_MODES = ['disable', 'require', 'verify-ca', 'verify-full'] as const;
+/** Time limit for opening a connection, or for obtaining one from a pool. */
+export const CONNECT_MS = 5_000;
+/** Time limit for probing a host. It is below `CONNECT_MS`, so that a pool reports the probe's error, not its own. */
+const PROBE_MS = 4_000;
+/** Time for which a search waits for the remaining hosts after it has found a primary. */
+const OTHER_HOSTS_MS = 1_000;
+/** Interval between searches while connections are open. A frozen or unreachable primary does not close them. */
+const SEARCH_INTERVAL_MS = 5_000;
+/** Time for which a connection must be idle to show that a pooler delivers no notifications. */
+const NOTIFICATION_MS = 2_000;
 
-export interface DatabaseOptions {
-  /** A `postgresql://` URL. If it is set, the other fields are ignored. */
-  readonly connectionString?: string;
-  readonly host?: string;
-  readonly port?: number;
-  readonly database?: string;
-  readonly user?: string;
-  readonly password?: string;
-  readonly sslMode?: string;
+/** PostgreSQL settings by name. A setting that the server's version does not have is ignored. */
+export type Settings = Readonly<Record<string, string | number>>;
+
+const STATE = `pg_backend_pid() AS pid, current_setting('transaction_read_only') = 'on' AS read_only`;
+
+/**
+ * Applies the settings $1. Also makes commits wait for the disk and for any synchronous standby, whatever the role's
+ * default is, and enables the warning that reports an interrupted wait.
+ */
+const START_SESSION = `
+SELECT ${STATE}, set_config('client_min_messages', 'warning', false),
+  (SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') IN ('off', 'local')),
+  (SELECT count(set_config(key, value, false)) FROM json_each_text($1) WHERE current_setting(key, true) IS NOT NULL)`;
+
+/** A WAL file's name starts with the timeline, in eight hexadecimal digits. Each promotion increases the timeline. */
+const TIMELINE = 'SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline';
+
+const READ_ONLY = 'the server is a standby or is read-only';
+
+export interface Connection extends Client {
+  /** Whether the connection leads through a pooler such as PgBouncer. Set by `connect`. */
+  readonly isPooled: boolean;
 }
 
-const CONNECT_MS = 5_000;
+interface Primary {
+  readonly host: Host;
+  /** The server's timeline, or 0 if only one host is configured. */
+  readonly timeline: number;
+}
 
-/** Builds a `pg` configuration. Throws `config_invalid` for an invalid URL or TLS mode, without quoting the URL. */
-export function clientConfig(options: DatabaseOptions, applicationName = 'zkraft'): ClientConfig {
-  const common: ClientConfig = {
-    application_name: applicationName,
-    connectionTimeoutMillis: CONNECT_MS,
-    keepAlive: true,
-    keepAliveInitialDelayMillis: 10_000,
-  };
-  if (options.connectionString !== undefined) {
-    const config = { ...common, connectionString: libpqUrl(options.connectionString) };
-    try {
-      // Construct a client only to validate the URL. The constructor parses the URL and reads the certificate files
-      // named in the URL, but does not connect.
-      new Client(config);
-    } catch {
-      // Omit the cause, which contains the URL and thus the password.
-      throw new ZkraftError(
-        'config_invalid',
-        'DATABASE_URL is invalid: it must have the form postgresql://user:password@host:port/database, and any certificate files named in the URL must be readable',
-        { field: 'database.url' },
-      );
-    }
-    return config;
+/** Chooses the host for all connections of a store, and closes them when another host becomes the primary. */
+export class Connector {
+  readonly #target: Target;
+  readonly #logger: Logger;
+  readonly #open = new Set<Client>();
+  /** Hosts that are known not to share a server connection between clients. */
+  readonly #keepsSessions = new Set<Host>();
+  #primary: Primary | undefined;
+  /** Whether a connection has failed since the last successful search. */
+  #inDoubt = false;
+  #searching: Promise<Host> | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  /** Throws `config_invalid` if the options are invalid. */
+  constructor(options: DatabaseOptions, logger: Logger = silentLogger) {
+    this.#target = parseDatabaseOptions(options);
+    this.#logger = logger;
   }
-  const mode = options.sslMode ?? DEFAULT_SETTINGS['database.ssl_mode'];
-  return {
-    ...common,
-    host: options.host ?? DEFAULT_SETTINGS['database.host'],
-    port: options.port ?? DEFAULT_SETTINGS['database.port'],
-    ...(options.database === undefined ? {} : { database: options.database }),
-    ...(options.user === undefined ? {} : { user: options.user }),
-    ...(options.password === undefined || options.password === '' ? {} : { password: options.password }),
-    ssl: sslOf(mode, 'database.ssl_mode'),
-  };
-}
 
-function sslOf(mode: string, field: string): ClientConfig['ssl'] {
-  switch (mode) {
-    case 'disable':
-      return false;
-    case 'require':
-      return { rejectUnauthorized: false };
-    case 'verify-ca':
-      return { checkServerIdentity: () => undefined };
-    case 'verify-full':
-      return {};
-    default:
-      throw new ZkraftError('config_invalid', `${field} is "${mode}"; it must be one of ${SSL_MODES.join(', ')}`, {
-        field,
-      });
+  /**
+   * Returns a `pg` client class, for direct use or for a pool, whose instances connect to the primary and apply
+   * `settings`. Their `connect` rejects with `config_invalid` behind a pooler in transaction or statement mode.
+   */
+  clientClass(applicationName: string, settings: Settings, queryTimeoutMs = 0): new () => Connection {
+    const connector = this;
+    const config = { ...this.#config(applicationName), query_timeout: queryTimeoutMs };
+    return class extends Client {
+      isPooled = false;
+
+      constructor() {
+        super(config);
+      }
+
+      override connect(): Promise<Client>;
+      override connect(callback: (error: Error) => void): void;
+      override connect(callback?: (error: Error) => void): Promise<Client> | undefined {
+        const connected = connector.#connect(this, settings);
+        if (callback === undefined) return connected;
+        connected.then(() => (callback as () => void)(), callback);
+        return undefined;
+      }
+    };
   }
-}
 
-/** Validates the URL and enables libpq's TLS semantics, which differ from the defaults of `pg`. */
-function libpqUrl(url: string): string {
-  if (!/^(postgres|postgresql):\/\//.test(url)) {
-    throw new ZkraftError('config_invalid', 'DATABASE_URL must begin with postgresql:// or postgres://', {
-      field: 'database.url',
+  #config(applicationName: string): ClientConfig {
+    return {
+      ...this.#target.config,
+      application_name: applicationName,
+      connectionTimeoutMillis: CONNECT_MS,
+      keepAlive: true,
+      keepAliveInitialDelayMillis: 10_000,
+    };
+  }
+
+  async #connect(client: Client & { isPooled: boolean }, settings: Settings): Promise<Client> {
+    // Without a listener, an error event would crash the process. The affected query reports the failure.
+    client.on('error', () => {
+      this.#inDoubt = true;
     });
+    // If a commit's wait for the synchronous standby is cancelled, PostgreSQL sends a warning and reports success.
+    client.on('notice', ({ routine }) => {
+      if (routine !== 'SyncRepWaitForLSN') return;
+      client.connection.emit('error', new ConnectionFailure('the synchronous standby has not confirmed the commit'));
+    });
+    const known = this.#inDoubt && this.#target.hosts.length > 1 ? undefined : this.#primary?.host;
+    const host = known ?? (await this.#search());
+    this.#open.add(client);
+    client.once('end', () => this.#open.delete(client));
+    this.#searchLater();
+    try {
+      await connectTo(client, host);
+      // A pooler makes the first query wait until a server connection is free.
+      const query = { text: START_SESSION, values: [JSON.stringify(settings)], query_timeout: CONNECT_MS };
+      const [state] = (await client.query(query)).rows;
+      if (state.read_only && this.#target.needsPrimary) throw new ConnectionFailure(READ_ONLY);
+      client.isPooled = isPooled(client, state.pid);
+      return client;
+    } catch (error) {
+      this.#inDoubt = true;
+      client.connection.stream.destroy();
+      throw error;
+    }
   }
-  const mode = /[?&]sslmode=([^&]*)/.exec(url)?.[1];
-  if (mode === undefined) return url;
-  sslOf(mode, 'sslmode in DATABASE_URL');
-  if (/[?&]uselibpqcompat=/.test(url)) return url;
-  return `${url}&uselibpqcompat=true`;
+
+  #searchLater(): void {
+    if (this.#timer !== undefined || this.#target.hosts.length === 1) return;
+    this.#timer = setTimeout(async () => {
+      // A failed search changes nothing. The connections report their own failures.
+      if (this.#open.size > 0) await this.#search().catch(() => {});
+      this.#timer = undefined;
+      if (this.#open.size > 0) this.#searchLater();
+    }, SEARCH_INTERVAL_MS).unref();
+  }
+
+  /** Finds the primary and adopts it. Concurrent callers share one search. */
+  #search(): Promise<Host> {
+    this.#searching ??= this.#findPrimary()
+      .then((primary) => {
+        if (this.#primary !== undefined && primary.host !== this.#primary.host) {
+          this.#logger.warn({ host: primary.host.host, port: primary.host.port }, 'the database has a new primary');
+          for (const { connection } of this.#open) {
+            connection.stream.destroy(new ConnectionFailure('another server has become the primary'));
+          }
+        }
+        this.#primary = primary;
+        this.#inDoubt = false;
+        return primary.host;
+      })
+      .finally(() => {
+        this.#searching = undefined;
+      });
+    return this.#searching;
+  }
+
+  /**
+   * Probes all hosts at once, so that a host that does not respond cannot hide the others. A former primary that was
+   * not shut down still accepts writes, so the highest timeline wins. Ties go to the current host, then to the first.
+   */
+  async #findPrimary(): Promise<Primary> {
+    const { hosts } = this.#target;
+    const current = this.#primary;
+    const done = new AbortController();
+    const timers = [setTimeout(() => done.abort(), PROBE_MS)];
+    const results = await Promise.allSettled(
+      hosts.map(async (host): Promise<Primary> => {
+        const timeline = await this.#probe(host, done.signal);
+        if (current === undefined || host === current.host || timeline > current.timeline) {
+          timers.push(setTimeout(() => done.abort(), OTHER_HOSTS_MS));
+        } else if (timeline < current.timeline) {
+          throw new ConnectionFailure(
+            `the server is a former primary (timeline ${timeline}, but ${current.timeline} has been seen); if it is meant to be the primary again, restart this process`,
+          );
+        }
+        return { host, timeline };
+      }),
+    );
+    for (const timer of timers) clearTimeout(timer);
+    const isCurrent = ({ host }: Primary): number => Number(host === current?.host);
+    const [best] = results
+      .flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []))
+      .sort((a, b) => b.timeline - a.timeline || isCurrent(b) - isCurrent(a));
+    if (best !== undefined) return best;
+    const failures = results.map((result) => (result as PromiseRejectedResult).reason);
+    throw hosts.length === 1 ? failures[0] : noPrimaryError(failures);
+  }
+
+  /** Returns the timeline of a usable host, and rejects for any other host. */
+  async #probe(host: Host, signal: AbortSignal): Promise<number> {
+    const clients: Client[] = [];
+    const open = async (): Promise<Client> => {
+      if (signal.aborted) throw new ConnectionFailure('the server did not respond in time');
+      const client = new Client(this.#config('zkraft-probe')).on('error', () => {});
+      clients.push(client);
+      await connectTo(client, host);
+      return client;
+    };
+    signal.addEventListener('abort', () => {
+      const failure = new ConnectionFailure('the server did not respond in time');
+      for (const { connection } of clients) connection.stream.destroy(failure);
+    });
+    try {
+      const client = await open();
+      const [state] = (await client.query(`SELECT ${STATE}, pg_is_in_recovery() AS standby`)).rows;
+      if (state.read_only && this.#target.needsPrimary) throw new ConnectionFailure(READ_ONLY);
+      // A standby supports no notifications, so the check is impossible there.
+      if (isPooled(client, state.pid) && !state.standby && !this.#keepsSessions.has(host)) {
+        await assertSessionPooling(client, await open());
+        this.#keepsSessions.add(host);
+      }
+      if (this.#target.hosts.length === 1) return 0;
+      return Number.parseInt((await client.query(TIMELINE)).rows[0].timeline, 16);
+    } finally {
+      await Promise.all(clients.map((client) => client.end()));
+    }
+  }
+}
+
+/** Connects to `host`, whatever host the client was created with. TLS verifies the certificate against that host. */
+const connectTo = (client: Client, host: Host): Promise<unknown> =>
+  (Client.prototype.connect as () => Promise<unknown>).call(Object.assign(client, host));
+
+/** A pooler announces a process ID of its own invention, because it must route cancellation requests. */
+const isPooled = (client: Client, backendPid: number): boolean =>
+  (client as Client & { processID?: number }).processID !== backendPid;
+
+/**
+ * Throws `config_invalid` unless a notification reaches an idle connection. Outside session mode, an idle client has no
+ * server connection and so cannot receive one. Comparing process IDs would not be reliable, because a pooler may
+ * happen to give each client the same server connection every time.
+ */
+async function assertSessionPooling(listener: Client, sender: Client): Promise<void> {
+  const channel = `zkraft_probe_${randomBytes(8).toString('hex')}`;
+  const received = new AbortController();
+  listener.on('notification', (notification) => {
+    if (notification.channel === channel) received.abort();
+  });
+  await listener.query(`LISTEN ${channel}`);
+  await sender.query(`NOTIFY ${channel}`);
+  await sleep(NOTIFICATION_MS, undefined, { signal: received.signal }).catch(() => {});
+  // A slow server sends a pending notification before it answers, so slowness cannot cause a rejection.
+  await listener.query('SELECT 1');
+  if (received.signal.aborted) return;
+  throw new ZkraftError(
+    'config_invalid',
+    'the database is behind a pooler in transaction or statement mode, which breaks notifications, prepared statements and timeouts: set pool_mode = session for this database in PgBouncer, or connect to PostgreSQL directly',
+    { field: 'database.url' },
+  );
 }
 
 /** The `application_name` that distinguishes maintenance connections from those of coordinators and gateways. */
 export const MAINTENANCE_CONNECTION = 'zkraft-dump';
 
-/**
- * Disables `transaction_timeout` (PostgreSQL 17 and later) for the connection. A value set for the role or database
- * could otherwise abort a dump's long transaction.
- */
-const NO_TRANSACTION_TIMEOUT = `
-  SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('server_version_num')::int >= 170000`;
+/** A timeout set for the role or database could otherwise abort a migration or a dump's long transaction. */
+const NO_TIMEOUTS = { statement_timeout: 0, idle_in_transaction_session_timeout: 0, transaction_timeout: 0 };
 
 /**
  * Runs `work` on a new connection that has no statement or transaction timeout. Errors are converted by `mapPgError`;
@@ -113,13 +278,9 @@ export async function withConnection<T>(
   work: (client: Client) => Promise<T>,
   applicationName = MAINTENANCE_CONNECTION,
 ): Promise<T> {
-  const client = new Client(clientConfig(options, applicationName));
-  // Ignore error events, which would crash the process without a listener. The affected query reports the failure.
-  client.on('error', () => {});
+  const client = new (new Connector(options).clientClass(applicationName, NO_TIMEOUTS))();
   try {
     await client.connect();
-    await client.query('SET statement_timeout = 0; SET idle_in_transaction_session_timeout = 0');
-    await client.query(NO_TRANSACTION_TIMEOUT);
     return await work(client);
   } catch (error) {
     throw mapPgError(error, operation);

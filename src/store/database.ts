@@ -6,7 +6,7 @@
  */
 import { Pool, type PoolClient, type QueryResult, type QueryResultRow } from 'pg';
 import { type Logger, ZkraftError } from '../common/index.ts';
-import { clientConfig, type DatabaseOptions } from './connection.ts';
+import { CONNECT_MS, type Connection, type Connector } from './connection.ts';
 import { assertSchemaCompatible } from './migrations/index.ts';
 import { mapPgError } from './pg-errors.ts';
 
@@ -15,7 +15,10 @@ export interface PoolLimits {
   readonly idleConnections: number;
   readonly connectionLifetimeMs: number;
   readonly statementTimeoutMs: number;
-  /** Time limit for an entire transaction. Ignored before PostgreSQL 17. Default: none. */
+  /**
+   * Time limit for an entire transaction. If a client stalls partway through sending a statement, only this limit
+   * releases the client's locks. Ignored before PostgreSQL 17. Default: none.
+   */
   readonly transactionTimeoutMs?: number;
   /** PostgreSQL planner settings for every connection, by name. */
   readonly plannerSettings?: Readonly<Record<string, string>>;
@@ -27,14 +30,11 @@ export interface PoolLimits {
 const IDLE_MS = 30_000;
 /** Time added to the server's statement timeout to obtain the client-side query timeout of the `pg` driver. */
 const DRIVER_GRACE_MS = 1_000;
-
 /**
- * Sets `transaction_timeout`. If a client stalls partway through sending a statement, only this timeout releases the
- * client's locks. The timeout is set by a query, because servers before PostgreSQL 17 would reject
- * `transaction_timeout` as a connection parameter.
+ * Lifetime of a connection behind a pooler. In session mode, each open connection occupies one of the pooler's server
+ * connections, of which PgBouncer has 20 by default. Processes that need more than that between them must take turns.
  */
-const LIMIT_TRANSACTIONS = `
-SELECT set_config('transaction_timeout', $1, false) WHERE current_setting('server_version_num')::int >= 170000`;
+const POOLED_LIFETIME_SECONDS = 1;
 
 export type Row = QueryResultRow;
 /** Executes a statement. If `name` is given, the statement is prepared once per connection under that name. */
@@ -44,33 +44,30 @@ export class Database {
   readonly #pool: Pool;
   readonly #queueMax: number;
 
-  constructor(options: DatabaseOptions, limits: PoolLimits, logger: Logger) {
+  constructor(connector: Connector, limits: PoolLimits, logger: Logger) {
+    const { statementTimeoutMs, transactionTimeoutMs } = limits;
+    const settings = {
+      statement_timeout: statementTimeoutMs,
+      lock_timeout: statementTimeoutMs,
+      idle_in_transaction_session_timeout: statementTimeoutMs,
+      ...(transactionTimeoutMs !== undefined && { transaction_timeout: transactionTimeoutMs }),
+      ...limits.plannerSettings,
+    };
     this.#queueMax = limits.queueMax;
     this.#pool = new Pool({
-      ...clientConfig(options, limits.applicationName),
+      Client: connector.clientClass(limits.applicationName, settings, statementTimeoutMs + DRIVER_GRACE_MS),
+      connectionTimeoutMillis: CONNECT_MS,
       max: limits.maxConnections,
       min: Math.min(limits.idleConnections, limits.maxConnections),
       idleTimeoutMillis: IDLE_MS,
-      maxLifetimeSeconds: Math.ceil(limits.connectionLifetimeMs / 1_000),
-      statement_timeout: limits.statementTimeoutMs,
-      lock_timeout: limits.statementTimeoutMs,
-      idle_in_transaction_session_timeout: limits.statementTimeoutMs,
-      query_timeout: limits.statementTimeoutMs + DRIVER_GRACE_MS,
       onConnect: async (client) => {
-        const { transactionTimeoutMs, plannerSettings = {} } = limits;
-        if (transactionTimeoutMs !== undefined) await client.query(LIMIT_TRANSACTIONS, [String(transactionTimeoutMs)]);
-        for (const setting of Object.entries(plannerSettings)) {
-          await client.query('SELECT set_config($1, $2, false)', setting);
-        }
+        this.#pool.options.maxLifetimeSeconds = (client as Connection).isPooled
+          ? POOLED_LIFETIME_SECONDS
+          : Math.ceil(limits.connectionLifetimeMs / 1_000);
         // Check the schema on every new connection: the database may have been unavailable at startup, or replaced
         // since.
         await assertSchemaCompatible(client);
       },
-    });
-    // Ignore error events from checked-out connections. Such a connection can fail between queries, and an unhandled
-    // error event would crash the process. The next query reports the failure.
-    this.#pool.on('connect', (client) => {
-      client.on('error', () => {});
     });
     // The pool emits this event when an idle connection fails. The pool also discards that connection, so logging is
     // enough. `end` does not wait until the connections have closed, so a failure after `end` is of no interest.
@@ -131,7 +128,6 @@ export class Database {
     }
   }
 
-  /** Closes all connections. Running statements can finish; new ones reject with `shutting_down`. */
   /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
   async ping(): Promise<void> {
     const [row] = await this.query(
@@ -142,6 +138,7 @@ export class Database {
     throw new ZkraftError('database_unavailable', 'PostgreSQL is read-only: it may be a replica or low on disk space');
   }
 
+  /** Closes all connections. Running statements can finish; new ones reject with `shutting_down`. */
   async close(): Promise<void> {
     if (!this.#pool.ending) await this.#pool.end();
   }

@@ -33,7 +33,8 @@ export {
   statusError,
   type VersionSummary,
 } from './circuits/versions.ts';
-export { clientConfig, type DatabaseOptions, MAINTENANCE_CONNECTION, withConnection } from './connection.ts';
+export { MAINTENANCE_CONNECTION, withConnection } from './connection.ts';
+export { type DatabaseOptions, type Host, parseDatabaseOptions } from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
 export { migrate, readSchemaVersion } from './migrations/index.ts';
 export { EVENT_TYPES, type EventStore, type OwnerEvent, POSITION_PATTERN } from './notifications/events.ts';

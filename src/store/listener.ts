@@ -6,9 +6,9 @@
  * the connection opens.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client } from 'pg';
+import type { Client } from 'pg';
 import { backoffMs, type Logger, ZkraftError } from '../common/index.ts';
-import { clientConfig, type DatabaseOptions } from './connection.ts';
+import type { Connector } from './connection.ts';
 import { mapPgError } from './pg-errors.ts';
 
 export interface Subscription {
@@ -22,8 +22,7 @@ const QUERY_TIMEOUT_MS = 5_000;
 const CLOSE_TIMEOUT_MS = 1_000;
 
 export class Listener {
-  readonly #options: DatabaseOptions;
-  readonly #applicationName: string;
+  readonly #Client: new () => Client;
   readonly #logger: Logger;
   readonly #channels = new Map<string, Set<Subscription>>();
   #client: Client | undefined;
@@ -32,9 +31,8 @@ export class Listener {
   #failures = 0;
   #closed = false;
 
-  constructor(options: DatabaseOptions, applicationName: string, logger: Logger) {
-    this.#options = options;
-    this.#applicationName = applicationName;
+  constructor(connector: Connector, applicationName: string, logger: Logger) {
+    this.#Client = connector.clientClass(`${applicationName}-listen`, {}, QUERY_TIMEOUT_MS);
     this.#logger = logger;
   }
 
@@ -68,10 +66,7 @@ export class Listener {
   }
 
   #open(): void {
-    const client = new Client({
-      ...clientConfig(this.#options, `${this.#applicationName}-listen`),
-      query_timeout: QUERY_TIMEOUT_MS,
-    });
+    const client = new this.#Client();
     this.#opening = client;
     client.on('error', () => this.#drop(client));
     client.on('end', () => this.#drop(client));

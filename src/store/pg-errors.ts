@@ -13,6 +13,17 @@ interface PgErrorLike {
   readonly constraint?: unknown;
 }
 
+/** A failure that zkraft itself detects on a connection. The message is a description that is safe to show. */
+export class ConnectionFailure extends Error {
+  /** The setting at fault, if retrying cannot help. */
+  readonly field: string | undefined;
+
+  constructor(message: string, field?: string) {
+    super(message);
+    this.field = field;
+  }
+}
+
 const SYSTEM_CODES = new Set([
   'ECONNREFUSED',
   'ECONNRESET',
@@ -30,10 +41,33 @@ const SYSTEM_CODES = new Set([
   'EMFILE',
 ]);
 
-/** Driver errors that have no code. Each row holds a message pattern, a description and any setting at fault. */
-const DRIVER_TEXTS: readonly (readonly [RegExp, string, string?])[] = [
+/** A pattern, a description and, if retrying cannot help, the setting at fault. */
+type Cause = readonly [RegExp, string, string?];
+
+/** Errors of PgBouncer, by message. It reports all of them with SQLSTATE 08P01. */
+const POOLER_TEXTS: readonly Cause[] = [
+  [
+    /unsupported startup parameter/i,
+    'the pooler rejects a startup parameter: remove parameters such as options from DATABASE_URL',
+    'database.url',
+  ],
+  [/no more connections allowed/i, 'the pooler has too many clients: raise max_client_conn in PgBouncer'],
+  [/query_wait_timeout/i, 'the pooler has no free server connection: raise default_pool_size in PgBouncer'],
+  [/no such database/i, 'the pooler does not know the database: check [databases] in PgBouncer', 'database.database'],
+  [
+    /authentication failed|no such user/i,
+    "the pooler's authentication failed: check database.user and database.password",
+    'database.user',
+  ],
+  [/SSL required/i, 'the pooler requires TLS: set database.ssl_mode, or sslmode in DATABASE_URL', 'database.ssl_mode'],
+  [/cannot connect to server|server login|server conn crashed/i, 'the pooler cannot reach PostgreSQL'],
+];
+
+/** Driver errors that have no code, by message. */
+const DRIVER_TEXTS: readonly Cause[] = [
+  [/timeout exceeded when trying to connect|connection timeout|timeout expired/i, 'timed out waiting for a connection'],
   [/Connection terminated|Connection ended|not queryable|closed the connection/i, 'the connection was lost'],
-  [/timeout exceeded when trying to connect|connection timeout/i, 'timed out waiting for a connection'],
+  [/error establishing an SSL connection|before secure TLS connection/i, 'the TLS handshake failed'],
   [/Query read timeout/i, 'the query timed out without a response'],
   [
     /does not support SSL/i,
@@ -52,11 +86,8 @@ const DRIVER_TEXTS: readonly (readonly [RegExp, string, string?])[] = [
   ],
 ];
 
-/**
- * Server errors. Each row holds a SQLSTATE pattern and a description. If retrying cannot help, the row also names the
- * setting at fault.
- */
-const STATES: readonly (readonly [RegExp, string, string?])[] = [
+/** Server errors, by SQLSTATE. */
+const STATES: readonly Cause[] = [
   [/^08/, 'the connection failed or was lost'],
   [/^57P0[1-5]$/, 'the server closed or refused the connection; it may be stopping, starting or restarting'],
   [/^25006$/, 'the server is read-only: it may be a replica or low on disk space'],
@@ -67,10 +98,40 @@ const STATES: readonly (readonly [RegExp, string, string?])[] = [
   [/^53/, 'the server has run out of a resource such as disk space or memory: check the PostgreSQL log'],
   [/^40/, 'the transaction conflicted with another transaction'],
   [/^ZKKEY$/, 'the database was replaced or restored, and this process is reloading its data keys'],
+  [
+    /^28000$/,
+    'the server does not admit this user, address or TLS mode: check database.user, database.ssl_mode and pg_hba.conf',
+    'database.user',
+  ],
   [/^28/, 'authentication failed: check database.user and database.password', 'database.user'],
   [/^3D000$/, 'the database does not exist: create it, or check database.database', 'database.database'],
   [/^58/, 'the server encountered a system error: check the PostgreSQL log'],
 ];
+
+/** Describes an error that makes the database unavailable. Returns undefined for any other error. */
+function failureOf(thrown: unknown): ConnectionFailure | undefined {
+  if (thrown instanceof ConnectionFailure) return thrown;
+  // Node.js throws an AggregateError when all of a host's addresses fail. Report the first failure.
+  if (thrown instanceof AggregateError && thrown.errors.length > 0) return failureOf(thrown.errors[0]);
+  const { code, message } = (thrown ?? {}) as PgErrorLike;
+  if (SYSTEM_CODES.has(code as string)) return new ConnectionFailure(`the server cannot be reached (${code})`);
+  const find = (causes: readonly Cause[], text: unknown) =>
+    typeof text === 'string' ? causes.find(([pattern]) => pattern.test(text)) : undefined;
+  const cause =
+    (code === '08P01' ? find(POOLER_TEXTS, message) : undefined) ?? find(STATES, code) ?? find(DRIVER_TEXTS, message);
+  return cause && new ConnectionFailure(cause[1], cause[2]);
+}
+
+/** Combines the errors of all hosts, in the URL's order. Hosts are numbered, because errors contain no addresses. */
+export function noPrimaryError(errors: readonly unknown[]): Error {
+  const invalid = errors.find((error) => error instanceof ZkraftError);
+  if (invalid !== undefined) return invalid;
+  const failures = errors.map((error) => failureOf(error) ?? mapPgError(error, 'connecting'));
+  return new ConnectionFailure(
+    `no host is a usable primary (${failures.map(({ message }, i) => `host ${i + 1}: ${message}`).join('; ')})`,
+    failures.find(({ field }) => field !== undefined)?.field,
+  );
+}
 
 /**
  * Converts an exception from a query into a `ZkraftError`. `operation` completes the phrase "while ..." in the message.
@@ -78,36 +139,24 @@ const STATES: readonly (readonly [RegExp, string, string?])[] = [
 export function mapPgError(thrown: unknown, operation: string): ZkraftError {
   if (thrown instanceof ZkraftError) return thrown;
   const { code, message, table, constraint } = (thrown ?? {}) as PgErrorLike;
-  const text = typeof message === 'string' ? message : '';
   const names = [table, constraint].filter((name): name is string => typeof name === 'string' && name !== '');
-
-  const unavailable = (reason: string, field?: string): ZkraftError =>
-    new ZkraftError('database_unavailable', `PostgreSQL request failed while ${operation}: ${reason}`, {
-      cause: sanitizedCause(code, names),
-      ...(field !== undefined && { field }),
-    });
-
-  if (typeof code === 'string') {
-    if (SYSTEM_CODES.has(code)) return unavailable(`the server cannot be reached (${code})`);
-    const state = STATES.find(([pattern]) => pattern.test(code));
-    if (state) return unavailable(state[1], state[2]);
-    if (code === '42P01' || code === '42703' || code === '42883') {
-      return new ZkraftError(
-        'schema_outdated',
-        'a table, column or function is missing from the database: run zkraft admin migrate up',
-        {
-          cause: sanitizedCause(code, names),
-        },
-      );
-    }
+  if (code === '42P01' || code === '42703' || code === '42883') {
+    return new ZkraftError(
+      'schema_outdated',
+      'a table, column or function is missing from the database: run zkraft admin migrate up',
+      { cause: sanitizedCause(code, names) },
+    );
   }
-  // Node.js throws an AggregateError when all of a host's addresses fail. Report the first failure.
-  if (thrown instanceof AggregateError && thrown.errors.length > 0) return mapPgError(thrown.errors[0], operation);
-  if (/after calling end on the pool/i.test(text)) {
+  if (typeof message === 'string' && /after calling end on the pool/i.test(message)) {
     return new ZkraftError('shutting_down', 'the database client is closed', { cause: sanitizedCause(code, names) });
   }
-  const known = DRIVER_TEXTS.find(([pattern]) => pattern.test(text));
-  if (known) return unavailable(known[1], known[2]);
+  const failure = failureOf(thrown);
+  if (failure !== undefined) {
+    return new ZkraftError('database_unavailable', `PostgreSQL request failed while ${operation}: ${failure.message}`, {
+      cause: sanitizedCause(code, names),
+      ...(failure.field !== undefined && { field: failure.field }),
+    });
+  }
   const kind = typeof code === 'string' ? `SQLSTATE ${code}` : 'an unknown error';
   return new ZkraftError(
     'internal',

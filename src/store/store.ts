@@ -12,7 +12,8 @@ import { WorkerRequestStore } from './admin/worker-requests.ts';
 import { Objects, PgBlobStore, S3Bucket, type S3Options, UploadStore } from './circuits/blobs/index.ts';
 import { RegistrationStore } from './circuits/registrations.ts';
 import { CircuitStore } from './circuits/versions.ts';
-import type { DatabaseOptions } from './connection.ts';
+import { Connector } from './connection.ts';
+import type { DatabaseOptions } from './connection-options.ts';
 import { Database, type PoolLimits } from './database.ts';
 import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
@@ -120,7 +121,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     queueMax: options.queueMax ?? 1_000,
     applicationName,
   };
-  const database = new Database(options, limits, logger);
+  const connector = new Connector(options, logger);
+  const database = new Database(connector, limits, logger);
   try {
     await waitForDatabase(database, options.startsWithoutDatabase ? 0 : (options.connectTimeoutMs ?? 10_000));
   } catch (thrown) {
@@ -132,7 +134,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     logger.warn({ reason: error.message }, 'the database is unavailable; starting without it and retrying');
   }
   const keyring = new Keyring(database, options.encryptionKeys);
-  const listener = new Listener(options, applicationName, logger);
+  const listener = new Listener(connector, applicationName, logger);
   const waiters = new TerminalWaiters({
     listener,
     idsToWake: (ids) => idsToWake(database, ids),
@@ -147,7 +149,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   // A leader writes task changes in a dedicated connection, which opens on first use. The next leader can find that
   // connection by name and terminate it.
   const projection = new Database(
-    options,
+    connector,
     {
       ...singleConnection,
       transactionTimeoutMs: limits.statementTimeoutMs,
@@ -157,11 +159,11 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     },
     logger,
   );
-  const queue = new Database(options, { ...singleConnection, plannerSettings: { enable_sort: 'off' } }, logger);
+  const queue = new Database(connector, { ...singleConnection, plannerSettings: { enable_sort: 'off' } }, logger);
   const bucket = options.s3 && new S3Bucket(options.s3);
   const objects = new Objects(database, bucket);
   const blobs = new PgBlobStore(database, objects);
-  const treeWriter = new Database(options, { ...limits, ...TREE_POOL_LIMITS }, logger);
+  const treeWriter = new Database(connector, { ...limits, ...TREE_POOL_LIMITS }, logger);
   const circuits = new CircuitStore(database, blobs);
   let closing: Promise<void> | undefined;
   return {

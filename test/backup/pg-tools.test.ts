@@ -43,7 +43,7 @@ describe('PostgreSQL tool execution', () => {
   it("libpqEnvironment passes Node's trusted CAs to libpq in SSL mode verify-full, unless PGSSLROOTCERT is set", () => {
     const extra = { NODE_EXTRA_CA_CERTS: join(PACKAGE_ROOT, 'LICENSE') };
     const recorded = (sslMode: 'disable' | 'verify-full', base: NodeJS.ProcessEnv) =>
-      libpqEnvironment({ host: 'h', database: 'd', user: 'u', sslMode }, base).PGSSLROOTCERT;
+      libpqEnvironment({ host: 'h', database: 'd', user: 'u', sslMode }, { host: 'h', port: 5432 }, base).PGSSLROOTCERT;
     assert.match(readFileSync(recorded('verify-full', extra) ?? '', 'utf8'), /BEGIN CERTIFICATE[\s\S]*MIT License/);
     assert.equal(recorded('verify-full', { ...extra, PGSSLROOTCERT: '/etc/theirs.pem' }), '/etc/theirs.pem');
     assert.equal(recorded('disable', extra), undefined);

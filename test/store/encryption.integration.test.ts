@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { randomBytes, randomUUID, webcrypto } from 'node:crypto';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
+import { Connector } from '../../src/store/connection.ts';
 import { Database } from '../../src/store/database.ts';
 import { DataKey, Keyring, masterKeyId } from '../../src/store/encryption.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
@@ -67,7 +68,7 @@ describe('Keyring', () => {
     connectionString = await postgres.createDatabase();
     const timeouts = { connectionLifetimeMs: HOUR_MS, statementTimeoutMs: HOUR_MS };
     const limits = { maxConnections: 4, idleConnections: 0, queueMax: 100, applicationName: 'test', ...timeouts };
-    database = new Database({ connectionString }, limits, silentLogger);
+    database = new Database(new Connector({ connectionString }), limits, silentLogger);
   });
   afterEach(() => database.close());
 

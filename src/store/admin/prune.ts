@@ -7,8 +7,8 @@
 
 import { ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
-import type { DatabaseOptions } from '../connection.ts';
 import { withConnection } from '../connection.ts';
+import type { DatabaseOptions } from '../connection-options.ts';
 import type { Run } from '../database.ts';
 import { assertSchemaCompatible } from '../migrations/index.ts';
 

@@ -9,7 +9,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { ClientBase } from 'pg';
 import { sha256Hex, ZkraftError } from '../../common/index.ts';
-import { type DatabaseOptions, withConnection } from '../connection.ts';
+import { withConnection } from '../connection.ts';
+import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';

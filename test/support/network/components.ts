@@ -10,7 +10,7 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { childrenOf } from '../../../bench/cluster/usage.ts';
-import { type PrivatePostgres, startPrivatePostgres } from '../../../src/dev/postgres/index.ts';
+import { type PrivatePostgres, removePrivatePostgres, startPrivatePostgres } from '../../../src/dev/postgres/index.ts';
 import { HANG_TIMEOUT_MS, type OutputEvent, send, type TestProcess } from './process.ts';
 
 export const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'] as const;
@@ -158,6 +158,11 @@ export class PostgresComponent implements Component {
     await this.#starting;
     await this.#server?.stop();
     this.#server = undefined;
+  }
+
+  /** Deletes the data of the stopped server. */
+  async remove(): Promise<void> {
+    await removePrivatePostgres(this.#dir);
   }
 
   #signal(signal: NodeJS.Signals): void {

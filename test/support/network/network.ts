@@ -14,7 +14,6 @@ import { freePortBlock } from '../../../src/common/index.ts';
 import { ensureCertificates } from '../../../src/dev/cluster/certificates.ts';
 import { type ClusterPorts, type PlannedProcess, planCluster } from '../../../src/dev/cluster/plan.ts';
 import { waitForVoters } from '../../../src/dev/cluster/up.ts';
-import { removePrivatePostgres } from '../../../src/dev/postgres/index.ts';
 import { merkleCircuitId } from '../../../src/prover/index.ts';
 import { migrate, openStore } from '../../../src/store/index.ts';
 import { start } from '../cli.ts';
@@ -24,6 +23,7 @@ import { closeSnarkjs } from '../snarkjs-oracle.ts';
 import { COORDINATORS, type Component, type ComponentName, PostgresComponent, ServiceComponent } from './components.ts';
 import { PeerLinks, peerHost } from './peer-links.ts';
 import type { TestProcess } from './process.ts';
+import { ReplicatedPostgres } from './replicated-postgres.ts';
 
 export interface NetworkOptions {
   /** Merkle tree depths for which keys are published. */
@@ -39,6 +39,8 @@ export interface NetworkOptions {
   readonly env?: NodeJS.ProcessEnv;
   /** Number of gateways. Defaults to 1. */
   readonly gateways?: 1 | 2;
+  /** Whether PostgreSQL has a synchronous standby. The services then get a URL with both hosts. */
+  readonly standby?: boolean;
   /** Additional or overriding flags for all coordinators. */
   readonly coordinators?: Flags;
   /** Additional or overriding flags for all workers. */
@@ -106,7 +108,7 @@ export class Network {
   readonly dir: string;
   readonly gatewayUrl: string;
   readonly gatewayUrls: readonly string[];
-  readonly postgres: PostgresComponent;
+  readonly postgres: PostgresComponent | ReplicatedPostgres;
   readonly components: ReadonlyMap<ComponentName, Component>;
   readonly #options: NetworkOptions;
   readonly #ports: ClusterPorts;
@@ -133,7 +135,10 @@ export class Network {
     this.#plan = plan;
     this.gatewayUrl = gateway.url;
     this.gatewayUrls = plan.filter(({ kind }) => kind === 'gateway').map(({ url }) => url);
-    this.postgres = new PostgresComponent(join(dir, 'postgres'), this.#closed.signal);
+    this.postgres = new (options.standby ? ReplicatedPostgres : PostgresComponent)(
+      join(dir, 'postgres'),
+      this.#closed.signal,
+    );
     const services = plan.map(
       (planned) =>
         new ServiceComponent(planned.name as ComponentName, () => this.#spawn(planned), options.onUnexpectedExit),
@@ -176,8 +181,20 @@ export class Network {
     return join(this.dir, `${name}.failpoint`);
   }
 
+  /** The URL of the current primary. */
   get connectionString(): string {
     return this.postgres.connectionString;
+  }
+
+  /** The URL that the services use. With a standby, it lists both hosts, which a plain `pg` client cannot read. */
+  get databaseUrl(): string {
+    return this.postgres instanceof ReplicatedPostgres ? this.postgres.url : this.connectionString;
+  }
+
+  /** The primary and its standby. Throws unless the network has the option `standby`. */
+  get replicated(): ReplicatedPostgres {
+    if (this.postgres instanceof ReplicatedPostgres) return this.postgres;
+    throw new Error('the network has no standby');
   }
 
   /**
@@ -309,7 +326,7 @@ export class Network {
 
   /** Deletes the data and logs. All processes must have exited. */
   async remove(): Promise<void> {
-    await removePrivatePostgres(join(this.dir, 'postgres'));
+    await this.postgres.remove();
     rmSync(this.dir, { recursive: true, force: true, maxRetries: 3 });
   }
 
@@ -348,7 +365,7 @@ export class Network {
   /** Returns what a test network adds to the planned settings of a service. */
   #flagsAndEnvOf({ name, kind }: PlannedProcess): { flags: Flags; env: NodeJS.ProcessEnv } {
     const { env, coordinators, workers, preload = [], workerPreload } = this.#options;
-    const database = { DATABASE_URL: this.connectionString, ...env };
+    const database = { DATABASE_URL: this.databaseUrl, ...env };
     switch (kind) {
       case 'gateway':
         return { flags: { 'rate-limit-enabled': 'false' }, env: database };
