@@ -286,10 +286,10 @@ services:
       - '${ZKRAFT_BIND:-127.0.0.1}:8080:8080'
     deploy:
       resources:
-        # One CPU and 4 GiB (circuits.validation_memory_bytes_max) are for the process that validates a circuit.
+        # One CPU and twice 4 GiB (circuits.validation_memory_bytes_max) are for the processes that validate circuits.
         limits:
           cpus: '2.0'
-          memory: 5g
+          memory: 9g
           pids: 256
 
   worker-1:

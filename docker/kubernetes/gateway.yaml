@@ -95,8 +95,8 @@ spec:
                 command: [node, --eval, 'setTimeout(() => {}, 5000)']
           resources:
             requests: { cpu: 250m, memory: 256Mi }
-            # 4 GiB (circuits.validation_memory_bytes_max) are for the process that validates a circuit.
-            limits: { memory: 5Gi }
+            # Twice 4 GiB (circuits.validation_memory_bytes_max) are for the two processes that validate circuits.
+            limits: { memory: 9Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -108,9 +108,9 @@ spec:
             - { name: tokens, mountPath: /etc/zkraft/tokens, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
-        # Holds the files of one circuit during validation. The size must exceed server.storage_bytes_max.
+        # Holds the files of two circuits during validation. The size must exceed twice server.storage_bytes_max.
         - name: tmp
-          emptyDir: { sizeLimit: 20Gi }
+          emptyDir: { sizeLimit: 36Gi }
         - name: database
           secret: { secretName: database, defaultMode: 0440 }
         - name: encryption

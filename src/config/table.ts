@@ -333,7 +333,7 @@ export const SETTINGS = {
   'circuits.validation_memory_bytes_max': setting(
     count(0, Number.MAX_SAFE_INTEGER),
     4 * 2 ** 30,
-    "Memory limit, at least 128 MiB, for the child process in which a gateway validates a circuit with its files in the temporary directory (TMPDIR). The gateway's container needs this memory in addition to its own. With 0, this gateway leaves validation to the other gateways.",
+    "Memory limit, at least 128 MiB, for each of the two child processes in which a gateway validates circuits, with their files in the temporary directory (TMPDIR). The gateway's container needs twice this memory in addition to its own. With 0, this gateway leaves validation to the other gateways.",
   ),
 
   'auth.mode': setting(

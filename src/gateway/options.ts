@@ -73,8 +73,8 @@ const CIRCUIT_LIMITS = {
   ownerCircuitsMax: 100,
   ownerVersionsMax: 10_000,
   ownerRegistrationsMax: 10,
-  /** Registrations that a gateway validates at once. A validation proves with every CPU. */
-  validators: 1,
+  /** Registrations that a gateway validates at once. An owner runs only one, so the second is free for other owners. */
+  validators: 2,
   validationTimeoutMs: HOUR_MS,
   /** Longest proving timeout that an owner can register. An endless witness calculator holds a slot for this time. */
   proofTimeoutMsMax: 600_000,

@@ -349,7 +349,22 @@ describe('validation of registrations', () => {
     assert.equal((await lease()).attempt, 1);
   });
 
-  test("each owner's registrations are leased one at a time, and owners take turns", async () => {
+  test("an owner's endless validations do not delay another owner's registration [mutant:single-validator]", async () => {
+    const validate = mock.fn<typeof validateCircuit>((request) =>
+      (request.owner === alice.owner ? waitForAbort : acceptFiles)(request),
+    );
+    for (const id of ['a1', 'a2', 'a3']) await alice.register(id);
+    const bob = (await Caller.create()).via(await start({ validate }));
+    await until(() => validate.mock.callCount() > 0);
+    const { json } = await bob.register('b1');
+    assert.equal((await bob.ok(`GET /registrations/${json.registration_id}?wait=20s`)).status, 'ready');
+    assert.deepEqual(
+      validate.mock.calls.map((call) => call.arguments[0].circuitId),
+      ['a1', 'b1'],
+    );
+  });
+
+  test("each owner's registrations are leased one at a time, and owners take turns [mutant:validations-per-owner-unbounded] [mutant:validations-in-arrival-order]", async () => {
     for (const id of ['a1', 'a2', 'a3']) await alice.register(id);
     await (await Caller.create()).register('b1');
     const first = await lease();
@@ -373,7 +388,7 @@ describe('validation of registrations', () => {
     }
   });
 
-  test('concurrent requests cannot exceed the limit on unfinished registrations of one owner', async () => {
+  test('concurrent requests cannot exceed the limit on unfinished registrations of one owner [mutant:registrations-unbounded]', async () => {
     const gateway = await start({ circuitLimits: { validators: 0, ownerRegistrationsMax: 2 } });
     const responses = await Promise.all([...'abcde'].map((id) => alice.via(gateway).register(id)));
     assert.deepEqual(responses.map(({ status }) => status).sort(), [202, 202, 409, 409, 409]);

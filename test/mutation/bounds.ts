@@ -4,7 +4,64 @@ import type { Mutant } from './checkout.ts';
 const GATEWAY: readonly Mutant[] = [];
 
 // Validators check the files of registered circuits.
-const VALIDATOR: readonly Mutant[] = [];
+const VALIDATOR: readonly Mutant[] = [
+  {
+    id: 'validations-per-owner-unbounded',
+    description: "An owner's registrations are validated concurrently.",
+    edits: [
+      {
+        file: 'src/store/circuits/registrations.ts',
+        find: 'AND finished_at IS NULL AND seq < r.seq',
+        replace: 'AND false',
+      },
+    ],
+  },
+  {
+    id: 'single-validator',
+    description: 'One validation occupies all validators of a gateway.',
+    edits: [{ file: 'src/gateway/options.ts', find: 'validators: 2,', replace: 'validators: 1,' }],
+  },
+  {
+    id: 'validations-in-arrival-order',
+    description: "An owner's queued registrations precede the later registrations of other owners.",
+    edits: [
+      {
+        file: 'src/store/circuits/registrations.ts',
+        find: 'greatest(created_at, (SELECT max(finished_at) FROM circuit_registrations WHERE owner = r.owner)), seq',
+        replace: 'seq',
+      },
+    ],
+  },
+  {
+    id: 'registrations-unbounded',
+    description: 'An owner can queue any number of registrations.',
+    edits: [
+      { file: 'src/store/circuits/registrations.ts', find: 'quota.ownerRegistrationsMax,', replace: 'Infinity,' },
+    ],
+  },
+  {
+    id: 'validator-memory-unbounded',
+    description: 'A validator can use any amount of memory.',
+    edits: [
+      {
+        file: 'src/prover/validation/watchdog-thread.ts',
+        find: 'rss() > memoryBytesMax',
+        replace: 'rss() > memoryBytesMax * Infinity',
+      },
+    ],
+  },
+  {
+    id: 'validator-time-unbounded',
+    description: 'A validation has no deadline.',
+    edits: [
+      {
+        file: 'src/prover/validation/index.ts',
+        find: 'timeoutMs, timeoutRemedy:',
+        replace: 'timeoutMs: timeoutMs * Infinity, timeoutRemedy:',
+      },
+    ],
+  },
+];
 
 // Rows and disk space.
 const POSTGRESQL: readonly Mutant[] = [

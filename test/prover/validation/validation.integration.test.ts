@@ -123,7 +123,7 @@ describe('the validation process', () => {
     assert.equal(child?.signalCode, 'SIGKILL');
   });
 
-  it('the validation process is killed if it exceeds its memory limit or its deadline', async () => {
+  it('the validation process is killed if it exceeds its memory limit or its deadline [mutant:validator-memory-unbounded] [mutant:validator-time-unbounded]', async () => {
     await assert.rejects(
       validateCircuit(requestFor({ zkey, wasm }, { memoryBytesMax: 2 ** 23 })),
       isCodedError('circuit_too_large'),
