@@ -106,11 +106,11 @@ export const OPTIONS = {
   },
   cluster: {
     measures: option(
-      'List of throughput, failover, fairness and proving',
+      'List of throughput, failover, fairness, isolation and proving',
       'throughput',
-      names(['throughput', 'failover', 'fairness', 'proving']),
+      names(['throughput', 'failover', 'fairness', 'isolation', 'proving']),
     ),
-    seconds: optional('Duration of each step [default: throughput 15, fairness 60]', count(600)),
+    seconds: optional('Duration of each step [default: throughput 15, fairness 60, isolation 90]', count(600)),
     workers: option('throughput: numbers of workers', '1,8,64', ascending(WORKERS_MAX)),
     rate: optional('throughput: tasks/s in the latency steps [default: half the peak rate]', count(100_000)),
     history: optional('throughput: numbers of stored tasks to test with, such as 1000,5000', ascending(ROWS_MAX)),
@@ -118,7 +118,7 @@ export const OPTIONS = {
       'throughput: tasks in an extra long run that records memory use; fairness: size of each backlog [default: 20000]',
       count(ROWS_MAX),
     ),
-    runs: optional('Samples [default: failover 10, fairness 5, proving 3]', smallCount),
+    runs: optional('Samples [default: failover 10, fairness and isolation 5, proving 3]', smallCount),
     threads,
     batch: option('proving: proofs per batch', 100, smallCount),
     ...ownCircuit('JSON array of at least --batch inputs for your own circuit'),

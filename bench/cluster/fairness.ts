@@ -6,16 +6,15 @@
  * each owner's proving time with its weight. Times come from the event history, not from the scheduler's accounts.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, createClient } from '../../src/client/index.ts';
+import type { Client } from '../../src/client/index.ts';
 import { ZkraftError } from '../../src/common/index.ts';
-import { newApiKey, openStore } from '../../src/store/index.ts';
 import { element } from '../circuits/fixtures.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
 import { duration, type Findings, formatNumber, type Result } from '../harness/report.ts';
 import { median, type Sample, significant, timingOf } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
 import type { BenchDatabase } from './database.ts';
-import { type BenchCluster, withCluster } from './launch.ts';
+import { addOwner, withCluster } from './launch.ts';
 
 const A = { owner: 'a', depth: 16, weight: 1, priority: 9 } as const;
 const B = { owner: 'b', depth: 10, weight: 3, priority: 0 } as const;
@@ -28,11 +27,16 @@ export async function fairness(options: Options<'cluster'>, context: BenchContex
   const { tasks: backlog = DEFAULTS.tasks, runs = DEFAULTS.runs, seconds = DEFAULTS.seconds, threads } = options;
   const { signal, onProgress } = context;
   const leaves = Array.from({ length: BATCH }, (_, i) => element(`leaf ${i}`));
-  const shape = { workerThreads: threads, depths: [A.depth, B.depth], requiresKeys: true };
+  const shape = {
+    workerThreads: threads,
+    depths: [A.depth, B.depth],
+    settings: { gateway: { auth: { mode: 'keys' } } },
+  };
 
   return await withCluster(shape, context, async (cluster) => {
     const { database } = cluster;
-    const [a, b] = [await addOwner(cluster, A), await addOwner(cluster, B)];
+    const { client: a } = await addOwner(cluster, A.owner, A.weight);
+    const { client: b } = await addOwner(cluster, B.owner, B.weight);
     const queue = async (client: Client, { depth, priority }: typeof A | typeof B): Promise<void> => {
       for (let left = backlog; left > 0; left -= BATCH) {
         const leafIndices = Array.from({ length: Math.min(BATCH, left) }, (_, i) => i);
@@ -92,20 +96,6 @@ export async function fairness(options: Options<'cluster'>, context: BenchContex
       notes: [`The idle latency plus two of A's chunks is ${duration(boundMs)}.`],
     };
   });
-}
-
-/** Creates an owner's API key, sets its weight, and returns its client. */
-async function addOwner({ databaseUrl, gatewayUrl }: BenchCluster, { owner, weight }: typeof A | typeof B) {
-  const store = await openStore({ connectionString: databaseUrl });
-  try {
-    const { key, hash } = newApiKey();
-    const by = { actor: 'bench', requestId: 'bench' };
-    await store.keys.create({ name: owner, hash, scopes: ['submit', 'read'] }, by);
-    await store.owners.update(owner, { weight }, by);
-    return createClient({ url: gatewayUrl, apiKey: key });
-  } finally {
-    await store.close();
-  }
 }
 
 /** Measures the time for which each owner's chunks occupy a slot during the next `seconds`. */

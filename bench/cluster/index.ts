@@ -4,10 +4,11 @@ import type { Findings } from '../harness/report.ts';
 import type { Options } from '../options.ts';
 import { failover } from './failover.ts';
 import { fairness } from './fairness.ts';
+import { isolation } from './isolation.ts';
 import { proving } from './proving.ts';
 import { throughput } from './throughput.ts';
 
-const MEASURES = { throughput, failover, fairness, proving };
+const MEASURES = { throughput, failover, fairness, isolation, proving };
 
 /** Returns the results of all measures, under the headline of the first. */
 export async function cluster(options: Options<'cluster'>, context: BenchContext): Promise<Findings> {

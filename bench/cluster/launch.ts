@@ -2,10 +2,12 @@
 import { mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { createClient } from '../../src/client/index.ts';
 import { freePortBlock, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { raftStates } from '../../src/dev/cluster/control.ts';
-import { launchCluster, type RunningCluster } from '../../src/dev/cluster/index.ts';
+import { type ClusterOptions, launchCluster, type RunningCluster } from '../../src/dev/cluster/index.ts';
+import { DEFAULT_SCOPES, newApiKey, openStore } from '../../src/store/index.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { BenchDatabase } from './database.ts';
 import { type Usage, usageOf, usageWithChildren } from './usage.ts';
@@ -23,7 +25,7 @@ export interface ClusterShape {
   readonly depths: readonly number[];
   /** Threads of the one worker that generates real proofs. If undefined, the cluster has no worker. */
   readonly workerThreads?: number;
-  readonly requiresKeys?: boolean;
+  readonly settings?: ClusterOptions['settings'];
   /** Called with the cluster's empty directory, before any process starts. */
   readonly prepare?: (dir: string) => Promise<void>;
 }
@@ -42,7 +44,7 @@ const POLL_MS = 50;
 
 /** Runs `body` on a new cluster in the work directory, and then stops the cluster. */
 export async function withCluster<Result>(
-  { depths, workerThreads, requiresKeys, prepare }: ClusterShape,
+  { depths, workerThreads, settings, prepare }: ClusterShape,
   { workDir, main, signal, onProgress }: Pick<BenchContext, 'workDir' | 'main' | 'signal' | 'onProgress'>,
   body: (cluster: BenchCluster) => Promise<Result>,
 ): Promise<Result> {
@@ -68,7 +70,7 @@ export async function withCluster<Result>(
     ports: { gateway: first, grpc: first + 10, http: first + 20, raft: first + 30, worker: first + 40 },
     raftTimeout: `${RAFT_TIMEOUT_MS}ms`,
     // Disable rate limiting, because all requests come from one IP address and would exceed the per-client limit.
-    settings: { gateway: { rate_limit: { enabled: false }, ...(requiresKeys && { auth: { mode: 'keys' } }) } },
+    settings: { ...settings, gateway: { rate_limit: { enabled: false }, ...settings?.gateway } },
     logger: createLogger({ level: 'warn', format: 'console', output: 'stderr' }),
   });
   let database: BenchDatabase | undefined;
@@ -85,6 +87,20 @@ export async function withCluster<Result>(
   } finally {
     await database?.close();
     await cluster.close();
+  }
+}
+
+/** Creates an owner's API key, sets its weight, and returns the key and a client. */
+export async function addOwner({ databaseUrl, gatewayUrl }: BenchCluster, owner: string, weight = 1) {
+  const store = await openStore({ connectionString: databaseUrl });
+  try {
+    const { key: apiKey, hash } = newApiKey();
+    const by = { actor: 'bench', requestId: 'bench' };
+    await store.keys.create({ name: owner, hash, scopes: DEFAULT_SCOPES }, by);
+    await store.owners.update(owner, { weight }, by);
+    return { apiKey, client: createClient({ url: gatewayUrl, apiKey }) };
+  } finally {
+    await store.close();
   }
 }
 

@@ -66,6 +66,19 @@ it('the fairness measure gives the larger share to the owner with the larger wei
   assert.ok(a < b && Math.abs(a + b - 100) < 1, JSON.stringify(shares));
 });
 
+it("the isolation measure completes another owner's operations while the hostile owner reaches its bounds", async () => {
+  const report = await benchReport('cluster', '--measures', 'isolation', '--runs', '1', '--seconds', '20');
+  const operations = rowsOf(report, /another owner's operations/);
+  assert.equal(operations.length, 4);
+  assertAbove(operations, 'samples', 0);
+  assertAbove(rowsOf(report, /memory/), 'peak_rss_mb', 10);
+  const outcomes = rowsOf(report, /outcomes/).map(({ name }) => name);
+  assert.deepEqual(
+    outcomes.filter((name) => /^preparation: (?!20\d)|: (internal|5\d\d)$/.test(name)),
+    [],
+  );
+});
+
 describe('bench cluster: proving', () => {
   it('the proving measure gives the throughput of the local library and of the cluster', async () => {
     const flags = ['--batch', '4', '--runs', '1', '--cache-dir', BENCH_CACHE];

@@ -1,4 +1,4 @@
 /** A local cluster of separate processes, managed by `zkraft cluster`. See docs/design/operations.md. */
 export type { ProcessStatus } from './control.ts';
 export { setNiceness } from './supervisor.ts';
-export { launchCluster, type RunningCluster } from './up.ts';
+export { type ClusterOptions, launchCluster, type RunningCluster } from './up.ts';

@@ -29,7 +29,7 @@ export interface PlannedProcess {
   readonly name: string;
   readonly kind: ProcessKind;
   /** Contents of the process's `--config` file. */
-  readonly settings: Readonly<Record<string, unknown>>;
+  readonly settings: Record<string, object>;
   /** Whether the process needs DATABASE_URL and the master key. */
   readonly usesDatabase: boolean;
   readonly url: string;

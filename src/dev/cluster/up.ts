@@ -30,10 +30,7 @@ import { SupervisedProcess, setNiceness } from './supervisor.ts';
 export interface ClusterOptions extends ClusterTopology {
   /** Merkle tree depths for which keys are published during startup. */
   readonly depths: readonly number[];
-  /**
-   * Additional settings by process kind. Each top-level section replaces the section of the same name that
-   * `planCluster` generates.
-   */
+  /** Additional settings by process kind. Each top-level section is merged into the one that `planCluster` generates. */
   readonly settings?: Partial<Readonly<Record<ProcessKind, PlannedProcess['settings']>>>;
   /** Command that runs the zkraft CLI: the Node executable and the entry module. */
   readonly main: { readonly command: string; readonly args: readonly string[] };
@@ -74,10 +71,11 @@ const POLL_INTERVAL_MS = 100;
 export async function launchCluster(options: ClusterOptions): Promise<RunningCluster> {
   const { logger, signal, main } = options;
   const dir = resolve(options.dir);
-  const plan = planCluster({ ...options, dir }).map((planned) => ({
-    ...planned,
-    settings: { ...planned.settings, ...options.settings?.[planned.kind] },
-  }));
+  const plan = planCluster({ ...options, dir });
+  for (const { kind, settings } of plan) {
+    for (const [section, values] of Object.entries(options.settings?.[kind] ?? {}))
+      settings[section] = { ...settings[section], ...values };
+  }
   const group = new ServiceGroup(logger);
   const step = (fraction: number, stage: string): void => {
     signal?.throwIfAborted();
