@@ -112,13 +112,13 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of gateway requests return a 5xx status'
           description: The usual cause is an unavailable database. Check the gateway's `/health`.
-      - alert: ZkraftLongPollsRefused
-        expr: sum(increase(gateway_long_polls_total{outcome="refused"}[10m])) > 0
+      - alert: ZkraftGatewayRejecting
+        expr: sum by (resource) (increase(gateway_admission_rejections_total[10m])) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: A gateway has reached its limit of concurrent long polls
-          description: Start another gateway.
+          summary: A gateway rejects requests because an owner has used its share of {{ $labels.resource }}
+          description: If the load is legitimate, start another gateway.
 
   - name: zkraft-workers
     rules:

@@ -55,7 +55,7 @@ const cells = (row: MetricRow): string[] => [
 /** Reads the gateway's metrics from a registry, since they are not declared in a table. */
 function gatewayRows(): MetricRow[] {
   const registry = new Registry();
-  createGatewayMetrics(registry, () => 0);
+  createGatewayMetrics(registry, {});
   return registry.getMetricsAsArray().map((metric) => {
     const known = metric as unknown as {
       name: string;

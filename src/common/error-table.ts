@@ -236,6 +236,13 @@ export const ERROR_TABLE = {
     2,
     'The transition chain would cover too many versions or leaves, or have too many links. Prove a shorter range, make smaller changes or publish a larger circuit.',
   ),
+  tree_busy: row(
+    429,
+    'ABORTED',
+    true,
+    4,
+    'Another change holds the lock of the tree, possibly on a gateway that has stopped responding. Retry later.',
+  ),
   tree_in_use: row(
     409,
     'FAILED_PRECONDITION',
@@ -292,7 +299,7 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     true,
     4,
-    'The client has exceeded its limit on the request rate or on concurrent long polls. Retry after the delay in the Retry-After header.',
+    'The client has exceeded its request rate or its share of a resource of the gateway, which the message names. Retry after the delay in the Retry-After header.',
   ),
   backlog_full: row(
     429,

@@ -1,5 +1,6 @@
 /** Code shared by all subsystems: errors, encodings, and file and network helpers. See README.md. */
 
+export * from './admission.ts';
 export * from './backoff.ts';
 export * from './calldata.ts';
 export * from './cgroup.ts';

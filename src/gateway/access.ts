@@ -14,6 +14,7 @@ import type { HttpServer } from '../common/http/index.ts';
 import { addressKey, invariant, sha256, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { Scope } from '../store/index.ts';
+import { isDeletion } from './admission.ts';
 import type { Authenticator, Identity } from './authentication.ts';
 import type { GatewayMetrics } from './metrics.ts';
 import { addressMatcher, TokenBuckets } from './rate-limit.ts';
@@ -131,8 +132,8 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     request.isAdmin = hasScope(request.scopes, 'admin');
     request.client = options.byKey ? `key ${identity.owner}` : address;
     const { scope } = request.routeOptions.config;
-    // Count each scope separately, so that polling for results does not block submissions.
-    const bucketKey = `${request.client} ${scope}`;
+    // Count each scope separately, so that polling for results does not block submissions, and nothing blocks deletions.
+    const bucketKey = `${request.client} ${isDeletion(request) ? 'cancel' : scope}`;
     enforceLimit(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(bucketKey, performance.now()));
     checkScope(request.scopes, scope, options.byKey);
     if (!options.byKey && !['GET', 'HEAD'].includes(request.method)) checkOrigin(request, reply);

@@ -13,6 +13,7 @@ import { addKeyRoutes } from './admin/key-routes.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
 import { addOwnerRoutes } from './admin/owner-routes.ts';
 import { addWorkerRoutes } from './admin/worker-routes.ts';
+import { addAdmission, createResources } from './admission.ts';
 import { createAuthenticator } from './authentication.ts';
 import { Circuits } from './circuits/cache.ts';
 import { addOnChainRoutes } from './circuits/onchain-routes.ts';
@@ -29,7 +30,6 @@ import { addWebhookRoutes } from './notifications/webhook-routes.ts';
 import { checkBind, type GatewayOptions, isPlainLoopback, withDefaults } from './options.ts';
 import { addOpenApiRoute, addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
 import { Backlog } from './tasks/backlog.ts';
-import { LongPolls } from './tasks/long-polls.ts';
 import { addTaskRoutes } from './tasks/routes.ts';
 import { Transitions } from './tasks/transitions.ts';
 import { addTreeRoutes } from './trees/routes.ts';
@@ -46,8 +46,11 @@ export interface Gateway extends AsyncDisposable {
   close(): Promise<void>;
 }
 
-/** Connections allowed beyond the long-poll limit, so that long polls cannot block submissions and health probes. */
-const RESERVED_CONNECTIONS = 1_024;
+/**
+ * Connections for each request that may be in progress. An owner at its share of the requests then leaves connections
+ * for other clients at its address, and for health probes.
+ */
+const CONNECTIONS_PER_REQUEST = 2;
 /**
  * Minimum time for which the files of a retired circuit version are kept, so that submissions that were in flight at
  * retirement can still be proved.
@@ -77,11 +80,10 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     requestTimeoutMs: options['server.read_timeout'],
     writeTimeoutMs: options['server.write_timeout'],
     keepAliveTimeoutMs: options['server.idle_timeout'],
-    connectionsMax: options.longPollsMax + RESERVED_CONNECTIONS,
+    connectionsMax: CONNECTIONS_PER_REQUEST * options.requestsMax,
   });
-  const { longPollsMax, longPollsPerClientMax = Math.ceil(longPollsMax / 2) } = options;
-  const longPolls = new LongPolls({ max: longPollsMax, perClientMax: longPollsPerClientMax });
-  const metrics = createGatewayMetrics(registry, () => longPolls.open);
+  const resources = createResources(options, (resource) => metrics.rejections.inc({ resource }));
+  const metrics: GatewayMetrics = createGatewayMetrics(registry, resources);
   const isLocal = isPlainLoopback(host) && trustProxy.length === 0;
   const circuits = new Circuits(options.artifacts, {
     allowsSingleParty: isLocal || options['circuits.allow_single_party_keys'],
@@ -110,6 +112,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     async (scope) => {
       const api = scope as HttpServer;
       addAccessControl(api, { authenticator, byKey, isLocal, settings: options, metrics });
+      addAdmission(api, resources, options.admissionWaitMs);
       const backlog = new Backlog({
         max: options['server.pending_tasks_max'],
         count: (owner, atMost) => options.tasks.countPendingOf(owner, atMost),
@@ -117,7 +120,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       });
       if (options.owners) addOwnerRoutes(api, { ...options, owners: options.owners });
       const transitions = new Transitions({ ...options, circuits, backlog });
-      addTaskRoutes(api, { ...options, circuits, longPolls, metrics, backlog, transitions });
+      addTaskRoutes(api, { ...options, circuits, resources, metrics, backlog, transitions });
       addUploadRoutes(api, options.uploads, options);
       addTreeRoutes(api, { ...options, metrics, transitions });
       addOnChainRoutes(api, { ...options, circuits });
@@ -126,9 +129,9 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       addWorkerRoutes(api, options.workerRequests);
       addCircuitRoutes(api, { ...options, circuits });
       addPublishRoute(api, { ...options, circuits });
-      addRegistrationRoutes(api, { ...options, circuits, validators, longPolls, metrics });
+      addRegistrationRoutes(api, { ...options, circuits, validators, metrics });
       if (notifications === undefined) return;
-      addEventRoutes(api, { ...options, ...notifications, authenticator, longPolls, metrics });
+      addEventRoutes(api, { ...options, ...notifications, authenticator });
       addWebhookRoutes(api, { ...notifications, ...notificationLimits, onCreated: () => dispatcher?.wake() });
     },
     { prefix: '/api/v1' },

@@ -1,18 +1,20 @@
 /** Prometheus metrics of the gateway. Label values come from fixed sets, so clients cannot create new series. */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
+import type { Resources } from './admission.ts';
 
 const METHODS = new Set(['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS']);
 
 export type GatewayMetrics = ReturnType<typeof createGatewayMetrics>;
 
-export function createGatewayMetrics(registry: Registry, openLongPolls: () => number) {
+export function createGatewayMetrics(registry: Registry, resources: Partial<Resources>) {
   const registers = [registry];
   new Gauge({
-    name: 'gateway_long_polls_open',
-    help: 'Number of long polls (requests with ?wait=) currently waiting for a task, a batch or a circuit registration, plus open event streams.',
+    name: 'gateway_admission_used',
+    help: 'Amount that all clients hold of a resource: memory (in bytes), requests, parsing, handlers, deletions, tree_writes, long_polls (including event streams), event_streams, upload_parts or inline_trees.',
+    labelNames: ['resource'],
     registers,
     collect() {
-      this.set(openLongPolls());
+      for (const [resource, { used }] of Object.entries(resources)) this.set({ resource }, used);
     },
   });
   return {
@@ -59,11 +61,6 @@ export function createGatewayMetrics(registry: Registry, openLongPolls: () => nu
       labelNames: ['operation'],
       registers,
     }),
-    eventStreams: new Gauge({
-      name: 'gateway_event_streams_open',
-      help: 'Number of open Server-Sent Events streams.',
-      registers,
-    }),
     webhookAttempts: new Counter({
       name: 'gateway_webhook_attempts_total',
       help: 'Webhook delivery attempts by outcome: succeeded, retried (failed, with a retry scheduled) or failed (no further retry).',
@@ -76,9 +73,15 @@ export function createGatewayMetrics(registry: Registry, openLongPolls: () => nu
       labelNames: ['by'],
       registers,
     }),
+    rejections: new Counter({
+      name: 'gateway_admission_rejections_total',
+      help: "Requests rejected at their client's share of a resource, with the labels of gateway_admission_used.",
+      labelNames: ['resource'],
+      registers,
+    }),
     longPolls: new Counter({
       name: 'gateway_long_polls_total',
-      help: 'Long polls by outcome: ended (result available), timeout, gone (client disconnected), closed (gateway shut down) or refused (limit reached).',
+      help: 'Long polls by outcome: ended (result available), timeout, gone (client disconnected) or closed (gateway shut down).',
       labelNames: ['outcome'],
       registers,
     }),

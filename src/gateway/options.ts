@@ -47,8 +47,6 @@ export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS
   readonly notifications?: NotificationStore;
   readonly notificationLimits?: Partial<NotificationLimits>;
   readonly logger: Logger;
-  /** Maximum concurrent long polls per client. Default: half of `longPollsMax`, rounded up. */
-  readonly longPollsPerClientMax?: number;
   /** Usage and settings of owners. Without this store, the gateway has no daily quotas and no routes for owners. */
   readonly owners?: OwnerStore;
   readonly authentication: AuthenticationOptions;
@@ -64,6 +62,16 @@ const LIMITS = {
   longPollMaxMs: 30_000,
   /** Maximum concurrent long polls and event streams. Each holds a connection; more clients need more gateways. */
   longPollsMax: 1_000,
+  /** Maximum requests in progress, including long polls and event streams. */
+  requestsMax: 2_048,
+  /** Memory for the bodies of requests and responses. */
+  memoryBytesMax: 256 * 2 ** 20,
+  /** Maximum cached trees of inline leaves. Each takes up to about 100 KiB. */
+  inlineTreesMax: 512,
+  /** Longest wait for a slot or for the lock of a tree. It is below the SDK's default request timeout. */
+  admissionWaitMs: 20_000,
+  /** Time without data after which an upload that has outlasted server.read_timeout is closed. */
+  uploadIdleMs: 10_000,
   /** Interval between runs of the cleanup operations. It is short, so that each run has few rows to delete. */
   maintenanceIntervalMs: 10_000,
 };

@@ -297,7 +297,7 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
         : {}),
     },
   });
-  let text: string | undefined;
+  let text: Buffer | undefined;
   const schema = {
     operationId: 'openapi',
     summary: 'Get the OpenAPI document',
@@ -309,7 +309,11 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
     },
   };
   app.get('/openapi.json', { schema }, async (_request, reply) => {
-    text ??= JSON.stringify(app.swagger());
-    return reply.type('application/json; charset=utf-8').header('cache-control', 'public, max-age=300').send(text);
+    // All responses share one buffer. A string would be copied for each slow reader.
+    text ??= Buffer.from(JSON.stringify(app.swagger()));
+    return reply
+      .type('application/json; charset=utf-8')
+      .header('cache-control', 'public, max-age=300')
+      .send(text as never);
   });
 }

@@ -36,7 +36,7 @@ export interface StoreOptions extends DatabaseOptions {
   /**
    * Maximum connections in the pool. Default 25. Outside the pool, the store uses one connection for notifications. A
    * leader uses two more connections: one for reading ready tasks and one for writing task changes. A gateway uses up
-   * to five more connections for changing trees.
+   * to ten more connections for changing trees.
    */
   readonly maxConnections?: number;
   /** Number of connections kept open when idle. Default 5. */

@@ -51,6 +51,22 @@ async function bodiesOf(...paths: string[]): Promise<string[]> {
     .map((reply) => reply.split('\r\n\r\n')[1] ?? '');
 }
 
+it('an address gets half of the connections that other addresses leave [mutant:gateway-connections]', async (t) => {
+  const small = createHttpServer({ logger: silentLogger, service: 'test', connectionsMax: 8 });
+  t.after(() => small.close());
+  const { port } = await listenHttp(small, { host: '127.0.0.1', port: 0 });
+  const served = async (localAddress: string): Promise<number> => {
+    for (let count = 0; ; count++) {
+      const socket = connect({ port, host: '127.0.0.1', localAddress }).on('error', () => {});
+      t.after(() => socket.destroy());
+      socket.write('GET /livez HTTP/1.1\r\nHost: x\r\n\r\n');
+      if (!(await new Promise((resolve) => socket.once('data', resolve).once('close', () => resolve(false)))))
+        return count;
+    }
+  };
+  assert.deepEqual([await served('127.0.0.2'), await served('127.0.0.3'), await served('127.0.0.4')], [4, 2, 1]);
+});
+
 describe('pipelined requests', () => {
   it('the write timeout does not close a connection while a slow handler is running', async () => {
     assert.deepEqual(await bodiesOf('/now', '/later', '/now'), ['now', 'later', 'now']);

@@ -44,7 +44,7 @@ function knownSeries(): Map<string, readonly string[]> {
     connected: () => true,
   });
   const gateway = createRegistry('gateway');
-  createGatewayMetrics(gateway, none);
+  createGatewayMetrics(gateway, {});
   recordCertificateExpiry(gateway, 'gateway', rootCertificates[0] as string);
   const raft = new Registry();
   createRaftMetrics(raft);

@@ -107,7 +107,7 @@ describe('rate limit', () => {
   const assertOnlyBurstPasses = async (responses: Promise<readonly { status: number }[]>): Promise<void> =>
     assert.equal(passed(await responses), rateLimit['rate_limit.burst']);
 
-  test("requests beyond the burst size get 429 with Retry-After until the client's token bucket refills", (t) =>
+  test("requests beyond the burst size get 429 with Retry-After until the client's token bucket refills [mutant:gateway-request-rate]", (t) =>
     withGateway(rateLimit, async ({ gateway }) => {
       const clock = freezeClock(t);
       const responses = await sendRequests(gateway.url, 12);

@@ -11,7 +11,7 @@ test('runMaintenance counts the failures of an operation and retries it, even if
   const keepAlive = setInterval(() => {}, 1_000);
   t.after(() => clearInterval(keepAlive));
   const stop = new AbortController();
-  const metrics = createGatewayMetrics(new Registry(), () => 0);
+  const metrics = createGatewayMetrics(new Registry(), {});
   let attempts = 0;
   const failing = async () => {
     if (++attempts < 3) throw new Error('injected');

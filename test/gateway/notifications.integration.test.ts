@@ -539,7 +539,7 @@ describe('webhooks', () => {
     assert.ok(last && secret !== rotated.secret && isSignedWith(secret, last) && isSignedWith(rotated.secret, last));
   });
 
-  test("an endpoint that never responds occupies only its owner's share of the requests", async (t) => {
+  test("an endpoint that never responds occupies only its owner's share of the requests [mutant:gateway-webhook-slots]", async (t) => {
     const db = await setUp(t);
     const { alice, bob } = await db.gateway({ concurrency: 8 });
     const [silent, receiver] = [await db.receiver(() => {}), await db.receiver()];

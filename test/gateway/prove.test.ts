@@ -2,9 +2,12 @@ import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { R, toHex } from '../../src/common/index.ts';
 import { parseProveRequest } from '../../src/gateway/tasks/prove-request.ts';
+import type { Submitter } from '../../src/gateway/tasks/submission.ts';
 import type { CircuitVersion } from '../../src/store/index.ts';
 import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 import { get, type JsonResponse, memoryArtifacts, testGateway } from './support.ts';
+
+const submitter = { owner: 'owner', admission: { reserve: (_bytes: number) => {} } } as Submitter;
 
 const artifacts = memoryArtifacts();
 const merkle = (await artifacts.circuits.findVersion(undefined, 'merkle-8')) as CircuitVersion;
@@ -43,7 +46,7 @@ describe('POST /tasks/prove', () => {
   it('the idempotency hash depends on the circuit, inputs and expected signals, but not on the notation of the inputs', async () => {
     const deps = { circuits: { forTask: async () => product }, 'server.body_limit_bytes': 1024 };
     const hashOf = async (body: object) =>
-      toHex((await parseProveRequest({ circuit_id: 'product', ...body }, 'owner', deps)).hash);
+      toHex((await parseProveRequest({ circuit_id: 'product', ...body }, submitter, deps)).hash);
     const bodies = [
       { input },
       { inputs: [input] },

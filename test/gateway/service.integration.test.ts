@@ -202,7 +202,7 @@ describe('metrics', () => {
         text,
         /gateway_http_requests_total\{route="\/api\/v1\/tasks\/merkle",method="POST",status="2xx"\} 2/,
       );
-      assert.match(text, /gateway_long_polls_open 0/);
+      assert.match(text, /gateway_admission_used\{resource="long_polls"\} 0/);
       assert.match(text, /nodejs_eventloop_lag_seconds/);
       assert.match(text, new RegExp(`zkraft_build_info\\{service="gateway",version="${VERSION}"`));
     }));

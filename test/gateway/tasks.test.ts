@@ -178,7 +178,7 @@ describe('task status', () => {
   /** Number of calls of `waitTerminal` that have not returned. */
   let waiters = 0;
   beforeEach(async () => {
-    fixture = await testGateway({ longPollMaxMs: HOUR_MS, longPollsMax: 3, longPollsPerClientMax: 2 });
+    fixture = await testGateway({ longPollMaxMs: HOUR_MS, longPollsMax: 4 });
     const { tasks } = fixture.store;
     const waitTerminal = tasks.waitTerminal.bind(tasks);
     tasks.waitTerminal = (...args) => {
@@ -279,7 +279,7 @@ describe('task status', () => {
     assert.equal((await get(fixture.gateway.url, `/api/v1/tasks/${UNKNOWN_ID}?wait=1h`)).status, 404);
   });
 
-  test('a client at its long-poll limit gets 429 until its open polls return', async () => {
+  test('a client at its long-poll limit gets 429 until its open polls return [mutant:gateway-long-polls]', async () => {
     const waiting = [longPoll(), longPoll()];
     await untilWaiters(2);
     const rejected = await longPoll();

@@ -365,22 +365,22 @@ describe('transition chains', () => {
     assert.deepEqual(provided, ['append', 'update']);
   });
 
-  test('a range has a limit on updates, and a large range is planned alone', async (t) => {
+  test('a range has a limit on updates, and reserves memory for its plan [mutant:gateway-plan-memory]', async (t) => {
     const treeId = await createTree();
     await client.appendLeaves(treeId, [1n]);
     const updates = leavesOf(2_049).map((leaf) => ({ leaf_index: 0, leaf }));
     for (let i = 0; i < 2; i++) await client.updateLeaves(treeId, updates);
     await assert.rejects(prove(treeId, 0, 3), { code: 'chain_too_long', field: 'to_version', message: /4098 updates/ });
 
-    // Send a second request while the first holds its reservation, and then end the first.
-    let concurrent: unknown;
+    // Each plan needs 32 MiB. Send a further request while the earlier ones hold their reservations.
+    const codes: unknown[] = [];
     const interrupt = async (): Promise<never> => {
-      concurrent = await prove(treeId, 0, 1).catch(({ code }) => code);
+      await prove(treeId, 1, 2).catch(({ code }) => codes.push(code));
       throw new ZkraftError('tree_version_not_found', 'removed by the test');
     };
-    t.mock.method(store.trees, 'history', interrupt, { times: 1 });
+    t.mock.method(store.trees, 'history', interrupt, { times: 3 });
     await assert.rejects(prove(treeId, 1, 2), { code: 'tree_version_not_found' });
-    assert.equal(concurrent, 'rate_limited');
+    assert.equal(codes[0], 'rate_limited');
     await finish((await prove(treeId, 0, 1)).task_id);
   });
 

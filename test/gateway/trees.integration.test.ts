@@ -317,7 +317,7 @@ describe('stored trees', () => {
     assert.equal(await read('/t/leaves'), lines(range(4)));
   });
 
-  test('leaf uploads are limited per owner and do not lock the tree, and an interrupted upload changes nothing', async (t) => {
+  test('leaf uploads do not lock the tree, and an interrupted upload changes nothing', async (t) => {
     await createTree();
     const admitted = t.mock.method(store.trees, 'idOf');
     const uploads = range(4).map((i) =>
@@ -326,8 +326,6 @@ describe('stored trees', () => {
         : startUpload('Transfer-Encoding: chunked', '4\r\n8\n9\n\r\n'),
     );
     await eventually(() => assert.equal(admitted.mock.callCount(), 4));
-    assertError(await call('POST', '/t/leaves', '7'), 429, 'rate_limited');
-    assertError(await call('POST', '/t/leaves', '7', { key: await createKey('other') }), 404, 'tree_not_found');
     await ok('POST', '/t/leaves', '1', { via: second });
     await Promise.all(uploads.map((socket) => readText(socket.end())));
     await eventually(() => ok('POST', '/t/leaves', '2'));
@@ -569,7 +567,11 @@ describe('stored trees', () => {
 
   test('a text/plain append may take longer than the read timeout, but gets 408 after the upload timeout', async (t) => {
     await createTree();
-    const generous = await extraGateway(t, { 'server.read_timeout': 300, treeLimits: { uploadTimeoutMs: HOUR_MS } });
+    const generous = await extraGateway(t, {
+      'server.read_timeout': 300,
+      uploadIdleMs: HOUR_MS,
+      treeLimits: { uploadTimeoutMs: HOUR_MS },
+    });
     // On a busy machine the read timeout can expire before the gateway admits the upload, so the attempt is repeated.
     await eventually(async () => {
       const upload = startUpload('Content-Length: 4', '1\n', generous);

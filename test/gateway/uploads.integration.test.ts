@@ -131,7 +131,7 @@ function commonTests(s3: () => S3Options | undefined): void {
     assert.ok(content.equals(await blobs.get(digest)));
   });
 
-  test('the gateway limits concurrent part uploads per owner, and an interrupted part can be sent again', async (t) => {
+  test('the gateway limits concurrent part uploads per owner, and an interrupted part can be sent again [mutant:gateway-upload-parts]', async (t) => {
     const { uploads, serve } = await open(t, s3());
     const { port, call } = await serve();
     const path = `/${(await call('POST', '', file)).upload_id}/parts/0`;

@@ -24,7 +24,7 @@ const READ_MS = 2_000;
 const WRITE_MS = 2_000;
 const RATE = 50;
 const BURST = 300;
-const CONNECTIONS_MAX = 2_024;
+const CONNECTIONS_MAX = 2_000;
 const WAITS_MAX = 100;
 /** Pipelined requests per connection. */
 const CONCURRENCY = 50;
@@ -44,7 +44,7 @@ before(async () => {
     'rate_limit.whitelist': [],
   };
   gateway = await startGatewayFixture({
-    longPollsPerClientMax: WAITS_MAX,
+    longPollsMax: 2 * WAITS_MAX,
     'server.read_timeout': READ_MS,
     'server.write_timeout': WRITE_MS,
     longPollMaxMs: 3_600_000,
@@ -176,6 +176,7 @@ describe('connection floods against the gateway', () => {
     // Use timeouts that never expire during the test, so that the gateway closes a connection only because of its limit
     // on connections per address.
     const gateway = await startGatewayFixture({
+      requestsMax: CONNECTIONS_MAX / 2,
       'server.read_timeout': 3_600_000,
       'server.idle_timeout': 3_600_000,
       'server.write_timeout': 3_600_000,

@@ -1,7 +1,186 @@
 /** Mutants that each remove one bound of the resource tables in SECURITY.md, in the order of the tables. */
 import type { Mutant } from './checkout.ts';
 
-const GATEWAY: readonly Mutant[] = [];
+const GATEWAY: readonly Mutant[] = [
+  {
+    id: 'admission-share',
+    description: 'One owner can take all of a shared resource.',
+    edits: [{ file: 'src/common/admission.ts', find: 'Math.ceil((total - others) / 2)', replace: 'total - others' }],
+  },
+  {
+    id: 'gateway-connections',
+    description: 'One address can take every connection.',
+    edits: [
+      {
+        file: 'src/common/http/connections.ts',
+        find: 'new SharedResource({ total, unit',
+        replace: 'new SharedResource({ total: 4 * total, unit',
+      },
+    ],
+  },
+  {
+    id: 'gateway-request-rate',
+    description: 'The request rate is not limited.',
+    edits: [{ file: 'src/gateway/access.ts', find: 'if (waitMs === 0) return;', replace: 'if (waitMs >= 0) return;' }],
+  },
+  {
+    id: 'gateway-requests',
+    description: 'Requests in progress are not counted.',
+    edits: [
+      { file: 'src/gateway/admission.ts', find: "if (!isDeletion(request)) admission.hold('requests');", replace: '' },
+    ],
+  },
+  {
+    id: 'gateway-body-memory',
+    description: 'A JSON body reserves no memory while it arrives.',
+    edits: [
+      {
+        file: 'src/gateway/admission.ts',
+        find: 'JSON_COPIES * chunk.length + CHUNK_OVERHEAD_BYTES',
+        replace: 'CHUNK_OVERHEAD_BYTES',
+      },
+    ],
+  },
+  {
+    id: 'gateway-value-memory',
+    description: 'Parsed JSON values reserve no memory.',
+    edits: [
+      {
+        file: 'src/gateway/admission.ts',
+        find: 'const JSON_VALUE_BYTES = 64;',
+        replace: 'const JSON_VALUE_BYTES = 0;',
+      },
+    ],
+  },
+  {
+    id: 'gateway-leaf-memory',
+    description: 'Appended leaves reserve no memory.',
+    edits: [{ file: 'src/gateway/trees/uploads.ts', find: 'texts.length * LEAF_BYTES', replace: '0 * LEAF_BYTES' }],
+  },
+  {
+    id: 'gateway-item-memory',
+    description: 'The paths of a batch reserve no memory.',
+    edits: [
+      { file: 'src/gateway/tasks/merkle-request.ts', find: 'selection.length * ITEM_BYTES', replace: '0 * ITEM_BYTES' },
+    ],
+  },
+  {
+    id: 'gateway-plan-memory',
+    description: 'The plan of a transition chain reserves no memory.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/transitions.ts',
+        find: 'Math.min(bytes, PLAN_BYTES_MAX)',
+        replace: 'Math.min(0, bytes, PLAN_BYTES_MAX)',
+      },
+    ],
+  },
+  {
+    id: 'gateway-response-memory',
+    description: 'An unread response reserves no memory.',
+    edits: [
+      { file: 'src/gateway/admission.ts', find: 'admission.reserve(2 * bytes)', replace: 'admission.reserve(0)' },
+    ],
+  },
+  {
+    id: 'gateway-download-memory',
+    description: 'A download reserves no memory.',
+    edits: [
+      {
+        file: 'src/gateway/admission.ts',
+        find: 'const DOWNLOAD_BYTES = MIB;',
+        replace: 'const DOWNLOAD_BYTES = 0 * MIB;',
+      },
+    ],
+  },
+  {
+    id: 'gateway-upload-idle',
+    description: 'A stalled upload stays open until its deadline.',
+    edits: [
+      {
+        file: 'src/common/http/error-response.ts',
+        find: 'isStalled || leftMs <= idleMs',
+        replace: 'isStalled && leftMs <= idleMs',
+      },
+    ],
+  },
+  {
+    id: 'gateway-parse-turns',
+    description: 'Large bodies are parsed back to back.',
+    edits: [
+      {
+        file: 'src/gateway/admission.ts',
+        find: 'bytes > SMALL_BYTES ? await admission.parse(parse) : parse()',
+        replace: 'parse()',
+      },
+    ],
+  },
+  {
+    id: 'gateway-handler-slots',
+    description: 'One owner can use every database connection.',
+    edits: [
+      { file: 'src/gateway/admission.ts', find: "total: limits['database.max_open_conns']", replace: 'total: 1_000' },
+    ],
+  },
+  {
+    id: 'gateway-tree-writes',
+    description: 'One owner can use every tree-write connection.',
+    edits: [
+      { file: 'src/gateway/admission.ts', find: 'total: TREE_WRITERS_MAX', replace: 'total: 100 * TREE_WRITERS_MAX' },
+    ],
+  },
+  {
+    id: 'gateway-tree-lock',
+    description: 'A write keeps its slot while it waits for the lock of a tree.',
+    edits: [
+      { file: 'src/store/trees/index.ts', find: 'const LOCK_WAIT_MS = 250;', replace: 'const LOCK_WAIT_MS = 0;' },
+    ],
+  },
+  {
+    id: 'gateway-deletions',
+    description: 'Deletions count against the bounds of other requests.',
+    edits: [
+      { file: 'src/gateway/admission.ts', find: 'if (!isDeletion(request)) admission.hold', replace: 'admission.hold' },
+    ],
+  },
+  {
+    id: 'gateway-long-polls',
+    description: 'Long polls are not counted.',
+    edits: [{ file: 'src/gateway/tasks/long-polls.ts', find: "request.admission.hold('long_polls');", replace: '' }],
+  },
+  {
+    id: 'gateway-event-streams',
+    description: 'An owner can open any number of event streams.',
+    edits: [
+      {
+        file: 'src/gateway/notifications/event-routes.ts',
+        find: "request.admission.hold('event_streams');",
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'gateway-upload-parts',
+    description: 'An owner can upload any number of parts at once.',
+    edits: [{ file: 'src/gateway/circuits/upload-routes.ts', find: "admission.hold('upload_parts');", replace: '' }],
+  },
+  {
+    id: 'gateway-inline-trees',
+    description: 'An owner can cache any number of inline trees.',
+    edits: [{ file: 'src/gateway/admission.ts', find: 'total: limits.inlineTreesMax', replace: 'total: 1_000_000' }],
+  },
+  {
+    id: 'gateway-webhook-slots',
+    description: 'One owner can use every webhook request.',
+    edits: [
+      {
+        file: 'src/gateway/notifications/webhook-dispatcher.ts',
+        find: 'const OWNER_SHARE = 1 / 4;',
+        replace: 'const OWNER_SHARE = 1;',
+      },
+    ],
+  },
+];
 
 // Validators check the files of registered circuits.
 const VALIDATOR: readonly Mutant[] = [

@@ -2,6 +2,7 @@
 
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
+import { SharedResource } from '../admission.ts';
 import type { Logger } from '../logging/index.ts';
 import { addressKey } from '../network.ts';
 
@@ -9,29 +10,23 @@ import { addressKey } from '../network.ts';
 const WARN_INTERVAL_MS = 10_000;
 
 /**
- * Closes a new connection immediately if its IPv4 address or IPv6 /64 prefix already has `max` open connections.
+ * Closes a new connection immediately if its IPv4 address or IPv6 /64 prefix already has its share of `total`.
  *
  * An idle connection costs an attacker almost nothing and lasts until the request timeout, so without this limit one
  * client could use up the server's connection limit.
  */
-export function limitConnectionsPerAddress(server: Server, max: number, logger: Logger): void {
-  const open = new Map<string, number>();
+export function limitConnectionsPerAddress(server: Server, total: number, logger: Logger): void {
+  const connections = new SharedResource({ total, unit: 'connections' });
   const warn = throttledWarning(logger, 'per-address connection limit reached; rejecting new connections');
-  const reject = (socket: Socket, address: string): void => {
-    socket.destroy();
-    warn({ address, open: max });
-  };
   server.prependListener('connection', (socket: Socket) => {
     if (socket.remoteAddress === undefined) return;
     const address = addressKey(socket.remoteAddress);
-    const count = open.get(address) ?? 0;
-    if (count >= max) return reject(socket, address);
-    open.set(address, count + 1);
-    socket.once('close', () => {
-      const left = (open.get(address) ?? 1) - 1;
-      if (left === 0) open.delete(address);
-      else open.set(address, left);
-    });
+    if (connections.hasRoom(address)) {
+      socket.once('close', connections.acquire(address).release);
+      return;
+    }
+    socket.destroy();
+    warn({ address, open: connections.used });
   });
 }
 

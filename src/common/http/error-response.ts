@@ -46,7 +46,7 @@ export function codedError(thrown: unknown, bodyLimitBytes: number): ZkraftError
   if (Array.isArray(framework.validation)) return validationError(framework.validation);
   switch (framework.code) {
     case 'FST_ERR_CTP_BODY_TOO_LARGE':
-      return new ZkraftError('body_too_large', `the request body is larger than the limit of ${bodyLimitBytes} bytes`);
+      return bodyTooLarge(bodyLimitBytes);
     case 'FST_ERR_CTP_EMPTY_JSON_BODY':
       return new ZkraftError('invalid_json', 'the request body is empty; send a JSON object');
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
@@ -76,6 +76,9 @@ export function codedError(thrown: unknown, bodyLimitBytes: number): ZkraftError
   }
   return internalError(thrown);
 }
+
+export const bodyTooLarge = (limitBytes: number): ZkraftError =>
+  new ZkraftError('body_too_large', `the request body is larger than the limit of ${limitBytes} bytes`);
 
 const internalError = (cause: unknown): ZkraftError =>
   new ZkraftError('internal', 'internal error; search the server log for the request ID', { cause });
@@ -143,11 +146,39 @@ const REASONS: Readonly<Record<string, readonly [ErrorCode, string]>> = {
   ],
 };
 
-const extendedReads = new WeakMap<Socket, { readonly request: IncomingMessage; readonly deadlineMs: number }>();
+interface ExtendedRead {
+  readonly request: IncomingMessage;
+  readonly deadlineMs: number;
+  readonly idleMs: number;
+}
 
-/** Allows `timeoutMs` from now to receive the rest of `request`, even if the server's read timeout expires earlier. */
-export function extendReadTimeout(request: IncomingMessage, timeoutMs: number): void {
-  extendedReads.set(request.socket, { request, deadlineMs: performance.now() + Math.min(timeoutMs, 2 ** 31 - 1) });
+const extendedReads = new WeakMap<Socket, ExtendedRead>();
+
+/**
+ * Allows `timeoutMs` from now to receive the rest of `request`, even if the server's read timeout expires earlier. Once
+ * the read timeout has expired, the client must send data in every period of `idleMs`.
+ */
+export function extendReadTimeout(request: IncomingMessage, timeoutMs: number, idleMs: number): void {
+  extendedReads.set(request.socket, { request, deadlineMs: performance.now() + timeoutMs, idleMs });
+}
+
+/** Calls `expire` if the request is still incomplete at its deadline, or if its client stalls. */
+function watchRead({ request, deadlineMs, idleMs }: ExtendedRead, expire: () => void): void {
+  let timer: NodeJS.Timeout;
+  const watch = (): void => {
+    const { bytesRead } = request.socket;
+    const leftMs = deadlineMs - performance.now();
+    const check = (): void => {
+      if (request.complete) return;
+      // Unread data means that the server is slow, not the client.
+      const isStalled = request.socket.bytesRead === bytesRead && request.readableLength === 0;
+      if (isStalled || leftMs <= idleMs) expire();
+      else watch();
+    };
+    timer = setTimeout(check, Math.max(0, Math.min(leftMs, idleMs))).unref();
+  };
+  watch();
+  request.once('close', () => clearTimeout(timer));
 }
 
 /**
@@ -159,13 +190,7 @@ export function handleSocketError(error: { readonly code?: string }, socket: Soc
   extendedReads.delete(socket);
   if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT' && extended?.request.complete === false) {
     // Node.js reports the timeout of a request only once, so a timer enforces the extended deadline.
-    const timer = setTimeout(
-      () => {
-        if (!extended.request.complete) handleSocketError(error, socket, logger);
-      },
-      Math.max(0, extended.deadlineMs - performance.now()),
-    ).unref();
-    extended.request.once('close', () => clearTimeout(timer));
+    watchRead(extended, () => handleSocketError(error, socket, logger));
     return;
   }
   // No response can be sent after a TLS error, so just close the connection.

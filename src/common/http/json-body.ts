@@ -18,13 +18,13 @@ export interface JsonLimits {
   readonly valuesMax: number;
 }
 
-const DEFAULT_LIMITS: JsonLimits = { keysMax: 256, valuesMax: 50_000 };
+export const DEFAULT_JSON_LIMITS: JsonLimits = { keysMax: 256, valuesMax: 50_000 };
 
 /**
  * Parses a request body. Throws `invalid_json` for bad encoding or syntax, and `invalid_request` for a duplicate key, a
  * forbidden key or an exceeded limit.
  */
-export function parseJsonBody(bytes: Uint8Array, depthMax: number, limits = DEFAULT_LIMITS): unknown {
+export function parseJsonBody(bytes: Uint8Array, depthMax: number, limits = DEFAULT_JSON_LIMITS): unknown {
   if (bytes.length === 0) throw new ZkraftError('invalid_json', 'the request body is empty; send a JSON object');
   let text: string;
   try {

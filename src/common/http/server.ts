@@ -82,7 +82,7 @@ export interface HttpServerOptions {
   /** Maximum idle time between requests on a connection. */
   readonly keepAliveTimeoutMs?: number;
   /**
-   * Maximum number of open connections. One client address may use at most half of this limit, rounded up. The
+   * Maximum number of open connections. One client address may use half of what the others leave. The
    * per-address limit is disabled if `trustProxy` is set, because a proxy serves many clients.
    */
   readonly connectionsMax?: number;
@@ -138,10 +138,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   app.server.maxConnections = connectionsMax;
   logDroppedConnections(app.server, connectionsMax, options.logger);
   const endConnections = trackConnections(app.server);
-  if (!options.trustProxy?.length) {
-    const perAddress = Math.ceil(connectionsMax / 2);
-    limitConnectionsPerAddress(app.server, perAddress, options.logger);
-  }
+  if (!options.trustProxy?.length) limitConnectionsPerAddress(app.server, connectionsMax, options.logger);
   limitPipelining(app.server as Server);
   // For an unsupported Expect header, Node.js sends 417 with an empty body by default. Let `addRequestChecks` send a
   // JSON error response instead.
@@ -259,26 +256,23 @@ function drain(raw: IncomingMessage, reply: FastifyReply, bytesMax: number): voi
 
 function addJsonParser(app: HttpServer): void {
   app.removeAllContentTypeParsers();
-  app.addContentTypeParser('application/json', { parseAs: 'buffer' }, (request, body, done) => {
-    const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(request.headers['content-type'] ?? '')?.[1];
-    const encoding = request.headers['content-encoding'];
-    // Accept an empty body on a route that expects none, because some clients send Content-Type with every POST.
-    if (body.length === 0 && request.routeOptions.schema?.body === undefined) {
-      done(null, undefined);
-      return;
-    }
-    try {
-      if ((charset ?? 'utf-8').toLowerCase() !== 'utf-8' || (encoding ?? 'identity') !== 'identity') {
-        throw new ZkraftError(
-          'unsupported_media_type',
-          'unsupported charset or Content-Encoding; send the body as uncompressed application/json in UTF-8',
-        );
-      }
-      done(null, parseJsonBody(body as Buffer, JSON_DEPTH_MAX, request.routeOptions.config.jsonLimits));
-    } catch (thrown) {
-      done(thrown as Error);
-    }
-  });
+  app.addContentTypeParser('application/json', { parseAs: 'buffer' }, async (request: FastifyRequest, body: Buffer) =>
+    parseJsonRequest(request, body),
+  );
+}
+
+/** Parses the complete body of a request whose type is application/json. Throws a `ZkraftError` if it is invalid. */
+export function parseJsonRequest({ headers, routeOptions }: FastifyRequest, body: Uint8Array): unknown {
+  // Accept an empty body on a route that expects none, because some clients send Content-Type with every POST.
+  if (body.length === 0 && routeOptions.schema?.body === undefined) return undefined;
+  const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(headers['content-type'] ?? '')?.[1];
+  if ((charset ?? 'utf-8').toLowerCase() !== 'utf-8' || (headers['content-encoding'] ?? 'identity') !== 'identity') {
+    throw new ZkraftError(
+      'unsupported_media_type',
+      'unsupported charset or Content-Encoding; send the body as uncompressed application/json in UTF-8',
+    );
+  }
+  return parseJsonBody(body, JSON_DEPTH_MAX, routeOptions.config.jsonLimits);
 }
 
 function setHeaders(reply: { header(name: string, value: string): unknown }, requestId: string): void {

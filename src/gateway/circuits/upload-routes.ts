@@ -1,23 +1,23 @@
 /** Routes under /api/v1/uploads. Parts are streamed to the store, so any gateway can receive any part. */
-import type { IncomingMessage } from 'node:http';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody, successResponse } from '../../api/common.ts';
 import * as schemas from '../../api/uploads.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { UPLOAD_PART_BYTES, type UploadStore } from '../../store/index.ts';
+import { bodyOf } from '../admission.ts';
 
 /** Time to receive one 8 MiB part, unless server.read_timeout is longer. It allows for a link of 28 kB/s. */
 const PART_TIMEOUT_MS = 300_000;
 
-/** Maximum parts in progress on one gateway. Each part uses at most one pooled database connection at a time. */
-const PARTS_MAX = 16;
-const OWNER_PARTS_MAX = 4;
-
 const config = { scope: 'circuits' } as const;
 const common = { tags: ['circuits'], querystring: noQuery };
 
-export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings: Settings): void {
+export function addUploadRoutes(
+  api: HttpServer,
+  uploads: UploadStore,
+  settings: Settings & { readonly uploadIdleMs: number },
+): void {
   api.post(
     '/uploads',
     {
@@ -47,7 +47,6 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings:
   );
 
   api.register(async (scope) => {
-    const running = new Set<{ readonly owner: string }>();
     // The parser leaves the body unread, so that the handler can stream it.
     scope.removeAllContentTypeParsers();
     scope.addContentTypeParser('*', async () => '');
@@ -60,7 +59,7 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings:
           operationId: 'uploadPart',
           summary: 'Send one part of an upload',
           description:
-            `Parts can be sent in any order and to any gateway, up to ${OWNER_PARTS_MAX} at a time. Content-Length is required. ` +
+            'Parts can be sent in any order and to any gateway, up to 4 at a time. Content-Length is required. ' +
             'Sending a stored part again has no effect. Requires the circuits scope.',
           params: schemas.partParams,
           body: schemas.partBody,
@@ -71,31 +70,21 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings:
         },
       },
       async (request) => {
-        const { owner, params, headers, raw } = request;
+        const { owner, params, headers, raw, admission } = request;
         const isBinary = /^application\/octet-stream\s*(;|$)/i.test(headers['content-type'] ?? '');
         if (!isBinary || (headers['content-encoding'] ?? 'identity') !== 'identity') {
           throw new ZkraftError('unsupported_media_type', 'send the part as uncompressed application/octet-stream');
         }
-        if ([...running].filter((other) => other.owner === owner).length >= OWNER_PARTS_MAX) {
-          const message = `${OWNER_PARTS_MAX} of your parts are already being uploaded; retry after one of them finishes`;
-          throw new ZkraftError('rate_limited', message);
-        }
-        if (running.size >= PARTS_MAX) {
-          throw new ZkraftError('overloaded', 'too many uploads are in progress on this gateway; retry later');
-        }
-        extendReadTimeout(raw, PART_TIMEOUT_MS);
-        running.add(request);
-        try {
-          await uploads.writePart(
-            owner,
-            params.id,
-            Number(params.part),
-            Number(headers['content-length']),
-            bodyOf(raw),
-          );
-        } finally {
-          running.delete(request);
-        }
+        admission.hold('upload_parts');
+        admission.leaveSlot();
+        extendReadTimeout(raw, PART_TIMEOUT_MS, settings.uploadIdleMs);
+        await uploads.writePart(
+          owner,
+          params.id,
+          Number(params.part),
+          Number(headers['content-length']),
+          bodyOf(request),
+        );
         return successBody(request, {});
       },
     );
@@ -119,13 +108,4 @@ export function addUploadRoutes(api: HttpServer, uploads: UploadStore, settings:
       return successBody(request, {});
     },
   );
-}
-
-async function* bodyOf(request: IncomingMessage): AsyncGenerator<Uint8Array> {
-  try {
-    // Keep the connection open if the store fails, so that the client receives the error response.
-    yield* request.iterator({ destroyOnReturn: false });
-  } catch {
-    throw new ZkraftError('invalid_request', 'the connection closed before the part was complete; send the part again');
-  }
 }

@@ -15,16 +15,12 @@ import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { EVENT_TYPES, type EventStore, type OwnerEvent } from '../../store/index.ts';
 import type { Authenticator } from '../authentication.ts';
-import type { GatewayMetrics } from '../metrics.ts';
-import { LongPolls } from '../tasks/long-polls.ts';
 import { Wakeup } from '../wakeup.ts';
 
 const PAGE_EVENTS = 200;
 /** Minimum interval between two reads of a stream. The interval limits the database load of a client's streams. */
 const READ_INTERVAL_MS = 100;
 const HEARTBEAT_MS = 10_000;
-/** Maximum streams per client on one gateway. Each stream of an owner queries the database for the same events. */
-const CLIENT_STREAMS_MAX = 64;
 
 const schema = {
   operationId: 'streamEvents',
@@ -46,14 +42,10 @@ const schema = {
 export interface EventRouteOptions extends Pick<Settings, 'server.write_timeout'> {
   readonly events: EventStore;
   readonly authenticator: Authenticator;
-  /** The gateway's limit on waiting requests, which streams share with long polls. */
-  readonly longPolls: LongPolls;
-  readonly metrics: GatewayMetrics;
 }
 
 export function addEventRoutes(api: HttpServer, options: EventRouteOptions): void {
-  const { events, authenticator, longPolls, metrics } = options;
-  const perClient = new LongPolls({ max: Number.POSITIVE_INFINITY, perClientMax: CLIENT_STREAMS_MAX });
+  const { events, authenticator } = options;
   // The server closes a connection on which it has written nothing for the write timeout.
   const heartbeatMs = Math.min(HEARTBEAT_MS, options['server.write_timeout'] / 3);
 
@@ -69,7 +61,9 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
       }
       let page: OwnerEvent[] = [];
       try {
-        const read = await events.read(request.owner, position, PAGE_EVENTS);
+        const read = await request.admission.inSlot('handlers', () =>
+          events.read(request.owner, position, PAGE_EVENTS),
+        );
         if ((await authenticator.authenticate(request.headers.authorization, () => {})) === undefined) return;
         page = read;
       } catch (thrown) {
@@ -86,9 +80,10 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
 
   api.get('/events', { config: { scope: 'read' }, schema, exposeHeadRoute: false }, async (request, reply) => {
     const { owner, query, headers } = request;
+    request.admission.hold('event_streams');
+    request.admission.hold('long_polls');
     const cleanups: (() => void)[] = [];
     try {
-      for (const limit of [perClient, longPolls]) cleanups.push(acquire(limit, request.client));
       const resumed = headers['last-event-id'] ?? query.after;
       if (resumed !== undefined) await events.read(owner, resumed, 0);
       const start = resumed ?? (await events.head(owner));
@@ -101,11 +96,7 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
       if (socket.destroyed || api.closing.aborted) onStop();
       const wakeup = new Wakeup(stop.signal);
       const body = new PassThrough();
-      metrics.eventStreams.inc();
-      cleanups.push(
-        () => metrics.eventStreams.dec(),
-        () => api.closing.removeEventListener('abort', onStop),
-      );
+      cleanups.push(() => api.closing.removeEventListener('abort', onStop));
       cleanups.push(events.watch(owner, wakeup.wake));
       // A response that waits behind a pipelined one is not closed with its socket.
       socket.once('close', () => body.destroy());
@@ -123,14 +114,3 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
 
 const message = (name: string, id: string, data: object): string =>
   `event: ${name}\nid: ${id}\ndata: ${JSON.stringify(data)}\n\n`;
-
-function acquire(limit: LongPolls, client: string): () => void {
-  try {
-    return limit.acquire(client);
-  } catch (thrown) {
-    throw new ZkraftError(
-      ZkraftError.from(thrown).code,
-      `too many event streams and long polls are open (at most ${CLIENT_STREAMS_MAX} streams per client); close one or retry later`,
-    );
-  }
-}

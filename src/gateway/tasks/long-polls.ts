@@ -1,95 +1,31 @@
-/**
- * Long polling: holds a request open until a task finishes, a batch result arrives or the wait times out. The number of
- * open long polls is limited, both in total and per client.
- */
+/** Long polling: holds a request open until a task finishes, a batch result arrives or the wait times out. */
 
 import type { FastifyRequest } from 'fastify';
-import { ZkraftError } from '../../common/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 
-export interface LongPollLimits {
-  readonly max: number;
-  readonly perClientMax: number;
-}
-
-export class LongPolls {
-  readonly #limits: LongPollLimits;
-  readonly #byClient = new Map<string, number>();
-  #open = 0;
-
-  constructor(limits: LongPollLimits) {
-    this.#limits = limits;
-  }
-
-  get open(): number {
-    return this.#open;
-  }
-
-  /**
-   * Counts a new long poll against the limits and returns an idempotent function that the caller must call when the
-   * long poll ends. Throws `rate_limited` at the per-client limit and `overloaded` at the global limit.
-   */
-  acquire(client: string): () => void {
-    const clientCount = this.#byClient.get(client) ?? 0;
-    if (clientCount >= this.#limits.perClientMax) {
-      throw new ZkraftError(
-        'rate_limited',
-        `you have reached the limit of ${clientCount} concurrent long polls; retry later or omit the wait parameter`,
-        { field: 'wait' },
-      );
-    }
-    if (this.#open >= this.#limits.max) {
-      throw new ZkraftError(
-        'overloaded',
-        `the gateway has too many open long polls (limit ${this.#limits.max}); retry later or omit the wait parameter`,
-        {
-          field: 'wait',
-        },
-      );
-    }
-    this.#open += 1;
-    this.#byClient.set(client, clientCount + 1);
-    let isReleased = false;
-    return () => {
-      if (isReleased) return;
-      isReleased = true;
-      this.#open -= 1;
-      const remaining = (this.#byClient.get(client) ?? 1) - 1;
-      if (remaining === 0) this.#byClient.delete(client);
-      else this.#byClient.set(client, remaining);
-    };
-  }
-}
-
 export interface LongPollDependencies {
-  readonly longPolls: LongPolls;
   readonly metrics: GatewayMetrics;
 }
 
 /**
- * Runs `wait`, subject to the limits on open long polls, and returns its result. If the client disconnects or the
+ * Runs `wait` as one of the client's long polls, outside its slot, and returns its result. If the client disconnects or the
  * server shuts down, aborts the wait and falls back to `current`, the state that the caller read before waiting.
  */
 export async function longPoll<T>(
   request: FastifyRequest,
-  { longPolls, metrics }: LongPollDependencies,
+  { metrics }: LongPollDependencies,
   current: T,
   wait: (signal: AbortSignal) => Promise<T>,
   isDone: (value: T) => boolean,
 ): Promise<T> {
-  let release: () => void;
-  try {
-    release = longPolls.acquire(request.client);
-  } catch (thrown) {
-    metrics.longPolls.inc({ outcome: 'refused' });
-    throw thrown;
-  }
+  request.admission.hold('long_polls');
+  request.admission.leaveSlot();
   const { closing } = request.server;
   const { socket } = request.raw;
   const stop = new AbortController();
   const onStop = (): void => stop.abort();
-  // Disable Node's listener leak warning: pipelined requests each add a listener to the same socket, and `longPolls`
-  // already limits the number of such requests.
+  // Disable Node's listener leak warning: pipelined requests each add a listener to the same socket, and the number
+  // of such requests is already limited.
   socket.setMaxListeners(0);
   socket.once('close', onStop);
   closing.addEventListener('abort', onStop, { once: true });
@@ -109,6 +45,5 @@ export async function longPoll<T>(
   } finally {
     socket.removeListener('close', onStop);
     closing.removeEventListener('abort', onStop);
-    release();
   }
 }

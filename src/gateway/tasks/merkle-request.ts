@@ -6,7 +6,6 @@
  * private, so errors name the field but never its value.
  */
 
-import { LRUCache } from 'lru-cache';
 import type { MerkleBody } from '../../api/submissions.ts';
 import {
   type ErrorCode,
@@ -23,8 +22,9 @@ import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type TreeHasher
 import type { MerklePath } from '../../prover/types.ts';
 import type { TreeReference, TreeStore } from '../../store/index.ts';
 import { merkleTask } from '../../tasks/index.ts';
+import type { Resources } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
-import { contentOf, type TaskRequest } from './submission.ts';
+import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
 export const MERKLE_ERRORS: readonly ErrorCode[] = [
@@ -44,7 +44,12 @@ export interface MerkleDependencies extends Pick<Settings, 'zkp.merkle_tree_dept
   readonly circuits: Circuits;
   readonly trees: Pick<TreeStore, 'paths'>;
   readonly hasher: TreeHasher;
+  readonly resources: Pick<Resources, 'inline_trees'>;
 }
+
+/** Memory for one selected leaf: the pages of its path, the path and the task. */
+const ITEM_BYTES = 16 * 1024;
+const INLINE_TREE_TTL_MS = 30_000;
 
 interface SelectedLeaf {
   readonly leafIndex: number;
@@ -66,16 +71,17 @@ export class MerkleRequests {
    * Trees built from `leaves`. The trees are cached because clients often submit several tasks for one tree. Entries
    * expire quickly, because they hold private leaves. Caching the promise lets concurrent requests share one build.
    */
-  readonly #inlineTrees = new LRUCache<string, Promise<MerkleTree>>({ max: 256, ttl: 30_000, ttlAutopurge: true });
+  readonly #inlineTrees = new Map<string, Promise<MerkleTree>>();
 
   constructor(deps: MerkleDependencies) {
     this.#deps = deps;
   }
 
   /** Validates a body that matches `merkleBody`. A list of leaf indices or items is a batch, even if its length is 1. */
-  parse(body: MerkleBody, owner: string): TaskRequest {
+  parse(body: MerkleBody, { owner, admission }: Submitter): TaskRequest {
     checkCombination(body);
     const selection = readSelection(body);
+    admission.reserve(selection.length * ITEM_BYTES);
     const isBatch = body.items !== undefined || body.leaf_indices !== undefined;
     const source = this.#source(body, owner, selection);
     const selected = selection.map(({ leafIndex, externalHash }) => [leafIndex, externalHash.toString(16)]);
@@ -121,19 +127,28 @@ export class MerkleRequests {
         const circuit = await this.#circuit(depth, body);
         // The cache key includes the owner. Otherwise, a fast response would reveal that another owner had submitted
         // the same leaves.
-        const tree = await this.#inlineTree(JSON.stringify([owner, identity]), leaves, depth);
+        const tree = await this.#inlineTree(owner, JSON.stringify([owner, identity]), leaves, depth);
         return { circuit, paths: selection.map(({ leafIndex }) => tree.path(leafIndex)) };
       },
     };
   }
 
-  #inlineTree(key: string, leaves: readonly bigint[], depth: number): Promise<MerkleTree> {
-    let tree = this.#inlineTrees.get(key);
-    if (tree === undefined) {
-      tree = MerkleTree.build({ leaves, depth, hasher: this.#deps.hasher });
-      this.#inlineTrees.set(key, tree);
-      tree.catch(() => this.#inlineTrees.delete(key));
-    }
+  /** Builds a tree or finds it in the cache. An owner at its share of the cache is served without caching. */
+  #inlineTree(owner: string, key: string, leaves: readonly bigint[], depth: number): Promise<MerkleTree> {
+    const cached = this.#inlineTrees.get(key);
+    if (cached) return cached;
+    const tree = MerkleTree.build({ leaves, depth, hasher: this.#deps.hasher });
+    const { inline_trees: entries } = this.#deps.resources;
+    if (!entries.hasRoom(owner)) return tree;
+    const entry = entries.acquire(owner);
+    const evict = (): void => {
+      clearTimeout(timer);
+      entry.release();
+      if (this.#inlineTrees.get(key) === tree) this.#inlineTrees.delete(key);
+    };
+    const timer = setTimeout(evict, INLINE_TREE_TTL_MS).unref();
+    this.#inlineTrees.set(key, tree);
+    tree.catch(evict);
     return tree;
   }
 

@@ -15,7 +15,7 @@ import { merkleCircuitDepth, transitionCircuit } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import { circuitTask, type ExpectedSignals, encodeSignals } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
-import { contentOf, type TaskRequest } from './submission.ts';
+import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to requests for registered circuits. */
 export const PROVE_ERRORS: readonly ErrorCode[] = ['invalid_input', 'public_signals_mismatch'];
@@ -36,6 +36,8 @@ export const JSON_EXPANSION = 3;
  * field of a circom bus repeats the name of the bus.
  */
 const BATCH_BYTES_MAX = 16 * 1024 * 1024;
+/** Copies of the encoded signals that can exist at once: the records, the task's input and its ciphertext. */
+const ENCODED_COPIES = 3;
 /** Time after which the conversion of a batch yields to the event loop. */
 const TURN_MS = 5;
 
@@ -44,7 +46,11 @@ export interface ProveDependencies extends Pick<Settings, 'server.body_limit_byt
 }
 
 /** Validates a body that matches `proveBody`. A list of inputs is a batch, even if its length is 1. */
-export async function parseProveRequest(body: ProveBody, owner: string, deps: ProveDependencies): Promise<TaskRequest> {
+export async function parseProveRequest(
+  body: ProveBody,
+  { owner, admission }: Submitter,
+  deps: ProveDependencies,
+): Promise<TaskRequest> {
   const isBatch = body.inputs !== undefined;
   if (isBatch === (body.input !== undefined)) {
     throw requestError('input', 'send exactly one of input (for one proof) and inputs (for a batch)');
@@ -65,6 +71,7 @@ export async function parseProveRequest(body: ProveBody, owner: string, deps: Pr
     if (bytes > BATCH_BYTES_MAX) {
       throw requestError('inputs', `the encoded inputs exceed ${BATCH_BYTES_MAX} bytes; split the batch`);
     }
+    admission.reserve(ENCODED_COPIES * encoded.length);
     hash.update(JSON.stringify([encoded.length, expected?.map(String)])).update(encoded);
     return { signals, expected };
   });

@@ -101,7 +101,7 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       },
       ...submitHooks(deps),
     },
-    async (request, reply) => await accept(requests.parse(request.body, request.owner), request, reply, deps),
+    async (request, reply) => await accept(requests.parse(request.body, request), request, reply, deps),
   );
 }
 
@@ -130,8 +130,7 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       },
       ...submitHooks(deps),
     },
-    async (request, reply) =>
-      await accept(await parseProveRequest(request.body, request.owner, deps), request, reply, deps),
+    async (request, reply) => await accept(await parseProveRequest(request.body, request, deps), request, reply, deps),
   );
 }
 
@@ -159,8 +158,7 @@ function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void 
       },
       ...submitHooks(deps),
     },
-    async (request, reply) =>
-      await accept(deps.transitions.parse(request.body, request.owner, request.raw.socket), request, reply, deps),
+    async (request, reply) => await accept(deps.transitions.parse(request.body, request), request, reply, deps),
   );
 }
 
@@ -190,7 +188,7 @@ async function accept(
     ...(request.keyId === undefined ? {} : { keyId: request.keyId }),
     ...(key === undefined ? {} : { idempotencyKey: key }),
   };
-  const { row, created } = await submit(parsed, options, deps);
+  const { row, created } = await submit(parsed, options, deps, request.admission);
   const fields = { task_id: row.id, circuit_id: row.circuitId, created, owner: row.owner };
   request.log.info('size' in row ? { ...fields, items: row.size } : fields, 'task submitted');
   reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${row.id}`);
@@ -314,15 +312,19 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       const after = request.query.after === undefined ? -1 : Number(request.query.after);
       const limit = Number(request.query.limit);
       const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
-      const read = (ms: number, signal?: AbortSignal): Promise<ResultsPage | undefined> =>
-        deps.batches.batchResults(request.owner, id, { after, limit, waitMs: ms }, signal);
+      const read = () => deps.batches.batchResults(request.owner, id, { after, limit, waitMs: 0 });
       const isReady = (page: ResultsPage | undefined): boolean =>
         page === undefined || page.items.length > 0 || after >= page.size - 1;
-      const current = await read(0);
-      const page =
-        waitMs === 0 || isReady(current)
-          ? current
-          : await longPoll(request, deps, current, (signal) => read(waitMs, signal), isReady);
+      let page = await read();
+      if (waitMs > 0 && !isReady(page)) {
+        // Many polls can wake at once, so each waits for one item and then reads its page in a slot.
+        const wait = (signal: AbortSignal) =>
+          deps.batches.batchResults(request.owner, id, { after, limit: 1, waitMs }, signal);
+        if (isReady(await longPoll(request, deps, page, wait, isReady))) {
+          await request.admission.enterSlot();
+          page = await read();
+        }
+      }
       if (page === undefined) throw batchNotFound();
       let leaves = 0;
       const items = page.items.filter(({ link }) => {

@@ -1,5 +1,6 @@
 /** Stores a submission of any task kind, applying idempotency keys, deduplication and the pending task limit. */
 import { createHash } from 'node:crypto';
+import type { FastifyRequest } from 'fastify';
 import { invariant, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import type {
@@ -12,6 +13,7 @@ import type {
   TaskStore,
 } from '../../store/index.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
+import type { RequestAdmission } from '../admission.ts';
 import type { Backlog } from './backlog.ts';
 
 /** A request that has passed every check that does not depend on stored data. */
@@ -24,6 +26,9 @@ export interface TaskRequest {
    */
   resolve(): Promise<ResolvedRequest>;
 }
+
+/** The parts of an HTTP request that the parsers of submissions use. */
+export type Submitter = Pick<FastifyRequest, 'owner' | 'admission' | 'socket'>;
 
 export interface ResolvedRequest extends Pick<Submission, 'group' | 'tree'> {
   readonly circuit: Pick<PinnedCircuit, 'circuitId' | 'digest'>;
@@ -73,6 +78,7 @@ export async function submit(
   request: TaskRequest,
   options: SubmitOptions,
   deps: SubmissionDependencies,
+  admission: RequestAdmission,
 ): Promise<Accepted> {
   const { tasks, batches, backlog } = deps;
 
@@ -106,6 +112,8 @@ export async function submit(
     } catch (error) {
       return await existingOrThrow(error, () => tasks.findSameTask(newTask));
     }
+    // Tasks without an idempotency key share one statement, which would stay small if each of them held a slot.
+    if (options.idempotencyKey === undefined) admission.leaveSlot();
     const { task, created } = await tasks.insert(newTask);
     return { row: task, created };
   }

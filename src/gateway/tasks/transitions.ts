@@ -28,9 +28,15 @@ import {
 import { transitionTask } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import type { GatewayOptions } from '../options.ts';
-import { ChangeLimiter } from '../trees/uploads.ts';
 import type { Backlog } from './backlog.ts';
-import { admitBatch, type ChainOutline, type ResolvedRequest, submissionOf, type TaskRequest } from './submission.ts';
+import {
+  admitBatch,
+  type ChainOutline,
+  type ResolvedRequest,
+  type Submitter,
+  submissionOf,
+  type TaskRequest,
+} from './submission.ts';
 
 /** Maximum number of appended leaves and updates in one chain. The limit equals the default append of an import. */
 const CHAIN_LEAVES_MAX = 2 ** 16;
@@ -41,6 +47,8 @@ const PLANNED_LEAF_BYTES = 4 * ELEMENT_BYTES;
  * which can add a link whose input is padded to the size of its circuit.
  */
 const PLANNED_STEP_BYTES = 16 * 1024;
+/** Largest reservation for one plan, so that any chain can be planned beside another owner's full share of the memory. */
+const PLAN_BYTES_MAX = 56 * 2 ** 20;
 /** Maximum time that a request waits for `provideKeys`. The limit is below the SDK's default request timeout. */
 const KEYS_WAIT_MS = 20_000;
 
@@ -73,7 +81,6 @@ interface ChainOptions {
 
 export class Transitions {
   readonly #deps: TransitionDependencies;
-  readonly #limiter = new ChangeLimiter();
 
   constructor(deps: TransitionDependencies) {
     this.#deps = deps;
@@ -100,7 +107,7 @@ export class Transitions {
   }
 
   /** Validates a body that matches `transitionBody`. */
-  parse(body: TransitionBody, owner: string, socket: Socket): TaskRequest {
+  parse(body: TransitionBody, { owner, admission, socket }: Submitter): TaskRequest {
     const { tree_id: reference, from_version: from, to_version: to, circuit_version: digest } = body;
     if (to <= from) {
       const remedy = to < from ? 'a chain leads only forwards, so swap the two' : 'there is no change to prove';
@@ -131,12 +138,15 @@ export class Transitions {
       const updates = leaves - (last.size - first.size);
       checkLimit(updates, UPDATES_MAX, 'updates', SHORTER_RANGE);
       const bytes = leaves * PLANNED_LEAF_BYTES + (updates + to - from) * PLANNED_STEP_BYTES;
+      admission.reserve(Math.min(bytes, PLAN_BYTES_MAX));
       if (leaves > updates) await this.#ensureKeys(current, 'append');
       if (updates > 0) await this.#ensureKeys(current, 'update');
-      const limited = <T>(work: () => Promise<T>) => this.#limiter.runWithBytes(owner, bytes, work);
-      const options = { toVersion: to, remedy: SHORTER_RANGE, digest, socket };
-      const chain = await limited(async () => this.#outline(await trees.history(first, to), options));
-      return { ...chain, content: { ...chain.content, plan: () => limited(chain.content.plan) } };
+      return await this.#outline(await trees.history(first, to), {
+        toVersion: to,
+        remedy: SHORTER_RANGE,
+        digest,
+        socket,
+      });
     };
     return { hash: sha256(JSON.stringify(['transition', reference, from, to, digest])), resolve };
   }

@@ -35,7 +35,7 @@ import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
-import { ChangeLimiter, readLeafArray, readLeafLines } from './uploads.ts';
+import { readLeafArray, readLeafLines } from './uploads.ts';
 
 export interface TreeRouteDependencies {
   readonly trees: TreeStore;
@@ -43,6 +43,8 @@ export interface TreeRouteDependencies {
   readonly treeLimits: TreeLimits;
   readonly transitions: Transitions;
   readonly metrics: GatewayMetrics;
+  readonly admissionWaitMs: number;
+  readonly uploadIdleMs: number;
 }
 
 /** Number of leaves that an export reads and formats at a time. */
@@ -63,6 +65,7 @@ const CHANGE_ERRORS: readonly ErrorCode[] = [
   ...WRITE_ERRORS,
   'tree_not_found',
   'invalid_leaf',
+  'tree_busy',
   'tree_version_conflict',
   'chain_too_long',
   'backlog_full',
@@ -80,46 +83,65 @@ export function addTreeRoutes(api: HttpServer, deps: TreeRouteDependencies): voi
 
 function addWriteRoutes(
   api: HttpServer,
-  { trees, hasher, treeLimits, transitions, metrics }: TreeRouteDependencies,
+  { trees, hasher, treeLimits, transitions, metrics, admissionWaitMs, uploadIdleMs }: TreeRouteDependencies,
 ): void {
-  const limiter = new ChangeLimiter();
   const changed = schemas.treeResponse('The tree at the version that the request created.');
 
+  /**
+   * Runs a write in a slot, after the earlier writes to the tree. While another process holds the tree's lock, the write
+   * gives up its slot and queues again.
+   */
+  async function write<T>(
+    { admission }: FastifyRequest,
+    slots: 'tree_writes' | 'deletions',
+    id: string,
+    work: () => Promise<T>,
+  ): Promise<T> {
+    const endMs = performance.now() + admissionWaitMs;
+    for (;;) {
+      try {
+        return await admission.inSlot(slots, work, id);
+      } catch (error) {
+        if (ZkraftError.from(error).code !== 'tree_busy' || performance.now() >= endMs) throw error;
+      }
+    }
+  }
+
   /** Applies the change that `read` returns. The tree is not locked until `read` has validated the complete body. */
-  const applyChange = (
+  const applyChange = async (
     request: FastifyRequest,
     reply: FastifyReply,
     reference: string,
     read: () => Promise<LeafChange>,
-  ) =>
-    limiter.run(request, async () => {
-      const caller = callerOf(request);
-      const id = await trees.idOf(caller.owner, reference);
-      const change = await read();
-      await transitions.prepareChange(caller.owner, id, change.type);
-      const { tree, created } = await trees.change(caller, id, change, treeLimits, hasher, (history) =>
-        transitions.chainOfChange(history, caller),
+  ) => {
+    const caller = callerOf(request);
+    const id = await trees.idOf(caller.owner, reference);
+    request.admission.leaveSlot();
+    const change = await read();
+    await transitions.prepareChange(caller.owner, id, change.type);
+    const { tree, created } = await write(request, 'tree_writes', id, () =>
+      trees.change(caller, id, change, treeLimits, hasher, (history) => transitions.chainOfChange(history, caller)),
+    );
+    if (created) {
+      const { type } = change;
+      const count = type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
+      metrics.treeVersions.inc({ type });
+      metrics.treeLeaves.inc({ type }, count);
+      request.log.info(
+        {
+          tree_id: id,
+          owner: caller.owner,
+          tree_version: tree.version,
+          type,
+          count,
+          task_id: tree.transition?.taskId,
+        },
+        'tree changed',
       );
-      if (created) {
-        const { type } = change;
-        const count = type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
-        metrics.treeVersions.inc({ type });
-        metrics.treeLeaves.inc({ type }, count);
-        request.log.info(
-          {
-            tree_id: id,
-            owner: caller.owner,
-            tree_version: tree.version,
-            type,
-            count,
-            task_id: tree.transition?.taskId,
-          },
-          'tree changed',
-        );
-      }
-      reply.header('x-cache', created ? 'MISS' : 'HIT');
-      return successBody(request, describeTree(request, tree));
-    });
+    }
+    reply.header('x-cache', created ? 'MISS' : 'HIT');
+    return successBody(request, describeTree(request, tree));
+  };
 
   api.post(
     '/trees',
@@ -181,18 +203,19 @@ function addWriteRoutes(
         body: schemas.configureBody,
         response: {
           200: schemas.treeResponse('The tree at its current version.'),
-          ...errors(...BODY_ERRORS, ...KEY_ERRORS, 'tree_not_found'),
+          ...errors(...BODY_ERRORS, ...KEY_ERRORS, 'tree_not_found', 'tree_busy'),
         },
       },
     },
-    (request) =>
-      limiter.run(request, async () => {
-        const tree = await trees.get(request.owner, request.params.id);
-        const { circuit_versions: circuitVersions } = request.body;
-        await transitions.checkSettings({ ...tree, circuitVersions });
-        const changed = await trees.setCircuitVersions(callerOf(request), tree.id, circuitVersions);
-        return successBody(request, describeTree(request, changed));
-      }),
+    async (request) => {
+      const tree = await trees.get(request.owner, request.params.id);
+      const { circuit_versions: circuitVersions } = request.body;
+      await transitions.checkSettings({ ...tree, circuitVersions });
+      const changed = await write(request, 'tree_writes', tree.id, () =>
+        trees.setCircuitVersions(callerOf(request), tree.id, circuitVersions),
+      );
+      return successBody(request, describeTree(request, changed));
+    },
   );
 
   // Only the append route accepts text. The parser leaves the body unread, so that the handler can stream it.
@@ -221,8 +244,8 @@ function addWriteRoutes(
           const body = request.body as Static<typeof schemas.appendJson> | '' | undefined;
           const inQuery = numberOf(request.query.expected_version);
           if (!body) {
-            extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs);
-            return { type: 'append', expectedVersion: inQuery, leaves: await readLeafLines(request.raw) };
+            extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs, uploadIdleMs);
+            return { type: 'append', expectedVersion: inQuery, leaves: await readLeafLines(request) };
           }
           const expectedVersion = body.expected_version ?? inQuery;
           if (inQuery !== undefined && inQuery !== expectedVersion) {
@@ -232,7 +255,7 @@ function addWriteRoutes(
               { field: 'expected_version' },
             );
           }
-          return { type: 'append', expectedVersion, leaves: await readLeafArray(body.leaves) };
+          return { type: 'append', expectedVersion, leaves: await readLeafArray(request, body.leaves) };
         }),
     );
   });
@@ -277,16 +300,15 @@ function addWriteRoutes(
         tags,
         params: schemas.params,
         querystring: noQuery,
-        response: { 200: schemas.deleteResponse, ...errors('tree_not_found', 'tree_in_use') },
+        response: { 200: schemas.deleteResponse, ...errors('tree_not_found', 'tree_busy', 'tree_in_use') },
       },
     },
-    (request) =>
-      limiter.run(request, async () => {
-        const id = await trees.idOf(request.owner, request.params.id);
-        await trees.delete(callerOf(request), id);
-        request.log.info({ tree_id: id, owner: request.owner }, 'tree deleted');
-        return successBody(request, { tree_id: id });
-      }),
+    async (request) => {
+      const id = await trees.idOf(request.owner, request.params.id);
+      await write(request, 'deletions', id, () => trees.delete(callerOf(request), id));
+      request.log.info({ tree_id: id, owner: request.owner }, 'tree deleted');
+      return successBody(request, { tree_id: id });
+    },
   );
 }
 
@@ -408,7 +430,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         }
       }
       reply.type('text/plain; charset=utf-8').header('x-tree-version', tree.version).header('x-tree-size', tree.size);
-      return reply.send(Readable.from(lines(), { objectMode: false }) as never);
+      return reply.send(Readable.from(request.admission.download(lines()), { objectMode: false }) as never);
     },
   );
 

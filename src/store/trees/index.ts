@@ -7,6 +7,7 @@ import {
   fromBytesBE,
   invariant,
   packElements,
+  systemCodeOf,
   toBytesBE,
   unpackElements,
   ZkraftError,
@@ -49,16 +50,18 @@ import type {
   TreeWrite,
   VersionState,
 } from './types.ts';
-import { WriteQueue } from './write-queue.ts';
 
-const WRITERS_MAX = 4;
+/** Number of changes that a process should run at once. The pool has two more connections, for deletion and cleanup. */
+export const TREE_WRITERS_MAX = 8;
+/** Time for which a write waits for the lock of its tree. It is short, because the wait occupies a connection. */
+const LOCK_WAIT_MS = 250;
 
 /**
  * Limits of the connection pool for tree changes and cleanup. A change holds its transaction open while threads hash
  * the leaves.
  */
 export const TREE_POOL_LIMITS = {
-  maxConnections: WRITERS_MAX + 1,
+  maxConnections: TREE_WRITERS_MAX + 2,
   idleConnections: 0,
   statementTimeoutMs: 120_000,
   // Force index scans, because an import grows the tables faster than PostgreSQL updates their statistics.
@@ -68,6 +71,7 @@ export const TREE_POOL_LIMITS = {
 /** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */
 const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
+const LOCK_NOT_AVAILABLE = '55P03';
 
 const VERSION_COLUMNS =
   'version, size, root, change_type, change_count, sequence, transition_id, needs_proof, created_at AS changed_at';
@@ -102,13 +106,12 @@ WHERE tree_id = $1 AND version > $2 AND version <= $3 AND pruned_at IS NULL ORDE
 /**
  * Versioned Merkle trees. A `reference` is a tree's ID or name, and an undefined `version` selects the current version.
  * Methods reject with `tree_not_found` for another owner's tree, and with `tree_version_not_found` for a version that
- * is not retained.
+ * is not retained. Writes reject with `tree_busy` if another write keeps the tree locked, and can then be repeated.
  */
 export class TreeStore {
   readonly #database: Database;
   readonly #writer: Database;
   readonly #keyring: Keyring;
-  readonly #queue = new WriteQueue(WRITERS_MAX);
   readonly #read: Run = (text, values) => this.#database.query('reading a tree', text, values);
 
   /** `writer` is a separate pool with `TREE_POOL_LIMITS`. */
@@ -182,7 +185,7 @@ export class TreeStore {
   }
 
   /**
-   * Adds one version atomically. Changes wait in memory for their turn, so the caller must limit concurrent calls. Can
+   * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can
    * reject with `tree_version_conflict`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
    * `idempotency_conflict`. If the tree proves its transitions, `planChain` is required, and the store inserts that
    * chain in the same transaction.
@@ -250,7 +253,7 @@ export class TreeStore {
       const transition = taskId && { transition: { taskId, isProved: false } };
       return { tree: { ...tree, ...state, version, sequence, storageBytes, ...transition }, created: true };
     };
-    return this.#queue.run(id, () => this.#writer.transaction('changing a tree', write));
+    return this.#writer.transaction('changing a tree', write);
   }
 
   /** Replaces the list of circuit versions that later chains may use. */
@@ -261,32 +264,30 @@ export class TreeStore {
       await audit(run, caller, 'tree.configure', id, { circuit_versions: digests });
       return (await this.#open(run, caller.owner, id)).tree;
     };
-    return this.#queue.run(id, () => this.#writer.transaction('configuring a tree', write));
+    return this.#writer.transaction('configuring a tree', write);
   }
 
   /**
    * Deletes a tree and its key. `purge` removes the remaining rows of a large tree. Rejects with `tree_in_use` if the
    * tree has unfinished tasks.
    */
-  delete(caller: TreeCaller, id: string): Promise<void> {
-    return this.#queue.run(id, async () => {
-      await this.#writer.transaction('deleting a tree', async (run) => {
-        await lockTree(run, caller.owner, id);
-        if ((await run(`SELECT FROM tasks WHERE tree_id = $1 AND ${UNFINISHED} LIMIT 1`, [id])).length > 0) {
-          throw new ZkraftError(
-            'tree_in_use',
-            'the tree has unfinished tasks; wait for the tasks or cancel them, then delete the tree',
-          );
-        }
-        await run('UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL WHERE id = $1', [id]);
-        await run('DELETE FROM data_keys WHERE id = $1', [id]);
-        await audit(run, caller, 'tree.delete', id, {});
-      });
-      // The deletion is committed, so a failed step is not an error. Periodic maintenance repeats the step.
-      for (let step = 0; step < DELETE_STEPS_MAX; step++) {
-        if (!(await purgeDeleted(this.#writer, id).catch(() => false))) break;
+  async delete(caller: TreeCaller, id: string): Promise<void> {
+    await this.#writer.transaction('deleting a tree', async (run) => {
+      await lockTree(run, caller.owner, id);
+      if ((await run(`SELECT FROM tasks WHERE tree_id = $1 AND ${UNFINISHED} LIMIT 1`, [id])).length > 0) {
+        throw new ZkraftError(
+          'tree_in_use',
+          'the tree has unfinished tasks; wait for the tasks or cancel them, then delete the tree',
+        );
       }
+      await run('UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL WHERE id = $1', [id]);
+      await run('DELETE FROM data_keys WHERE id = $1', [id]);
+      await audit(run, caller, 'tree.delete', id, {});
     });
+    // The deletion is committed, so a failed step is not an error. Periodic maintenance repeats the step.
+    for (let step = 0; step < DELETE_STEPS_MAX; step++) {
+      if (!(await purgeDeleted(this.#writer, id).catch(() => false))) break;
+    }
   }
 
   /** Returns a tree's ID without decrypting anything, so that a damaged tree can still be deleted. */
@@ -533,11 +534,16 @@ async function findTree(run: Run, owner: string, reference: string, version?: nu
 }
 
 async function lockTree(run: Run, owner: string, id: string): Promise<void> {
-  const rows = await run('SELECT FROM trees WHERE id = $1 AND owner = $2 AND deleted_at IS NULL FOR UPDATE', [
-    id,
-    owner,
-  ]);
+  const lock = 'SELECT FROM trees WHERE id = $1 AND owner = $2 AND deleted_at IS NULL FOR UPDATE';
+  if ((await run(`${lock} SKIP LOCKED`, [id, owner])).length > 0) return;
+  await run(`SET LOCAL lock_timeout = ${LOCK_WAIT_MS}`);
+  const rows = await run(lock, [id, owner]).catch((error) => {
+    if (systemCodeOf(error) !== LOCK_NOT_AVAILABLE) throw error;
+    throw new ZkraftError('tree_busy', 'another change to the tree is still in progress; retry later');
+  });
   if (rows.length === 0) throw treeNotFound();
+  // A later timeout would discard the hashing.
+  await run(`SET LOCAL lock_timeout = ${TREE_POOL_LIMITS.statementTimeoutMs}`);
 }
 
 /** Serializes the quota checks of an owner until the transaction ends. Take this lock after any tree lock. */

@@ -1,0 +1,243 @@
+/**
+ * The resources that a gateway's clients share, and what each request holds of them. See "Admission" in
+ * docs/design/gateway.md.
+ *
+ * Every route under /api/v1 is covered without code of its own: a request is counted once it is authenticated, reserves
+ * memory as its JSON body arrives, runs its handler in a slot, and reserves memory for a large response.
+ */
+import type { Socket } from 'node:net';
+import type { FastifyRequest } from 'fastify';
+import { bodyTooLarge, DEFAULT_JSON_LIMITS, type HttpServer, parseJsonRequest } from '../common/http/index.ts';
+import { type Grant, type ResourceOptions, SharedResource, ZkraftError } from '../common/index.ts';
+import type { Settings } from '../config/index.ts';
+import { TREE_WRITERS_MAX } from '../store/index.ts';
+
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** What the request holds of the shared resources. Set on every route under /api/v1. */
+    admission: RequestAdmission;
+  }
+}
+
+const MIB = 2 ** 20;
+/** Copies of a JSON body that can exist at once: its chunks, their concatenation, the text and the parsed strings. */
+const JSON_COPIES = 4;
+/** Memory for one parsed JSON value, which can take as little as two bytes of the body. */
+const JSON_VALUE_BYTES = 64;
+/** Memory for the objects of a chunk. A client can send its body in chunks of one byte. */
+export const CHUNK_OVERHEAD_BYTES = 256;
+/** Size up to which a body is parsed without waiting for a turn, and a response is sent without a reservation. */
+const SMALL_BYTES = 16 * 1024;
+/** Memory for the chunks of a download that have been read and not yet sent. */
+const DOWNLOAD_BYTES = MIB;
+/** Parsing that blocks the event loop for longer than this is followed by a pause of the same length. */
+const LONG_PARSE_MS = 10;
+
+interface AdmissionLimits extends Pick<Settings, 'server.body_limit_bytes' | 'database.max_open_conns'> {
+  readonly requestsMax: number;
+  readonly longPollsMax: number;
+  readonly memoryBytesMax: number;
+  readonly inlineTreesMax: number;
+}
+
+/** The amounts for all clients together. One client gets at most half of each. */
+const resourceTable = (limits: AdmissionLimits) =>
+  ({
+    requests: { total: limits.requestsMax, unit: 'requests in progress' },
+    memory: {
+      // A raised body limit raises the total, so that a body of that size fits beside another client's full share.
+      total: Math.max(limits.memoryBytesMax, 5 * JSON_COPIES * limits['server.body_limit_bytes']),
+      unit: 'bytes of memory for requests and responses',
+      remedy: 'retry later, or send fewer large requests at once',
+    },
+    parsing: { total: 4, ownerMax: 1, unit: 'turns to parse a large body' },
+    handlers: { total: limits['database.max_open_conns'], unit: 'slots for requests that use the database' },
+    deletions: { total: 4, unit: 'slots for deletions and cancellations' },
+    tree_writes: { total: TREE_WRITERS_MAX, unit: 'concurrent tree changes' },
+    long_polls: {
+      total: limits.longPollsMax,
+      unit: 'open long polls and event streams',
+      remedy: 'retry later, close a stream or omit the wait parameter',
+    },
+    // Each stream of an owner queries the database for the same events.
+    event_streams: { total: limits.longPollsMax, ownerMax: 64, unit: 'open event streams', remedy: 'close a stream' },
+    upload_parts: {
+      total: 16,
+      ownerMax: 4,
+      unit: 'parts being uploaded',
+      remedy: 'retry after one of your parts is stored',
+    },
+    inline_trees: { total: limits.inlineTreesMax, unit: 'cached trees' },
+  }) satisfies Record<string, ResourceOptions>;
+
+type ResourceName = keyof ReturnType<typeof resourceTable>;
+export type Resources = Readonly<Record<ResourceName, SharedResource>>;
+
+export function createResources(limits: AdmissionLimits, onRejected: (name: string) => void): Resources {
+  const entries = Object.entries(resourceTable(limits)).map(([name, options]) => [
+    name,
+    new SharedResource({ ...options, onRejected: () => onRejected(name) }),
+  ]);
+  return Object.fromEntries(entries);
+}
+
+/** Returns whether a request deletes or cancels something. Such requests have their own slots and their own rate limit. */
+export const isDeletion = ({ method, routeOptions }: FastifyRequest): boolean =>
+  method === 'DELETE' || routeOptions.config.scope === 'cancel';
+
+/** The grants of one request. Every method that takes a resource can fail with `rate_limited`. */
+export class RequestAdmission {
+  readonly #resources: Resources;
+  readonly #client: string;
+  readonly #waitMs: number;
+  readonly #memory: Grant;
+  readonly #held: Grant[];
+  #slot: Grant | undefined;
+  #isAnswered = false;
+  #isClosed = false;
+
+  constructor(resources: Resources, client: string, waitMs: number) {
+    this.#resources = resources;
+    this.#client = client;
+    this.#waitMs = waitMs;
+    this.#memory = resources.memory.acquire(client, 0);
+    this.#held = [this.#memory];
+  }
+
+  /** Takes one unit of a resource until the request ends. */
+  hold(name: ResourceName): void {
+    this.#held.push(this.#resources[name].acquire(this.#client));
+  }
+
+  /** Reserves memory until the request ends. */
+  reserve(bytes: number): void {
+    this.#memory.grow(bytes);
+  }
+
+  /** Waits for the slot in which the handler runs. The request keeps it until it responds or calls `leaveSlot`. */
+  async enterSlot(name: 'handlers' | 'deletions' = 'handlers'): Promise<void> {
+    this.#slot ??= await this.#resources[name].wait(this.#client, this.#waitMs);
+  }
+
+  /** Gives up the handler's slot. Call this method before waiting for the client, for a task or for another slot. */
+  leaveSlot(): void {
+    this.#slot?.release();
+    this.#slot = undefined;
+  }
+
+  /** Runs `work` in a slot of its own, in place of the handler's slot. Calls with the same `key` run in order. */
+  async inSlot<T>(name: ResourceName, work: () => Promise<T>, key?: string): Promise<T> {
+    this.leaveSlot();
+    const slot = await this.#resources[name].wait(this.#client, this.#waitMs, key);
+    try {
+      return await work();
+    } finally {
+      slot.release();
+    }
+  }
+
+  /** Runs synchronous parsing in the client's turn, so that one client cannot keep the event loop busy. */
+  async parse<T>(work: () => T): Promise<T> {
+    const turn = await this.#resources.parsing.wait(this.#client, this.#waitMs);
+    const startMs = performance.now();
+    try {
+      return work();
+    } finally {
+      const elapsedMs = performance.now() - startMs;
+      if (elapsedMs > LONG_PARSE_MS) setTimeout(turn.release, elapsedMs);
+      else setImmediate(turn.release);
+    }
+  }
+
+  /** Reserves memory for a download, and reads each chunk in a slot, so that a slow client holds no slot. */
+  download<T>(chunks: AsyncIterable<T>): AsyncIterable<T> {
+    this.reserve(DOWNLOAD_BYTES);
+    const iterator = chunks[Symbol.asyncIterator]();
+    return {
+      [Symbol.asyncIterator]: () => ({
+        next: () => this.inSlot('handlers', () => iterator.next()),
+        return: async () => (await iterator.return?.()) ?? { done: true, value: undefined },
+      }),
+    };
+  }
+
+  /**
+   * Records that the response is ready, or that it has been sent or abandoned. The request ends after both, in either
+   * order: a handler continues to use memory after its client has disconnected.
+   */
+  settle(event: 'answered' | 'closed'): void {
+    if (event === 'closed') this.#isClosed = true;
+    else this.#isAnswered = true;
+    if (event === 'answered') this.leaveSlot();
+    if (this.#isAnswered && this.#isClosed) for (const grant of this.#held.splice(0)) grant.release();
+  }
+}
+
+/** Applies admission to every route of `api`. Call this function after `addAccessControl`, which identifies the client. */
+export function addAdmission(api: HttpServer, resources: Resources, waitMs: number): void {
+  const bySocket = new WeakMap<Socket, Set<RequestAdmission>>();
+  /** A response that waits behind a pipelined one is not closed with its socket, so the socket is watched too. */
+  const requestsOf = (socket: Socket): Set<RequestAdmission> => {
+    const known = bySocket.get(socket);
+    if (known) return known;
+    const open = new Set<RequestAdmission>();
+    bySocket.set(socket, open);
+    socket.once('close', () => {
+      for (const admission of open) admission.settle('closed');
+    });
+    return open;
+  };
+
+  api.decorateRequest('admission');
+  api.addHook('onRequest', async (request, reply) => {
+    const admission = new RequestAdmission(resources, request.client, waitMs);
+    request.admission = admission;
+    const { socket } = request.raw;
+    const open = requestsOf(socket).add(admission);
+    reply.raw.once('close', () => {
+      open.delete(admission);
+      admission.settle('closed');
+    });
+    if (socket.destroyed) admission.settle('closed');
+    if (!isDeletion(request)) admission.hold('requests');
+  });
+  api.removeContentTypeParser('application/json');
+  api.addContentTypeParser('application/json', readJson);
+  api.addHook('preHandler', (request) => request.admission.enterSlot(isDeletion(request) ? 'deletions' : 'handlers'));
+  api.addHook('onSend', async ({ admission, method }, _reply, payload) => {
+    // A request that access control rejected holds nothing.
+    if (admission === undefined) return;
+    // Only the response to a read can be large, and only a read can still be rejected without an effect.
+    const bytes = typeof payload === 'string' || payload instanceof Uint8Array ? payload.length : 0;
+    if (method === 'GET' && bytes > SMALL_BYTES) admission.reserve(2 * bytes);
+    admission.settle('answered');
+  });
+}
+
+/** Yields the chunks of a request's body. Throws `invalid_request` if the connection closes before the body is complete. */
+export async function* bodyOf({ raw }: FastifyRequest): AsyncGenerator<Buffer> {
+  try {
+    // Keep the connection open if the caller fails, so that the client receives the error response.
+    yield* raw.iterator({ destroyOnReturn: false });
+  } catch {
+    throw new ZkraftError('invalid_request', 'the connection closed before the request was complete; send it again');
+  }
+}
+
+async function readJson(request: FastifyRequest): Promise<unknown> {
+  const { admission, headers } = request;
+  const { bodyLimit, config } = request.routeOptions;
+  if (Number(headers['content-length']) > bodyLimit) throw bodyTooLarge(bodyLimit);
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of bodyOf(request)) {
+    bytes += chunk.length;
+    if (bytes > bodyLimit) throw bodyTooLarge(bodyLimit);
+    admission.reserve(JSON_COPIES * chunk.length + CHUNK_OVERHEAD_BYTES);
+    chunks.push(chunk);
+  }
+  const { valuesMax } = config.jsonLimits ?? DEFAULT_JSON_LIMITS;
+  admission.reserve(JSON_VALUE_BYTES * Math.min(valuesMax, Math.ceil(bytes / 2)));
+  const parse = () => parseJsonRequest(request, Buffer.concat(chunks));
+  return bytes > SMALL_BYTES ? await admission.parse(parse) : parse();
+}

@@ -1,0 +1,295 @@
+/** One owner, eve, exhausts a resource of a gateway. She must get 429, and bob must still be served. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { text as readText } from 'node:stream/consumers';
+import { after, before, type TestContext, test } from 'node:test';
+import { Client } from 'pg';
+import { sha256Hex } from '../../src/common/index.ts';
+import type { GatewayOptions } from '../../src/gateway/index.ts';
+import { MerkleTree } from '../../src/prover/index.ts';
+import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
+import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { gatewayOn, type JsonResponse, parseRaw } from './support.ts';
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+const TASK = { leaves: ['1', '2'], leaf_index: 0, depth: 8 };
+const LEAF = { leaves: ['1'] };
+const JSON_TYPE = 'Content-Type: application/json';
+/** Limits under which an owner that is alone gets 2 MiB of memory. */
+const SMALL_MEMORY = { memoryBytesMax: 4 * MIB, 'server.body_limit_bytes': 200 * KIB };
+
+let postgres: TestPostgres;
+let connectionString: string;
+let gateways = 0;
+before(async () => {
+  postgres = await startTestPostgres();
+  connectionString = await postgres.createDatabase();
+});
+after(() => postgres?.stop());
+
+/** Starts a gateway with two new owners, each of which has a tree named `t`. */
+async function setUp(t: TestContext, options: Partial<GatewayOptions> = {}) {
+  const store = await openTestStore({ connectionString });
+  const suffix = gateways++;
+  const gateway = await gatewayOn(store, {
+    authentication: {
+      mode: 'keys',
+      keys: ['eve', 'bob'].map((key) => ({ name: key + suffix, sha256: sha256Hex(key) })),
+    },
+    'metrics.token': 'metrics',
+    'server.read_timeout': HOUR_MS,
+    admissionWaitMs: 1_000,
+    ...options,
+  });
+  const cleanups: (() => unknown)[] = [];
+  t.after(async () => {
+    for (const cleanup of cleanups) await cleanup();
+    await gateway.close();
+    await store.close();
+  });
+  const clientOf = (key: string) => ({
+    call: async (method: string, path: string, body?: object): Promise<JsonResponse> => {
+      const response = await fetch(`${gateway.url}/api/v1${path}`, {
+        method,
+        headers: { authorization: `Bearer ${key}`, ...(body && { 'content-type': 'application/json' }) },
+        ...(body && { body: JSON.stringify(body) }),
+      });
+      const isJson = response.headers.get('content-type')?.includes('json');
+      const json = isJson ? await response.json() : await response.body?.cancel();
+      return { status: response.status, headers: response.headers, json };
+    },
+    /** Sends the start of a request on a new connection, and reads nothing. */
+    start: (line: string, headers: readonly string[] = [], body = '') => {
+      const socket = connect(gateway.port, '127.0.0.1').on('error', () => {});
+      const head = [`${line.replace(' ', ' /api/v1')} HTTP/1.1`, 'Host: h', `Authorization: Bearer ${key}`, ...headers];
+      socket.write(`${head.join('\r\n')}\r\n\r\n${body}`);
+      cleanups.push(() => socket.destroy());
+      return socket;
+    },
+  });
+  const metric = async (name: string, resource: string): Promise<number> => {
+    const response = await fetch(`${gateway.url}/metrics`, { headers: { authorization: 'Bearer metrics' } });
+    const sample = new RegExp(`gateway_admission_${name}\\{resource="${resource}"\\} (\\d+)`);
+    return Number(sample.exec(await response.text())?.[1] ?? 0);
+  };
+  const [eve, bob] = [clientOf('eve'), clientOf('bob')];
+  for (const { call } of [eve, bob]) await call('POST', '/trees', { name: 't', depth: 20 });
+  const untilUsed = (resource: string, min: number, max = min) =>
+    eventually(async () => {
+      const used = await metric('used', resource);
+      assert.ok(used >= min && used <= max, `${used} of ${resource} in use`);
+    });
+  /** Makes eve's calls of a store method wait until `resume` is called or the test ends. */
+  const stall = <T extends object>(target: T, method: keyof T) => {
+    let resume = (): void => {};
+    const resumed = new Promise<void>((resolve) => {
+      resume = resolve;
+    });
+    cleanups.push(resume);
+    const original = (target[method] as (...args: unknown[]) => unknown).bind(target);
+    const stalled = { count: 0, resume };
+    const replacement = async (...args: unknown[]) => {
+      if (JSON.stringify(args[0]).includes('"eve')) {
+        stalled.count += 1;
+        await resumed;
+      }
+      return await original(...args);
+    };
+    Object.assign(target, { [method]: replacement });
+    return stalled;
+  };
+  return { store, eve, bob, metric, untilUsed, stall, cleanups };
+}
+
+function assertRejected({ status, headers, json }: JsonResponse, message: RegExp, code = 'rate_limited'): void {
+  assert.deepEqual([status, json?.code, headers.get('retry-after')], [429, code, '1']);
+  assert.match(json.error, message);
+}
+
+const statusOf = async (response: Promise<JsonResponse>): Promise<number> => (await response).status;
+
+test('an owner has a share of the requests in progress, and can delete at that share [mutant:gateway-requests] [mutant:gateway-deletions]', async (t) => {
+  const { eve, bob, untilUsed, metric } = await setUp(t, { requestsMax: 8 });
+  const sockets = [1, 2, 3, 4].map(() => eve.start('POST /trees', [JSON_TYPE, 'Content-Length: 9'], '{'));
+  await untilUsed('memory', 4 * 256, 5 * 256);
+  assertRejected(await eve.call('POST', '/tasks/merkle', TASK), /requests in progress, which is now 4 of 8/);
+  assert.equal(await metric('rejections_total', 'requests'), 1);
+  assert.equal(await statusOf(bob.call('POST', '/tasks/merkle', TASK)), 202);
+  assert.equal(await statusOf(eve.call('DELETE', '/trees/t')), 200);
+  for (const socket of sockets) socket.destroy();
+  await untilUsed('requests', 0);
+  assert.equal(await statusOf(eve.call('POST', '/tasks/merkle', TASK)), 202);
+});
+
+test('JSON bodies reserve memory as they arrive, and a closed connection frees it [mutant:gateway-body-memory]', async (t) => {
+  const { eve, bob, untilUsed } = await setUp(t, SMALL_MEMORY);
+  const start = (bytes: number) =>
+    eve.start('POST /trees', [JSON_TYPE, `Content-Length: ${200 * KIB}`], ' '.repeat(bytes));
+  const sockets = Array.from({ length: 20 }, () => start(1));
+  await untilUsed('requests', 20);
+  await untilUsed('memory', 1, 20 * KIB);
+  const large = [1, 2, 3].map(() => start(190 * KIB));
+  let response = '';
+  for (const socket of large) {
+    socket.on('data', (data) => {
+      response += data;
+    });
+  }
+  await eventually(() => assert.match(response, /^HTTP\/1.1 429.*bytes of memory/s));
+  assert.equal(await statusOf(bob.call('POST', '/tasks/merkle', TASK)), 202);
+  assert.equal(await statusOf(eve.call('DELETE', '/trees/t')), 200);
+  for (const socket of [...sockets, ...large]) socket.destroy();
+  await untilUsed('memory', 0);
+});
+
+test('a request reserves memory for what its body expands to [mutant:gateway-value-memory] [mutant:gateway-leaf-memory] [mutant:gateway-item-memory]', async (t) => {
+  const { eve, store } = await setUp(t, SMALL_MEMORY);
+  assertRejected(await eve.call('POST', '/trees', Array(40_000).fill(0)), /memory/);
+  const headers = ['Content-Type: text/plain', 'Content-Length: 80000', 'Connection: close'];
+  assertRejected(parseRaw(await readText(eve.start('POST /trees/t/leaves', headers, '1\n'.repeat(40_000)))), /memory/);
+  const inserts = t.mock.method(store.batches, 'insertBatch');
+  const batch = { leaves: Array(200).fill('1'), leaf_indices: [...Array(200).keys()], depth: 8 };
+  assertRejected(await eve.call('POST', '/tasks/merkle', batch), /memory/);
+  assert.equal(inserts.mock.callCount(), 0);
+});
+
+test('stalled chunked appends hold only the memory of the leaves that have arrived', async (t) => {
+  const { eve, untilUsed } = await setUp(t, SMALL_MEMORY);
+  const headers = ['Content-Type: text/plain', 'Transfer-Encoding: chunked'];
+  for (let i = 0; i < 40; i++) eve.start('POST /trees/t/leaves', headers, '2\r\n8\n\r\n');
+  await untilUsed('memory', 40 * 320);
+  assert.equal(await statusOf(eve.call('POST', '/trees/t/leaves', LEAF)), 200);
+});
+
+test('an upload that stalls is closed before its deadline [mutant:gateway-upload-idle]', async (t) => {
+  const { eve } = await setUp(t, {
+    'server.read_timeout': 1_000,
+    uploadIdleMs: 50,
+    treeLimits: { uploadTimeoutMs: HOUR_MS },
+  });
+  let response = '';
+  eve.start('POST /trees/t/leaves', ['Content-Type: text/plain', 'Content-Length: 4'], '1\n').on('data', (data) => {
+    response += data;
+  });
+  await eventually(() => assert.match(response, /^HTTP\/1.1 408/));
+});
+
+test('responses that a client does not read count as its memory [mutant:gateway-response-memory] [mutant:gateway-download-memory]', async (t) => {
+  const { eve, bob, store, stall, untilUsed } = await setUp(t, SMALL_MEMORY);
+  await eve.call('POST', '/trees/t/leaves', LEAF);
+  const version = store.trees.version.bind(store.trees);
+  const updates = Array(2_000).fill({ leafIndex: 0, leaf: 10n ** 70n });
+  store.trees.version = async (...args) => ({ ...(await version(...args)), updates });
+  // Pipelined responses cannot be sent before the response to the first request.
+  stall(store.tasks, 'list');
+  for (const [path, count] of [
+    ['/trees/t/versions/1', 5],
+    ['/trees/t/leaves', 2],
+  ] as const) {
+    const socket = eve.start('GET /tasks');
+    socket.write(`GET /api/v1${path} HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer eve\r\n\r\n`.repeat(count));
+    await untilUsed('memory', 1_900_000, 2 * MIB);
+    assertRejected(await eve.call('GET', path), /memory/);
+    assert.equal(await statusOf(bob.call('GET', '/trees/t/leaves')), 200);
+    socket.destroy();
+    await untilUsed('memory', 0);
+  }
+});
+
+test("one owner's large bodies are parsed in separate turns of the event loop [mutant:gateway-parse-turns]", async (t) => {
+  const { eve, untilUsed } = await setUp(t, { admissionWaitMs: HOUR_MS });
+  const body = `{${' '.repeat(20 * KIB)}`;
+  const headers = [JSON_TYPE, `Content-Length: ${body.length + 1}`, 'Connection: close'];
+  const sockets = [1, 2, 3, 4].map(() => eve.start('POST /trees', headers, body));
+  await untilUsed('memory', 4 * 4 * body.length, MIB);
+  const { parse } = JSON;
+  const turns: number[] = [];
+  let turn = 0;
+  t.mock.method(JSON, 'parse', (text: string) => {
+    if (String(text).startsWith(body)) {
+      turns.push(turn);
+      setImmediate(() => turn++);
+    }
+    return parse(text);
+  });
+  for (const socket of sockets) socket.write('}');
+  await Promise.all(sockets.map(readText));
+  assert.deepEqual(turns, [0, 1, 2, 3]);
+});
+
+test("an owner's slow queries take at most half of the database pool [mutant:gateway-handler-slots]", async (t) => {
+  const { eve, bob, store, stall } = await setUp(t, { 'database.max_open_conns': 6 });
+  const lists = stall(store.tasks, 'list');
+  const responses = Array.from({ length: 8 }, () => eve.call('GET', '/tasks'));
+  await eventually(() => assert.ok(lists.count >= 3));
+  assertRejected(await eve.call('GET', '/trees'), /use the database, which is now 3 of 6/);
+  assert.equal(await statusOf(bob.call('GET', '/tasks')), 200);
+  assert.equal(await statusOf(eve.call('DELETE', '/trees/t')), 200);
+  assert.equal(lists.count, 3);
+  lists.resume();
+  await Promise.all(responses);
+});
+
+test('long polls and event streams hold no slot, and an owner has at most 64 streams [mutant:gateway-event-streams]', async (t) => {
+  const { eve, bob, untilUsed } = await setUp(t, { 'database.max_open_conns': 2, admissionWaitMs: HOUR_MS });
+  const { task_id: id } = (await eve.call('POST', '/tasks/merkle', TASK)).json;
+  for (let i = 0; i < 3; i++) eve.start(`GET /tasks/${id}?wait=30s`);
+  await Promise.all(Array.from({ length: 64 }, () => once(eve.start('GET /events'), 'data')));
+  await untilUsed('long_polls', 67);
+  assertRejected(await eve.call('GET', '/events'), /event streams, which is now 64/);
+  assert.equal(await statusOf(eve.call('GET', '/tasks')), 200);
+  assert.equal(await statusOf(bob.call('GET', '/events')), 200);
+});
+
+test('an owner changes at most four trees at once, and can delete another meanwhile [mutant:gateway-tree-writes]', async (t) => {
+  const { eve, bob, store, stall, untilUsed } = await setUp(t);
+  const names = [...'abcde'];
+  for (const name of names) await eve.call('POST', '/trees', { name });
+  const changes = stall(store.trees, 'change');
+  const responses = names.map((name) => eve.call('POST', `/trees/${name}/leaves`, LEAF));
+  await eventually(() => assert.ok(changes.count >= 4));
+  assert.equal(await statusOf(bob.call('POST', '/trees/t/leaves', LEAF)), 200);
+  assert.equal(await statusOf(eve.call('DELETE', '/trees/t')), 200);
+  await untilUsed('tree_writes', 4);
+  assertRejected(await Promise.race(responses), /tree changes, which is now 4 of 8/);
+  changes.resume();
+  assert.deepEqual((await Promise.all(responses.map(statusOf))).sort(), [200, 200, 200, 200, 429]);
+});
+
+test('a write to a tree that another process has locked gives up its slot, and fails with tree_busy [mutant:gateway-tree-lock]', async (t) => {
+  const { eve, bob, cleanups } = await setUp(t, { admissionWaitMs: 600 });
+  const frozen = new Client({ connectionString });
+  await frozen.connect();
+  cleanups.push(() => frozen.end());
+  const { tree_id: id } = (await eve.call('GET', '/trees/t')).json;
+  await frozen.query(`BEGIN; SELECT FROM trees WHERE id = '${id}' FOR UPDATE`);
+  let response: JsonResponse | undefined;
+  void eve.call('POST', '/trees/t/leaves', LEAF).then((value) => {
+    response = value;
+  });
+  await eventually(() => assert.ok(response));
+  assertRejected(response as JsonResponse, /another change/, 'tree_busy');
+  assert.equal(await statusOf(bob.call('POST', '/trees/t/leaves', LEAF)), 200);
+  await frozen.query('ROLLBACK');
+  assert.equal((await eve.call('POST', '/trees/t/leaves', LEAF)).json.version, 1);
+});
+
+test('a burst of small appends to one tree is queued, not rejected', async (t) => {
+  const { eve } = await setUp(t, { admissionWaitMs: HOUR_MS });
+  const responses = await Promise.all(Array.from({ length: 60 }, () => eve.call('POST', '/trees/t/leaves', LEAF)));
+  assert.equal(new Set(responses.map(({ json }) => json.version)).size, 60);
+});
+
+test('an owner at its share of the cache of inline trees is served without caching [mutant:gateway-inline-trees]', async (t) => {
+  const { eve, bob } = await setUp(t, { inlineTreesMax: 4 });
+  const builds = t.mock.method(MerkleTree, 'build');
+  const buildsFor = async ({ call }: typeof eve, leaves: string): Promise<number> => {
+    builds.mock.resetCalls();
+    for (const leaf of leaves)
+      assert.ok((await statusOf(call('POST', '/tasks/merkle', { ...TASK, leaves: [leaf] }))) < 300);
+    return builds.mock.callCount();
+  };
+  assert.deepEqual([await buildsFor(eve, '1234'), await buildsFor(eve, '1234'), await buildsFor(bob, '11')], [4, 2, 1]);
+});
