@@ -2,7 +2,7 @@
 import Type from 'typebox';
 import { closed, nextCursor, pageCursor, pageLimit, successResponse } from './common.ts';
 
-const OWNER = '^[A-Za-z0-9._-]{1,64}$';
+export const OWNER = '^[A-Za-z0-9._-]{1,64}$';
 const PROOFS_MAX = 1_000_000_000;
 
 const day = (description: string) =>
@@ -17,6 +17,9 @@ const limit = (description: string) =>
   Type.Unsafe<number | null>({ type: ['integer', 'null'], minimum: 0, maximum: PROOFS_MAX, description });
 
 const settingsFields = {
+  dedicated_workers: Type.Boolean({
+    description: "whether the owner's tasks go only to workers whose invitation names the owner (default false)",
+  }),
   weight: Type.Integer({
     minimum: 1,
     maximum: 1_000,

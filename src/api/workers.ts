@@ -13,8 +13,18 @@ import {
   text,
   time,
 } from './common.ts';
+import { OWNER } from './owners.ts';
 
 const WORKER_ID = '^[A-Za-z0-9._-]{1,128}$';
+
+const ownersLimit = nullable(
+  Type.Array(Type.String()),
+  'the only owners whose tasks the worker receives; null for a shared worker',
+);
+const slotsLimit = nullable(
+  Type.Integer(),
+  "the invitation's limit on the tasks that a worker holds at once; null if it has none",
+);
 
 const workerFields = {
   worker_id: Type.String(),
@@ -29,6 +39,8 @@ const workerFields = {
   software_version: Type.String(),
   backends: Type.Array(Type.String()),
   slots: count('number of assignments that the worker can run at once'),
+  owners: ownersLimit,
+  slots_max: slotsLimit,
   used: count('occupied slots'),
   proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
   speed: nullable(
@@ -105,6 +117,8 @@ const invitation = Type.Object(
   {
     id: Type.String(),
     uses_left: count('number of workers that can still join'),
+    owners: ownersLimit,
+    slots: slotsLimit,
     expires_at: time('time after which no worker can join'),
   },
   { title: 'Invitation' },
@@ -116,6 +130,28 @@ export const inviteBody = Type.Object(
       Type.Integer({ minimum: 1, maximum: 10_000, description: 'how many workers may join, 1 (default) to 10000' }),
     ),
     ttl: Type.Optional(duration('the time for which the token is valid, from 1ms to 365d (default 1h)')),
+    owners: Type.Optional(
+      Type.Array(
+        Type.String({
+          pattern: OWNER,
+          description: "an owner's name: 1 to 64 letters, digits, dots, underscores or hyphens",
+        }),
+        {
+          minItems: 1,
+          maxItems: 16,
+          uniqueItems: true,
+          description:
+            '1 to 16 different owners, whose tasks are the only ones that the workers receive; by default, all owners without dedicated workers',
+        },
+      ),
+    ),
+    slots: Type.Optional(
+      Type.Integer({
+        minimum: 1,
+        maximum: 1_024,
+        description: 'how many tasks each worker may hold at once, 1 to 1024; by default, no limit',
+      }),
+    ),
     addresses: Type.Optional(
       Type.Array(Type.String({ maxLength: 260 }), {
         maxItems: 16,

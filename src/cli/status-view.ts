@@ -88,7 +88,7 @@ function usageLines(usage: Usage): string[] {
     ...fact('Storage', `${mebibytes(usage.tree_bytes)} of trees, ${mebibytes(usage.file_bytes)} of circuit files`),
     ...fact(
       'Quotas',
-      `weight ${usage.weight}; pending proofs: ${limit(usage.pending_proofs_max)}; proofs per day: ${limit(usage.daily_proofs_max)}`,
+      `${usage.dedicated_workers ? 'dedicated workers; ' : ''}weight ${usage.weight}; pending proofs: ${limit(usage.pending_proofs_max)}; proofs per day: ${limit(usage.daily_proofs_max)}`,
     ),
   ];
 }

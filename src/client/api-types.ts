@@ -437,6 +437,10 @@ export interface ClusterWorker {
   backends: readonly string[];
   /** Number of assignments that the worker can run at once. */
   slots: number;
+  /** The only owners whose tasks the worker receives; null for a shared worker. */
+  owners: null | readonly string[];
+  /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
+  slots_max: null | number;
   /** Occupied slots. */
   used: number;
   /** Proofs that this leader accepted from the worker in about the last minute. */
@@ -652,6 +656,8 @@ export interface OwnerPage {
 /** An owner's settings, its totals for a period, and its current storage. */
 export interface OwnerUsage {
   owner: string;
+  /** Whether the owner's tasks go only to workers whose invitation names the owner (default false). */
+  dedicated_workers: boolean;
   /** An integer from 1 (default) to 1000; owners with pending tasks share proving time in this proportion. */
   weight: number;
   /** The limit on pending proofs, 0 to 1000000000, or null for server.pending_tasks_max. */
@@ -673,6 +679,8 @@ export interface OwnerUsage {
 }
 
 export interface OwnerChanges {
+  /** Whether the owner's tasks go only to workers whose invitation names the owner (default false). */
+  dedicated_workers?: boolean;
   /** An integer from 1 (default) to 1000; owners with pending tasks share proving time in this proportion. */
   weight?: number;
   /** The limit on pending proofs, 0 to 1000000000, or null for server.pending_tasks_max. */
@@ -685,6 +693,8 @@ export interface OwnerChanges {
 export interface OwnerSettings {
   success: true;
   owner: string;
+  /** Whether the owner's tasks go only to workers whose invitation names the owner (default false). */
+  dedicated_workers: boolean;
   /** An integer from 1 (default) to 1000; owners with pending tasks share proving time in this proportion. */
   weight: number;
   /** The limit on pending proofs, 0 to 1000000000, or null for server.pending_tasks_max. */
@@ -708,6 +718,8 @@ export interface Usage {
   from: string;
   to: string;
   owner: string;
+  /** Whether the owner's tasks go only to workers whose invitation names the owner (default false). */
+  dedicated_workers: boolean;
   /** An integer from 1 (default) to 1000; owners with pending tasks share proving time in this proportion. */
   weight: number;
   /** The limit on pending proofs, 0 to 1000000000, or null for server.pending_tasks_max. */
@@ -1510,6 +1522,10 @@ export interface Invitation {
   id: string;
   /** Number of workers that can still join. */
   uses_left: number;
+  /** The only owners whose tasks the worker receives; null for a shared worker. */
+  owners: null | readonly string[];
+  /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
+  slots: null | number;
   /** Time after which no worker can join (UTC). */
   expires_at: string;
 }
@@ -1519,6 +1535,13 @@ export interface NewInvitation {
   uses?: number;
   /** The time for which the token is valid, from 1ms to 365d (default 1h). */
   ttl?: string;
+  /**
+   * 1 to 16 different owners, whose tasks are the only ones that the workers receive; by default, all owners
+   * without dedicated workers.
+   */
+  owners?: readonly string[];
+  /** How many tasks each worker may hold at once, 1 to 1024; by default, no limit. */
+  slots?: number;
   /**
    * Up to 16 addresses (host:port) at which workers reach the coordinators; by default, their advertised
    * addresses.
@@ -1588,6 +1611,10 @@ export interface WorkerDetails {
   backends: readonly string[];
   /** Number of assignments that the worker can run at once. */
   slots: number;
+  /** The only owners whose tasks the worker receives; null for a shared worker. */
+  owners: null | readonly string[];
+  /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
+  slots_max: null | number;
   /** Occupied slots. */
   used: number;
   /** Proofs that this leader accepted from the worker in about the last minute. */

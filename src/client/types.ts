@@ -496,7 +496,10 @@ export interface OwnerClient {
   usage(options?: UsageQuery & CallOptions): Promise<Usage>;
   /** Lists one page of all owners by name. Requires the `admin` scope. */
   owners(options?: OwnersQuery & CallOptions): Promise<OwnerPage>;
-  /** Changes the given settings of an owner, and returns all of its settings. Requires the `admin` scope. */
+  /**
+   * Changes the given settings of an owner, and returns all of its settings. Requires the `access` scope for
+   * `dedicated_workers`, and the `admin` scope for the others.
+   */
   updateOwner(owner: string, changes: OwnerChanges, options?: CallOptions): Promise<OwnerSettings>;
 }
 

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
-import type { ScheduledVersion, SchedulingStore } from '../store/index.ts';
+import { capacityKey, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { CoordinatorMetrics, LeaderGauges } from './metrics.ts';
@@ -34,6 +34,7 @@ import { CircuitSuspender, mayBeCircuitCrash, type TaskStreams } from './service
 import {
   claimsUnprovable,
   type LeaseRef,
+  loadOf,
   type StateEvent,
   slotsUsed,
   tasksSharingEpoch,
@@ -210,9 +211,11 @@ export class Leader {
       heartbeatTimeoutMs: limits['coordinator.heartbeat_timeout'],
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
       reassignTimeoutMs: limits.reassignTimeoutMs,
-      ableToRun: ({ spec: { owner, circuitDigest, payload } }) => {
+      ableToRun: ({ spec: { owner, isDedicated, circuitDigest, payload } }) => {
         const cost = catalog.cached(circuitDigest)?.cost;
-        return cost ? this.fleet.ableToRun({ owner, circuitDigest, cost, kind: payload.kind, failures: [] }) : [];
+        return cost
+          ? this.fleet.ableToRun({ owner, isDedicated, circuitDigest, cost, kind: payload.kind, failures: [] })
+          : [];
       },
       now,
       logger,
@@ -278,11 +281,13 @@ export class Leader {
     for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe();
   }
 
+  /** Estimates the shared workers that the load needs. An autoscaler cannot start workers that are limited to owners. */
   workersWanted(): number {
     const { state } = this.#options.replica;
-    const slots = [...state.workers.values()].reduce((sum, worker) => sum + worker.slots, 0);
-    const slotsPerWorker = state.workers.size === 0 ? 1 : slots / state.workers.size;
-    return workersWanted(this.#queuedWork, slotsUsed(state), slotsPerWorker);
+    const shared = [...state.workers.values()].filter(({ owners }) => owners === undefined);
+    const slots = shared.reduce((sum, worker) => sum + worker.slots, 0);
+    const used = shared.reduce((sum, { id }) => sum + loadOf(state, id), 0);
+    return workersWanted(this.#queuedWork, used, shared.length === 0 ? 1 : slots / shared.length);
   }
 
   #every(ms: number, callback: () => void): void {
@@ -498,16 +503,17 @@ export class Leader {
   }
 
   /**
-   * Writes to the database, for each task kind, the most memory that any one eligible worker offers. Gateways use these
-   * values to report why a task is waiting.
+   * Writes to the database, for each pool of workers and each task kind, the most memory that any one eligible worker
+   * offers. Gateways use these values to report why a task is waiting.
    */
   async #publishCapacity(): Promise<void> {
     if (this.#isPublishing || !this.#database.isOwned) return;
     const { replica, store, logger } = this.#options;
     const capacity: Record<string, number> = {};
-    for (const { taskKinds, memoryBytes } of this.fleet.workers()) {
-      for (const kind of TASK_KINDS)
-        if (taskKinds.includes(kind)) capacity[kind] = Math.max(capacity[kind] ?? 0, memoryBytes);
+    for (const { taskKinds, memoryBytes, owners = [undefined] } of this.fleet.workers()) {
+      const kinds = TASK_KINDS.filter((kind) => taskKinds.includes(kind));
+      for (const key of owners.flatMap((owner) => kinds.map((kind) => capacityKey(kind, owner))))
+        capacity[key] = Math.max(capacity[key] ?? 0, memoryBytes);
     }
     if (JSON.stringify(capacity) === this.#publishedCapacity) return;
     this.#isPublishing = true;
@@ -535,13 +541,13 @@ export class Leader {
       this.#queueDepth = 0;
       this.#queuedWork = [];
       // Without workers, their size is unknown. Every task then counts, so that an autoscaler starts the first worker.
-      const bytesMax = this.fleet.index.memoryBytesMax ?? Number.POSITIVE_INFINITY;
-      for (const [digest, tasks] of pending) {
+      const bytesMax = this.fleet.index.sharedMemoryBytesMax ?? Number.POSITIVE_INFINITY;
+      for (const [digest, { tasks, dedicated }] of pending) {
         const circuit = catalog.cached(digest);
         this.#queueDepth += tasks;
         // More workers would not help a circuit that is suspended or too large for every worker.
         if (circuit?.isSuspended !== false || circuit.cost.keyBytes + circuit.cost.proofBytes > bytesMax) continue;
-        this.#queuedWork.push({ tasks, proofMs: this.speeds.estimateMs(circuit) });
+        this.#queuedWork.push({ tasks: tasks - dedicated, proofMs: this.speeds.estimateMs(circuit) });
       }
     } catch (error) {
       this.#options.logger.debug({ err: error }, 'could not count the pending tasks');

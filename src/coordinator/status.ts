@@ -158,6 +158,8 @@ export class StatusPublisher {
       software_version: worker?.softwareVersion ?? '',
       backends: [...(worker?.backends ?? [])],
       slots: worker?.slots ?? 0,
+      owners: joined?.limits?.owners?.slice() ?? null,
+      slots_max: joined?.limits?.slots ?? null,
       used: loadOf(state, workerId),
       proofs_last_minute: recent.reduce((sum, [, proofs]) => sum + proofs, 0),
       speed:

@@ -25,7 +25,14 @@ import {
   type WorkerResponse,
 } from '../store/index.ts';
 import type { Replica } from './replica.ts';
-import { type CommandBody, INVITATIONS_MAX, STANDINGS_MAX, type StateEvent, tasksOf } from './state/index.ts';
+import {
+  type CommandBody,
+  INVITATIONS_MAX,
+  type Invitation,
+  STANDINGS_MAX,
+  type StateEvent,
+  tasksOf,
+} from './state/index.ts';
 import { knownWorkerIds, type StatusPublisher } from './status.ts';
 
 export interface WorkerAdminOptions {
@@ -124,7 +131,7 @@ export class WorkerAdmin {
     invitations: async () =>
       [...this.#options.replica.state.invitations]
         .filter(([, { expiresAtMs }]) => expiresAtMs > this.#options.wallNow())
-        .map(([secretHash, { usesLeft, expiresAtMs }]) => describeInvitation(secretHash, usesLeft, expiresAtMs)),
+        .map(([secretHash, invitation]) => describeInvitation(secretHash, invitation)),
     uninvite: ({ invitationId: id }) => this.#uninvite(id),
   };
 
@@ -197,7 +204,7 @@ export class WorkerAdmin {
 
   async #invite(args: WorkerArguments<'invite'>): ReturnType<WorkerActions['invite']> {
     const { replica, caFingerprint, logger } = this.#options;
-    const { secretHash, uses, ttlMs } = args;
+    const { secretHash, uses, ttlMs, limits } = args;
     if (caFingerprint === undefined) {
       throw new ZkraftError(
         'joining_disabled',
@@ -216,15 +223,15 @@ export class WorkerAdmin {
     const hosts = addresses.map(hostOf);
     const serverNames = [...new Set(advertised.map(hostOf))].filter((name) => !hosts.includes(name));
     const expiresAtMs = Math.max(replica.state.nowMs, this.#options.wallNow()) + ttlMs;
-    const events = await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs });
+    const events = await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs, limits });
     if (events.length === 0) {
       throw new ZkraftError(
         'overloaded',
         `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft admin workers uninvite ID`,
       );
     }
-    const invitation = describeInvitation(secretHash, uses, expiresAtMs);
-    logger.warn({ invitation: invitation.id, uses }, 'invitation created');
+    const invitation = describeInvitation(secretHash, { usesLeft: uses, expiresAtMs, limits });
+    logger.warn({ invitation: invitation.id, uses, ...limits }, 'invitation created');
     return { invitation, caFingerprint, addresses, serverNames };
   }
 
@@ -241,9 +248,11 @@ export class WorkerAdmin {
   }
 }
 
-const describeInvitation = (secretHash: string, usesLeft: number, expiresAtMs: number): InvitationStatus => ({
+const describeInvitation = (secretHash: string, { usesLeft, expiresAtMs, limits }: Invitation): InvitationStatus => ({
   id: invitationId(secretHash),
   uses_left: usesLeft,
+  owners: limits?.owners?.slice() ?? null,
+  slots: limits?.slots ?? null,
   expires_at: new Date(expiresAtMs).toISOString(),
 });
 

@@ -33,10 +33,12 @@ declare module 'fastify' {
     scopes: readonly Scope[];
     /** Whether the request has the `admin` scope. */
     isAdmin: boolean;
+    /** Throws `forbidden` unless the request has the scope. */
+    requireScope(scope: Scope): void;
   }
   interface FastifyContextConfig {
-    /** Scope that an API key needs for this route. Required on every route under /api/v1. */
-    scope?: Scope | 'any';
+    /** Scope that an API key needs for this route, or a list of which it needs one. Required on every route under /api/v1. */
+    scope?: Scope | 'any' | readonly [Scope, ...Scope[]];
   }
 }
 
@@ -97,6 +99,9 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
   api.decorateRequest('mayReadLeaves', false);
   api.decorateRequest('scopes');
   api.decorateRequest('isAdmin', false);
+  api.decorateRequest('requireScope', function (scope) {
+    checkScope(this.scopes, scope, options.byKey);
+  });
   api.addHook('onRoute', ({ url, config }) => {
     invariant(config?.scope !== undefined, `route ${url} must declare a scope`);
   });
@@ -131,7 +136,9 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
       !options.byKey && options.isLocal ? [...identity.scopes, ...localScopes(request)] : identity.scopes;
     request.isAdmin = hasScope(request.scopes, 'admin');
     request.client = options.byKey ? `key ${identity.owner}` : address;
-    const { scope } = request.routeOptions.config;
+    const { scope: needed } = request.routeOptions.config;
+    const scope =
+      typeof needed === 'object' ? (needed.find((one) => hasScope(request.scopes, one)) ?? needed[0]) : needed;
     // Count each scope separately, so that polling for results does not block submissions, and nothing blocks deletions.
     const bucketKey = `${request.client} ${isDeletion(request) ? 'cancel' : scope}`;
     enforceLimit(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(bucketKey, performance.now()));

@@ -86,6 +86,7 @@ export {
 } from './tasks/scheduling.ts';
 export type { NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
 export type { SubmittedTask, TaskStore } from './tasks/tasks.ts';
+export { capacityKey } from './tasks/waiting-reasons.ts';
 export { TREE_WRITERS_MAX, type TreeStore } from './trees/index.ts';
 export {
   APPEND_LEAVES_MAX,

@@ -109,6 +109,8 @@ export class FakeStore implements SchedulingStore {
   reads = 0;
   /** Task events in the order written, without duplicates. */
   readonly events: TaskEvent[] = [];
+  /** The owners that have dedicated workers. */
+  readonly dedicated = new Set<string>();
   readonly weights = new Map<string, number>();
   readonly #listeners = new Set<(owners: ReadonlySet<string> | undefined) => void>();
   readonly #cancelListeners = new Set<() => void>();
@@ -237,7 +239,7 @@ export class FakeStore implements SchedulingStore {
           .filter((row) => row.owner === key.owner && row.priority === key.priority && byKey(row, key) > 0)
           .slice(0, limit),
       )
-      .map((row) => ({ ...row }));
+      .map((row) => ({ ...row, isDedicated: this.dedicated.has(row.owner) }));
     this.rowsRead += page.length;
     return page;
   }
@@ -260,10 +262,12 @@ export class FakeStore implements SchedulingStore {
       .map(({ id, attempt, leaseEpoch, requestId }) => ({ id, attempt, leaseEpoch: leaseEpoch ?? 0, requestId }));
   }
 
-  async inputs(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
+  async inputs(taskIds: readonly string[], { isShared = false } = {}): Promise<ReadonlyMap<string, Uint8Array>> {
     await this.#roundTrip();
     this.inputReads += 1;
     await this.checkEncryptionKey();
+    if (isShared && taskIds.some((id) => this.dedicated.has(this.rows.get(id)?.owner ?? '')))
+      throw new ZkraftError('forbidden', 'the owner has dedicated workers');
     if (this.slowInputs) throw new ZkraftError('database_unavailable', 'the query timed out');
     return new Map(
       taskIds.flatMap((id) => {
@@ -341,11 +345,14 @@ export class FakeStore implements SchedulingStore {
     return true;
   }
 
-  async countPendingByCircuit(): Promise<ReadonlyMap<string, number>> {
+  async countPendingByCircuit() {
     await this.#roundTrip();
-    const counts = new Map<string, number>();
-    for (const { status, circuitDigest } of this.rows.values())
-      if (status === 'pending') counts.set(circuitDigest, (counts.get(circuitDigest) ?? 0) + 1);
+    const counts = new Map<string, { tasks: number; dedicated: number }>();
+    for (const { status, owner, circuitDigest } of this.rows.values()) {
+      if (status !== 'pending') continue;
+      const { tasks = 0, dedicated = 0 } = counts.get(circuitDigest) ?? {};
+      counts.set(circuitDigest, { tasks: tasks + 1, dedicated: dedicated + Number(this.dedicated.has(owner)) });
+    }
     return counts;
   }
 

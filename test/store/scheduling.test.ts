@@ -234,7 +234,10 @@ describe('SchedulingStore', () => {
     assert.equal((await store.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 5);
     assert.equal((await store.scheduling.countPendingByCircuit()).size, 0);
     await insert('d');
-    assert.deepEqual([...(await store.scheduling.countPendingByCircuit())], [['ab'.repeat(32), 1]]);
+    assert.deepEqual(
+      [...(await store.scheduling.countPendingByCircuit())],
+      [['ab'.repeat(32), { tasks: 1, dedicated: 0 }]],
+    );
   });
 
   test('store.project preserves text that contains SQL and array syntax', async () => {

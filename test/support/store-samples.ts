@@ -96,6 +96,8 @@ export const sampleWorker = (id: string, changes: Partial<WorkerStatus> = {}): W
   software_version: '1.0.0',
   backends: ['wasm'],
   slots: 1,
+  owners: null,
+  slots_max: null,
   used: 0,
   proofs_last_minute: 0,
   speed: null,

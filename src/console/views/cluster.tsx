@@ -84,11 +84,12 @@ function Workers({ workers, worker_count: workerCount }: ClusterStatus) {
   );
 }
 
-function WorkerStatus({ state, unschedulable_reason: reason }: ClusterWorker) {
+function WorkerStatus({ state, unschedulable_reason: reason, owners }: ClusterWorker) {
   return (
     <>
       <Status status={state} />
       {state === 'active' && reason !== null && <small>{reason}</small>}
+      {owners !== null && <small>only for {owners.join(', ')}</small>}
     </>
   );
 }

@@ -98,10 +98,11 @@ interface Group {
 
 /**
  * Returns the key that tasks must have in common to share a chunk. The key includes the priority, so that a
- * low-priority task cannot overtake other tasks by joining a high-priority chunk.
+ * low-priority task cannot overtake other tasks by joining a high-priority chunk. It includes `isDedicated`, because
+ * that setting can change between two queries of a pass.
  */
 const groupOf = (row: ReadyTask): string =>
-  `${row.groupKey}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
+  `${row.groupKey}/${row.isDedicated}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
 
 /** Number of chunks that are considered for a retried task, which not every worker may receive. */
 const RETRY_CHUNKS_MAX = 32;

@@ -123,7 +123,20 @@ export class Deliveries {
     const [first] = tasks;
     if (first === undefined || !channel.isOpen(workerId)) return;
     const { staleMs, timeoutMs, witness } = circuitLimits(await catalog.require(first.spec.circuitDigest), deadlines);
-    const inputs = await store.inputs(tasks.map(({ spec }) => spec.id));
+    const isShared = replica.state.workers.get(workerId)?.owners === undefined;
+    const inputs = await store
+      .inputs(
+        tasks.map(({ spec }) => spec.id),
+        { isShared },
+      )
+      .catch(async (thrown: unknown) => {
+        if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
+        // The owner was given dedicated workers after the scheduler had read these tasks.
+        await Promise.all(
+          this.#chunkOf(lease).map((live) => replica.propose({ kind: 'lease_withdrawn', lease: live })),
+        );
+      });
+    if (inputs === undefined) return;
     await this.#failLostInputs(this.#chunkOf(lease).filter(({ taskId }) => !inputs.has(taskId)));
     // Read the state again: tasks may have been cancelled while the inputs were loading.
     const items = tasksSharingEpoch(replica.state, lease).flatMap(({ spec, attempt }): AssignmentItem[] => {

@@ -7,6 +7,8 @@
  *
  * An owner that becomes backlogged starts level with the owners that are being served. Idle time therefore earns no
  * credit, and the owner's first task does not wait for another owner's backlog.
+ *
+ * Only time on shared workers is charged. Owners whose tags advanced on separate workers could not be compared.
  */
 import { Heap } from './heap.ts';
 import { ReadyMarks } from './ready-scan.ts';
@@ -32,6 +34,10 @@ export interface Account {
   unsettled: number;
   /** Number of extra rows that the next scan reads to fill chunks: twice the tasks that joined one in the last scan. */
   chunkRows: number;
+  /** Whether the owner had dedicated workers at its last scan since `reload`. This only saves queries. */
+  isDedicated: boolean;
+  /** Sequence number of the owner's latest chunk on a worker that is limited to owners. */
+  limitedTurn: number;
 }
 
 export class FairQueue {
@@ -59,6 +65,17 @@ export class FairQueue {
     return this.#turns.lowest(count);
   }
 
+  /** Returns those of the owners that are backlogged, least recently served by a limited worker first. */
+  limitedTurns(owners: readonly string[]): Account[] {
+    const accounts = owners.flatMap((owner) => this.#accounts.get(owner) ?? []);
+    return accounts.filter(({ isBacklogged }) => isBacklogged).sort((a, b) => a.limitedTurn - b.limitedTurn);
+  }
+
+  /** Records that an owner receives a slot of a limited worker. */
+  serveLimited(account: Account): void {
+    account.limitedTurn = ++this.#activations;
+  }
+
   /** Records that an owner may have ready tasks. */
   activate(owner: string): Account {
     const account = this.#accounts.get(owner) ?? newAccount(owner);
@@ -75,6 +92,7 @@ export class FairQueue {
   /** Records that an owner has no ready tasks. */
   deactivate(account: Account): void {
     account.isBacklogged = false;
+    this.#setAside.delete(account);
     this.#turns.delete(account);
   }
 
@@ -103,6 +121,7 @@ export class FairQueue {
     const isIdle = !this.hasBacklog;
     for (const account of this.#accounts.values()) {
       account.marks.clear();
+      account.isDedicated = false;
       if (account.isBacklogged || account.unsettled > 0) continue;
       if (isIdle || account.tag <= this.#virtualMs) this.#accounts.delete(account.owner);
     }
@@ -146,4 +165,6 @@ const newAccount = (owner: string): Account => ({
   activation: 0,
   unsettled: 0,
   chunkRows: 0,
+  isDedicated: false,
+  limitedTurn: 0,
 });

@@ -171,6 +171,7 @@ export class Fleet {
       softwareVersion: worker.softwareVersion,
       chunkMax: worker.chunkMax,
       taskKinds: worker.taskKinds,
+      owners: worker.owners,
       cachedCircuits,
       loadedCircuits,
       isConnected,

@@ -99,11 +99,12 @@ export class LivenessMonitor {
     this.#compensateForPause(nowMs);
     for (const action of leases.sweep(nowMs)) this.#execute(action);
     const idleWorkers = new Map<string, string[]>();
+    const taken = new Set<string>();
     for (const worker of replica.state.workers.values()) {
       if (this.#removing.has(worker.id)) continue;
       const silentMs = heartbeats.silentMs(worker.id, nowMs);
       if (silentMs >= heartbeatTimeoutMs) this.#remove(worker, `no heartbeat for ${heartbeatTimeoutMs} ms`);
-      else if (silentMs >= reassignTimeoutMs && this.#takeIdleWorker(worker.id, idleWorkers, nowMs)) {
+      else if (silentMs >= reassignTimeoutMs && this.#takeIdleWorker(worker.id, idleWorkers, taken, nowMs)) {
         this.#remove(worker, `no heartbeat for ${reassignTimeoutMs} ms while another worker was idle`);
       }
     }
@@ -120,9 +121,10 @@ export class LivenessMonitor {
    * Returns whether a worker with a free slot can take over a task of a silent worker. Returns false if one of the
    * silent worker's tasks is on its last attempt, because removing the worker would fail that task.
    *
-   * `idleWorkers` caches the idle workers by circuit digest during one sweep. Each of them replaces one silent worker.
+   * `idleWorkers` caches the idle workers by owner and circuit during one sweep. Each of them replaces one silent
+   * worker, and is then added to `taken`.
    */
-  #takeIdleWorker(silentId: string, idleWorkers: Map<string, string[]>, nowMs: number): boolean {
+  #takeIdleWorker(silentId: string, idleWorkers: Map<string, string[]>, taken: Set<string>, nowMs: number): boolean {
     const { replica, heartbeats, channel, reassignTimeoutMs, ableToRun } = this.#options;
     const { state } = replica;
     const tasks = tasksOf(state, silentId).filter(isLive);
@@ -134,9 +136,12 @@ export class LivenessMonitor {
       heartbeats.silentMs(id, nowMs) < reassignTimeoutMs &&
       loadOf(state, id) < (state.workers.get(id)?.slots ?? 0);
     return tasks.some((task) => {
-      const idle = idleWorkers.get(task.spec.circuitDigest) ?? ableToRun(task).filter(isIdle);
-      idleWorkers.set(task.spec.circuitDigest, idle);
-      return idle.pop() !== undefined;
+      const key = `${task.spec.owner}/${task.spec.circuitDigest}`;
+      const idle = (idleWorkers.get(key) ?? ableToRun(task)).filter((id) => isIdle(id) && !taken.has(id));
+      idleWorkers.set(key, idle);
+      const id = idle.pop();
+      if (id !== undefined) taken.add(id);
+      return id !== undefined;
     });
   }
 

@@ -13,7 +13,7 @@ import compare from 'semver/functions/compare.js';
 import valid from 'semver/functions/valid.js';
 import type { CircuitCost } from '../../prover/artifacts/types.ts';
 import type { Failure } from '../../tasks/index.ts';
-import { claimsUnprovable } from '../state/index.ts';
+import { claimsUnprovable, mayServe } from '../state/index.ts';
 
 export interface CircuitView {
   readonly circuitDigest: string;
@@ -22,6 +22,8 @@ export interface CircuitView {
 
 export interface TaskView extends CircuitView {
   readonly owner: string;
+  /** Whether the task may go only to workers whose invitation names its owner. */
+  readonly isDedicated?: boolean | undefined;
   readonly kind: string;
   /** See `FailureHistory.recent`. */
   readonly failures: readonly Failure[];
@@ -47,6 +49,8 @@ export interface WorkerView {
   readonly chunkMax: number;
   /** Kinds of task that the worker can prove. */
   readonly taskKinds: readonly string[];
+  /** The only owners whose tasks the worker may receive. Absent for a shared worker. */
+  readonly owners?: readonly string[] | undefined;
   /** Digests of the circuits on the worker's disk. */
   readonly cachedCircuits: ReadonlySet<string>;
   /** Digests of the circuits whose keys are in the worker's memory. */
@@ -140,6 +144,7 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
 
   const canRun: SchedulingPolicy['canRun'] = (task, worker) =>
     versionProblem(worker.softwareVersion) === undefined &&
+    mayServe(worker, task) &&
     worker.taskKinds.includes(task.kind) &&
     task.cost.keyBytes + task.cost.proofBytes <= worker.memoryBytes;
 

@@ -7,6 +7,8 @@
  * cannot keep taking the memory that the skipped task needs. The cost of a pass depends on the number of tasks that it
  * reads, and only logarithmically on the numbers of workers and owners.
  *
+ * The free slots of workers that are limited to owners are given out afterwards, to those owners in rotation.
+ *
  * Four rules limit the load on the database: passes have a minimum interval; a slow pass that leased nothing is
  * followed by an equally long pause, up to one second; a freed slot triggers no pass if no owner has ready tasks; and
  * a slot that no task could use is not offered again until its worker or the queue may have changed.
@@ -112,6 +114,10 @@ interface Scan {
   head: ReadyTask | undefined;
   /** Whether the scan skipped a task that the next pass must consider again. */
   hasWaiting: boolean;
+  /** Digests of the circuits whose tasks the scan no longer reads. */
+  readonly excluded: Set<string>;
+  /** Whether `excluded` contains a circuit whose tasks the next pass must read. */
+  hasDeferred: boolean;
 }
 
 /** The working state of one scheduling pass. */
@@ -121,10 +127,8 @@ interface Pass {
   readonly scans: Map<Account, Scan>;
   /** The circuits that the pass has looked up, by digest. The value is undefined for a blocked circuit. */
   readonly circuits: Map<string, ScheduledVersion | undefined>;
-  /** Digests of the circuits whose tasks the pass no longer reads. */
+  /** Digests of the blocked circuits. */
   readonly excluded: Set<string>;
-  /** Whether `excluded` contains a circuit whose tasks the next pass must read. */
-  hasDeferred: boolean;
   /** The ID of the reserved worker for each task that had a reservation when the pass started. */
   readonly reserved: Map<string, string>;
   /** The owners that the pass has served, each with its charge for planned chunks and reservations. */
@@ -151,7 +155,7 @@ export class Scheduler {
   #unsupportedLoggedMs = Number.NEGATIVE_INFINITY;
   /** An upper bound on `#resultBytes()`, which saves most passes from visiting every leased task. */
   #resultBytesBound = Number.POSITIVE_INFINITY;
-  /** A lower bound on the free slots that no ready task can use. A pass stops when only that many are left. */
+  /** A lower bound on the free shared slots that no ready task can use. A pass stops when only that many are left. */
   #unusableSlots = 0;
   /** Whether `wake` was called since the last pass started, so that a task may now be able to use those slots. */
   #mustOfferAllSlots = false;
@@ -289,7 +293,6 @@ export class Scheduler {
       scans: new Map(),
       circuits: new Map(),
       excluded,
-      hasDeferred: false,
       reserved: new Map(),
       plannedMs: new Map(),
       accounts: new Map(),
@@ -299,6 +302,7 @@ export class Scheduler {
     try {
       await this.#placeReserved(pass);
       await this.#giveOutSlots(pass);
+      await this.#giveOutLimitedSlots(pass);
       await this.#fillChunks(pass);
       this.isThrottled = pass.freeResultBytes <= 0;
     } finally {
@@ -339,18 +343,43 @@ export class Scheduler {
     }
   }
 
-  /** Gives each free slot to the owner whose turn it is. */
+  /** Gives each free slot of a shared worker to the owner whose turn it is. */
   async #giveOutSlots(pass: Pass): Promise<void> {
     const { index } = this.#options.fleet;
-    while (index.freeSlots > this.#unusableSlots && this.#mayContinue(pass)) {
+    while (index.sharedFreeSlots > this.#unusableSlots && this.#mayContinue(pass)) {
       const [account] = this.#fair.next(1);
       if (account === undefined) {
-        this.#unusableSlots = index.freeSlots;
+        this.#unusableSlots = index.sharedFreeSlots;
         return;
       }
       const scan = pass.scans.get(account);
-      if (scan !== undefined) await this.#considerHead(scan, pass);
-      else await this.#openScans(this.#fair.next(Math.min(index.freeSlots, OWNERS_PER_QUERY_MAX)), pass);
+      if (account.isDedicated) this.#fair.setAside(account);
+      else if (scan !== undefined) await this.#considerHead(scan, pass);
+      else {
+        const turns = this.#fair.next(Math.min(index.sharedFreeSlots, OWNERS_PER_QUERY_MAX));
+        await this.#openScans(
+          turns.filter(({ isDedicated }) => !isDedicated),
+          pass,
+        );
+      }
+    }
+  }
+
+  /** Gives the free slots of limited workers to the owners that their invitations name, one slot in each turn. */
+  async #giveOutLimitedSlots(pass: Pass): Promise<void> {
+    const { index } = this.#options.fleet;
+    const canPlace = (account: Account): boolean =>
+      index.limitedFreeSlots(account.owner) > 0 && this.#mayContinue(pass);
+    const turns = this.#fair.limitedTurns(index.ownersWithFreeSlots());
+    // The loop also visits the owners that it appends.
+    for (const [i, account] of turns.entries()) {
+      if (!canPlace(account)) continue;
+      if (!pass.scans.has(account)) await this.#openScans(turns.slice(i, i + OWNERS_PER_QUERY_MAX), pass);
+      const scan = pass.scans.get(account) as Scan;
+      const { limitedTurn } = account;
+      while (scan.head !== undefined && account.limitedTurn === limitedTurn && canPlace(account))
+        await this.#considerHead(scan, pass);
+      if (scan.head !== undefined) turns.push(account);
     }
   }
 
@@ -367,39 +396,49 @@ export class Scheduler {
   /** Reads the first pages of the owners that the pass has not yet scanned, in one query. */
   async #openScans(owners: readonly Account[], pass: Pass): Promise<void> {
     const { store, policy, fleet, wallNow } = this.#options;
-    const accounts = owners.filter((account) => !pass.scans.has(account));
+    const accounts = [...new Set(owners)].filter((account) => !pass.scans.has(account));
     if (accounts.length === 0) return;
     // Read more rows than there are free slots, because some tasks may have no eligible worker.
-    const rows = accounts.reduce((sum, { chunkRows }) => sum + chunkRows, PAGE_ROWS_MIN + 2 * fleet.index.freeSlots);
+    const slots = accounts.reduce((max, account) => Math.max(max, fleet.index.freeSlotsFor(account)), 0);
+    const rows = accounts.reduce((sum, { chunkRows }) => sum + chunkRows, PAGE_ROWS_MIN + 2 * slots);
     const pageRows = Math.min(PAGE_ROWS_MAX, Math.ceil(rows / accounts.length));
     const starts = accounts.map((account) => ({
       account,
       activation: account.activation,
       from: account.marks.begin(),
     }));
-    const { excluded: exceptCircuits } = pass;
     const except = this.#unprojectedTasks();
     const positions = starts.flatMap(({ from }) => from);
-    const page = await store.readyTasks(positions, pageRows, { except, exceptCircuits: [...exceptCircuits] });
-    const common = { store, rank: policy.rank, nowMs: wallNow(), pageRows, except, exceptCircuits };
+    const page = await store.readyTasks(positions, pageRows, { except, exceptCircuits: [...pass.excluded] });
+    const common = { store, rank: policy.rank, nowMs: wallNow(), pageRows, except };
     for (const { account, activation, from } of starts) {
       account.chunkRows = 0;
       const firstPage = page.filter(({ owner }) => owner === account.owner);
-      const onLaneEnd = (priority: number) =>
-        exceptCircuits.size > 0 && !pass.hasDeferred && account.marks.finish(priority);
-      const ready = scanReady({ ...common, from, firstPage, onLaneEnd });
-      const scan: Scan = { account, rows: ready, activation, head: undefined, hasWaiting: false };
+      account.isDedicated = firstPage[0]?.isDedicated === true;
+      const excluded = new Set(pass.excluded);
+      const onLaneEnd = (priority: number): unknown =>
+        excluded.size > 0 && !scan.hasDeferred && account.marks.finish(priority);
+      const ready = scanReady({ ...common, from, firstPage, onLaneEnd, exceptCircuits: excluded });
+      const scan: Scan = {
+        account,
+        rows: ready,
+        activation,
+        head: undefined,
+        hasWaiting: false,
+        excluded,
+        hasDeferred: false,
+      };
       pass.scans.set(account, scan);
-      await this.#advance(scan, pass);
+      await this.#advance(scan);
     }
   }
 
   /** Moves a scan to its next task. After the last task, the owner gets no more turns in this pass. */
-  async #advance(scan: Scan, pass: Pass): Promise<void> {
+  async #advance(scan: Scan): Promise<void> {
     const { account } = scan;
     scan.head = (await scan.rows.next()).value;
     if (scan.head !== undefined) return;
-    const mayHaveTasks = scan.hasWaiting || pass.hasDeferred || account.activation !== scan.activation;
+    const mayHaveTasks = scan.hasWaiting || scan.hasDeferred || account.activation !== scan.activation;
     if (mayHaveTasks) this.#fair.setAside(account);
     else this.#fair.deactivate(account);
   }
@@ -410,7 +449,8 @@ export class Scheduler {
     // An owner that was activated after its scan ended waits for the next pass.
     if (row === undefined) return this.#fair.setAside(account);
     if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row.circuitDigest, pass);
-    if (pass.hasDeferred) account.marks.freeze();
+    if (pass.excluded.has(row.circuitDigest)) scan.excluded.add(row.circuitDigest);
+    if (scan.hasDeferred) account.marks.freeze();
     account.marks.visit(row);
     const held = this.#options.replica.state.tasks.get(row.id);
     // A task that is `pending` in the replicated state awaits a retry. The task can be leased only after the projector
@@ -421,7 +461,7 @@ export class Scheduler {
         : pass.reserved.has(row.id) || this.#mustWait(row, account, pass);
     if (mustWait) scan.hasWaiting = true;
     else account.marks.consume(row);
-    await this.#advance(scan, pass);
+    await this.#advance(scan);
     const { tasks } = pass.plan;
     if (tasks >= PLANNED_MAX || (tasks > 0 && this.#lookahead.isSpent)) await this.#leasePlan(pass);
   }
@@ -515,9 +555,10 @@ export class Scheduler {
   /** Starts a chunk with the task, or adds the task to a chunk. Returns false if neither is possible. */
   #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): boolean {
     const { policy, fleet, speeds, now } = this.#options;
-    const { owner, circuitDigest, payload, failures } = row;
+    const { owner, isDedicated, circuitDigest, payload, failures } = row;
     const task: TaskView = {
       owner,
+      isDedicated,
       circuitDigest,
       cost: circuit.cost,
       kind: payload.kind,
@@ -531,7 +572,8 @@ export class Scheduler {
       addTasks(worker, task, size);
       worker.freeSlots -= 1;
       fleet.update(worker);
-      this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
+      if (worker.owners !== undefined) this.#fair.serveLimited(account);
+      else this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
       this.#lookahead.refill(now());
       return true;
     }
@@ -542,17 +584,18 @@ export class Scheduler {
       this.#lookahead.matched();
       return true;
     }
-    if (fleet.index.freeSlots === 0 && !pass.reserved.has(row.id)) return false;
-    const reserved = this.#reserve(task, row, pass);
+    if (fleet.index.freeSlotsFor(task) === 0 && !pass.reserved.has(row.id)) return false;
+    const reserved = this.#reserve(task, row, account, pass);
     const proofMs = speeds.estimateMs(circuit);
-    if (reserved !== undefined) this.#chargePlanned(account, chunkSize(reserved, proofMs) * proofMs, pass);
+    if (reserved !== undefined && reserved.owners === undefined)
+      this.#chargePlanned(account, chunkSize(reserved, proofMs) * proofMs, pass);
     return false;
   }
 
   /** Chooses a connected worker with a free slot, from the index's shortlist and the worker that the task reserved. */
   #choose(task: TaskView, row: ReadyTask, pass: Pass): WorkerView | undefined {
     const { policy, fleet } = this.#options;
-    while (fleet.index.freeSlots > 0) {
+    while (fleet.index.freeSlotsFor(task) > 0) {
       const worker = policy.choose(task, [...this.#reservedFor(row, pass), ...fleet.index.shortlist(task)]);
       if (worker === undefined || fleet.confirmConnected(worker)) return worker;
     }
@@ -567,23 +610,26 @@ export class Scheduler {
 
   /**
    * Reserves and returns a worker for a waiting task, so that no other task starts a chunk on that worker. If no worker
-   * can be reserved, the task is not a retry, and no chunk of the task's circuit has room, the pass stops reading that
-   * circuit's tasks.
+   * can be reserved, the task is not a retry, and no chunk of the task's circuit has room, the pass stops reading the
+   * owner's tasks of that circuit. Other owners may have other workers.
    */
-  #reserve(task: TaskView, row: ReadyTask, pass: Pass): WorkerView | undefined {
+  #reserve(task: TaskView, row: ReadyTask, account: Account, pass: Pass): WorkerView | undefined {
     const { policy, fleet } = this.#options;
     const { size } = this.#reservations;
-    const workers =
-      size < RESERVATIONS_MAX ? [...this.#reservedFor(row, pass), ...fleet.index.largest(task, size)] : [];
+    // A free slot of the owner's limited workers must not give it a shared worker out of turn.
+    const mayShare = fleet.index.sharedFreeSlots > 0 || pass.reserved.has(row.id);
+    const largest = fleet.index.largest(task, size).filter(({ owners }) => mayShare || owners !== undefined);
+    const workers = size < RESERVATIONS_MAX ? [...this.#reservedFor(row, pass), ...largest] : [];
+    const scan = pass.scans.get(account);
     const worker = policy.chooseReserved(task, workers);
     if (worker !== undefined) {
       worker.freeSlots = 0;
       worker.isReserved = true;
       fleet.update(worker);
       this.#reservations.set(row.id, { row, workerId: worker.id });
-    } else if (task.failures.length === 0 && !pass.plan.hasRoomForCircuit(task.circuitDigest)) {
-      pass.excluded.add(task.circuitDigest);
-      pass.hasDeferred = true;
+    } else if (scan !== undefined && task.failures.length === 0 && !pass.plan.hasRoomForCircuit(task.circuitDigest)) {
+      scan.excluded.add(task.circuitDigest);
+      scan.hasDeferred = true;
     }
     return worker;
   }
@@ -612,7 +658,8 @@ export class Scheduler {
     const [first] = rows;
     if (first === undefined) return false;
     const estimatedMs = speeds.estimateMs(pass.circuits.get(first.circuitDigest) as ScheduledVersion);
-    for (const { id } of rows) this.#fair.chargeTask(pass.accounts.get(first.owner) as Account, id, estimatedMs);
+    if (worker.owners === undefined)
+      for (const { id } of rows) this.#fair.chargeTask(pass.accounts.get(first.owner) as Account, id, estimatedMs);
     const fieldsOf = (row: ReadyTask) => ({
       request_id: row.requestId,
       task_id: row.id,
@@ -625,6 +672,7 @@ export class Scheduler {
       const { events } = await replica.propose({
         kind: 'chunk_assigned',
         owner: first.owner,
+        isDedicated: first.isDedicated,
         circuitId: first.circuitId,
         circuitDigest: first.circuitDigest,
         items: rows.map(({ id, requestId, payload, attempt, failures }) => ({

@@ -5,6 +5,9 @@
  * A shortlist has the first few workers of several heaps: by key locality and load, by load alone, and by free memory.
  * It therefore contains the policy's preferred worker, unless all the best few lack memory. It always contains a worker
  * with room for the task and its key, if there is one.
+ *
+ * The shared workers form one pool, and the workers that are limited to an owner form that owner's pool. A shortlist
+ * comes only from the pools that may receive the task, so other workers cannot crowd them out.
  */
 import { TASK_KINDS } from '../../tasks/index.ts';
 import { Heap } from './heap.ts';
@@ -35,16 +38,128 @@ interface Indexed {
   readonly holding: ReadonlySet<string>;
 }
 
+type Policy = Pick<SchedulingPolicy, 'canRun'>;
+type TaskOwner = Pick<TaskView, 'owner' | 'isDedicated'>;
+
 export class WorkerIndex {
-  readonly #policy: Pick<SchedulingPolicy, 'canRun'>;
+  readonly #policy: Policy;
+  readonly #views = new Map<string, { readonly view: WorkerView; readonly freeSlots: number }>();
+  readonly #shared: Pool;
+  readonly #limited = new Map<string, Pool>();
+  #freeSlots = 0;
+
+  constructor(policy: Policy) {
+    this.#policy = policy;
+    this.#shared = new Pool(policy, '');
+  }
+
+  get freeSlots(): number {
+    return this.#freeSlots;
+  }
+
+  get sharedFreeSlots(): number {
+    return this.#shared.freeSlots;
+  }
+
+  /** Returns the free slots of the workers whose invitation names the owner. */
+  limitedFreeSlots(owner: string): number {
+    return this.#limited.get(owner)?.freeSlots ?? 0;
+  }
+
+  /** Returns the free slots of the workers that may receive the owner's tasks. */
+  freeSlotsFor({ owner, isDedicated }: TaskOwner): number {
+    return this.limitedFreeSlots(owner) + (isDedicated ? 0 : this.sharedFreeSlots);
+  }
+
+  /** Returns the owners whose `limitedFreeSlots` are not 0. */
+  ownersWithFreeSlots(): string[] {
+    return [...this.#limited].flatMap(([owner, pool]) => (pool.freeSlots > 0 ? [owner] : []));
+  }
+
+  /** The memory of the largest worker, or undefined if there is no worker. */
+  get memoryBytesMax(): number | undefined {
+    const sizes = [this.#shared, ...this.#limited.values()].flatMap((pool) => pool.memoryBytesMax ?? []);
+    return sizes.length === 0 ? undefined : sizes.reduce((a, b) => Math.max(a, b));
+  }
+
+  /** The memory of the largest shared worker, or undefined if there is none. */
+  get sharedMemoryBytesMax(): number | undefined {
+    return this.#shared.memoryBytesMax;
+  }
+
+  get(workerId: string): WorkerView | undefined {
+    return this.#views.get(workerId)?.view;
+  }
+
+  *views(): Generator<WorkerView> {
+    for (const { view } of this.#views.values()) yield view;
+  }
+
+  /** Adds a worker, or indexes it again after a change. */
+  set(view: WorkerView): void {
+    this.delete(view.id);
+    this.#views.set(view.id, { view, freeSlots: view.freeSlots });
+    this.#freeSlots += view.freeSlots;
+    if (view.owners === undefined) this.#shared.add(view);
+    for (const owner of new Set(view.owners)) {
+      const pool = this.#limited.get(owner) ?? new Pool(this.#policy, owner);
+      this.#limited.set(owner, pool);
+      pool.add(view);
+    }
+  }
+
+  delete(workerId: string): void {
+    const indexed = this.#views.get(workerId);
+    if (indexed === undefined) return;
+    this.#views.delete(workerId);
+    this.#freeSlots -= indexed.freeSlots;
+    this.#shared.delete(workerId);
+    for (const owner of indexed.view.owners ?? []) {
+      const pool = this.#limited.get(owner);
+      pool?.delete(workerId);
+      if (pool?.size === 0) this.#limited.delete(owner);
+    }
+  }
+
+  /**
+   * Returns the workers to consider for a task, possibly with duplicates. For a retry, the list also has the workers
+   * that failed the task and busy workers of every tier, because a retry waits for the best tier.
+   */
+  shortlist(task: TaskView): WorkerView[] {
+    const free = this.#poolsFor(task).flatMap((pool) => pool.shortlist(task));
+    return task.failures.length > 0 ? [...free, ...this.largest(task, 0)] : free;
+  }
+
+  /**
+   * Returns the largest workers of each tier that could run the task, whether or not they are busy, and the workers
+   * that failed the task. `extra` lengthens the list.
+   */
+  largest(task: TaskView, extra: number): WorkerView[] {
+    return [
+      ...this.#poolsFor(task).flatMap((pool) => pool.largest(task, extra)),
+      ...task.failures.flatMap(({ workerId }) => this.get(workerId ?? '') ?? []),
+    ];
+  }
+
+  #poolsFor({ owner, isDedicated }: TaskOwner): Pool[] {
+    const limited = this.#limited.get(owner);
+    return [...(limited === undefined ? [] : [limited]), ...(isDedicated ? [] : [this.#shared])];
+  }
+}
+
+/** The shared workers, or the workers whose invitation names one owner. */
+class Pool {
+  readonly #policy: Policy;
+  readonly #owner: string;
   readonly #workers = new Map<string, Indexed>();
   readonly #kinds = new Map<string, KindIndex>();
   /** For each circuit, the workers with a free slot that have or run the circuit. */
   readonly #holders = new Map<string, Heap<WorkerView>>();
   #freeSlots = 0;
 
-  constructor(policy: Pick<SchedulingPolicy, 'canRun'>) {
+  constructor(policy: Policy, owner: string) {
     this.#policy = policy;
+    this.#owner = owner;
     const byTier = () => [newHeap(), newHeap(), newHeap()];
     for (const kind of TASK_KINDS)
       this.#kinds.set(kind, { byLoad: newHeap(), byFreeBytes: byTier(), bySize: byTier() });
@@ -60,17 +175,11 @@ export class WorkerIndex {
     return largest.length === 0 ? undefined : Math.max(...largest.map(({ memoryBytes }) => memoryBytes));
   }
 
-  get(workerId: string): WorkerView | undefined {
-    return this.#workers.get(workerId)?.view;
+  get size(): number {
+    return this.#workers.size;
   }
 
-  *views(): Generator<WorkerView> {
-    for (const { view } of this.#workers.values()) yield view;
-  }
-
-  /** Adds a worker, or indexes it again after a change. */
-  set(view: WorkerView): void {
-    this.delete(view.id);
+  add(view: WorkerView): void {
     const { freeSlots } = view;
     const heaps: Heap<WorkerView>[] = [];
     const add = (heap: Heap<WorkerView> | undefined, key: number): void => {
@@ -80,7 +189,8 @@ export class WorkerIndex {
     };
     const tier = workerTier(view) - 1;
     for (const [kind, { byLoad, byFreeBytes, bySize }] of this.#kinds) {
-      if (!this.#policy.canRun({ owner: '', kind, circuitDigest: '', cost: NO_COST, failures: [] }, view)) continue;
+      if (!this.#policy.canRun({ owner: this.#owner, kind, circuitDigest: '', cost: NO_COST, failures: [] }, view))
+        continue;
       add(bySize[tier], -view.memoryBytes);
       if (freeSlots === 0) continue;
       add(byLoad, -freeSlots / view.slots);
@@ -111,32 +221,19 @@ export class WorkerIndex {
     }
   }
 
-  /**
-   * Returns the workers to consider for a task, possibly with duplicates. For a retry, the list also has the workers
-   * that failed the task and busy workers of every tier, because a retry waits for the best tier.
-   */
-  shortlist(task: TaskView): WorkerView[] {
-    const index = this.#kinds.get(task.kind);
+  shortlist({ kind, circuitDigest, cost, failures }: TaskView): WorkerView[] {
+    const index = this.#kinds.get(kind);
     if (index === undefined) return [];
-    const { circuitDigest, cost, failures } = task;
-    const isRetry = failures.length > 0;
+    const perTier = failures.length > 0 ? SHORTLIST : 1;
     return [
       ...(this.#holders.get(circuitDigest)?.lowest(SHORTLIST) ?? []),
       ...index.byLoad.lowest(SHORTLIST),
-      ...index.byFreeBytes.flatMap((heap) => heap.lowest(isRetry ? SHORTLIST : 1, -cost.keyBytes - cost.proofBytes)),
-      ...(isRetry ? this.largest(task, 0) : []),
+      ...index.byFreeBytes.flatMap((heap) => heap.lowest(perTier, -cost.keyBytes - cost.proofBytes)),
     ];
   }
 
-  /**
-   * Returns the largest workers of each tier that could run the task, whether or not they are busy, and the workers
-   * that failed the task. `extra` lengthens the list.
-   */
-  largest({ kind, cost, failures }: TaskView, extra: number): WorkerView[] {
+  largest({ kind, cost }: TaskView, extra: number): WorkerView[] {
     const tiers = this.#kinds.get(kind)?.bySize ?? [];
-    return [
-      ...tiers.toReversed().flatMap((heap) => heap.lowest(SHORTLIST + extra, -cost.keyBytes - cost.proofBytes)),
-      ...failures.flatMap(({ workerId }) => this.get(workerId ?? '') ?? []),
-    ];
+    return tiers.toReversed().flatMap((heap) => heap.lowest(SHORTLIST + extra, -cost.keyBytes - cost.proofBytes));
   }
 }

@@ -132,13 +132,13 @@ export class Reports {
 
   async #evaluate({ spec, failures }: LiveTask, failure: Failure): Promise<FaultVerdict> {
     const { catalog, fleet } = this.#options;
-    const { owner, circuitDigest, payload } = spec;
+    const { owner, isDedicated, circuitDigest, payload } = spec;
     const { cost } = await catalog.require(circuitDigest);
     const earlier = failures?.recent ?? [];
     return evaluateClaim(
       failure,
       earlier,
-      fleet.ableToRun({ owner, circuitDigest, cost, kind: payload.kind, failures: earlier }),
+      fleet.ableToRun({ owner, isDedicated, circuitDigest, cost, kind: payload.kind, failures: earlier }),
     );
   }
 

@@ -10,7 +10,7 @@ import { backoffMs } from '../../common/core.ts';
 import type { Fault } from '../../tasks/index.ts';
 import { type Command, decodeCommand } from './commands.ts';
 import { pruneHistory, recordHistory } from './history.ts';
-import { createInvitation, extendCertificate, joinWorker, revokeWorker } from './joining.ts';
+import { createInvitation, extendCertificate, joinWorker, limitWorker, revokeWorker } from './joining.ts';
 import {
   type CoordinatorState,
   claimsUnprovable,
@@ -21,6 +21,7 @@ import {
   liveLease,
   loadOf,
   mayAct,
+  mayServe,
   type RejectReason,
   type RetryRule,
   type StateEvent,
@@ -111,9 +112,11 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return complete(state, command, index);
     case 'task_failed':
       return fail(state, command, index);
-    case 'input_lost': {
+    case 'input_lost':
+    case 'lease_withdrawn': {
       const task = taskUnder(state, command.lease);
-      return task === undefined ? [stale(state, command.lease.taskId)] : endLease(state, task, INPUT_LOST, index);
+      const cause = command.kind === 'input_lost' ? INPUT_LOST : WITHDRAWN;
+      return task === undefined ? [stale(state, command.lease.taskId)] : endLease(state, task, cause, index);
     }
     case 'lease_expired': {
       const { lease, code, message } = command;
@@ -141,8 +144,12 @@ function decide(state: CoordinatorState, command: Command, index: number): State
 
 type CommandOf<Kind extends Command['kind']> = Extract<Command, { kind: Kind }>;
 
-function addWorker(state: CoordinatorState, { worker, held }: CommandOf<'worker_added'>, index: number): StateEvent[] {
+function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, index: number): StateEvent[] {
+  const worker = limitWorker(state, command.worker);
   const before = state.workers.get(worker.id);
+  // A worker could otherwise exceed its limit on tasks by keeping one long chunk and asking for more slots.
+  const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && before?.slots !== worker.slots;
+  const held = isResized ? [] : command.held;
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
   state.workers.set(worker.id, { ...worker, sessionId: index, draining: false });
   const kept: LeaseRef[] = [];
@@ -203,7 +210,7 @@ function changeWorker(
  * rejected chunk.
  */
 function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned'>, index: number): StateEvent[] {
-  const { owner, circuitId, circuitDigest, items, retry, workerId } = command;
+  const { owner, isDedicated, circuitId, circuitDigest, items, retry, workerId } = command;
   const [first] = items;
   if (first === undefined) return [];
   const reject = (taskId: string, reason: RejectReason): StateEvent[] => [{ kind: 'rejected', taskId, reason }];
@@ -218,19 +225,22 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
     seen.add(id);
   }
   return items.map(({ id, requestId, payload, attempt, failures }) => {
-    const task = newTask({ id, requestId, owner, circuitId, circuitDigest, payload }, retry, attempt);
+    const task = newTask(
+      { id, requestId, owner, ...(isDedicated && { isDedicated }), circuitId, circuitDigest, payload },
+      retry,
+      attempt,
+    );
     if (failures !== undefined) task.failures = failures;
     return grant(state, task, workerId, index);
   });
 }
 
 /** Returns the reason why a worker cannot take an assignment, or undefined if there is no such reason. */
-function rejectionFor(
-  state: CoordinatorState,
-  { workerId, sessionId }: { readonly workerId: string; readonly sessionId: number },
-): RejectReason | undefined {
+function rejectionFor(state: CoordinatorState, command: CommandOf<'chunk_assigned'>): RejectReason | undefined {
+  const { workerId, sessionId } = command;
   const worker = state.workers.get(workerId);
   if (worker === undefined || worker.sessionId !== sessionId) return 'unknown_worker';
+  if (!mayServe(worker, command)) return 'owner_not_served';
   if (isQuarantined(state, workerId)) return 'worker_quarantined';
   if (isDraining(state, worker)) return 'worker_draining';
   return loadOf(state, workerId) >= worker.slots ? 'no_free_slot' : undefined;
@@ -382,6 +392,13 @@ const INPUT_LOST: Cause = {
   message: "the task's private input is missing from the database or corrupt; submit the task again",
   fault: 'infrastructure',
   retryable: false,
+};
+
+const WITHDRAWN: Cause = {
+  code: 'lease_expired',
+  message: 'the task was not sent to the worker, because its owner now has dedicated workers',
+  fault: 'infrastructure',
+  retryable: true,
 };
 
 function newTask(spec: Task['spec'], retry: Task['retry'], attempt: number): Task {

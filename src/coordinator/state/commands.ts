@@ -9,7 +9,7 @@
  */
 
 import { FAULTS, type FailureHistory, type Fault, isTaskPayload } from '../../tasks/index.ts';
-import type { LeaseRef, RetryRule, TaskSpec, Worker } from './model.ts';
+import type { LeaseRef, RetryRule, TaskSpec, Worker, WorkerLimits } from './model.ts';
 
 const COMMAND_VERSION = 1;
 
@@ -21,7 +21,7 @@ export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'payload'
 export type CommandBody =
   | {
       readonly kind: 'worker_added';
-      readonly worker: Omit<Worker, 'sessionId' | 'draining'>;
+      readonly worker: Omit<Worker, 'sessionId' | 'draining' | 'owners'>;
       /** Leases that the worker claims to hold. Applying the command expires the worker's other leases. */
       readonly held: readonly LeaseRef[];
     }
@@ -40,6 +40,7 @@ export type CommandBody =
       readonly kind: 'invitation_created';
       readonly secretHash: string;
       readonly uses: number;
+      readonly limits?: WorkerLimits | undefined;
       readonly expiresAtMs: number;
     }
   | { readonly kind: 'invitation_cancelled'; readonly secretHash: string }
@@ -57,6 +58,7 @@ export type CommandBody =
       /** Assignment of a chunk: one or more tasks that share a lease epoch and occupy one slot. */
       readonly kind: 'chunk_assigned';
       readonly owner: string;
+      readonly isDedicated?: boolean | undefined;
       readonly circuitId: string;
       readonly circuitDigest: string;
       readonly items: readonly ChunkItem[];
@@ -86,6 +88,8 @@ export type CommandBody =
     }
   /** Final failure of a leased task whose private input is corrupt or is missing from the database. */
   | { readonly kind: 'input_lost'; readonly lease: LeaseRef }
+  /** End of a lease whose task must not be sent, because its owner has just been given dedicated workers. */
+  | { readonly kind: 'lease_withdrawn'; readonly lease: LeaseRef }
   | { readonly kind: 'lease_expired'; readonly lease: LeaseRef; readonly code: string; readonly message: string }
   | {
       readonly kind: 'task_cancelled';
@@ -169,6 +173,9 @@ const isChunkItem = (value: unknown): boolean =>
 const isRule = (value: unknown): boolean =>
   isRecord(value) && isCount(value.attemptsMax) && isCount(value.backoffBaseMs) && isCount(value.backoffCapMs);
 
+const isLimits = (value: unknown): boolean =>
+  isRecord(value) && isStringArray(value.owners ?? []) && isCount(value.slots ?? 1) && value.slots !== 0;
+
 const WORKER_STATES: readonly unknown[] = ['active', 'draining', 'drained', 'quarantined', 'released'];
 
 const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
@@ -188,15 +195,16 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     held.every(isLease),
   worker_removed: ({ workerId, sessionId, reason }) => isString(workerId) && isCount(sessionId) && isString(reason),
   worker_state: ({ workerId, to }) => isString(workerId) && WORKER_STATES.includes(to),
-  invitation_created: ({ secretHash, uses, expiresAtMs }) =>
-    isString(secretHash) && isCount(uses) && isCount(expiresAtMs),
+  invitation_created: ({ secretHash, uses, expiresAtMs, limits = {} }) =>
+    isString(secretHash) && isLimits(limits) && isCount(uses) && isCount(expiresAtMs),
   invitation_cancelled: ({ secretHash }) => isString(secretHash),
   worker_joined: ({ workerId, keyFingerprint, secretHash, expiresAtMs }) =>
     isString(workerId) && isString(keyFingerprint) && isString(secretHash) && isCount(expiresAtMs),
   certificate_renewed: ({ workerId, expiresAtMs }) => isString(workerId) && isCount(expiresAtMs),
   worker_revoked: ({ workerId }) => isString(workerId),
-  chunk_assigned: ({ owner, circuitId, circuitDigest, items, retry, workerId, sessionId }) =>
+  chunk_assigned: ({ owner, isDedicated = false, circuitId, circuitDigest, items, retry, workerId, sessionId }) =>
     isString(owner) &&
+    typeof isDedicated === 'boolean' &&
     isString(circuitId) &&
     isString(circuitDigest) &&
     Array.isArray(items) &&
@@ -216,6 +224,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     typeof retryable === 'boolean' &&
     typeof badProof === 'boolean',
   input_lost: ({ lease }) => isLease(lease),
+  lease_withdrawn: ({ lease }) => isLease(lease),
   lease_expired: ({ lease, code, message }) => isLease(lease) && isString(code) && isString(message),
   task_cancelled: ({ taskId, requestId, attempt, reason }) =>
     isString(taskId) && isString(requestId) && isCount(attempt) && isString(reason),

@@ -3,21 +3,22 @@
  * applied, neither concurrent requests nor a change of leader can exceed an invitation's limit.
  */
 import type { Command, CommandBody } from './commands.ts';
-import type { CoordinatorState, JoinRejection, StateEvent } from './model.ts';
+import type { CoordinatorState, JoinRejection, StateEvent, Worker } from './model.ts';
 
 export const INVITATIONS_MAX = 1_000;
 export const JOINED_WORKERS_MAX = 10_000;
 
 type Join = Extract<CommandBody, { kind: 'worker_joined' }>;
+type Offer = Extract<CommandBody, { kind: 'worker_added' }>['worker'];
 
 /** Adds an invitation. Produces no event if the limit is reached. */
 export function createInvitation(
   state: CoordinatorState,
-  { secretHash, uses, expiresAtMs }: Extract<Command, { kind: 'invitation_created' }>,
+  { secretHash, uses, expiresAtMs, limits }: Extract<Command, { kind: 'invitation_created' }>,
 ): StateEvent[] {
   removeExpired(state.invitations, state.nowMs);
   if (state.invitations.size >= INVITATIONS_MAX) return [];
-  state.invitations.set(secretHash, { usesLeft: uses, expiresAtMs });
+  state.invitations.set(secretHash, { usesLeft: uses, expiresAtMs, ...(limits && { limits }) });
   return [{ kind: 'invitation_created' }];
 }
 
@@ -45,8 +46,20 @@ export function joinWorker(state: CoordinatorState, join: Join): StateEvent[] {
   if (earlierId !== undefined) return extendCertificate(state, earlierId, expiresAtMs);
   if (state.joined.size >= JOINED_WORKERS_MAX) return [{ kind: 'join_rejected', reason: 'full' }];
   invitation.usesLeft -= 1;
-  state.joined.set(join.workerId, { secretHash, keyFingerprint, expiresAtMs });
+  const { limits } = invitation;
+  state.joined.set(join.workerId, { secretHash, keyFingerprint, expiresAtMs, ...(limits && { limits }) });
   return [{ kind: 'certificate_granted', workerId: join.workerId }];
+}
+
+/**
+ * Applies the limits of a worker's invitation to what the worker offers. A slot holds a whole chunk, so chunks are
+ * shortened until full slots cannot exceed the limit on tasks.
+ */
+export function limitWorker(state: CoordinatorState, offer: Offer): Offer & Pick<Worker, 'owners'> {
+  const { owners, slots: tasksMax = Number.POSITIVE_INFINITY } = state.joined.get(offer.id)?.limits ?? {};
+  const slots = Math.min(offer.slots, tasksMax);
+  const chunkMax = Math.min(offer.chunkMax, Math.floor(tasksMax / slots));
+  return { ...offer, slots, chunkMax, ...(owners && { owners }) };
 }
 
 /** Records the expiry time of a new certificate. Produces no event if the worker has been revoked. */

@@ -29,6 +29,8 @@ export interface TaskSpec {
   readonly id: string;
   readonly requestId: string;
   readonly owner: string;
+  /** Whether the owner had dedicated workers when the scheduler read the task. */
+  readonly isDedicated?: boolean | undefined;
   readonly circuitId: string;
   /** Hex digest of the circuit's manifest. */
   readonly circuitDigest: string;
@@ -105,6 +107,8 @@ export interface Worker {
   readonly chunkMax: number;
   /** Kinds of task that the worker can prove. */
   readonly taskKinds: readonly string[];
+  /** The owners that the worker's invitation names. Absent for a shared worker. */
+  readonly owners?: readonly string[] | undefined;
   draining: boolean;
 }
 
@@ -119,9 +123,18 @@ export interface WorkerStanding {
   drained: boolean;
 }
 
+/** The limits of an invitation. A worker keeps them for as long as it is joined. */
+export interface WorkerLimits {
+  /** The only owners whose tasks the worker receives. */
+  readonly owners?: readonly string[] | undefined;
+  /** Maximum number of tasks that the worker holds at once. */
+  readonly slots?: number | undefined;
+}
+
 /** Permission for workers to join. A used-up invitation remains until it expires, so that a join can be repeated. */
 export interface Invitation {
   usesLeft: number;
+  readonly limits?: WorkerLimits | undefined;
   readonly expiresAtMs: number;
 }
 
@@ -131,6 +144,7 @@ export interface JoinedWorker {
   readonly keyFingerprint: string;
   /** The key in `CoordinatorState.invitations` of the invitation that the worker used. */
   readonly secretHash: string;
+  readonly limits?: WorkerLimits | undefined;
   /** Latest expiry time of the worker's certificates. */
   expiresAtMs: number;
 }
@@ -228,6 +242,12 @@ export const isQuarantined = (state: CoordinatorState, workerId: string): boolea
 /** Returns whether a caller with this key hash may act as the registered worker. */
 export const mayAct = (worker: Worker, keyHash: string): boolean => worker.keyHash === keyHash;
 
+/** Returns whether a worker may see the inputs of an owner's tasks. */
+export const mayServe = (
+  { owners }: Pick<Worker, 'owners'>,
+  { owner, isDedicated }: Pick<TaskSpec, 'owner' | 'isDedicated'>,
+): boolean => owners?.includes(owner) ?? !isDedicated;
+
 /** Returns whether a worker takes no new tasks, because it is shutting down or an operator drained it. */
 export const isDraining = (state: CoordinatorState, worker: Worker): boolean =>
   worker.draining || state.standings.get(worker.id)?.drained === true;
@@ -278,6 +298,7 @@ export type RejectReason =
   | 'unknown_worker'
   | 'worker_draining'
   | 'worker_quarantined'
+  | 'owner_not_served'
   | 'no_free_slot'
   | 'bad_attempt'
   | 'chunk_too_large';

@@ -74,13 +74,14 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
   api.patch(
     '/owners/:name',
     {
-      config: { scope: 'admin' },
+      config: { scope: ['admin', 'access'] },
       schema: {
         operationId: 'updateOwner',
-        summary: "Change an owner's weight or quotas",
+        summary: "Change an owner's weight, quotas or use of dedicated workers",
         description:
           'Omitted fields keep their values. The owner need not have an API key yet. The leader and the gateways apply the change ' +
-          'within seconds. Requires the admin scope.',
+          'within seconds. Once dedicated_workers is set, no further input is read for another worker; tasks that a worker already has ' +
+          'run to their end. Changing dedicated_workers requires the access scope. Requires the admin scope for the other fields.',
         tags: ['owners'],
         params: schemas.params,
         querystring: noQuery,
@@ -94,7 +95,10 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
     async (request) => {
       const { name: owner } = request.params;
       const { weight, pending_proofs_max: pendingProofsMax, daily_proofs_max: dailyProofsMax } = request.body;
-      const changes = { weight, pendingProofsMax, dailyProofsMax };
+      const { dedicated_workers: dedicatedWorkers, ...others } = request.body;
+      if (dedicatedWorkers !== undefined) request.requireScope('access');
+      if (dedicatedWorkers === undefined || Object.keys(others).length > 0) request.requireScope('admin');
+      const changes = { weight, pendingProofsMax, dailyProofsMax, dedicatedWorkers };
       const settings = await owners.update(owner, changes, { actor: request.owner, requestId: request.id });
       request.log.info({ owner, ...settingsJson(settings) }, 'owner settings changed');
       return successBody(request, { owner, ...settingsJson(settings) });
@@ -117,7 +121,8 @@ function periodOf(query: Partial<DayRange>): DayRange {
   });
 }
 
-const settingsJson = ({ weight, pendingProofsMax, dailyProofsMax }: OwnerSettings) => ({
+const settingsJson = ({ weight, pendingProofsMax, dailyProofsMax, dedicatedWorkers }: OwnerSettings) => ({
+  dedicated_workers: dedicatedWorkers,
   weight,
   pending_proofs_max: pendingProofsMax,
   daily_proofs_max: dailyProofsMax,

@@ -142,7 +142,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       },
     },
     async (request, reply) => {
-      const { uses = 1, ttl = '1h', addresses = [] } = request.body;
+      const { uses = 1, ttl = '1h', addresses = [], owners, slots } = request.body;
       const ttlMs = parseDurationMs(ttl, 'ttl');
       if (ttlMs < 1 || ttlMs > TTL_MS_MAX) {
         throw new ZkraftError('invalid_request', `ttl is ${ttl}; it must be from 1ms to 365d`, { field: 'ttl' });
@@ -150,8 +150,13 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       // The secret leaves this process only in the response. The database and the Raft log receive its hash.
       const secret = randomBytes(32).toString('base64url');
       const secretHash = sha256Hex(secret);
-      const audit = auditOf(request, invitationId(secretHash));
-      const { invitation, ...endpoints } = await leader.send('invite', { secretHash, uses, ttlMs, addresses }, audit);
+      const limits = { owners, slots };
+      const audit = { ...auditOf(request, invitationId(secretHash)), detail: limits };
+      const { invitation, ...endpoints } = await leader.send(
+        'invite',
+        { secretHash, uses, ttlMs, addresses, limits },
+        audit,
+      );
       reply.code(201);
       const token = encodeJoinToken({ secret, ...endpoints });
       return successBody(request, { invitation, token, addresses: endpoints.addresses });

@@ -36,6 +36,8 @@ export interface WorkerStatus {
   readonly software_version: string;
   readonly backends: string[];
   readonly slots: number;
+  readonly owners: string[] | null;
+  readonly slots_max: number | null;
   readonly used: number;
   readonly proofs_last_minute: number;
   readonly speed: { readonly circuit_id: string; readonly ms_per_proof: number } | null;

@@ -12,6 +12,8 @@ export interface OwnerSettings {
   readonly weight: number;
   readonly pendingProofsMax: number | null;
   readonly dailyProofsMax: number | null;
+  /** Whether the owner's tasks go only to workers whose invitation names the owner. */
+  readonly dedicatedWorkers: boolean;
 }
 
 /** Settings to change. A setting that is absent or undefined keeps its value. */
@@ -43,14 +45,14 @@ export interface OwnerUsage extends OwnerSettings, UsageTotals {
 }
 
 /** The limits that apply to an owner's submissions. */
-export interface OwnerQuota extends Omit<OwnerSettings, 'weight'> {
+export interface OwnerQuota extends Omit<OwnerSettings, 'weight' | 'dedicatedWorkers'> {
   /** The tasks that finished today (UTC), with any outcome, plus the unfinished tasks. 0 if `dailyProofsMax` is null. */
   readonly dailyProofs: number;
 }
 
 /** Builds a query for the settings, storage and usage from day $1 to day $2 of the owners that `names` selects. */
 const usageQuery = (names: string): string => `
-SELECT names.owner, coalesce(weight, 1) AS weight, pending_proofs_max, daily_proofs_max, totals.*,
+SELECT names.owner, coalesce(weight, 1) AS weight, dedicated_workers, pending_proofs_max, daily_proofs_max, totals.*,
   (SELECT sum(storage_bytes) FROM trees WHERE trees.owner = names.owner AND deleted_at IS NULL) AS tree_bytes,
   (SELECT sum(bytes) FROM (${ownerFiles('names.owner')}) AS files) AS file_bytes
 FROM (${names}) AS names
@@ -78,9 +80,9 @@ WHERE owner = $3 AND day BETWEEN $1 AND $2 ORDER BY 1`;
 const UPDATE = `
 WITH changed AS (
   INSERT INTO owners
-  SELECT * FROM jsonb_populate_record(NULL::owners, jsonb_build_object('owner', $1::text, 'weight', 1) || $2::jsonb)
-  ON CONFLICT (owner) DO UPDATE SET (weight, pending_proofs_max, daily_proofs_max) =
-    (SELECT weight, pending_proofs_max, daily_proofs_max FROM jsonb_populate_record(owners, $2::jsonb))
+  SELECT * FROM jsonb_populate_record(NULL::owners, jsonb_build_object('owner', $1::text, 'weight', 1, 'dedicated_workers', false) || $2::jsonb)
+  ON CONFLICT (owner) DO UPDATE SET (weight, dedicated_workers, pending_proofs_max, daily_proofs_max) =
+    (SELECT weight, dedicated_workers, pending_proofs_max, daily_proofs_max FROM jsonb_populate_record(owners, $2::jsonb))
   RETURNING *
 ), audited AS (
   INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($3, 'owner.update', $1, $4, $2::jsonb)
@@ -125,8 +127,13 @@ export class OwnerStore {
 
   /** Changes the given settings and writes an audit row. */
   async update(owner: string, changes: OwnerChanges, by: AuditContext): Promise<OwnerSettings> {
-    const { weight, pendingProofsMax, dailyProofsMax } = changes;
-    const columns = JSON.stringify({ weight, pending_proofs_max: pendingProofsMax, daily_proofs_max: dailyProofsMax });
+    const { weight, pendingProofsMax, dailyProofsMax, dedicatedWorkers } = changes;
+    const columns = JSON.stringify({
+      weight,
+      dedicated_workers: dedicatedWorkers,
+      pending_proofs_max: pendingProofsMax,
+      daily_proofs_max: dailyProofsMax,
+    });
     const [row] = await this.#database.query('updating an owner', UPDATE, [owner, columns, by.actor, by.requestId]);
     return settingsOf(row as Row);
   }
@@ -143,7 +150,11 @@ const limitsOf = (row: Row) => ({
   dailyProofsMax: row.daily_proofs_max as number | null,
 });
 
-const settingsOf = (row: Row): OwnerSettings => ({ weight: row.weight as number, ...limitsOf(row) });
+const settingsOf = (row: Row): OwnerSettings => ({
+  weight: row.weight as number,
+  dedicatedWorkers: row.dedicated_workers === true,
+  ...limitsOf(row),
+});
 
 /** Converts sums, which are NULL if there are no rows. */
 const totalsOf = (row: Row): UsageTotals => ({

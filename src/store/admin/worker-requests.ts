@@ -22,6 +22,8 @@ export interface WorkerDetails extends WorkerStatus {
 export interface InvitationStatus {
   readonly id: string;
   readonly uses_left: number;
+  readonly owners: string[] | null;
+  readonly slots: number | null;
   readonly expires_at: string;
 }
 
@@ -38,7 +40,13 @@ export interface WorkerActions {
    * Creates an invitation for the secret whose hex SHA-256 is `secretHash`, and returns the public fields of its join
    * token. If `addresses` is empty, the token has the addresses that the coordinators advertise.
    */
-  invite(args: { secretHash: string; uses: number; ttlMs: number; addresses: readonly string[] }): Promise<{
+  invite(args: {
+    secretHash: string;
+    uses: number;
+    ttlMs: number;
+    addresses: readonly string[];
+    limits?: { owners?: readonly string[] | undefined; slots?: number | undefined };
+  }): Promise<{
     invitation: InvitationStatus;
     caFingerprint: string;
     addresses: string[];
@@ -112,14 +120,14 @@ export class WorkerRequestStore {
   async send<Action extends WorkerAction>(
     action: Action,
     args: WorkerArguments<Action>,
-    audit?: AuditContext & { readonly target: string },
+    audit?: AuditContext & { readonly target: string; readonly detail?: object },
   ): Promise<WorkerResult<Action>> {
     const id = await this.#database.transaction('storing a worker request', async (run) => {
       const [inserted] = await run(INSERT, [action, JSON.stringify(args)]);
       if (inserted === undefined) {
         throw new ZkraftError('overloaded', `${REQUESTS_MAX} worker requests are waiting for the leader; retry later`);
       }
-      if (audit !== undefined) await writeAudit(run, audit, `worker.${action}`, audit.target);
+      if (audit !== undefined) await writeAudit(run, audit, `worker.${action}`, audit.target, audit.detail);
       return inserted.id as string;
     });
     const response = await this.#awaitResponse(id);

@@ -7,6 +7,7 @@ import type { Database, Row } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
 import type { Submission } from './submission-types.ts';
+import { IS_DEDICATED } from './waiting-reasons.ts';
 
 /** A column for a query on `tasks`: the encrypted input, or null if the input was erased. */
 export const INPUT_COLUMN = '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id) AS ciphertext';
@@ -17,7 +18,9 @@ export const INPUT_COLUMN = '(SELECT ciphertext FROM task_inputs WHERE task_id =
 export const SMALL_INPUT_COLUMN =
   '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id AND octet_length(ciphertext) <= 2048) AS ciphertext';
 
-const READ = 'SELECT task_id AS id, ciphertext FROM task_inputs WHERE task_id = ANY($1::uuid[])';
+const READ = `
+SELECT task_id AS id, ciphertext, (SELECT ${IS_DEDICATED} FROM tasks WHERE tasks.id = task_id) AS is_dedicated
+FROM task_inputs WHERE task_id = ANY($1::uuid[])`;
 const READ_ROWS_MAX = 512;
 const ERASE_ROWS_MAX = 2_000;
 /** Erases expired inputs. Skips locked rows, so that several gateways can erase inputs at the same time. */
@@ -76,6 +79,11 @@ export async function withInputs<T>(
 export const eraseInputs = async (database: Database, retentionMs: number): Promise<boolean> =>
   (await database.query('erasing task inputs', ERASE, [retentionMs])).length === ERASE_ROWS_MAX;
 
+interface StoredInput {
+  readonly input: Uint8Array | undefined;
+  readonly isDedicated: boolean;
+}
+
 export class TaskInputs {
   readonly #database: Database;
   readonly #keyring: Keyring;
@@ -86,18 +94,22 @@ export class TaskInputs {
     this.#keyring = keyring;
   }
 
-  async read(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
-    const found = await Promise.all(taskIds.map(async (id) => ({ id, input: await this.#reads.get(id) })));
+  async read(taskIds: readonly string[], isShared: boolean): Promise<ReadonlyMap<string, Uint8Array>> {
+    const found = await Promise.all(taskIds.map(async (id) => ({ id, ...(await this.#reads.get(id)) })));
+    if (isShared && found.some(({ isDedicated }) => isDedicated))
+      throw new ZkraftError('forbidden', 'the owner of these tasks has dedicated workers');
     return new Map(found.flatMap(({ id, input }) => (input === undefined ? [] : [[id, input]])));
   }
 
-  async #readGroup(ids: readonly string[]): Promise<ReadonlyMap<string, Uint8Array | undefined>> {
+  async #readGroup(ids: readonly string[]): Promise<ReadonlyMap<string, StoredInput>> {
     const rows = await this.#database.query('reading task inputs', READ, [ids]);
     if (rows.length === 0) return new Map();
     const key = await this.#keyring.tasks();
-    const inputs = new Map(rows.map((row) => [row.id as string, decryptInput(key, row)]));
+    const inputs = new Map(
+      rows.map((row) => [row.id as string, { input: decryptInput(key, row), isDedicated: row.is_dedicated }]),
+    );
     // The leader fails a task whose input is corrupt, so first check that the cached key is still current.
-    if ([...inputs.values()].includes(undefined)) await this.#keyring.confirm(key);
+    if ([...inputs.values()].some(({ input }) => input === undefined)) await this.#keyring.confirm(key);
     return inputs;
   }
 }

@@ -7,7 +7,7 @@ import type { TransitionLink } from '../../prover/index.ts';
 import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 import type { Row } from '../database.ts';
 import type { TreeReference } from './submission-types.ts';
-import { waitingReasonOf } from './waiting-reasons.ts';
+import { IS_DEDICATED, waitingReasonOf } from './waiting-reasons.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
@@ -77,6 +77,8 @@ export interface ReadyTask {
   readonly payload: TaskPayload;
   /** Keyed hash of the owner, circuit and group, in hexadecimal. Tasks with equal keys can share proving work. */
   readonly groupKey: string;
+  /** Whether the owner had dedicated workers in the snapshot from which the task was read. */
+  readonly isDedicated?: boolean;
   /** Size of the encrypted input. */
   readonly inputBytes: number;
   readonly failures?: FailureHistory | undefined;
@@ -104,7 +106,7 @@ export interface TaskEvent {
 
 const COMMON_COLUMNS =
   'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
-export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes`;
+export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes, ${IS_DEDICATED} AS is_dedicated`;
 export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from`;
 export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals, link`;
 /** A condition on `tasks` that excludes a link of a chain once a resubmission has taken the link's position. */
@@ -128,6 +130,7 @@ export const readyTaskOf = (row: Row): ReadyTask => ({
   ...commonFieldsOf(row),
   groupKey: toHex(row.group_key as Buffer),
   inputBytes: row.input_bytes,
+  ...(row.is_dedicated && { isDedicated: true }),
   ...(row.failures !== null && { failures: row.failures }),
 });
 

@@ -324,10 +324,11 @@ export class PgSchedulingStore {
 
   /**
    * Returns decrypted inputs by task ID, omitting erased and corrupt inputs. Concurrent calls share a query. Can reject
-   * with `encryption_key_missing` or `encryption_key_wrong`.
+   * with `encryption_key_missing` or `encryption_key_wrong`. If the inputs are for a shared worker (`isShared`), rejects
+   * with `forbidden` if their owner has dedicated workers.
    */
-  inputs(taskIds: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
-    return this.#inputs.read(taskIds);
+  inputs(taskIds: readonly string[], { isShared = false } = {}): Promise<ReadonlyMap<string, Uint8Array>> {
+    return this.#inputs.read(taskIds, isShared);
   }
 
   /** Lists unfinished tasks that have a cancellation request, in ID order. */
@@ -468,7 +469,7 @@ export class PgSchedulingStore {
   }
 
   /**
-   * Stores, for each task kind, the most memory in bytes that any one worker offers. Does nothing if another cluster
+   * Stores, for each `capacityKey`, the most memory in bytes that any one worker offers. Does nothing if another cluster
    * owns the database.
    */
   async publishCapacity(clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void> {
@@ -479,13 +480,23 @@ export class PgSchedulingStore {
     );
   }
 
-  /** Counts pending tasks by circuit digest. The cost does not grow with the number of finished tasks. */
-  async countPendingByCircuit(): Promise<ReadonlyMap<string, number>> {
+  /**
+   * Counts pending tasks by circuit digest, and those among them whose owners have dedicated workers. The cost does not
+   * grow with the number of finished tasks.
+   */
+  async countPendingByCircuit(): Promise<ReadonlyMap<string, { tasks: number; dedicated: number }>> {
     const rows = await this.#database.query(
       'counting pending tasks',
-      "SELECT circuit_digest, count(*) AS tasks FROM tasks WHERE status = 'pending' GROUP BY circuit_digest",
+      `SELECT circuit_digest, count(*) AS tasks,
+              count(*) FILTER (WHERE owner IN (SELECT owner FROM owners WHERE dedicated_workers)) AS dedicated
+       FROM tasks WHERE status = 'pending' GROUP BY circuit_digest`,
     );
-    return new Map(rows.map((row) => [toHex(row.circuit_digest as Buffer), Number(row.tasks)]));
+    return new Map(
+      rows.map((row) => [
+        toHex(row.circuit_digest as Buffer),
+        { tasks: Number(row.tasks), dedicated: Number(row.dedicated) },
+      ]),
+    );
   }
 
   /**

@@ -5,12 +5,19 @@
 import { estimateCost } from '../../prover/index.ts';
 import type { Row } from '../database.ts';
 
+/** A condition on `tasks`: the task's owner has dedicated workers. */
+export const IS_DEDICATED = '((SELECT dedicated_workers FROM owners WHERE owners.owner = tasks.owner) IS TRUE)';
+
+/** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
+export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);
+
 /**
- * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query's rows must have `circuit_digest`
- * and `payload`. The column is null unless the SQL condition `isPending` is true.
+ * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query must read a relation named `tasks`
+ * with `owner` and `circuit_digest`, and return `payload`. The column is null unless the SQL condition `isPending` is true.
  */
 export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPending} THEN (
   SELECT json_build_object('suspended', suspended_reason, 'cost', cost, 'capacity', (SELECT capacity FROM cluster),
+                           'owner', tasks.owner, 'dedicated', ${IS_DEDICATED},
                            'manifest', CASE WHEN cost IS NULL THEN manifest END)
   FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
 
@@ -18,15 +25,21 @@ const MIB = 1024 * 1024;
 
 export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingReason?: string } {
   if (!waiting) return {};
-  const { suspended, cost, capacity, manifest } = waiting;
+  const { suspended, cost, capacity, manifest, owner, dedicated } = waiting;
   if (suspended !== null) {
     return {
       waitingReason: `the circuit is suspended: ${suspended}; run zkraft circuits resume CIRCUIT or cancel the task`,
     };
   }
   if (capacity === null) return {};
-  const offeredBytes = capacity[payload.kind];
-  if (offeredBytes === undefined)
+  const pools = dedicated ? [owner] : [owner, undefined];
+  const offeredBytes = Math.max(...pools.map((pool) => capacity[capacityKey(payload.kind, pool)] ?? -1));
+  if (offeredBytes < 0 && dedicated) {
+    return {
+      waitingReason: `the owner has dedicated workers, and none of them is available for this kind of task; start one, or invite one with zkraft admin workers invite --owners ${owner}`,
+    };
+  }
+  if (offeredBytes < 0)
     return { waitingReason: 'no worker is available for this kind of task; start a worker, or release a drained one' };
   const { keyBytes, proofBytes } = cost ?? estimateCost(manifest);
   if (keyBytes + proofBytes <= offeredBytes) return {};

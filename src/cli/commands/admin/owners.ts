@@ -47,10 +47,11 @@ const ls = gatewayCommand(
     terminal.result({ success: true, ...period, owners: all }, [
       `Usage from ${period.from} to ${period.to} (UTC)`,
       ...table(
-        ['OWNER', 'WEIGHT', 'PENDING MAX', 'DAILY MAX', ...TOTALS_HEAD, 'TREES', 'FILES'],
+        ['OWNER', 'WEIGHT', 'WORKERS', 'PENDING MAX', 'DAILY MAX', ...TOTALS_HEAD, 'TREES', 'FILES'],
         all.map((owner) => [
           owner.owner,
           String(owner.weight),
+          owner.dedicated_workers ? 'dedicated' : 'shared',
           limitText(owner.pending_proofs_max, 'default'),
           limitText(owner.daily_proofs_max, 'default'),
           ...totalsCells(owner),
@@ -64,13 +65,22 @@ const ls = gatewayCommand(
 
 const set = gatewayCommand(
   'set <owner>',
-  "Change an owner's weight or quotas",
+  "Change an owner's weight, quotas or use of dedicated workers",
   (yargs) =>
     gatewayFlags(yargs)
       .positional('owner', { type: 'string', demandOption: true, describe: "The name of the owner's API keys" })
       .option('weight', stringOption('Share of proving time relative to other owners, 1 to 1000'))
       .option('pending-proofs-max', stringOption('Limit on pending proofs, or "default" for server.pending_tasks_max'))
       .option('daily-proofs-max', stringOption('Limit on proofs per UTC day, or "default" for server.daily_proofs_max'))
+      .option('dedicated-workers', {
+        type: 'boolean',
+        describe:
+          "Send the owner's tasks only to workers whose invitation names it; --no-dedicated-workers reverts this. Needs the access scope",
+      })
+      .example(
+        '$0 admin owners set acme --dedicated-workers',
+        "Keep acme's private inputs on the workers invited for it",
+      )
       .example(
         '$0 admin owners set acme --weight 3',
         'Give acme three times the proving time of an owner with weight 1',
@@ -79,14 +89,20 @@ const set = gatewayCommand(
     const limitFlag = (flag: 'pending-proofs-max' | 'daily-proofs-max') =>
       argv[flag] === 'default' ? null : integerFlag(argv, flag);
     const changes = {
+      dedicated_workers: argv['dedicated-workers'],
       weight: integerFlag(argv, 'weight'),
       pending_proofs_max: limitFlag('pending-proofs-max'),
       daily_proofs_max: limitFlag('daily-proofs-max'),
     };
     if (Object.values(changes).every((value) => value === undefined))
-      throw new ZkraftError('usage', 'nothing to change; pass --weight, --pending-proofs-max or --daily-proofs-max');
+      throw new ZkraftError(
+        'usage',
+        'nothing to change; pass --weight, --pending-proofs-max, --daily-proofs-max or --dedicated-workers',
+      );
     const settings = await client.updateOwner(argv.owner, changes, { signal });
-    terminal.result(settings, [`${settings.owner} has ${settingsText(settings, 'default')}`]);
+    terminal.result(settings, [
+      `${settings.owner} has ${settings.dedicated_workers ? 'dedicated workers; ' : ''}${settingsText(settings, 'default')}`,
+    ]);
   },
 );
 

@@ -2,7 +2,7 @@
 import { writeFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
-import { diskFailure, systemCodeOf } from '../../../common/index.ts';
+import { diskFailure, plural, systemCodeOf } from '../../../common/index.ts';
 import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { stringOption } from '../../options.ts';
@@ -13,6 +13,12 @@ const PAGE_WORKERS = 1_000;
 const withId = (yargs: Argv<object>, describe = 'Worker ID') =>
   gatewayFlags(yargs).positional('id', { type: 'string', demandOption: true, describe });
 
+/** Describes the limits of an invitation, or returns an empty string if it has none. */
+const limitsText = (owners: readonly string[] | null, slots: number | null): string =>
+  [owners && `only for ${owners.join(',')}`, slots && `at most ${plural(slots, 'task')} at once`]
+    .filter(Boolean)
+    .join('; ');
+
 const invite = gatewayCommand(
   'invite',
   'Create a join token and print the command that adds a worker',
@@ -20,6 +26,13 @@ const invite = gatewayCommand(
     gatewayFlags(yargs)
       .option('uses', stringOption('Number of workers that may join [default: 1]'))
       .option('ttl', stringOption('Time for which the token is valid, such as 10m or 24h [default: 1h]'))
+      .option(
+        'owners',
+        stringOption(
+          'Comma-separated owners whose tasks are the only ones that the worker receives [default: all without dedicated workers]',
+        ),
+      )
+      .option('slots', stringOption('Number of tasks that each worker may hold at once [default: no limit]'))
       .option(
         'addresses',
         stringOption(
@@ -29,14 +42,19 @@ const invite = gatewayCommand(
       .option('out', stringOption('Write the token to a new file that only you can read, instead of printing it'))
       .example('$0 admin workers invite', 'Invite one worker for one hour')
       .example(
+        '$0 admin workers invite --owners acme --slots 4',
+        "Invite a worker for at most 4 of acme's tasks at once",
+      )
+      .example(
         '$0 admin workers invite --uses 20 --ttl 24h --out join-token',
         'Write a token for 20 workers to a file',
       ),
   async (argv, { client, terminal, signal }) => {
     const { ttl, out } = argv;
     const requested = argv.addresses?.split(',').map((address) => address.trim());
+    const owners = argv.owners?.split(',').map((owner) => owner.trim());
     const { invitation, token, addresses } = await client.createInvitation(
-      { uses: integerFlag(argv, 'uses'), ttl, addresses: requested },
+      { uses: integerFlag(argv, 'uses'), ttl, owners, slots: integerFlag(argv, 'slots'), addresses: requested },
       { signal },
     );
     if (out !== undefined) {
@@ -47,9 +65,10 @@ const invite = gatewayCommand(
       });
     }
     const { id, uses_left: uses, expires_at } = invitation;
+    const limits = limitsText(invitation.owners, invitation.slots);
     const command = out === undefined ? `zkraft worker --join ${token}` : `zkraft worker --join-file ${out}`;
     terminal.note(
-      `Invitation ${id} admits ${uses === 1 ? 'one worker' : `${uses} workers`} until ${expires_at}. ` +
+      `Invitation ${id} admits ${uses === 1 ? 'one worker' : `${uses} workers`} until ${expires_at}${limits === '' ? '' : ` (${limits})`}. ` +
         `Keep the token secret, because workers see private inputs.\nRun this on a machine that can reach ${addresses.join(', ')}:\n`,
     );
     terminal.result({ success: true, invitation, addresses, command, ...(out === undefined && { token }) }, [command]);
@@ -62,8 +81,16 @@ const invitations = gatewayCommand(
   (yargs) => gatewayFlags(yargs).example('$0 admin workers invitations', 'Show which tokens can still be used'),
   async (_argv, { client, terminal, signal }) => {
     const listed = await client.invitations({ signal });
-    const rows = listed.map(({ id, uses_left, expires_at }) => [id, String(uses_left), expires_at]);
-    terminal.result({ success: true, invitations: listed }, table(['INVITATION', 'USES LEFT', 'EXPIRES'], rows));
+    const rows = listed.map(({ id, uses_left, expires_at, owners, slots }) => [
+      id,
+      String(uses_left),
+      expires_at,
+      limitsText(owners, slots),
+    ]);
+    terminal.result(
+      { success: true, invitations: listed },
+      table(['INVITATION', 'USES LEFT', 'EXPIRES', 'LIMITS'], rows),
+    );
   },
 );
 
@@ -117,7 +144,7 @@ const ls = gatewayCommand(
       worker.software_version,
       worker.backends.join(','),
       worker.host,
-      noteOf(worker),
+      [noteOf(worker), limitsText(worker.owners, worker.slots_max)].filter(Boolean).join('; '),
     ]);
     terminal.result(
       { success: true, workers: all },
@@ -149,6 +176,7 @@ const workerCommand = (
 
 function linesOf(worker: WorkerDetails): string[] {
   const { state, liveness, certificate_expires_at: expiry } = worker;
+  const limits = limitsText(worker.owners, worker.slots_max);
   return [
     ...table(undefined, [
       ['worker', worker.worker_id],
@@ -159,6 +187,7 @@ function linesOf(worker: WorkerDetails): string[] {
       ['backends', worker.backends.join(', ')],
       ['host', worker.host],
       ...(expiry === null ? [] : [['certificate expires', expiry]]),
+      ...(limits === '' ? [] : [['limits', limits]]),
       ['bad proofs', String(worker.bad_proofs)],
       ...(noteOf(worker) === '' ? [] : [['receives no tasks', noteOf(worker)]]),
     ]),

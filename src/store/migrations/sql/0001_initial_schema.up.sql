@@ -562,6 +562,8 @@ CREATE INDEX webhook_deliveries_finished_at_idx ON webhook_deliveries (finished_
 CREATE TABLE owners (
   owner text PRIMARY KEY CHECK (char_length(owner) BETWEEN 1 AND 256),
   weight integer NOT NULL DEFAULT 1 CHECK (weight BETWEEN 1 AND 1000),
+  -- Whether the owner's tasks go only to workers whose invitation names the owner.
+  dedicated_workers boolean NOT NULL DEFAULT false,
   pending_proofs_max integer CHECK (pending_proofs_max >= 0),
   daily_proofs_max integer CHECK (daily_proofs_max >= 0)
 );
