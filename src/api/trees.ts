@@ -44,6 +44,13 @@ export const leaf = Type.String({
 const expectedVersion = Type.Optional(
   Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description: EXPECTED_VERSION }),
 );
+const expectedRoot = Type.Optional(
+  Type.String({
+    pattern: ELEMENT,
+    description:
+      'a root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 409 unless the tree has this root before the change',
+  }),
+);
 const selectedVersion = optionalDigits('a retained version number (default: the current version)');
 const limit = pageLimit('entries', 20);
 
@@ -66,7 +73,10 @@ export const versionsQuery = Type.Object(
   { limit, cursor: optionalDigits('the next_cursor value of the previous page; omit for the first page') },
   closed,
 );
-export const appendQuery = Type.Object({ expected_version: optionalDigits(EXPECTED_VERSION) }, closed);
+export const appendQuery = Type.Object(
+  { expected_version: optionalDigits(EXPECTED_VERSION), expected_root: expectedRoot },
+  closed,
+);
 export const pathQuery = Type.Object({ leaf_index: digits(LEAF_INDEX), version: selectedVersion }, closed);
 export const leavesQuery = Type.Object(
   {
@@ -142,6 +152,7 @@ export const appendJson = Type.Object(
       description: `an array of 1 to ${JSON_LEAVES_MAX} leaves; a text/plain body may have ${APPEND_LEAVES_MAX}`,
     }),
     expected_version: expectedVersion,
+    expected_root: expectedRoot,
   },
   { ...closed, examples: [{ leaves: ['11', '22', '33'] }] },
 );
@@ -166,6 +177,7 @@ export const updateBody = Type.Object(
       },
     ),
     expected_version: expectedVersion,
+    expected_root: expectedRoot,
   },
   { title: 'UpdateLeavesBody', ...closed, examples: [{ updates: [{ leaf_index: 1, leaf: '44' }] }] },
 );

@@ -1281,6 +1281,11 @@ export interface UpdateLeavesBody {
   updates: readonly LeafUpdate[];
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
+  /**
+   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 409 unless the tree has
+   * this root before the change.
+   */
+  expected_root?: FieldElement;
 }
 
 export interface LeafUpdate {

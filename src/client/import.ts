@@ -2,8 +2,9 @@
  * Imports leaves into a stored tree as a resumable series of appends.
  *
  * Leaf i of the source belongs at index `start + i`. The importer compares the source with the leaves that the tree
- * already has at those indices, and appends the rest with `expected_version`. The tree is therefore the only record of
- * progress: an import needs no local state, and can resume on another machine after any length of time.
+ * already has at those indices, and appends the rest with `expected_version` and `expected_root`. The tree is
+ * therefore the only record of progress: an import needs no local state, and can resume on another machine after any
+ * length of time.
  */
 import { ZkraftError } from '../common/core.ts';
 import type { Tree } from './api-types.ts';
@@ -61,14 +62,19 @@ export async function importLeaves(
       lines = lines.slice(present);
       if (lines.length === 0) break;
       try {
-        tree = await target.appendLines(tree.tree_id, lines, { ...call, expected_version: tree.version });
+        // Keep the root of a single leaf out of the URL: in a lean tree, it is that leaf.
+        const root = tree.size === 1 || tree.root === null ? {} : { expected_root: tree.root };
+        tree = await target.appendLines(tree.tree_id, lines, { ...call, expected_version: tree.version, ...root });
         appended += lines.length;
         break;
       } catch (error) {
         // Retry after a version conflict, because the other change may be harmless. Examples are a leaf update and the
         // last append from an interrupted run of this import.
         if (ZkraftError.from(error).code !== 'tree_version_conflict' || conflicts === CONFLICTS_MAX) throw error;
-        tree = await target.getTree(tree.tree_id, call);
+        const current = await target.getTree(tree.tree_id, call);
+        // The same version with another root means that the database lost changes, perhaps those of this import.
+        if (current.version === tree.version) throw error;
+        tree = current;
       }
     }
     onProgress?.({ imported: appended + skipped, tree });

@@ -28,12 +28,14 @@ const APPEND_MS_PER_LEAF = 2;
 const TREE: Shape<Tree> = { tree_id: 'string', size: 'number', version: 'number' };
 const PATH: Shape<TreePath> = { root: 'string', siblings: 'array' };
 
+const expectationsOf = ({ expected_version, expected_root }: ChangeOptions) => ({ expected_version, expected_root });
+
 export function createTreeClient(transport: Transport): TreeClient {
   const pathOf = (tree: string, suffix = ''): string => `api/v1/trees/${pathSegment(tree, 'tree')}${suffix}`;
   const change = (request: Request, options: WriteOptions | undefined) =>
     transport.call<Tree>({ ...request, headers: idempotencyHeader(options) }, options, TREE);
   const appendLines = (tree: string, lines: readonly string[], options: ChangeOptions) => {
-    const path = withQuery(pathOf(tree, '/leaves'), { expected_version: options.expected_version });
+    const path = withQuery(pathOf(tree, '/leaves'), expectationsOf(options));
     const timeoutMs = transport.timeoutMs + lines.length * APPEND_MS_PER_LEAF;
     return change({ method: 'POST', path, body: `${lines.join('\n')}\n`, timeoutMs }, options);
   };
@@ -52,7 +54,7 @@ export function createTreeClient(transport: Transport): TreeClient {
       return await appendLines(tree, leafLines(leaves, 0), options);
     },
     updateLeaves: async (tree, updates, options = {}) => {
-      const body = { updates, expected_version: options.expected_version };
+      const body = { updates, ...expectationsOf(options) };
       return await change({ method: 'PATCH', path: pathOf(tree, '/leaves'), body }, options);
     },
     removeLeaves: async (tree, leafIndices, options) => {

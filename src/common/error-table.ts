@@ -219,7 +219,7 @@ export const ERROR_TABLE = {
     'ABORTED',
     false,
     2,
-    'The current version of the tree differs from expected_version. Read the tree again before changing it.',
+    'The tree does not have the expected_version or the expected_root. Read the tree again before changing it.',
   ),
   tree_name_taken: row(409, 'ALREADY_EXISTS', false, 2, 'The owner already has a tree with this name.'),
   tree_full: row(

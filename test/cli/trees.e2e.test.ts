@@ -98,6 +98,9 @@ describe('stored trees', () => {
     await cli(`trees update crud --updates ${file('updates.json', '[{"leaf_index":0,"leaf":"0x2c"}]')}`);
     const stale = await cli('trees update crud --index 0 --leaf 5 --expected-version 2');
     assert.equal(stale.error.code, 'tree_version_conflict');
+    for (const command of ['append crud --leaf 5', 'remove crud --index 1']) {
+      assert.match((await cli(`trees ${command} --expected-root 7`)).error.message, /not expected_root/);
+    }
     await cli('trees remove crud --index 1');
     const [shown, listed, history, version, found, exported] = await Promise.all([
       cli('trees show crud'),

@@ -317,6 +317,32 @@ describe('stored trees', () => {
     assert.equal(await read('/t/leaves'), lines(range(4)));
   });
 
+  test('a change with expected_root applies only to a tree that has this root', async () => {
+    await createTree(2);
+    const changes = [
+      (root: string) => call('POST', `/t/leaves?expected_root=${root}`, '7'),
+      (root: string) => call('POST', `/t/leaves?expected_root=${root}`, { leaves: ['8'] }),
+      (root: string) => call('POST', '/t/leaves', { leaves: ['9'], expected_root: root }),
+      (root: string) => call('PATCH', '/t/leaves', { ...update(0, 5), expected_root: root }),
+    ];
+    for (const change of changes) {
+      const { root, version } = await read('/t');
+      assertError(await change('1'), 409, 'tree_version_conflict', /expected_root/);
+      assertError(await change(`${R}`), 400, 'invalid_request', /^expected_root /);
+      assert.equal((await change(`0x${BigInt(root).toString(16)}`)).json.version, version + 1);
+    }
+    assertError(
+      await call('POST', '/t/leaves?expected_root=1', { leaves: ['4'], expected_root: '2' }),
+      400,
+      'invalid_request',
+    );
+    const { root } = await read('/t');
+    const retry = (expected: string) =>
+      call('POST', `/t/leaves?expected_root=${expected}`, '6', { idempotencyKey: 'k' });
+    assert.deepEqual([(await retry(root)).status, (await retry(root)).status], [200, 200]);
+    assert.equal((await retry('1')).json.code, 'idempotency_conflict');
+  });
+
   test('leaf uploads do not lock the tree, and an interrupted upload changes nothing', async (t) => {
     await createTree();
     const admitted = t.mock.method(store.trees, 'idOf');

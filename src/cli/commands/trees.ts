@@ -32,6 +32,7 @@ const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft pr
 const CIRCUITS_OPTION = stringOption('Comma-separated digests of the circuit versions that transition proofs may use');
 const CHANGE_OPTIONS = {
   'expected-version': stringOption('Fail unless the tree has this version'),
+  'expected-root': stringOption('Fail unless the tree has this root before the change'),
   'idempotency-key': stringOption('Apply the change only once, even if the command is repeated with this key'),
 };
 
@@ -502,7 +503,12 @@ async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, sign
 }
 
 function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>, signal: AbortSignal) {
-  return { expected_version: integerFlag(argv, 'expected-version'), idempotencyKey: argv['idempotency-key'], signal };
+  return {
+    expected_version: integerFlag(argv, 'expected-version'),
+    expected_root: argv['expected-root'],
+    idempotencyKey: argv['idempotency-key'],
+    signal,
+  };
 }
 
 /** Returns the leaf that `--leaf` gives or, without that flag, the leaf on standard input. */

@@ -242,20 +242,15 @@ function addWriteRoutes(
       (request, reply) =>
         applyChange(request, reply, request.params.id, async () => {
           const body = request.body as Static<typeof schemas.appendJson> | '' | undefined;
-          const inQuery = numberOf(request.query.expected_version);
-          if (!body) {
-            extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs, uploadIdleMs);
-            return { type: 'append', expectedVersion: inQuery, leaves: await readLeafLines(request) };
-          }
-          const expectedVersion = body.expected_version ?? inQuery;
-          if (inQuery !== undefined && inQuery !== expectedVersion) {
-            throw new ZkraftError(
-              'invalid_request',
-              'expected_version differs between the query and the body; send only one of them',
-              { field: 'expected_version' },
-            );
-          }
-          return { type: 'append', expectedVersion, leaves: await readLeafArray(request, body.leaves) };
+          const { query } = request;
+          const json = body || undefined;
+          const expected = {
+            expectedVersion: agreed('expected_version', numberOf(query.expected_version), json?.expected_version),
+            expectedRoot: agreed('expected_root', expectedRootOf(query), expectedRootOf(json)),
+          };
+          if (json) return { type: 'append', ...expected, leaves: await readLeafArray(request, json.leaves) };
+          extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs, uploadIdleMs);
+          return { type: 'append', ...expected, leaves: await readLeafLines(request) };
         }),
     );
   });
@@ -281,6 +276,7 @@ function addWriteRoutes(
       applyChange(request, reply, request.params.id, async () => ({
         type: 'update',
         expectedVersion: request.body.expected_version,
+        expectedRoot: expectedRootOf(request.body),
         updates: request.body.updates.map((update, i) => ({
           leafIndex: update.leaf_index,
           leaf: parseElement(update.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
@@ -490,6 +486,17 @@ function callerOf(request: FastifyRequest): TreeCaller {
 
 const numberOf = (digits: string | undefined): number | undefined =>
   digits === undefined ? undefined : Number(digits);
+
+const expectedRootOf = ({ expected_root: root }: { readonly expected_root?: string } = {}): bigint | undefined =>
+  root === undefined ? undefined : parseElement(root, 'expected_root', 'invalid_request');
+
+/** Returns the value of a field that may be in the query, in the body, or in both if the values are equal. */
+function agreed<T>(field: string, inQuery: T | undefined, inBody: T | undefined): T | undefined {
+  if (inQuery === undefined || inBody === undefined || inQuery === inBody) return inBody ?? inQuery;
+  throw new ZkraftError('invalid_request', `${field} differs between the query and the body; send only one of them`, {
+    field,
+  });
+}
 
 const describeShape = (shape: TreeShape) => ({ kind: shape.kind, zero_value: String(zeroValueOf(shape)) });
 

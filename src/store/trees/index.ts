@@ -205,7 +205,8 @@ export class TreeStore {
       const isAppend = change.type === 'append';
       const content = isAppend ? change.leaves : packUpdates(change.updates);
       const keyHash = idempotencyKey === undefined ? null : key.mac('idempotency key', idempotencyKey);
-      const requestHash = keyHash && key.mac('tree change', change.type, `${change.expectedVersion}`, content);
+      const expected = `${change.expectedVersion} ${change.expectedRoot}`;
+      const requestHash = keyHash && key.mac('tree change', change.type, expected, content);
       if (requestHash !== null) {
         const [earlier] = await run(`SELECT ${VERSION_COLUMNS}, request_hash FROM tree_versions WHERE key_hash = $1`, [
           keyHash,
@@ -496,6 +497,14 @@ function checkChange(tree: StoredTree, change: LeafChange): void {
       'tree_version_conflict',
       `expected_version is ${change.expectedVersion}, but the tree is at version ${tree.version}; read the tree again before changing it`,
       { field: 'expected_version' },
+    );
+  }
+  if (change.expectedRoot !== undefined && change.expectedRoot !== tree.root) {
+    // Quote neither root, because the root of a lean tree with one leaf is that leaf.
+    throw new ZkraftError(
+      'tree_version_conflict',
+      `the tree is at version ${tree.version}, whose root is not expected_root; read the tree again before changing it`,
+      { field: 'expected_root' },
     );
   }
   if (change.type === 'update') return;

@@ -82,7 +82,10 @@ export interface TreeRetention {
 export type NewTree = Pick<StoredTree, 'name' | 'shape' | 'publicLeaves' | 'provesTransitions' | 'circuitVersions'>;
 
 /** The content of a new version. Appended leaves are 32 bytes each, big-endian. */
-export type LeafChange = { readonly expectedVersion?: number | undefined } & (
+export type LeafChange = {
+  readonly expectedVersion?: number | undefined;
+  readonly expectedRoot?: bigint | undefined;
+} & (
   | { readonly type: 'append'; readonly leaves: Uint8Array }
   | { readonly type: 'update'; readonly updates: readonly LeafUpdate[] }
 );
