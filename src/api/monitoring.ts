@@ -111,7 +111,16 @@ export const historyResponse = successResponse(
         {
           at: time('time of the event'),
           kind: Type.String({
-            enum: ['submitted', 'assigned', 'started', 'retry_scheduled', 'completed', 'failed', 'cancelled'],
+            enum: [
+              'submitted',
+              'assigned',
+              'started',
+              'retry_scheduled',
+              'preempted',
+              'completed',
+              'failed',
+              'cancelled',
+            ],
           }),
           attempt: count('the attempt to which the event belongs; 0 before the first assignment'),
           worker_id: Type.Optional(Type.String()),

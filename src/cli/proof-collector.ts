@@ -18,7 +18,7 @@ import type { ProofVerifier } from '../prover/verifier/node.ts';
 import type { GatewayContext } from './gateway-calls.ts';
 import { writeJson, writeOut } from './inputs.ts';
 
-/** Interval at which the collector checks whether a batch is waiting for a suitable worker. */
+/** Time without a result after which the collector reports why a task waits. Shorter waits are ordinary. */
 const WAITING_CHECK_MS = 5_000;
 
 export interface CollectOptions {
@@ -63,9 +63,13 @@ export class ProofCollector {
     const progress = terminal.progress('Proving');
     let done = 0;
     progress.count(done, submitted.length, 'proofs');
+    const unfinished = new Set(submitted.map(({ task_id: taskId }) => taskId));
+    const timer = this.#watchWaiting(unfinished);
     const tasks = await Promise.all(
       submitted.map(async ({ task_id: taskId }, i) => {
-        const task = await client.waitForTask(taskId, { signal, timeoutMs, onUpdate: this.#noteWaiting });
+        const task = await client.waitForTask(taskId, { signal, timeoutMs });
+        unfinished.delete(taskId);
+        timer.refresh();
         if (task.status === 'completed') {
           const key = await this.#keyOf(task);
           await this.#verify(key, task, requested[i]);
@@ -75,7 +79,10 @@ export class ProofCollector {
         progress.count(done, submitted.length, 'proofs');
         return task;
       }),
-    ).finally(progress.stop);
+    ).finally(() => {
+      clearInterval(timer);
+      progress.stop();
+    });
     const completed = tasks.filter((task) => task.status === 'completed').length;
     const success = completed === tasks.length;
     const dir = tasks.length === 1 ? (tasks[0] as Task).task_id : '';
@@ -168,9 +175,7 @@ export class ProofCollector {
     const { client, terminal, signal } = this.#context;
     const progress = terminal.progress('Proving');
     progress.count(0, size, 'proofs');
-    const checkWaiting = () =>
-      client.getTask<Batch>(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
-    const timer = setInterval(checkWaiting, WAITING_CHECK_MS);
+    const timer = this.#watchWaiting([taskId]);
     const results: BatchResult[] = [];
     try {
       for await (const result of client.batchResults(taskId, { signal, timeoutMs: this.#options.timeoutMs })) {
@@ -184,6 +189,16 @@ export class ProofCollector {
       progress.stop();
     }
     return results;
+  }
+
+  /** Starts a timer that reports why the first of `taskIds` waits. The caller refreshes it at each result. */
+  #watchWaiting(taskIds: Iterable<string>): NodeJS.Timeout {
+    const { client, signal } = this.#context;
+    return setInterval(() => {
+      const [taskId] = taskIds;
+      if (taskId !== undefined)
+        client.getTask<TaskOrBatch>(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
+    }, WAITING_CHECK_MS);
   }
 
   readonly #noteWaiting = ({ waiting_reason: waitingReason }: TaskOrBatch): void => {

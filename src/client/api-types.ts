@@ -479,7 +479,7 @@ export interface TaskHistory {
 export interface TaskHistoryEvent {
   /** Time of the event (UTC). */
   at: string;
-  kind: 'submitted' | 'assigned' | 'started' | 'retry_scheduled' | 'completed' | 'failed' | 'cancelled';
+  kind: 'submitted' | 'assigned' | 'started' | 'retry_scheduled' | 'preempted' | 'completed' | 'failed' | 'cancelled';
   /** The attempt to which the event belongs; 0 before the first assignment. */
   attempt: number;
   worker_id?: string;
@@ -1013,7 +1013,7 @@ export interface TaskOrBatchFields {
   verification_key_url?: string;
   /** The party or component to which a failure is attributed. */
   fault?: Fault;
-  /** Human-readable reason why no worker can run a pending task. */
+  /** Human-readable reason why a pending task waits. */
   waiting_reason?: string;
   /** Number of proving attempts so far. */
   attempt: number;

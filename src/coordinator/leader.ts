@@ -24,6 +24,8 @@ import {
   HeartbeatTable,
   LeaseTable,
   LivenessMonitor,
+  PREEMPTION_INTERVAL_MS,
+  Preemptor,
   type QueuedWork,
   Scheduler,
   type SchedulingPolicy,
@@ -79,6 +81,7 @@ export class Leader {
   readonly #cancellations: Cancellations;
   readonly #database: DatabaseOwnership;
   readonly #monitor: LivenessMonitor;
+  readonly #preemptor: Preemptor;
   readonly #status: StatusPublisher;
   readonly #admin: WorkerAdmin;
   readonly #options: LeaderOptions;
@@ -167,6 +170,8 @@ export class Leader {
       metrics,
       logger,
     });
+    const { scheduler, policy, fleet, leases, speeds } = this;
+    this.#preemptor = new Preemptor({ ...options, scheduler, policy, fleet, leases, speeds, evicted: this.#evicted });
     this.#database = new DatabaseOwnership({
       replica,
       store,
@@ -253,6 +258,7 @@ export class Leader {
     this.#status.start();
     this.#admin.start();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
+    this.#every(PREEMPTION_INTERVAL_MS, () => this.#database.isOwned && void this.#preemptor.run());
     this.#every(limits['coordinator.cleanup_interval'], () => void this.#cleanUp());
     this.#every(Math.min(QUEUE_COUNT_MS, limits['coordinator.cleanup_interval']), () => void this.#countQueue());
     void this.#countQueue();
@@ -395,6 +401,10 @@ export class Leader {
         else setTimeout(() => this.scheduler.rescan(), delayMs + 50).unref();
         break;
       }
+      case 'preempted':
+        metrics.add('coordinator_preemptions_total');
+        this.#immediateRetries.add(event.taskId);
+        break;
       case 'failed':
         metrics.add('coordinator_tasks_total', { outcome: 'failed' });
         logger.error({ ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code }, 'task failed');
@@ -442,8 +452,11 @@ export class Leader {
   #accountForFailure(event: Extract<StateEvent, { kind: 'lease_ended' }>): void {
     const { lease, fault } = event;
     const elapsedMs = this.speeds.meter(lease, this.#options.now());
-    // The owner does not pay for the time that the leader takes to detect a lost worker.
-    this.scheduler.settle(lease.taskId, fault === 'worker' || fault === 'infrastructure' ? undefined : elapsedMs);
+    // The owner does not pay for a lost worker or a failed download, unless its own circuit may be the cause.
+    const isExcused =
+      (fault === 'worker' || fault === 'infrastructure') && !mayBeCircuitCrash(event, this.#circuitOf(lease.taskId));
+    this.scheduler.settle(lease.taskId, isExcused ? undefined : elapsedMs);
+    if (!isExcused) this.#database.projector.charge(lease.taskId, elapsedMs ?? 0);
     if (mayBeCircuitCrash(event, this.#circuitOf(lease.taskId))) return;
     if (event.fault === 'worker') this.fleet.recordFailure(lease.workerId, lease.epoch);
   }

@@ -104,6 +104,10 @@ export const COORDINATOR_METRICS = {
     help: 'Task retries scheduled, by error code of the failed attempt.',
     labels: ['code'],
   },
+  coordinator_preemptions_total: {
+    type: 'counter',
+    help: 'Tasks returned to the queue because their owner held more than its share of the workers.',
+  },
   coordinator_proofs_total: {
     type: 'counter',
     help: 'Proofs accepted, by circuit and backend.',

@@ -23,6 +23,7 @@ export const chunkOf = (ids: readonly string[], attempt = 1) => ({
     id,
     requestId: `request of ${id}`,
     payload: { kind: 'merkle' as const, root: '1', externalHash: String(i) },
+    inputBytes: 100,
     attempt,
   })),
 });
@@ -153,6 +154,7 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
     }
     case 12:
       if (step.pick < 2) return { kind: 'input_lost', lease };
+      if (step.pick < 5) return { kind: 'tasks_preempted', leases: [lease] };
       return { kind: 'lease_expired', lease, code: 'lease_expired', message: 'silence' };
     case 13:
       return step.pick < 5

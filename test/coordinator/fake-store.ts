@@ -182,15 +182,16 @@ export class FakeStore implements SchedulingStore {
     return true;
   }
 
-  async cancelRequests(afterId: string | undefined, limit: number): Promise<readonly CancelRequest[]> {
+  async cancelRequests(afterIds: Readonly<Record<string, string>>, limit: number): Promise<readonly CancelRequest[]> {
     await this.#roundTrip();
     return [...this.rows.values()]
       .filter((row) => row.cancelRequestedBy !== null && !ENDED.includes(row.status))
-      .filter((row) => afterId === undefined || row.id > afterId)
-      .sort((a, b) => (a.id < b.id ? -1 : 1))
-      .slice(0, limit)
+      .filter((row) => row.id > (afterIds[row.owner] ?? ''))
+      .sort((a, b) => (`${a.owner} ${a.id}` < `${b.owner} ${b.id}` ? -1 : 1))
+      .filter((row, i, rows) => rows[i - limit]?.owner !== row.owner)
       .map((row) => ({
         taskId: row.id,
+        owner: row.owner,
         requestId: row.requestId,
         attempt: row.attempt,
         by: row.cancelRequestedBy ?? '',

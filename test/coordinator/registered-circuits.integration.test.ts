@@ -379,7 +379,7 @@ describe('scheduling by cost', () => {
     const rows = Array.from({ length: 500 }, () => circuit.submit({ groupKey: 'g' }));
     await addWorker(fixture, 'a', { slots: 32, chunkMax: 128 });
     const leased = () => rows.filter(({ status }) => status === 'assigned').length;
-    const expected = Math.ceil(RESULT_BYTES_MAX / (43 * 1_024));
+    const expected = Math.ceil(RESULT_BYTES_MAX / 2 / (43 * 1_024));
     await fixture.until(() => leased() >= expected);
     await addWorker(fixture, 'b');
     await fullPass(fixture);

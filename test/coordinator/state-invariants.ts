@@ -8,7 +8,10 @@ export function checkInvariants(state: CoordinatorState): void {
   const epochs = new Map<number, string>();
   for (const [id, task] of state.tasks) {
     invariant(task.spec.id === id, `task ${id} is keyed by its ID`);
-    invariant(task.attempt >= 1 || task.phase === 'cancelled', `task ${id} counts its attempts from 1`);
+    invariant(
+      task.attempt >= 1 || task.phase === 'cancelled' || task.error?.code === 'preempted',
+      `task ${id} counts its attempts from 1`,
+    );
     const completed = task.phase === 'completed';
     invariant(completed === (task.proof !== null), `task ${id} has a proof if and only if it is completed`);
     invariant(

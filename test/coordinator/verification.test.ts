@@ -14,6 +14,7 @@ const TASK: TaskSpec = {
   id: 't1',
   requestId: 'r1',
   owner: 'alice',
+  inputBytes: 0,
   circuitId: 'merkle-3',
   circuitDigest: 'ab'.repeat(32),
   payload: { kind: 'merkle', root: '7', externalHash: '0' },

@@ -172,7 +172,7 @@ async function runWithLiar(reports: readonly ((liar: FakeWorker, lease: Lease) =
 async function waitingReason(taskId: string): Promise<string> {
   for (; ; await sleep(50)) {
     const { waiting_reason: waitingReason, status } = await mallory.getTask(taskId);
-    if (waitingReason !== undefined) return waitingReason;
+    if (waitingReason?.includes('circuit')) return waitingReason;
     assert.notEqual(status, 'failed');
   }
 }

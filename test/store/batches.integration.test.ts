@@ -172,7 +172,7 @@ describe('batches', () => {
       `SELECT count(*)::int AS open FROM tasks WHERE status = 'pending' AND cancel_requested_at IS NULL`,
     );
     assert.equal(rows[0].open, 0);
-    assert.equal((await store.scheduling.cancelRequests(undefined, 200)).length, 50);
+    assert.equal((await store.scheduling.cancelRequests({}, 200)).length, 50);
     const cancelled = (itemId: string): TaskProjection => ({ ...failed(itemId, 1), status: 'cancelled' });
     await project(...ids.slice(50).map(cancelled));
     const late = await store.batches.cancelBatch('alice', id, 'r');

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { readyFromStart, type Store, type TaskEvent } from '../../src/store/index.ts';
-import { auditRows } from '../support/postgres.ts';
-import { assigned, completed, failed, sampleTask } from '../support/store-samples.ts';
+import { auditRows, execute } from '../support/postgres.ts';
+import { assigned, completed, failed, pending, sampleTask } from '../support/store-samples.ts';
 import { databasePerTest, eventually } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
@@ -40,25 +40,44 @@ describe('task cancellation, resubmission and history', () => {
     assert.equal(requested.filter((result) => result?.outcome === 'already_requested').length, 11);
     await eventually(() => assert.equal(notifications, before + 1));
     stop();
-    const [request] = await store.scheduling.cancelRequests(undefined, 10);
+    const [request] = await store.scheduling.cancelRequests({}, 10);
     assert.deepEqual([request?.taskId, request?.by, request?.attempt], [id, 'alice', 0]);
     assert.match(request?.cancelRequestId ?? '', /^r-\d+$/);
     assert.deepEqual(await store.scheduling.readyTasks(readyFromStart('alice'), 10), []);
   });
 
-  test('cancelRequests pages by task ID and omits finished tasks', async () => {
+  test('cancelRequests pages by task ID for each owner and omits finished tasks', async () => {
     const ids = [];
     for (let i = 0; i < 7; i++) ids.push(await insert(`page-${i}`));
     for (const id of ids) await store.tasks.requestCancel('alice', id, 'r');
     const seen: string[] = [];
-    for (let after: string | undefined; ; after = seen.at(-1)) {
+    for (let after = {}; ; after = { alice: seen.at(-1) }) {
       const page = await store.scheduling.cancelRequests(after, 3);
       seen.push(...page.map(({ taskId }) => taskId));
       if (page.length < 3) break;
     }
     assert.deepEqual(seen, ids.toSorted());
     await project({ ...failed(ids[0] as string, 1), status: 'cancelled' });
-    assert.equal((await store.scheduling.cancelRequests(undefined, 10)).length, 6);
+    assert.equal((await store.scheduling.cancelRequests({}, 10)).length, 6);
+    const other = (await store.tasks.insert(sampleTask('other', { owner: 'bob' }))).task.id;
+    await store.tasks.requestCancel('bob', other, 'r');
+    const owners = (await store.scheduling.cancelRequests({}, 2)).map(({ owner }) => owner);
+    assert.deepEqual(owners, ['alice', 'alice', 'bob']);
+  });
+
+  test('repeated preemption adds to the usage, but not to the history [mutant:preemptions-kept]', async () => {
+    const taskId = await insert('preempted');
+    const common = { taskId, atMs: 0, attempt: 1, workerId: 'w1', code: null, message: null, requestId: 'r' };
+    for (const index of [2, 4, 6]) {
+      const row = pending(taskId, index, { attempt: 0, errorCode: 'preempted', provingMs: 1_000 });
+      const events = ['assigned', 'preempted'].map((kind, i) => ({ ...common, kind, logIndex: index - 1 + i }));
+      // The second write repeats the first, as after a lost response.
+      for (let i = 0; i < 2; i++) await project(row, events);
+    }
+    const events = await execute(connectionString, 'SELECT log_index::int FROM task_events ORDER BY log_index');
+    assert.deepEqual(events, [{ log_index: 5 }, { log_index: 6 }]);
+    const usage = await execute(connectionString, 'SELECT failed::int, proving_ms::int FROM owner_usage');
+    assert.deepEqual(usage, [{ failed: 0, proving_ms: 3_000 }]);
   });
 
   test("requestCancel has no effect on a finished task or on another owner's task", async () => {

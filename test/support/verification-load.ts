@@ -69,7 +69,14 @@ export class VerificationLoad {
       const { proof, publicSignals } = prove(random, [random.bigintBelow(Fr.modulus), BigInt(i)]);
       const signals = publicSignals.map((signal) => toBytesBE(BigInt(signal)));
       const [root, externalHash] = publicSignals.map(String) as [string, string];
-      const names = { id: `t${i}`, requestId: `r${i}`, owner: 'alice', circuitId: 'merkle-3', circuitDigest: DIGEST };
+      const names = {
+        id: `t${i}`,
+        requestId: `r${i}`,
+        owner: 'alice',
+        inputBytes: 0,
+        circuitId: 'merkle-3',
+        circuitDigest: DIGEST,
+      };
       return {
         task: { ...names, payload: { kind: 'merkle', root, externalHash } },
         proof: proofToBytes(proof),

@@ -188,6 +188,7 @@ const ATTEMPT_EVENTS: Partial<Record<TaskHistoryEvent['kind'], readonly [label: 
   assigned: ['assigned', 'busy'],
   started: ['started', 'busy'],
   retry_scheduled: ['ended, retry scheduled', 'warning'],
+  preempted: ['preempted', 'warning'],
   completed: ['completed', 'good'],
   failed: ['failed', 'bad'],
 };

@@ -48,6 +48,8 @@ export const blocksLeadership = ({ code }: ZkraftError): boolean =>
 
 export class Projector {
   readonly #options: ProjectorOptions;
+  /** The unwritten proving time of leases that ended without a proof, by task ID. It is not replicated. */
+  readonly #chargedMs = new Map<string, number>();
   #cluster: ClusterRow | undefined;
   /** Whether the database must be claimed again before the next write. Set after a failure, and periodically. */
   #needsClaim = false;
@@ -107,7 +109,14 @@ export class Projector {
       // now.
       await replica.propose({ kind: 'projected', upto: row.cursor });
     }
+    // Forget the charges of a batch whose response was lost.
+    for (const id of this.#chargedMs.keys()) if (!replica.state.outbox.has(id)) this.#chargedMs.delete(id);
     this.#cluster = row;
+  }
+
+  /** Adds the time of a lease that has just ended without a proof to the owner's usage, with the task's next write. */
+  charge(taskId: string, provingMs: number): void {
+    this.#chargedMs.set(taskId, provingMs);
   }
 
   wake(): void {
@@ -224,6 +233,7 @@ export class Projector {
       return true;
     }
     this.#cluster = { ...cluster, cursor };
+    for (const { taskId, provingMs } of rows) if (provingMs !== undefined) this.#chargedMs.delete(taskId);
     metrics.time('coordinator_projection_seconds', performance.now() - startedMs);
     await replica.propose({ kind: 'projected', upto }, { deferrable: true });
     return true;
@@ -239,7 +249,8 @@ export class Projector {
     for (const [id, index] of state.outbox) {
       if ((rows.length >= BATCH_ROWS || bytes >= BATCH_BYTES) && index > upto) break;
       const task = state.tasks.get(id);
-      if (task !== undefined) rows.push(rowOf(task, index, nowMs, aheadMs));
+      if (task !== undefined)
+        rows.push({ ...rowOf(task, index, nowMs, aheadMs), provingMs: task.provingMs ?? this.#chargedMs.get(id) });
       bytes += task?.publicSignals?.length ?? 0;
       upto = index;
     }
@@ -277,7 +288,6 @@ function rowOf(task: Task, fenceIndex: number, nowMs: number, aheadMs: number): 
     completedAtMs: task.completedAtMs === null ? null : Math.min(task.completedAtMs, nowMs),
     proof: bytesOf(task.proof),
     publicSignals: bytesOf(task.publicSignals),
-    provingMs: task.provingMs,
     errorCode: task.error?.code ?? null,
     errorMessage: task.error?.message ?? null,
     failures: task.failures,

@@ -6,6 +6,7 @@
  * cancellation. A pass skips tasks that are terminal or were evicted from the replicated state during the pass.
  * Requests that one pass cannot process are found again by the next pass.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { CancelRequest, SchedulingStore } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
@@ -17,10 +18,7 @@ export interface CancellationsOptions {
   readonly store: Pick<SchedulingStore, 'cancelRequests'>;
   readonly evicted: EvictedTasks;
   readonly pollIntervalMs: number;
-  /**
-   * The leader stops processing cancellation requests while at least this many tasks have changes that are not yet
-   * written to the database.
-   */
+  /** The size of the outbox at which the scheduler stops leasing. */
   readonly outboxMax: number;
   /** Returns whether the leader currently owns the database. */
   readonly ownsDatabase: () => boolean;
@@ -28,10 +26,13 @@ export interface CancellationsOptions {
 }
 
 /**
- * Number of cancellation requests read per query. The requests are proposed concurrently so that their Raft log entries
- * share a disk write.
+ * Number of cancellation requests that a query reads for each owner. The requests are proposed concurrently so that their
+ * Raft log entries share a disk write.
  */
 const PAGE_ROWS = 64;
+/** The part of the outbox that cancellations may fill. They cost an owner no worker time, so they can arrive in bulk. */
+const OUTBOX_SHARE = 0.25;
+const OUTBOX_CHECK_MS = 20;
 
 export class Cancellations {
   readonly #options: CancellationsOptions;
@@ -83,13 +84,18 @@ export class Cancellations {
     const { replica, store, evicted, outboxMax, ownsDatabase } = this.#options;
     const window = evicted.open();
     try {
-      for (let after: string | undefined; !this.#closed && ownsDatabase(); ) {
-        if (replica.state.outbox.size >= outboxMax) return;
-        const page = await store.cancelRequests(after, PAGE_ROWS);
-        const open = page.filter(({ taskId }) => !window.has(taskId) && this.#isOpen(taskId));
+      for (let after: Record<string, string> = {}; !this.#closed && ownsDatabase(); ) {
+        if (replica.state.outbox.size >= outboxMax * OUTBOX_SHARE) {
+          await sleep(OUTBOX_CHECK_MS);
+          continue;
+        }
+        const requests = await store.cancelRequests(after, PAGE_ROWS);
+        const open = requests.filter(({ taskId }) => !window.has(taskId) && this.#isOpen(taskId));
         await Promise.all(open.map((request) => this.#propose(request)));
-        after = page.at(-1)?.taskId;
-        if (page.length < PAGE_ROWS || after === undefined) return;
+        // The last row of a full page has the same owner as the row `PAGE_ROWS - 1` places before it.
+        const lastRows = requests.filter(({ owner }, i) => requests[i + 1 - PAGE_ROWS]?.owner === owner);
+        if (lastRows.length === 0) return;
+        after = Object.fromEntries(lastRows.map(({ owner, taskId }) => [owner, taskId]));
       }
     } finally {
       window.close();

@@ -10,10 +10,11 @@ import type { AssignmentItem, ReceiveTasksResponse } from '../../common/rpc/inde
 import type { SchedulingStore } from '../../store/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { type LeaseRef, liveLease, tasksSharingEpoch } from '../state/index.ts';
+import { type LeaseRef, liveLease, tasksSharingEpoch, taskUnder } from '../state/index.ts';
 import { circuitLimits, type Deadlines } from './circuit-limits.ts';
 import { type EncryptionKeyCheck, isEncryptionKeyError } from './encryption-key.ts';
 import type { LeaseTable } from './lease-table.ts';
+import { SharedBudget } from './shared-budget.ts';
 
 /** The task streams to all workers. */
 export interface TaskChannel {
@@ -38,17 +39,19 @@ export interface DeliveriesOptions {
 }
 
 /**
- * Maximum concurrent deliveries. Each delivery queries the database for the task inputs, but the limit can
- * exceed the number of database connections because the store combines concurrent reads into shared queries.
+ * Budget for the inputs of the deliveries in progress. One owner can use half of it. A delivery counts as at least
+ * `DELIVERY_BYTES_MIN`, so one owner has at most 64. That can exceed the number of database connections, because the
+ * store combines concurrent reads into shared queries.
  */
-const FETCHES_MAX = 64;
+const INPUT_BYTES_MAX = 16 * 1024 * 1024;
+const DELIVERY_BYTES_MIN = INPUT_BYTES_MAX / 128;
 
 export class Deliveries {
   readonly #options: DeliveriesOptions;
-  /** Queued assignments, by lease epoch. */
-  readonly #waiting = new Map<number, LeaseRef>();
+  /** Queued assignments, by owner and lease epoch. */
+  readonly #waiting = new Map<string, Map<number, LeaseRef>>();
   readonly #inFlight = new Set<number>();
-  #running = 0;
+  readonly #budget = new SharedBudget(INPUT_BYTES_MAX);
 
   constructor(options: DeliveriesOptions) {
     this.#options = options;
@@ -59,8 +62,9 @@ export class Deliveries {
    * that were leased together form one assignment.
    */
   send(lease: LeaseRef): void {
-    if (this.#inFlight.has(lease.epoch)) return;
-    this.#waiting.set(lease.epoch, lease);
+    const owner = taskUnder(this.#options.replica.state, lease)?.spec.owner;
+    if (owner === undefined || this.#inFlight.has(lease.epoch)) return;
+    this.#waiting.set(owner, (this.#waiting.get(owner) ?? new Map()).set(lease.epoch, lease));
     this.#next();
   }
 
@@ -72,21 +76,31 @@ export class Deliveries {
   }
 
   #next(): void {
-    while (this.#running < FETCHES_MAX) {
-      const first = this.#waiting.entries().next();
-      if (first.done) return;
-      const [epoch, lease] = first.value;
-      this.#waiting.delete(epoch);
-      this.#inFlight.add(epoch);
-      this.#running += 1;
-      this.#deliver(lease)
-        .catch((thrown: unknown) => this.#onFailure(lease, ZkraftError.from(thrown)))
-        .finally(() => {
-          this.#running -= 1;
-          this.#inFlight.delete(epoch);
-          this.#next();
-        });
+    for (const [owner, queued] of this.#waiting) {
+      for (const [epoch, lease] of queued) {
+        if (!this.#budget.allows(owner)) break;
+        queued.delete(epoch);
+        this.#start(owner, lease);
+      }
+      if (queued.size === 0) this.#waiting.delete(owner);
     }
+  }
+
+  #start(owner: string, lease: LeaseRef): void {
+    const tasks = tasksSharingEpoch(this.#options.replica.state, lease);
+    const bytes = Math.max(
+      DELIVERY_BYTES_MIN,
+      tasks.reduce((sum, { spec }) => sum + spec.inputBytes, 0),
+    );
+    this.#inFlight.add(lease.epoch);
+    this.#budget.add(owner, bytes);
+    this.#deliver(lease)
+      .catch((thrown: unknown) => this.#onFailure(lease, ZkraftError.from(thrown)))
+      .finally(() => {
+        this.#budget.add(owner, -bytes);
+        this.#inFlight.delete(lease.epoch);
+        this.#next();
+      });
   }
 
   /**
@@ -102,7 +116,8 @@ export class Deliveries {
     }
     if (error.retryable) {
       // A database outage also delays the queued assignments.
-      const delayed = error.code === 'database_unavailable' ? [lease, ...this.#waiting.values()] : [lease];
+      const queued = [...this.#waiting.values()].flatMap((byEpoch) => [...byEpoch.values()]);
+      const delayed = error.code === 'database_unavailable' ? [lease, ...queued] : [lease];
       for (const live of delayed.flatMap((next) => this.#chunkOf(next))) leases.postponeDelivery(live, now());
     }
     logger.warn(

@@ -2,8 +2,8 @@
  * Weighted fair queuing between owners. Based on start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996).
  *
  * Each owner has a tag: the proving time charged to the owner, divided by the owner's weight. The backlogged owner with
- * the lowest tag gets the next free slot. A task is charged its estimated time when it is leased, and the charge is
- * corrected to the measured time when the lease ends, so a wrong estimate distorts the shares only briefly.
+ * the lowest tag gets the next free slot. A task is charged its estimated time when it is leased, and the charge
+ * follows the measured time while the task runs and when the lease ends, so a wrong estimate gains an owner nothing.
  *
  * An owner that becomes backlogged starts level with the owners that are being served. Idle time therefore earns no
  * credit, and the owner's first task does not wait for another owner's backlog.
@@ -45,7 +45,7 @@ export class FairQueue {
   /** The backlogged owners, except those that the current pass has set aside. */
   readonly #turns = new Heap<Account>((a, b) => a.since < b.since);
   readonly #setAside = new Set<Account>();
-  readonly #charges = new Map<string, { readonly account: Account; readonly estimatedMs: number }>();
+  readonly #charges = new Map<string, { readonly account: Account; readonly estimatedMs: number; chargedMs: number }>();
   #weights: ReadonlyMap<string, number> = new Map();
   /** The highest tag at which an owner has been served. */
   #virtualMs = 0;
@@ -138,12 +138,27 @@ export class FairQueue {
     if (this.#turns.has(account)) this.#turns.set(account, account.tag);
   }
 
+  /** Like `charge`, by name. Ignores an owner that has no account. */
+  chargeOwner(owner: string, ms: number): void {
+    const account = this.#accounts.get(owner);
+    if (account !== undefined) this.charge(account, ms);
+  }
+
   /** Charges an owner for a task that is being leased. The caller must eventually call `settle`. */
   chargeTask(account: Account, taskId: string, estimatedMs: number): void {
     this.settle(taskId, undefined);
-    this.#charges.set(taskId, { account, estimatedMs });
+    this.#charges.set(taskId, { account, estimatedMs, chargedMs: estimatedMs });
     account.unsettled += 1;
     this.charge(account, estimatedMs);
+  }
+
+  /** Charges a running task for `runningMs` in total, if that exceeds its estimate. */
+  accrue(taskId: string, runningMs: number): void {
+    const charged = this.#charges.get(taskId);
+    if (charged === undefined) return;
+    const ms = Math.max(charged.estimatedMs, runningMs);
+    this.charge(charged.account, ms - charged.chargedMs);
+    charged.chargedMs = ms;
   }
 
   /** Replaces a task's estimated time with `measuredMs`, if that is known. Ignores a task that was not charged. */
@@ -152,7 +167,7 @@ export class FairQueue {
     if (charged === undefined) return;
     this.#charges.delete(taskId);
     charged.account.unsettled -= 1;
-    if (measuredMs !== undefined) this.charge(charged.account, measuredMs - charged.estimatedMs);
+    this.charge(charged.account, (measuredMs ?? charged.estimatedMs) - charged.chargedMs);
   }
 }
 

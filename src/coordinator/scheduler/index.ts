@@ -13,6 +13,8 @@ export * from './heap.ts';
 export * from './lease-table.ts';
 export * from './liveness.ts';
 export * from './policy.ts';
+export * from './preemptor.ts';
 export * from './ready-scan.ts';
 export * from './scheduler.ts';
+export * from './shared-budget.ts';
 export * from './speeds.ts';

@@ -17,7 +17,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import type { ReadyTask, ScheduledVersion, SchedulingStore } from '../../store/index.ts';
+import { type ReadyTask, readyFromStart, type ScheduledVersion, type SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -29,7 +29,10 @@ import type { EvictedTasks } from './evicted-tasks.ts';
 import { type Account, FairQueue } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
+import { ReadyReader } from './ready-reader.ts';
 import { PAGE_ROWS_MAX, scanReady } from './ready-scan.ts';
+import { Reservations } from './reservations.ts';
+import { SharedBudget } from './shared-budget.ts';
 import type { WorkerSpeeds } from './speeds.ts';
 
 export interface SchedulerOptions {
@@ -91,13 +94,15 @@ const UNSUPPORTED_LOG_MS = 60_000;
 const PAGE_ROWS_MIN = 16;
 /** Maximum number of owners whose first pages one query reads. */
 const OWNERS_PER_QUERY_MAX = 16;
-/** Maximum number of reserved workers. Each pass tries to place every task that has a reservation. */
-const RESERVATIONS_MAX = 32;
 /**
- * The scheduler stops leasing when the public signals in the replicated state, plus those expected from leased tasks,
- * reach this size.
+ * Budget for the public signals in the replicated state, plus those expected from leased tasks. One owner can use half
+ * of it.
  */
-export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
+export const RESULT_BYTES_MAX = 32 * 1024 * 1024;
+/** Maximum number of an owner's tasks that a pass skips. Its later tasks wait until some of those are leased. */
+export const SKIPPED_MAX = 4_096;
+/** Number of skipped tasks that cost about as much as the query that finds a circuit blocked. */
+const BLOCKED_LOOKUP_ROWS = 64;
 /**
  * Limits of the `#blocked` cache. Entries expire because the scheduler is not notified when the tasks of a blocked
  * circuit are cancelled.
@@ -112,8 +117,8 @@ interface Scan {
   readonly activation: number;
   /** The next task to consider, or undefined after the last task. */
   head: ReadyTask | undefined;
-  /** Whether the scan skipped a task that the next pass must consider again. */
-  hasWaiting: boolean;
+  /** Progress towards `SKIPPED_MAX`. If it is not 0, the next pass must scan the owner again. */
+  skipped: number;
   /** Digests of the circuits whose tasks the scan no longer reads. */
   readonly excluded: Set<string>;
   /** Whether `excluded` contains a circuit whose tasks the next pass must read. */
@@ -135,26 +140,34 @@ interface Pass {
   readonly plannedMs: Map<Account, number>;
   /** The accounts of the owners of planned chunks, by owner. */
   readonly accounts: Map<string, Account>;
-  /** The unused part of `RESULT_BYTES_MAX`. */
-  freeResultBytes: number;
   /** Number of chunks leased. */
   leased: number;
 }
 
+export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView => ({
+  owner: row.owner,
+  isDedicated: row.isDedicated,
+  circuitDigest: row.circuitDigest,
+  cost,
+  kind: row.payload.kind,
+  failures: row.failures?.recent ?? [],
+});
+
 export class Scheduler {
   readonly counts: SchedulerCounts = { tasksAssigned: 0, assignmentsFailed: 0, pollCycles: 0 };
-  /** Whether the last pass that read the queue reached `RESULT_BYTES_MAX`. */
+  /** Whether the last pass that read the queue found an owner at its share of `RESULT_BYTES_MAX`. */
   isThrottled = false;
+  readonly fair = new FairQueue();
+  /** The tasks that have reserved a worker. A reservation outlasts the turn of the task's owner. */
+  readonly reservations = new Reservations();
+  /** An upper bound on each owner's public signals. It is counted again only when it is large, which is rare. */
+  readonly results = new SharedBudget(RESULT_BYTES_MAX);
   readonly #options: SchedulerOptions;
   /** Digests of circuits that have pending tasks, but are unknown, suspended or too large for every worker. */
   readonly #blocked = new LRUCache<string, true>(BLOCKED_LIMITS);
-  readonly #fair = new FairQueue();
-  /** The tasks that have reserved a worker, by ID. A reservation outlasts the turn of the task's owner. */
-  readonly #reservations = new Map<string, { readonly row: ReadyTask; readonly workerId: string }>();
+  readonly #reader: ReadyReader;
   readonly #lookahead = new LookaheadBudget();
   #unsupportedLoggedMs = Number.NEGATIVE_INFINITY;
-  /** An upper bound on `#resultBytes()`, which saves most passes from visiting every leased task. */
-  #resultBytesBound = Number.POSITIVE_INFINITY;
   /** A lower bound on the free shared slots that no ready task can use. A pass stops when only that many are left. */
   #unusableSlots = 0;
   /** Whether `wake` was called since the last pass started, so that a task may now be able to use those slots. */
@@ -173,6 +186,8 @@ export class Scheduler {
 
   constructor(options: SchedulerOptions) {
     this.#options = options;
+    this.#reader = new ReadyReader({ ...options, fair: this.fair });
+    this.#countResults();
   }
 
   start(): void {
@@ -199,7 +214,7 @@ export class Scheduler {
 
   /** Notifies the scheduler that an owner has new tasks. */
   inserted(owner: string): void {
-    this.#fair.activate(owner);
+    this.fair.activate(owner);
     this.wake();
   }
 
@@ -211,12 +226,17 @@ export class Scheduler {
 
   /** Corrects the charge for a task whose lease has ended. If `provingMs` is undefined, the estimate stands. */
   settle(taskId: string, provingMs: number | undefined): void {
-    this.#fair.settle(taskId, provingMs);
+    this.fair.settle(taskId, provingMs);
   }
 
   /** Releases the worker that a cancelled task has reserved, if any. */
   cancelled(taskId: string): void {
-    if (this.#reservations.delete(taskId)) this.wake();
+    if (this.reservations.delete(taskId)) this.wake();
+  }
+
+  /** Reads the first `rows` ready tasks of each of an owner's priorities, except those of blocked circuits. */
+  readFirst(owner: string, rows: number): Promise<readonly ReadyTask[]> {
+    return this.#reader.readyTasks(readyFromStart(owner), rows, { exceptCircuits: [...this.#blocked.keys()] });
   }
 
   async close(): Promise<void> {
@@ -227,7 +247,7 @@ export class Scheduler {
   }
 
   get #isDue(): boolean {
-    return !this.#closed && (this.#woken || (this.#slotFreed && (this.#fair.hasBacklog || this.#mustRescan)));
+    return !this.#closed && (this.#woken || (this.#slotFreed && (this.fair.hasBacklog || this.#mustRescan)));
   }
 
   #begin(): void {
@@ -279,13 +299,14 @@ export class Scheduler {
     const { replica, fleet, encryptionKey, evicted, outboxMax, ownsDatabase } = this.#options;
     if (!ownsDatabase() || replica.state.outbox.size >= outboxMax || !(await encryptionKey.isUsable())) return 0;
     this.#unusableSlots = Math.max(0, this.#unusableSlots - fleet.refresh());
+    if (this.results.used > RESULT_BYTES_MAX / 4) this.#countResults();
     if (fleet.index.freeSlots === 0) return 0;
     this.counts.pollCycles += 1;
     const excluded = await this.#stillBlocked();
     if (this.#mustRescan || this.#mustOfferAllSlots) this.#unusableSlots = 0;
     this.#mustOfferAllSlots = false;
     if (this.#mustRescan) await this.#reloadOwners();
-    if (this.#resultBytesBound > RESULT_BYTES_MAX / 2) this.#resultBytesBound = this.#resultBytes();
+    this.isThrottled = false;
     const window = evicted.open();
     const pass: Pass = {
       plan: new ChunkPlan(),
@@ -296,7 +317,6 @@ export class Scheduler {
       reserved: new Map(),
       plannedMs: new Map(),
       accounts: new Map(),
-      freeResultBytes: RESULT_BYTES_MAX - this.#resultBytesBound,
       leased: 0,
     };
     try {
@@ -304,15 +324,14 @@ export class Scheduler {
       await this.#giveOutSlots(pass);
       await this.#giveOutLimitedSlots(pass);
       await this.#fillChunks(pass);
-      this.isThrottled = pass.freeResultBytes <= 0;
     } finally {
       await this.#leasePlan(pass);
-      this.#fair.endPass();
+      this.fair.endPass();
       window.close();
     }
     // The pass set aside memory for full chunks. If a chunk was not filled, a waiting task may now fit, so run another
     // pass.
-    if (pass.leased > 0 && this.#reservations.size > 0) this.#woken = true;
+    if (pass.leased > 0 && this.reservations.size > 0) this.#woken = true;
     return pass.leased;
   }
 
@@ -320,43 +339,43 @@ export class Scheduler {
     this.#mustRescan = false;
     try {
       const { owners, weights } = await this.#options.store.readyOwners();
-      this.#fair.reload(owners, weights);
+      this.fair.reload(owners, weights);
     } catch (error) {
       this.#mustRescan = true;
       throw error;
     }
   }
 
-  #mayContinue(pass: Pass): boolean {
-    return pass.freeResultBytes > 0 && !this.#closed && this.#options.ownsDatabase();
+  #mayContinue(): boolean {
+    return !this.#closed && this.#options.ownsDatabase();
   }
 
   /** Places each task that has a reservation, or renews the reservation. These tasks have already had their turn. */
   async #placeReserved(pass: Pass): Promise<void> {
-    for (const { row, workerId } of [...this.#reservations.values()]) {
+    for (const { row, workerId } of this.reservations.list()) {
       if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row.circuitDigest, pass);
-      if (!this.#mayContinue(pass)) return;
+      if (!this.#mayContinue()) return;
       // The task may have been cancelled during the lookup.
-      if (!this.#reservations.delete(row.id)) continue;
+      if (!this.reservations.delete(row.id) || !this.results.allows(row.owner)) continue;
       pass.reserved.set(row.id, workerId);
-      this.#mustWait(row, this.#fair.activate(row.owner), pass);
+      this.#mustWait(row, this.fair.activate(row.owner), pass);
     }
   }
 
   /** Gives each free slot of a shared worker to the owner whose turn it is. */
   async #giveOutSlots(pass: Pass): Promise<void> {
     const { index } = this.#options.fleet;
-    while (index.sharedFreeSlots > this.#unusableSlots && this.#mayContinue(pass)) {
-      const [account] = this.#fair.next(1);
+    while (index.sharedFreeSlots > this.#unusableSlots && this.#mayContinue()) {
+      const [account] = this.fair.next(1);
       if (account === undefined) {
         this.#unusableSlots = index.sharedFreeSlots;
         return;
       }
       const scan = pass.scans.get(account);
-      if (account.isDedicated) this.#fair.setAside(account);
+      if (account.isDedicated) this.fair.setAside(account);
       else if (scan !== undefined) await this.#considerHead(scan, pass);
       else {
-        const turns = this.#fair.next(Math.min(index.sharedFreeSlots, OWNERS_PER_QUERY_MAX));
+        const turns = this.fair.next(Math.min(index.sharedFreeSlots, OWNERS_PER_QUERY_MAX));
         await this.#openScans(
           turns.filter(({ isDedicated }) => !isDedicated),
           pass,
@@ -368,9 +387,8 @@ export class Scheduler {
   /** Gives the free slots of limited workers to the owners that their invitations name, one slot in each turn. */
   async #giveOutLimitedSlots(pass: Pass): Promise<void> {
     const { index } = this.#options.fleet;
-    const canPlace = (account: Account): boolean =>
-      index.limitedFreeSlots(account.owner) > 0 && this.#mayContinue(pass);
-    const turns = this.#fair.limitedTurns(index.ownersWithFreeSlots());
+    const canPlace = (account: Account): boolean => index.limitedFreeSlots(account.owner) > 0 && this.#mayContinue();
+    const turns = this.fair.limitedTurns(index.ownersWithFreeSlots());
     // The loop also visits the owners that it appends.
     for (const [i, account] of turns.entries()) {
       if (!canPlace(account)) continue;
@@ -385,7 +403,7 @@ export class Scheduler {
 
   /** Fills the planned chunks. Their owners take turns, because all scans share the lookahead budget. */
   async #fillChunks(pass: Pass): Promise<void> {
-    const hasRoom = ({ owner }: Account): boolean => pass.plan.hasRoomForOwner(owner) && this.#mayContinue(pass);
+    const hasRoom = ({ owner }: Account): boolean => pass.plan.hasRoomForOwner(owner) && this.#mayContinue();
     await this.#openScans([...pass.accounts.values()].filter(hasRoom), pass);
     const canFill = ({ account, head }: Scan): boolean => head !== undefined && hasRoom(account);
     for (let scans = [...pass.scans.values()]; scans.length > 0; scans = scans.filter(canFill)) {
@@ -395,8 +413,9 @@ export class Scheduler {
 
   /** Reads the first pages of the owners that the pass has not yet scanned, in one query. */
   async #openScans(owners: readonly Account[], pass: Pass): Promise<void> {
-    const { store, policy, fleet, wallNow } = this.#options;
-    const accounts = [...new Set(owners)].filter((account) => !pass.scans.has(account));
+    const { policy, fleet, wallNow } = this.#options;
+    const store = this.#reader;
+    const accounts = store.together([...new Set(owners)].filter((account) => !pass.scans.has(account)));
     if (accounts.length === 0) return;
     // Read more rows than there are free slots, because some tasks may have no eligible worker.
     const slots = accounts.reduce((max, account) => Math.max(max, fleet.index.freeSlotsFor(account)), 0);
@@ -424,7 +443,7 @@ export class Scheduler {
         rows: ready,
         activation,
         head: undefined,
-        hasWaiting: false,
+        skipped: 0,
         excluded,
         hasDeferred: false,
       };
@@ -436,19 +455,27 @@ export class Scheduler {
   /** Moves a scan to its next task. After the last task, the owner gets no more turns in this pass. */
   async #advance(scan: Scan): Promise<void> {
     const { account } = scan;
-    scan.head = (await scan.rows.next()).value;
+    scan.head = scan.skipped < SKIPPED_MAX ? (await scan.rows.next()).value : undefined;
     if (scan.head !== undefined) return;
-    const mayHaveTasks = scan.hasWaiting || scan.hasDeferred || account.activation !== scan.activation;
-    if (mayHaveTasks) this.#fair.setAside(account);
-    else this.#fair.deactivate(account);
+    const mayHaveTasks = scan.skipped > 0 || scan.hasDeferred || account.activation !== scan.activation;
+    if (mayHaveTasks) this.fair.setAside(account);
+    else this.fair.deactivate(account);
   }
 
   /** Considers the next task of a scan. */
   async #considerHead(scan: Scan, pass: Pass): Promise<void> {
     const { account, head: row } = scan;
     // An owner that was activated after its scan ended waits for the next pass.
-    if (row === undefined) return this.#fair.setAside(account);
-    if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row.circuitDigest, pass);
+    if (row === undefined) return this.fair.setAside(account);
+    if (!this.results.allows(account.owner)) {
+      this.isThrottled = true;
+      scan.head = undefined;
+      return this.fair.setAside(account);
+    }
+    if (!pass.circuits.has(row.circuitDigest)) {
+      await this.#lookUp(row.circuitDigest, pass);
+      if (pass.excluded.has(row.circuitDigest)) scan.skipped += BLOCKED_LOOKUP_ROWS;
+    }
     if (pass.excluded.has(row.circuitDigest)) scan.excluded.add(row.circuitDigest);
     if (scan.hasDeferred) account.marks.freeze();
     account.marks.visit(row);
@@ -459,7 +486,7 @@ export class Scheduler {
       held !== undefined || pass.window.has(row.id)
         ? held?.phase === 'pending'
         : pass.reserved.has(row.id) || this.#mustWait(row, account, pass);
-    if (mustWait) scan.hasWaiting = true;
+    if (mustWait) scan.skipped += 1;
     else account.marks.consume(row);
     await this.#advance(scan);
     const { tasks } = pass.plan;
@@ -468,7 +495,7 @@ export class Scheduler {
 
   /** Leases the planned chunks. Each owner is then charged for its tasks, instead of for full chunks. */
   async #leasePlan(pass: Pass): Promise<void> {
-    for (const [account, ms] of pass.plannedMs) this.#fair.charge(account, -ms);
+    for (const [account, ms] of pass.plannedMs) this.fair.charge(account, -ms);
     pass.plannedMs.clear();
     const chunks = pass.plan.take();
     while (chunks.length > 0) {
@@ -479,9 +506,9 @@ export class Scheduler {
 
   /** Charges an owner for a chunk or a reservation until the plan is leased. */
   #chargePlanned(account: Account, ms: number, pass: Pass): void {
-    if (!pass.plannedMs.has(account)) this.#fair.serve(account);
+    if (!pass.plannedMs.has(account)) this.fair.serve(account);
     pass.plannedMs.set(account, (pass.plannedMs.get(account) ?? 0) + ms);
-    this.#fair.charge(account, ms);
+    this.fair.charge(account, ms);
   }
 
   /**
@@ -493,15 +520,18 @@ export class Scheduler {
     return [...outbox.keys()].slice(-EXCLUDED_MAX).filter((id) => tasks.get(id)?.phase !== 'pending');
   }
 
-  /** Returns the size of the public signals that the replicated state will hold if all leased tasks complete. */
-  #resultBytes(): number {
+  /** Counts the public signals that the replicated state will hold if all leased tasks complete. */
+  #countResults(): void {
     const { replica, catalog } = this.#options;
-    let bytes = 0;
+    this.results.clear();
     for (const task of replica.state.tasks.values()) {
+      if (!('owner' in task.spec)) continue;
       const circuit = isLive(task) ? catalog.cached(task.spec.circuitDigest) : undefined;
-      bytes += circuit === undefined ? (task.publicSignals?.length ?? 0) : resultBytes(circuit);
+      this.results.add(
+        task.spec.owner,
+        circuit === undefined ? (task.publicSignals?.length ?? 0) : resultBytes(circuit),
+      );
     }
-    return bytes;
   }
 
   /**
@@ -544,8 +574,7 @@ export class Scheduler {
     const circuit = pass.circuits.get(row.circuitDigest);
     if (circuit === undefined) return false;
     if (this.#isSupported(row) && this.#place(row, circuit, account, pass)) {
-      pass.freeResultBytes -= resultBytes(circuit);
-      this.#resultBytesBound += resultBytes(circuit);
+      this.results.add(row.owner, resultBytes(circuit));
       return false;
     }
     if (pass.plan.tasks > 0) this.#lookahead.skipped();
@@ -555,15 +584,8 @@ export class Scheduler {
   /** Starts a chunk with the task, or adds the task to a chunk. Returns false if neither is possible. */
   #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): boolean {
     const { policy, fleet, speeds, now } = this.#options;
-    const { owner, isDedicated, circuitDigest, payload, failures } = row;
-    const task: TaskView = {
-      owner,
-      isDedicated,
-      circuitDigest,
-      cost: circuit.cost,
-      kind: payload.kind,
-      failures: failures?.recent ?? [],
-    };
+    const { circuitDigest, failures } = row;
+    const task = taskViewOf(row, circuit);
     const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const size = plannedSize(row, circuit, worker, speeds.of(worker.id, circuitDigest));
@@ -572,7 +594,7 @@ export class Scheduler {
       addTasks(worker, task, size);
       worker.freeSlots -= 1;
       fleet.update(worker);
-      if (worker.owners !== undefined) this.#fair.serveLimited(account);
+      if (worker.owners !== undefined) this.fair.serveLimited(account);
       else this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
       this.#lookahead.refill(now());
       return true;
@@ -615,18 +637,18 @@ export class Scheduler {
    */
   #reserve(task: TaskView, row: ReadyTask, account: Account, pass: Pass): WorkerView | undefined {
     const { policy, fleet } = this.#options;
-    const { size } = this.#reservations;
+    const { size } = this.reservations;
     // A free slot of the owner's limited workers must not give it a shared worker out of turn.
     const mayShare = fleet.index.sharedFreeSlots > 0 || pass.reserved.has(row.id);
     const largest = fleet.index.largest(task, size).filter(({ owners }) => mayShare || owners !== undefined);
-    const workers = size < RESERVATIONS_MAX ? [...this.#reservedFor(row, pass), ...largest] : [];
+    const workers = policy.candidates(task, [...this.#reservedFor(row, pass), ...largest]);
     const scan = pass.scans.get(account);
-    const worker = policy.chooseReserved(task, workers);
+    const worker = policy.chooseReserved(task, this.reservations.allowed(row.owner, workers));
     if (worker !== undefined) {
       worker.freeSlots = 0;
       worker.isReserved = true;
       fleet.update(worker);
-      this.#reservations.set(row.id, { row, workerId: worker.id });
+      this.reservations.add(row, worker.id);
     } else if (scan !== undefined && task.failures.length === 0 && !pass.plan.hasRoomForCircuit(task.circuitDigest)) {
       scan.excluded.add(task.circuitDigest);
       scan.hasDeferred = true;
@@ -659,7 +681,7 @@ export class Scheduler {
     if (first === undefined) return false;
     const estimatedMs = speeds.estimateMs(pass.circuits.get(first.circuitDigest) as ScheduledVersion);
     if (worker.owners === undefined)
-      for (const { id } of rows) this.#fair.chargeTask(pass.accounts.get(first.owner) as Account, id, estimatedMs);
+      for (const { id } of rows) this.fair.chargeTask(pass.accounts.get(first.owner) as Account, id, estimatedMs);
     const fieldsOf = (row: ReadyTask) => ({
       request_id: row.requestId,
       task_id: row.id,
@@ -675,10 +697,11 @@ export class Scheduler {
         isDedicated: first.isDedicated,
         circuitId: first.circuitId,
         circuitDigest: first.circuitDigest,
-        items: rows.map(({ id, requestId, payload, attempt, failures }) => ({
+        items: rows.map(({ id, requestId, payload, inputBytes, attempt, failures }) => ({
           id,
           requestId,
           payload,
+          inputBytes,
           attempt: attempt + 1,
           failures,
         })),
@@ -696,6 +719,8 @@ export class Scheduler {
         return false;
       }
       this.counts.tasksAssigned += rows.length;
+      // The preemptor may have reserved a worker for one of these tasks during the pass.
+      for (const { id } of rows) this.reservations.delete(id);
       metrics.add('coordinator_assignments_total');
       for (const [i, row] of rows.entries()) {
         if (row.attempt === 0) metrics.time('coordinator_queue_wait_seconds', wallNow() - row.createdAt.getTime());
@@ -715,6 +740,6 @@ export class Scheduler {
   #recordFailure(rows: readonly ReadyTask[]): void {
     this.counts.assignmentsFailed += 1;
     this.#mustRescan = true;
-    for (const { id } of rows) this.#fair.settle(id, 0);
+    for (const { id } of rows) this.fair.settle(id, 0);
   }
 }

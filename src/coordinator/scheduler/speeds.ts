@@ -53,13 +53,18 @@ export class WorkerSpeeds {
    * Returns the proving time of a task that ends now: the whole milliseconds since its assignment started, or since the
    * previous task of the assignment ended. Returns undefined for a lease that a previous leader granted.
    */
-  meter({ epoch }: LeaseRef, nowMs: number): number | undefined {
-    const work = this.#running.get(epoch);
+  meter(lease: LeaseRef, nowMs: number): number | undefined {
+    const work = this.#running.get(lease.epoch);
     if (work === undefined) return undefined;
-    const fromMs = Math.max(work.startedMs, work.meteredMs);
-    const provingMs = Math.max(0, Math.round(nowMs - fromMs));
-    work.meteredMs = fromMs + provingMs;
+    const provingMs = this.unmeteredMs(lease, nowMs);
+    work.meteredMs = Math.max(work.startedMs, work.meteredMs) + provingMs;
     return provingMs;
+  }
+
+  /** Returns the time that `meter` would attribute to the task now, or 0 if that is unknown. */
+  unmeteredMs({ epoch }: LeaseRef, nowMs: number): number {
+    const work = this.#running.get(epoch);
+    return work === undefined ? 0 : Math.max(0, Math.round(nowMs - Math.max(work.startedMs, work.meteredMs)));
   }
 
   /**

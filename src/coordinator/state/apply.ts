@@ -125,6 +125,8 @@ function decide(state: CoordinatorState, command: Command, index: number): State
         ? [stale(state, lease.taskId)]
         : endLease(state, task, { code, message, fault: 'worker', retryable: true }, index);
     }
+    case 'tasks_preempted':
+      return command.leases.flatMap((lease) => preempt(state, lease, index));
     case 'task_cancelled':
       return cancel(state, command, index);
     case 'task_orphaned':
@@ -224,9 +226,9 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
     if (attempt < 1) return reject(id, 'bad_attempt');
     seen.add(id);
   }
-  return items.map(({ id, requestId, payload, attempt, failures }) => {
+  return items.map(({ id, requestId, payload, inputBytes, attempt, failures }) => {
     const task = newTask(
-      { id, requestId, owner, ...(isDedicated && { isDedicated }), circuitId, circuitDigest, payload },
+      { id, requestId, owner, ...(isDedicated && { isDedicated }), circuitId, circuitDigest, payload, inputBytes },
       retry,
       attempt,
     );
@@ -309,6 +311,27 @@ function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index:
   return events;
 }
 
+/** Returns a task to the queue as it was before the lease. Its next lease has the same attempt number. */
+function preempt(state: CoordinatorState, lease: LeaseRef, index: number): StateEvent[] {
+  const { taskId } = lease;
+  const task = taskUnder(state, lease);
+  if (task === undefined) return [stale(state, taskId)];
+  dropLease(state, task);
+  task.phase = 'pending';
+  task.attempt -= 1;
+  task.workerId = null;
+  task.epoch = null;
+  task.assignedAtMs = null;
+  task.startedAtMs = null;
+  task.notBeforeMs = state.nowMs;
+  task.error = PREEMPTED;
+  touch(state, taskId, index);
+  return [
+    { kind: 'lease_ended', lease, code: PREEMPTED.code, reported: false },
+    { kind: 'preempted', taskId },
+  ];
+}
+
 function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, index: number): StateEvent[] {
   const { taskId, requestId, attempt, reason } = command;
   const held = state.tasks.get(taskId);
@@ -386,6 +409,11 @@ function endAllLeases(state: CoordinatorState, workerId: string, message: string
 const plainText = (text: string): string => text.slice(0, MESSAGE_CHARS_MAX).replaceAll(/\p{Cc}/gu, ' ');
 
 const NO_RETRY: Task['retry'] = { attemptsMax: 1, backoffBaseMs: 0, backoffCapMs: 0 };
+
+const PREEMPTED = {
+  code: 'preempted',
+  message: 'the owner held more than its share of the workers while another owner waited; the task will start again',
+};
 
 const INPUT_LOST: Cause = {
   code: 'data_corrupt',

@@ -13,7 +13,7 @@ import type { LeaseRef, RetryRule, TaskSpec, Worker, WorkerLimits } from './mode
 
 const COMMAND_VERSION = 1;
 
-export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'payload'> {
+export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'payload' | 'inputBytes'> {
   readonly attempt: number;
   readonly failures?: FailureHistory | undefined;
 }
@@ -91,6 +91,8 @@ export type CommandBody =
   /** End of a lease whose task must not be sent, because its owner has just been given dedicated workers. */
   | { readonly kind: 'lease_withdrawn'; readonly lease: LeaseRef }
   | { readonly kind: 'lease_expired'; readonly lease: LeaseRef; readonly code: string; readonly message: string }
+  /** Return of leased tasks to the queue, to free their slot for another owner. Uses no attempt. */
+  | { readonly kind: 'tasks_preempted'; readonly leases: readonly LeaseRef[] }
   | {
       readonly kind: 'task_cancelled';
       readonly taskId: string;
@@ -167,6 +169,7 @@ const isChunkItem = (value: unknown): boolean =>
   isString(value.id) &&
   isString(value.requestId) &&
   isTaskPayload(value.payload) &&
+  isCount(value.inputBytes) &&
   (value.failures === undefined || isFailureHistory(value.failures)) &&
   isCount(value.attempt);
 
@@ -226,6 +229,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   input_lost: ({ lease }) => isLease(lease),
   lease_withdrawn: ({ lease }) => isLease(lease),
   lease_expired: ({ lease, code, message }) => isLease(lease) && isString(code) && isString(message),
+  tasks_preempted: ({ leases }) => Array.isArray(leases) && leases.every(isLease),
   task_cancelled: ({ taskId, requestId, attempt, reason }) =>
     isString(taskId) && isString(requestId) && isCount(attempt) && isString(reason),
   task_orphaned: ({ taskId, requestId, retry, attempt }) =>

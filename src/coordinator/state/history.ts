@@ -12,8 +12,8 @@ const HISTORY_MAX = 50_000;
 /** Appends a history record for each task status change caused by the log entry at `index`. */
 export function recordHistory(state: CoordinatorState, events: readonly StateEvent[], index: number): void {
   /**
-   * Worker ID by task ID for the leases that this entry ended. The `retry_scheduled`, `failed` or `cancelled` event
-   * that follows `lease_ended` does not name the worker.
+   * Worker ID by task ID for the leases that this entry ended. The event that follows `lease_ended` does not
+   * name the worker.
    */
   const leaseHolders = new Map<string, string>();
   for (const event of events) {
@@ -42,6 +42,7 @@ function recordOf(
     case 'completed':
       return record(state, event.kind, event.lease.taskId, event.lease.workerId, index);
     case 'retry_scheduled':
+    case 'preempted':
     case 'failed':
     case 'cancelled':
       return record(state, event.kind, event.taskId, leaseHolders.get(event.taskId) ?? null, index);
@@ -60,14 +61,15 @@ function record(
   const task = state.tasks.get(taskId);
   // Skip events that changed nothing, such as a duplicate start report.
   if (task === undefined || state.outbox.get(taskId) !== index) return undefined;
-  const reason = kind === 'retry_scheduled' || kind === 'failed' || kind === 'cancelled' ? task.error : null;
+  const reason = kind === 'assigned' || kind === 'started' ? null : task.error;
   return {
     taskId,
     requestId: task.spec.requestId,
     index,
     atMs: state.nowMs,
     kind,
-    attempt: task.attempt,
+    // A preempted task has already been given its attempt back.
+    attempt: task.attempt + Number(kind === 'preempted'),
     workerId,
     code: reason?.code ?? null,
     message: reason?.message ?? null,

@@ -35,6 +35,8 @@ export interface TaskSpec {
   /** Hex digest of the circuit's manifest. */
   readonly circuitDigest: string;
   readonly payload: TaskPayload;
+  /** Size of the encrypted private input. */
+  readonly inputBytes: number;
 }
 
 /** Retry limits, fixed by the leader when it leases the task. */
@@ -158,7 +160,7 @@ export interface HistoryRecord {
   /** Index of the log entry that caused the event. */
   readonly index: number;
   readonly atMs: number;
-  readonly kind: 'assigned' | 'started' | 'completed' | 'retry_scheduled' | 'failed' | 'cancelled';
+  readonly kind: 'assigned' | 'started' | 'completed' | 'retry_scheduled' | 'preempted' | 'failed' | 'cancelled';
   readonly attempt: number;
   /** The lease holder at the time of the event, or null if the task was not leased. */
   readonly workerId: string | null;
@@ -331,7 +333,7 @@ export type StateEvent =
       readonly kind: 'lease_ended';
       readonly lease: LeaseRef;
       readonly code: string;
-      /** The kind of fault that ended the lease. Absent if the task was cancelled. */
+      /** The kind of fault that ended the lease. Absent if the task was cancelled or preempted. */
       readonly fault?: Fault;
       /** Whether the worker's own report ended the lease. If so, the leader need not send the worker a cancellation. */
       readonly reported: boolean;
@@ -345,6 +347,7 @@ export type StateEvent =
     }
   | { readonly kind: 'failed'; readonly taskId: string; readonly attempt: number; readonly code: string }
   | { readonly kind: 'cancelled'; readonly taskId: string }
+  | { readonly kind: 'preempted'; readonly taskId: string }
   /** A command that had no effect because its lease or task had already ended. */
   | { readonly kind: 'stale'; readonly taskId: string; readonly phase: TaskPhase | undefined }
   | { readonly kind: 'projected'; readonly upto: number; readonly evicted: readonly string[] }

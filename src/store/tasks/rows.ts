@@ -46,7 +46,7 @@ export interface TaskRow {
   readonly errorMessage: string | undefined;
   /** Cause of the last attempt's failure, for a failed task. */
   readonly fault?: Fault;
-  /** Reason why no worker can run a pending task. Only `find` and `waitTerminal` set this field. */
+  /** Reason why a pending task waits. Only `find` and `waitTerminal` set this field. */
   readonly waitingReason?: string;
   readonly requestId: string;
   readonly createdAt: Date;

@@ -58,6 +58,7 @@ export interface LeasedTask {
 /** A cancellation request for an unfinished task. */
 export interface CancelRequest {
   readonly taskId: string;
+  readonly owner: string;
   /** Request ID of the task's submission. */
   readonly requestId: string;
   readonly attempt: number;
@@ -87,7 +88,7 @@ export interface TaskProjection {
   /** The proof. This field and `publicSignals` are non-null if and only if the task is completed. */
   readonly proof: Uint8Array | null;
   readonly publicSignals: Uint8Array | null;
-  /** Proving time of a completed task, which is added to the owner's usage. Default 0. */
+  /** Proving time of the lease that this change ends, which is added to the owner's usage. Default 0. */
   readonly provingMs?: number | undefined;
   /** Error code. Required for a failed task, and null for a completed one. */
   readonly errorCode: string | null;
@@ -150,6 +151,22 @@ WITH RECURSIVE ready (owner) AS (
 SELECT owner, NULL::int AS weight FROM ready WHERE owner <> ''
 UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
 
+/** The predicate of `tasks_cancel_requested_idx`. */
+const IS_CANCELLING = "cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')";
+const CANCEL_REQUESTS = `
+WITH RECURSIVE asking (name) AS (
+  SELECT ''::text
+  UNION ALL
+  SELECT (SELECT owner FROM tasks WHERE ${IS_CANCELLING} AND owner COLLATE "C" > name ORDER BY owner COLLATE "C" LIMIT 1)
+  FROM asking WHERE name IS NOT NULL
+)
+SELECT requests.* FROM asking CROSS JOIN LATERAL (
+  SELECT id, owner, request_id, attempt, cancel_requested_by, cancel_request_id FROM tasks
+  WHERE ${IS_CANCELLING} AND owner COLLATE "C" = ANY(ARRAY[name])
+    AND id > coalesce($1::jsonb ->> name, '00000000-0000-0000-0000-000000000000')::uuid
+  ORDER BY owner COLLATE "C", id LIMIT $2
+) AS requests WHERE name <> ''`;
+
 /**
  * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the generation makes
  * the successor's writes count as newer than all earlier writes, even those with higher Raft log indices.
@@ -186,11 +203,11 @@ WITH moved AS (
   RETURNING tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms
 ), statistics AS (${countOutcomes('written')}
 ), counted AS (
-  -- A task becomes terminal only once, so a repeated write counts nothing.
+  -- The fence admits each change only once, so a repeated write counts nothing.
   INSERT INTO owner_usage AS usage (owner, day, proofs, failed, cancelled, proving_ms)
   SELECT owner, (now() AT TIME ZONE 'UTC')::date, count(*) FILTER (WHERE status = 'completed'),
          count(*) FILTER (WHERE status = 'failed'), count(*) FILTER (WHERE status = 'cancelled'), sum(proving_ms)
-  FROM written WHERE status IN ('completed', 'failed', 'cancelled') GROUP BY owner
+  FROM written WHERE status IN ('completed', 'failed', 'cancelled') OR proving_ms > 0 GROUP BY owner
   ON CONFLICT (owner, day) DO UPDATE SET proofs = usage.proofs + excluded.proofs,
     failed = usage.failed + excluded.failed, cancelled = usage.cancelled + excluded.cancelled,
     proving_ms = usage.proving_ms + excluded.proving_ms
@@ -331,18 +348,19 @@ export class PgSchedulingStore {
     return this.#inputs.read(taskIds, isShared);
   }
 
-  /** Lists unfinished tasks that have a cancellation request, in ID order. */
-  async cancelRequests(afterId: string | undefined, limit: number): Promise<readonly CancelRequest[]> {
+  /**
+   * Lists up to `limit` unfinished tasks with a cancellation request for each owner, in ID order. `afterIds` gives, by
+   * owner, the task after which to continue.
+   */
+  async cancelRequests(afterIds: Readonly<Record<string, string>>, limit: number): Promise<readonly CancelRequest[]> {
     checkLimit(limit);
-    const rows = await this.#database.query(
-      'reading cancellation requests',
-      `SELECT id, request_id, attempt, cancel_requested_by, cancel_request_id FROM tasks
-       WHERE cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')
-         AND ($1::uuid IS NULL OR id > $1) ORDER BY id LIMIT $2`,
-      [afterId ?? null, limit],
-    );
+    const rows = await this.#database.query('reading cancellation requests', CANCEL_REQUESTS, [
+      JSON.stringify(afterIds),
+      limit,
+    ]);
     return rows.map((row) => ({
       taskId: row.id as string,
+      owner: row.owner as string,
       requestId: row.request_id as string,
       attempt: row.attempt as number,
       by: row.cancel_requested_by as string,

@@ -1,6 +1,6 @@
 /**
- * Explains why no worker can run a pending task. The reason is derived on each read from the circuit version and the
- * capacity that the leader publishes, so a waiting backlog causes no writes.
+ * Explains why a pending task waits. The reason is derived on each read from the task's row, the circuit version and
+ * what the leader publishes, so a waiting backlog causes no writes.
  */
 import { estimateCost } from '../../prover/index.ts';
 import type { Row } from '../database.ts';
@@ -11,14 +11,20 @@ export const IS_DEDICATED = '((SELECT dedicated_workers FROM owners WHERE owners
 /** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
 export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);
 
+/** Age of the leader's status from which there counts as no leader. The leader publishes it once a second. */
+const LEADER_SILENT_S = 10;
+
 /**
  * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query must read a relation named `tasks`
- * with `owner` and `circuit_digest`, and return `payload`. The column is null unless the SQL condition `isPending` is true.
+ * with `owner`, `circuit_digest`, `error_code` and `not_before`, and return `payload`. The column is null unless
+ * the SQL condition `isPending` is true.
  */
 export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPending} THEN (
   SELECT json_build_object('suspended', suspended_reason, 'cost', cost, 'capacity', (SELECT capacity FROM cluster),
                            'owner', tasks.owner, 'dedicated', ${IS_DEDICATED},
-                           'manifest', CASE WHEN cost IS NULL THEN manifest END)
+                           'manifest', CASE WHEN cost IS NULL THEN manifest END,
+                           'lastError', error_code, 'isDelayed', not_before > now(),
+                           'hasLeader', (SELECT updated_at > now() - interval '${LEADER_SILENT_S} s' FROM cluster_status))
   FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
 
 const MIB = 1024 * 1024;
@@ -31,7 +37,8 @@ export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingRe
       waitingReason: `the circuit is suspended: ${suspended}; run zkraft circuits resume CIRCUIT or cancel the task`,
     };
   }
-  if (capacity === null) return {};
+  if (capacity === null || !waiting.hasLeader)
+    return { waitingReason: 'no coordinator is scheduling tasks; check the coordinators with zkraft status' };
   const pools = dedicated ? [owner] : [owner, undefined];
   const offeredBytes = Math.max(...pools.map((pool) => capacity[capacityKey(payload.kind, pool)] ?? -1));
   if (offeredBytes < 0 && dedicated) {
@@ -42,8 +49,18 @@ export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingRe
   if (offeredBytes < 0)
     return { waitingReason: 'no worker is available for this kind of task; start a worker, or release a drained one' };
   const { keyBytes, proofBytes } = cost ?? estimateCost(manifest);
-  if (keyBytes + proofBytes <= offeredBytes) return {};
+  if (keyBytes + proofBytes <= offeredBytes) return { waitingReason: queueReasonOf(waiting) };
   return {
     waitingReason: `the circuit needs ${Math.ceil((keyBytes + proofBytes) / MIB)} MiB of memory, but the largest worker offers ${Math.floor(offeredBytes / MIB)} MiB; add a larger worker or raise worker.memory_mb`,
   };
+}
+
+/** Explains the wait of a task that some worker can run. */
+function queueReasonOf({ lastError, isDelayed }: Row): string {
+  if (lastError === 'preempted')
+    return "the task was preempted because its owner held more than its share of the workers; it starts again in the owner's turn";
+  if (isDelayed)
+    return `the last attempt failed with ${lastError}; the task is retried after a delay of up to a minute`;
+  if (lastError !== null) return `the last attempt failed with ${lastError}; the retry is queued for a suitable worker`;
+  return "the task is queued for a free slot, which goes to each owner in turn and then to the owner's most urgent task";
 }

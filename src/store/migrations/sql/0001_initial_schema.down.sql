@@ -37,6 +37,7 @@ DROP FUNCTION zkraft_notify_cancel();
 DROP FUNCTION zkraft_finish_task();
 DROP FUNCTION zkraft_notify_inserted();
 DROP FUNCTION zkraft_check_task_update();
+DROP FUNCTION zkraft_forget_preemption();
 DROP FUNCTION zkraft_check_input_key();
 DROP FUNCTION zkraft_reject_blob_update();
 DROP FUNCTION zkraft_check_blob_size();

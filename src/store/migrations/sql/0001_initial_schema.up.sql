@@ -265,10 +265,10 @@ CREATE TABLE tasks (
 -- Deduplicates identical requests from one owner, unless the earlier task failed or was cancelled.
 CREATE UNIQUE INDEX tasks_owner_content_hash_key ON tasks (owner, content_hash)
   WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh;
--- No other index on owner has this collation, so only this index provides the order that the scheduler's queries request.
+-- No other index on owner and priority has this collation, so only this index provides the order that the scheduler's queries request.
 CREATE INDEX tasks_ready_idx ON tasks (owner COLLATE "C", priority, created_at, id) WHERE status = 'pending';
 CREATE INDEX tasks_leased_idx ON tasks (id) WHERE status IN ('assigned', 'in_progress');
-CREATE INDEX tasks_cancel_requested_idx ON tasks (id)
+CREATE INDEX tasks_cancel_requested_idx ON tasks (owner COLLATE "C", id)
   WHERE cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress');
 -- Do not add an index on status alone. It accumulates dead entries for pending rows until a vacuum, and the planner
 -- prefers it to tasks_ready_idx when it expects few pending tasks.
@@ -328,6 +328,19 @@ CREATE TABLE task_events (
   request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
   PRIMARY KEY (task_id, generation, log_index, kind)
 );
+
+-- A task can be preempted any number of times, so its history keeps only the latest preempted lease of each attempt.
+CREATE FUNCTION zkraft_forget_preemption() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  DELETE FROM task_events old_event USING task_events preempted
+  WHERE preempted.task_id = NEW.task_id AND preempted.kind = 'preempted' AND preempted.attempt = NEW.attempt
+    AND (preempted.generation, preempted.log_index) < (NEW.generation, NEW.log_index)
+    AND old_event.task_id = NEW.task_id AND old_event.attempt = NEW.attempt
+    AND (old_event.generation, old_event.log_index) <= (preempted.generation, preempted.log_index);
+  RETURN NULL;
+END $$;
+CREATE TRIGGER task_events_preempted AFTER INSERT ON task_events FOR EACH ROW
+  WHEN (NEW.kind = 'preempted') EXECUTE FUNCTION zkraft_forget_preemption();
 
 -- An owner's idempotency key identifies one task or batch. body_hash detects reuse with a different request.
 CREATE TABLE idempotency_keys (

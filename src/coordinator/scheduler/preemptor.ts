@@ -1,0 +1,166 @@
+/**
+ * Watches the running assignments: charges their owners for the time so far, and preempts assignments for owners that
+ * have waited for `GRACE_MS` (preemption-policy.ts).
+ *
+ * The waiting task reserves the worker before the assignments end, so the preempted owner cannot win the slot back. The
+ * preemptor runs on a timer, apart from the scheduling passes. It reads the queue only while some assignment is slow.
+ */
+import type { Logger } from '../../common/index.ts';
+import type { ReadyTask, SchedulingStore } from '../../store/index.ts';
+import { isTaskPayload } from '../../tasks/index.ts';
+import type { CircuitCatalog } from '../circuits.ts';
+import type { Replica } from '../replica.ts';
+import { isLive, type LeaseRef, liveLease } from '../state/index.ts';
+import type { EvictedTasks } from './evicted-tasks.ts';
+import type { Fleet } from './fleet.ts';
+import type { LeaseTable } from './lease-table.ts';
+import type { SchedulingPolicy, TaskView } from './policy.ts';
+import { chooseChunkTails, choosePreemption, GRACE_MS, type Holding, OVERDUE_MS } from './preemption-policy.ts';
+import { type Scheduler, taskViewOf } from './scheduler.ts';
+import type { WorkerSpeeds } from './speeds.ts';
+
+export interface PreemptorOptions {
+  readonly replica: Pick<Replica, 'state' | 'propose'>;
+  readonly store: Pick<SchedulingStore, 'readyOwners'>;
+  readonly scheduler: Scheduler;
+  readonly policy: SchedulingPolicy;
+  readonly catalog: Pick<CircuitCatalog, 'refresh' | 'cached'>;
+  readonly fleet: Pick<Fleet, 'workers'>;
+  readonly leases: Pick<LeaseTable, 'ageMs'>;
+  readonly speeds: Pick<WorkerSpeeds, 'unmeteredMs'>;
+  readonly evicted: EvictedTasks;
+  /** Monotonic clock, in milliseconds. */
+  readonly now: () => number;
+  readonly logger: Logger;
+}
+
+export const PREEMPTION_INTERVAL_MS = 500;
+/** Maximum number of owners that one round considers, and of tasks that it considers for each of them. */
+const OWNERS_MAX = 8;
+const TASKS_MAX = 4;
+const NO_COST = { keyBytes: 0, proofBytes: 0 };
+
+export class Preemptor {
+  readonly #options: PreemptorOptions;
+  /** The owners with pending tasks, each with the time at which it began to wait or was last considered. */
+  #waitingSinceMs = new Map<string, number>();
+  #isRunning = false;
+
+  constructor(options: PreemptorOptions) {
+    this.#options = options;
+  }
+
+  /** Runs one round, unless the previous round is still running. Never rejects. */
+  async run(): Promise<void> {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    try {
+      await this.#round();
+    } catch (error) {
+      this.#options.logger.debug({ err: error }, 'could not check for tasks to preempt; will retry');
+    }
+    this.#isRunning = false;
+  }
+
+  async #round(): Promise<void> {
+    const { store, scheduler, speeds, now } = this.#options;
+    const slow = this.#holdings().filter(({ ageMs }) => ageMs >= PREEMPTION_INTERVAL_MS);
+    for (const { leases } of slow) {
+      const [first] = leases as readonly [LeaseRef];
+      scheduler.fair.accrue(first.taskId, speeds.unmeteredMs(first, now()));
+    }
+    scheduler.reservations.setOverdue(slow.filter(({ ageMs }) => ageMs >= OVERDUE_MS));
+    if (slow.length === 0) return this.#waitingSinceMs.clear();
+    const { owners, weights } = await store.readyOwners();
+    this.#waitingSinceMs = new Map(owners.map((owner) => [owner, this.#waitingSinceMs.get(owner) ?? now()]));
+    const hasRival = (waiting: string) => slow.some(({ owner, ageMs }) => owner !== waiting && ageMs >= GRACE_MS);
+    const due = [...this.#waitingSinceMs]
+      .filter(([owner, sinceMs]) => now() - sinceMs >= GRACE_MS && hasRival(owner))
+      .sort(([, a], [, b]) => a - b);
+    for (const [owner] of due.slice(0, OWNERS_MAX)) {
+      this.#waitingSinceMs.set(owner, now());
+      // An owner that got a slot may be entitled to another one in the next round.
+      if (await this.#serve(owner, (name) => weights.get(name) ?? 1)) this.#waitingSinceMs.set(owner, now() - GRACE_MS);
+    }
+  }
+
+  /** Makes room for one of an owner's next tasks, if the owner is entitled to it. Returns whether it did. */
+  async #serve(owner: string, weightOf: (owner: string) => number): Promise<boolean> {
+    const { scheduler, policy, fleet } = this.#options;
+    if (!scheduler.results.allows(owner)) return false;
+    const window = this.#options.evicted.open();
+    try {
+      const rows = await this.#nextTasks(owner);
+      const all = { holdings: this.#holdings(), reservations: scheduler.reservations.list(), weightOf };
+      const workers = fleet.workers();
+      let tails: (readonly LeaseRef[])[] = [];
+      for (const { row, task } of rows) {
+        if (this.#options.replica.state.tasks.has(row.id) || window.has(row.id)) continue;
+        const contention = { ...all, workers: policy.candidates(task, workers) };
+        const preemption = choosePreemption(task, contention);
+        if (preemption === undefined) {
+          if (tails.length === 0) tails = chooseChunkTails(task, contention);
+          continue;
+        }
+        scheduler.reservations.addFirst(row, preemption.workerId);
+        await this.#preempt(
+          preemption.victims.map(({ leases }) => leases),
+          owner,
+        );
+        scheduler.wake();
+        return true;
+      }
+      await this.#preempt(tails, owner);
+      return false;
+    } finally {
+      window.close();
+    }
+  }
+
+  /** Reads the first ready tasks of an owner that could run, highest priority first. */
+  async #nextTasks(owner: string): Promise<{ row: ReadyTask; task: TaskView }[]> {
+    const { scheduler, catalog } = this.#options;
+    const rows = (await scheduler.readFirst(owner, TASKS_MAX)).slice(0, TASKS_MAX);
+    await catalog.refresh([...new Set(rows.map(({ circuitDigest }) => circuitDigest))]);
+    return rows.flatMap((row) => {
+      const circuit = catalog.cached(row.circuitDigest);
+      return circuit?.isSuspended === false && isTaskPayload(row.payload)
+        ? [{ row, task: taskViewOf(row, circuit) }]
+        : [];
+    });
+  }
+
+  /** Ends each list of leases with its own log entry, so that the cancellations do not overflow a task stream. */
+  async #preempt(victims: readonly (readonly LeaseRef[])[], waitingOwner: string): Promise<void> {
+    const { replica, logger } = this.#options;
+    for (const leases of victims) {
+      const [{ taskId, workerId }] = leases as readonly [LeaseRef];
+      const fields = { task_id: taskId, worker_id: workerId, tasks: leases.length, waiting_owner: waitingOwner };
+      logger.info(fields, 'preempting tasks of an owner that holds more than its share');
+      await replica.propose({ kind: 'tasks_preempted', leases });
+    }
+  }
+
+  /** Returns the running assignments, oldest first. */
+  #holdings(): Holding[] {
+    const { replica, catalog, leases, now } = this.#options;
+    const byEpoch = new Map<number, Holding & { leases: LeaseRef[] }>();
+    // Tasks are in the order of their assignment.
+    for (const task of replica.state.tasks.values()) {
+      const lease = liveLease(task);
+      if (lease === undefined || !isLive(task)) continue;
+      const { owner, circuitDigest } = task.spec;
+      const holding = byEpoch.get(lease.epoch) ?? {
+        owner,
+        circuitDigest,
+        cost: catalog.cached(circuitDigest)?.cost ?? NO_COST,
+        workerId: lease.workerId,
+        ageMs: leases.ageMs(lease, now()),
+        leases: [],
+      };
+      holding.leases.push(lease);
+      byEpoch.set(lease.epoch, holding);
+    }
+    return [...byEpoch.values()];
+  }
+}
