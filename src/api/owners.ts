@@ -42,6 +42,12 @@ const usageFields = {
   ...totalsFields,
   tree_bytes: Type.Integer({ description: 'current size of the stored trees, with their retained versions' }),
   file_bytes: Type.Integer({ description: 'current size of the uploads and circuit files' }),
+  task_bytes: Type.Integer({
+    description: 'current size of the tasks, with their inputs, results and idempotency keys',
+  }),
+  log_bytes: Type.Integer({
+    description: 'current size of the audit rows, events, webhook deliveries and registrations',
+  }),
 };
 
 const periodResponseFields = { from: Type.String(), to: Type.String() };
@@ -53,6 +59,7 @@ export const usageResponse = successResponse(
   {
     ...periodResponseFields,
     ...usageFields,
+    storage_bytes_max: Type.Integer({ description: 'the limit on the sum of the four sizes' }),
     days: Type.Array(Type.Object({ day: Type.String(), ...totalsFields }), {
       description: 'the days on which a task finished, oldest first',
     }),

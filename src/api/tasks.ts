@@ -237,8 +237,7 @@ const statementFields = {
   leaf_index: Type.Optional(
     Type.Integer({
       minimum: 0,
-      description:
-        'index of the leaf; absent for a batch, and once the private input is erased (server.task_input_retention)',
+      description: 'index of the leaf; absent for a batch, and once it is erased (server.task_input_retention)',
     }),
   ),
   ...treeFields,

@@ -85,10 +85,13 @@ function usageLines(usage: Usage): string[] {
       'Usage',
       `${plural(usage.proofs, 'proof')}, ${usage.failed} failed, ${usage.cancelled} cancelled, ${usage.proving_seconds.toFixed(1)} s of proving (${usage.from} to ${usage.to})`,
     ),
-    ...fact('Storage', `${mebibytes(usage.tree_bytes)} of trees, ${mebibytes(usage.file_bytes)} of circuit files`),
+    ...fact(
+      'Storage',
+      `${mebibytes(usage.task_bytes)} of tasks, ${mebibytes(usage.log_bytes)} of logs, ${mebibytes(usage.tree_bytes)} of trees, ${mebibytes(usage.file_bytes)} of circuit files`,
+    ),
     ...fact(
       'Quotas',
-      `${usage.dedicated_workers ? 'dedicated workers; ' : ''}weight ${usage.weight}; pending proofs: ${limit(usage.pending_proofs_max)}; proofs per day: ${limit(usage.daily_proofs_max)}`,
+      `${usage.dedicated_workers ? 'dedicated workers; ' : ''}weight ${usage.weight}; pending proofs: ${limit(usage.pending_proofs_max)}; proofs per day: ${limit(usage.daily_proofs_max)}; storage: ${mebibytes(usage.storage_bytes_max)}`,
     ),
   ];
 }

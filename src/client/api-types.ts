@@ -582,10 +582,7 @@ export interface Submission {
   merkle_root?: string;
   /** External hash, in decimal; for a batch, see the results. */
   external_hash?: string;
-  /**
-   * Index of the leaf; absent for a batch, and once the private input is erased
-   * (server.task_input_retention).
-   */
+  /** Index of the leaf; absent for a batch, and once it is erased (server.task_input_retention). */
   leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;
@@ -676,6 +673,10 @@ export interface OwnerUsage {
   tree_bytes: number;
   /** Current size of the uploads and circuit files. */
   file_bytes: number;
+  /** Current size of the tasks, with their inputs, results and idempotency keys. */
+  task_bytes: number;
+  /** Current size of the audit rows, events, webhook deliveries and registrations. */
+  log_bytes: number;
 }
 
 export interface OwnerChanges {
@@ -738,6 +739,12 @@ export interface Usage {
   tree_bytes: number;
   /** Current size of the uploads and circuit files. */
   file_bytes: number;
+  /** Current size of the tasks, with their inputs, results and idempotency keys. */
+  task_bytes: number;
+  /** Current size of the audit rows, events, webhook deliveries and registrations. */
+  log_bytes: number;
+  /** The limit on the sum of the four sizes. */
+  storage_bytes_max: number;
   /** The days on which a task finished, oldest first. */
   days: {
     day: string;
@@ -873,10 +880,7 @@ export interface BatchResultFields {
   merkle_root?: string;
   /** External hash, in decimal; for a batch, see the results. */
   external_hash?: string;
-  /**
-   * Index of the leaf; absent for a batch, and once the private input is erased
-   * (server.task_input_retention).
-   */
+  /** Index of the leaf; absent for a batch, and once it is erased (server.task_input_retention). */
   leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;
@@ -991,10 +995,7 @@ export interface TaskOrBatchFields {
   merkle_root?: string;
   /** External hash, in decimal; for a batch, see the results. */
   external_hash?: string;
-  /**
-   * Index of the leaf; absent for a batch, and once the private input is erased
-   * (server.task_input_retention).
-   */
+  /** Index of the leaf; absent for a batch, and once it is erased (server.task_input_retention). */
   leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;
@@ -1125,10 +1126,7 @@ export interface TaskSummary {
   merkle_root?: string;
   /** External hash, in decimal; for a batch, see the results. */
   external_hash?: string;
-  /**
-   * Index of the leaf; absent for a batch, and once the private input is erased
-   * (server.task_input_retention).
-   */
+  /** Index of the leaf; absent for a batch, and once it is erased (server.task_input_retention). */
   leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;

@@ -155,11 +155,11 @@ export const ERROR_TABLE = {
     'The default version of a circuit cannot be retired, and a built-in circuit cannot be removed. Activate another version, or suspend the circuit.',
   ),
   circuit_limit_exceeded: row(
-    409,
+    429,
     'RESOURCE_EXHAUSTED',
     false,
     2,
-    'The request would exceed the limit on circuits, circuit versions or unfinished registrations per owner. The message names the setting.',
+    'The request would exceed the limit on circuits, circuit versions or unfinished registrations per owner. The message names the limit.',
   ),
   single_party_key: row(
     409,
@@ -252,11 +252,11 @@ export const ERROR_TABLE = {
   ),
   leaf_not_found: row(404, 'NOT_FOUND', false, 2, 'The current version of the tree does not contain the leaf.'),
   storage_quota_exceeded: row(
-    409,
+    429,
     'RESOURCE_EXHAUSTED',
     false,
     2,
-    'The request would exceed a per-owner limit on stored trees, uploads, circuits or webhooks (such as server.storage_bytes_max).',
+    "The request would exceed the owner's storage quota (server.storage_bytes_max), or its limit on trees, uploads, webhooks or pending deliveries. Delete data, or wait for it to expire.",
   ),
   route_not_found: row(
     404,

@@ -265,17 +265,17 @@ export const SETTINGS = {
   'server.storage_bytes_max': setting(
     count(0, Number.MAX_SAFE_INTEGER),
     16 * 2 ** 30,
-    'Maximum bytes of circuit files per owner and, counted separately, of stored trees with their retained versions. Each distinct file counts once, and a leaf counts as about 73 bytes. Further uploads or changes are rejected with storage_quota_exceeded.',
+    'Maximum bytes per owner of tasks, logs, stored trees and circuit files together. A retained task counts as about 4 KB plus its input, and a leaf as about 73 bytes. Further submissions, uploads and changes are rejected with storage_quota_exceeded.',
   ),
   'server.task_input_retention': setting(
     retention,
     '24h',
-    'Time after a task ends at which a gateway erases its private input (the Merkle path or the input signals). The proof remains available, but the task can no longer be resubmitted.',
+    'Time for which the private input of a failed or cancelled task is kept, so that the task can be resubmitted. The input of a completed task is erased at once, and only its leaf index is kept for this time.',
   ),
   'server.task_retention': setting(
     retention,
     '720h',
-    'Time after a task or batch ends at which a gateway deletes it with its proofs, event history, idempotency keys and audit rows; 0s keeps tasks indefinitely. Usage totals are not affected.',
+    'Time after a task or batch ends at which a gateway deletes it with its proofs, event history and idempotency keys; 0s keeps tasks indefinitely. Audit rows about tasks, trees, circuits and webhooks expire after the same time. Usage totals are not affected.',
   ),
   'server.trust_proxy': setting(
     list(),

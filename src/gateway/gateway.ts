@@ -8,6 +8,7 @@ import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import type { Settings } from '../config/index.ts';
+import { AUDIT_BYTES } from '../store/index.ts';
 import { addAccessControl } from './access.ts';
 import { addKeyRoutes } from './admin/key-routes.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
@@ -57,6 +58,8 @@ const CONNECTIONS_PER_REQUEST = 2;
  */
 const RETIRED_FILES_GRACE_MS = 600_000;
 const REGISTRATION_RETENTION_MS = 86_400_000;
+/** Time for which daily totals, the operators' audit rows and revoked or expired API keys are kept: five years. */
+const HISTORY_RETENTION_MS = 1_826 * 86_400_000;
 
 /**
  * Starts a gateway. On failure, leaves no port open and rejects with `bind_unauthenticated`, `port_in_use` or
@@ -113,12 +116,20 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       const api = scope as HttpServer;
       addAccessControl(api, { authenticator, byKey, isLocal, settings: options, metrics });
       addAdmission(api, resources, options.admissionWaitMs);
+      const { owners } = options;
       const backlog = new Backlog({
         max: options['server.pending_tasks_max'],
         count: (owner, atMost) => options.tasks.countPendingOf(owner, atMost),
-        quota: async (owner) => await options.owners?.quota(owner, options['server.daily_proofs_max'] || null),
+        quota: async (owner) => await owners?.quota(owner, options['server.daily_proofs_max'] || null),
+        storage: owners && {
+          bytesMax: options['server.storage_bytes_max'],
+          read: (owner) => owners.storedBytes(owner),
+        },
       });
-      if (options.owners) addOwnerRoutes(api, { ...options, owners: options.owners });
+      api.addHook('preHandler', async ({ routeOptions, owner }) => {
+        if (routeOptions.config.addsToLogs) await backlog.admit(owner, { bytes: AUDIT_BYTES });
+      });
+      if (owners) addOwnerRoutes(api, { ...options, owners });
       const transitions = new Transitions({ ...options, circuits, backlog });
       addTaskRoutes(api, { ...options, circuits, resources, metrics, backlog, transitions });
       addUploadRoutes(api, options.uploads, options);
@@ -152,6 +163,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
         erase_inputs: () => options.tasks.eraseInputs(options['server.task_input_retention']),
         prune_tasks: async () =>
           options['server.task_retention'] > 0 && (await options.tasks.pruneFinished(options['server.task_retention'])),
+        prune_history: () => options.tasks.pruneHistory(HISTORY_RETENTION_MS),
         remove_files: () => options.uploads.removeUnused(),
         prune_versions: () => options.trees.prune(options.treeLimits),
         release_circuit_files: () => options.artifacts.circuits.releaseFiles(RETIRED_FILES_GRACE_MS),

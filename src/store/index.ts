@@ -46,6 +46,7 @@ export {
   type WebhookSettings,
   type WebhookStore,
 } from './notifications/webhooks.ts';
+export { AUDIT_BYTES, storageQuotaExceeded, submissionBytes } from './storage.ts';
 export {
   type NetworkArtifacts,
   type NotificationStore,
@@ -90,6 +91,7 @@ export { capacityKey } from './tasks/waiting-reasons.ts';
 export { TREE_WRITERS_MAX, type TreeStore } from './trees/index.ts';
 export {
   APPEND_LEAVES_MAX,
+  type ChainPlanner,
   type LeafChange,
   type ListedTree,
   type NewTree,
@@ -99,5 +101,6 @@ export {
   type TreeQuota,
   type TreeRetention,
   type TreeVersion,
+  type TreeWrite,
   UPDATES_MAX,
 } from './trees/types.ts';

@@ -255,6 +255,8 @@ const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
 
 /** The operations that all kinds with this module's encoding share. */
 export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' | 'describe'> = {
+  remainderBytes: 0,
+
   isPayload: (fields) =>
     Object.keys(fields).length === 3 &&
     typeof fields.bound === 'string' &&

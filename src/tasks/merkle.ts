@@ -4,7 +4,7 @@
  * The private input is a sequence of 32-byte big-endian elements: the leaf index, the leaf, and the siblings from the
  * leaf level up. The length of the input therefore reveals only the tree depth.
  */
-import { ELEMENT_BYTES, packElements, R, unpackElements, ZkraftError } from '../common/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, packElements, R, unpackElements, ZkraftError } from '../common/index.ts';
 import { merkleCircuitDepth } from '../prover/index.ts';
 import type { MerklePath, PathStatement } from '../prover/types.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
@@ -89,10 +89,12 @@ export const merkleOperations: TaskOperations<MerklePayload, MerkleDescription> 
     else yield* prover.proveMerkleBatch(circuit, { paths }, { signal });
   },
 
+  remainderBytes: ELEMENT_BYTES,
+
   describe: (payload, input) => ({
     circuit_type: 'merkle',
     merkle_root: payload.root,
     external_hash: payload.externalHash,
-    ...(input === undefined ? {} : { leaf_index: readMerkleTask({ payload, input }).path.leafIndex }),
+    ...(input === undefined ? {} : { leaf_index: Number(fromBytesBE(input.subarray(0, ELEMENT_BYTES))) }),
   }),
 };

@@ -60,6 +60,8 @@ export interface TaskOperations<Payload, Description> {
    * the tasks. Yields a result or an error for each task, or throws an error that applies to all remaining tasks.
    */
   prove(tasks: readonly TaskContent<Payload>[], context: ProvingContext): AsyncIterableIterator<BatchItem>;
-  /** Returns the task's fields for API responses. Private fields are included only if `input` is given. */
+  /** Number of bytes at the start of the input that `describe` reads. Only they remain once the task has completed. */
+  readonly remainderBytes: number;
+  /** Returns the task's fields for API responses. Private fields are included only if `input` or its remainder is given. */
   describe(payload: Payload, input?: Uint8Array): Description;
 }

@@ -301,15 +301,15 @@ describe('pending task limit', () => {
       return Math.min(atMost, pending);
     };
     const backlog = new Backlog({ max: 100, count });
-    await Promise.all(Array.from({ length: 10 }, () => backlog.admit('alice', 1)));
+    await Promise.all(Array.from({ length: 10 }, () => backlog.admit('alice', { tasks: 1 })));
     assert.equal(counts, 1);
-    await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
+    await assert.rejects(backlog.admit('alice', { tasks: 1 }), BACKLOG_FULL);
     assert.equal(counts, 1, 'no recount within a second');
-    await backlog.admit('bob', 10);
+    await backlog.admit('bob', { tasks: 10 });
     pending = 0;
     clock.advance(1_050);
-    await backlog.admit('alice', 100);
-    await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
+    await backlog.admit('alice', { tasks: 100 });
+    await assert.rejects(backlog.admit('alice', { tasks: 1 }), BACKLOG_FULL);
     assert.equal(counts, 3);
   });
 
@@ -321,16 +321,16 @@ describe('pending task limit', () => {
       return 10;
     };
     const backlog = new Backlog({ max: 10, count });
-    await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
+    await assert.rejects(backlog.admit('alice', { tasks: 1 }), BACKLOG_FULL);
     isUnavailable = true;
     clock.advance(1_050);
-    await assert.rejects(backlog.admit('alice', 1), BACKLOG_FULL);
-    await assert.rejects(backlog.admit('bob', 1), /database unavailable/);
+    await assert.rejects(backlog.admit('alice', { tasks: 1 }), BACKLOG_FULL);
+    await assert.rejects(backlog.admit('bob', { tasks: 1 }), /database unavailable/);
     isUnavailable = false;
-    await assert.rejects(backlog.admit('bob', 1), BACKLOG_FULL);
+    await assert.rejects(backlog.admit('bob', { tasks: 1 }), BACKLOG_FULL);
   });
 
-  test('submissions over the pending task limit get 429 until tasks finish, and each batch item counts towards the limit', async (t) => {
+  test('submissions over the pending task limit get 429 until tasks finish, and each batch item counts towards the limit [mutant:pending-rows-unbounded]', async (t) => {
     const clock = freezeClock(t);
     const { gateway, finish } = await testGateway({ 'server.pending_tasks_max': 3 });
     const submitWith = (fields: object) => submit(gateway.url, { leaves: ['1', '2', '3', '4'], ...fields });

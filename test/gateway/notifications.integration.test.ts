@@ -420,7 +420,7 @@ describe('webhooks', () => {
     });
   }
 
-  test('creation is validated, idempotent and limited, and URLs and secrets are stored encrypted', async (t) => {
+  test('creation is validated, idempotent and limited, and URLs and secrets are stored encrypted [mutant:webhook-rows-unbounded]', async (t) => {
     const db = await setUp(t);
     const { alice, bob } = await db.gateway({ ownerWebhooksMax: 1 });
     const url = 'https://hooks.invalid/private-token';

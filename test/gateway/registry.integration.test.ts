@@ -391,18 +391,18 @@ describe('validation of registrations', () => {
   test('concurrent requests cannot exceed the limit on unfinished registrations of one owner [mutant:registrations-unbounded]', async () => {
     const gateway = await start({ circuitLimits: { validators: 0, ownerRegistrationsMax: 2 } });
     const responses = await Promise.all([...'abcde'].map((id) => alice.via(gateway).register(id)));
-    assert.deepEqual(responses.map(({ status }) => status).sort(), [202, 202, 409, 409, 409]);
+    assert.deepEqual(responses.map(({ status }) => status).sort(), [202, 202, 429, 429, 429]);
     assert.equal((await (await Caller.create()).via(gateway).register('a')).status, 202);
   });
 
-  test('a removed circuit does not count towards the circuit limit, but its versions count towards the version limit', async () => {
+  test('a removed circuit does not count towards the circuit limit, but its versions count towards the version limit [mutant:circuit-versions-unbounded]', async () => {
     alice = alice.via(await start({ circuitLimits: { ownerCircuitsMax: 1, ownerVersionsMax: 3 } }));
     await alice.add('a');
-    assertError(await alice.register('b'), 409, 'circuit_limit_exceeded', /1 of 1.*remove a circuit/);
+    assertError(await alice.register('b'), 429, 'circuit_limit_exceeded', /1 of 1.*remove a circuit/);
     await alice.add('a', { zkey: 'second' });
     await alice.ok('DELETE /circuits/a');
     await alice.add('b');
-    assertError(await alice.register('b', { zkey: 'second' }), 409, 'circuit_limit_exceeded', /retired versions count/);
+    assertError(await alice.register('b', { zkey: 'second' }), 429, 'circuit_limit_exceeded', /retired versions count/);
     await alice.add('b');
     await gateways.pop()?.close();
 
@@ -562,6 +562,19 @@ describe('circuits and versions', () => {
       'suspend',
       'resume',
     ]);
+  });
+
+  test('adding the files of a suspended version again does not make that version the default', async () => {
+    const suspended = await alice.add('c');
+    await store.scheduling.suspendCircuit(suspended, 'the calculator loops');
+    const current = await alice.add('c', { zkey: 'second' });
+    assertError(await alice.register('c', {}, { timeout: '2m' }), 409, 'circuit_suspended', /circuits resume c/);
+    // Another sample input makes the gateway validate the files again.
+    const validated = await alice.outcome(await alice.register('c', {}, { sample_input: { x: 1 } }));
+    assert.deepEqual([validated.status, validated.code], ['failed', 'circuit_suspended']);
+    assert.equal((await alice.task(await alice.prove('c'))).circuit_version, current);
+    await alice.ok('POST /circuits/c/resume');
+    assert.equal(await alice.add('c', {}, { timeout: '2m' }), suspended);
   });
 
   test('a removed circuit keeps its proving key until its tasks finish, and keeps its verification key afterwards', async () => {

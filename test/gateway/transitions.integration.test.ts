@@ -270,7 +270,7 @@ describe('transition chains', () => {
   });
 
   test('a change and its chain are stored together or not at all', async (t) => {
-    const limited = await startGateway({ 'server.pending_tasks_max': 3, treeLimits: { ownerBytesMax: 3_000 } });
+    const limited = await startGateway({ 'server.pending_tasks_max': 3, treeLimits: { ownerBytesMax: 20_000 } });
     t.after(limited.close);
     const anonymous = clientOf(limited);
     const { tree_id: treeId } = await anonymous.createTree({ depth: DEPTH, prove_transitions: true });
@@ -281,6 +281,11 @@ describe('transition chains', () => {
     // The storage quota is checked after the chain has been inserted.
     await assert.rejects(anonymous.appendLeaves(treeId, leavesOf(8)), { code: 'storage_quota_exceeded' });
     assert.deepEqual(await stored(), [16, 2]);
+
+    const full = await startGateway({ owners: store.owners, 'server.storage_bytes_max': 0 });
+    t.after(full.close);
+    const removal = await clientOf(full).updateLeaves(treeId, [{ leaf_index: 0, leaf: 0n }]);
+    assert.deepEqual([removal.version, await stored()], [2, [16, 3]], 'a removal and its chain use the reserve');
   });
 
   test('a change that exceeds the daily quota is rejected whole', async (t) => {

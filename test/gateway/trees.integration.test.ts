@@ -472,8 +472,8 @@ describe('stored trees', () => {
     );
   });
 
-  test('concurrent requests for different trees cannot exceed the quota together', async (t) => {
-    const via = await extraGateway(t, { treeLimits: { ownerTreesMax: 4, ownerBytesMax: 10_000 } });
+  test('concurrent requests for different trees cannot exceed the quota together [mutant:tree-bytes-unbounded] [mutant:trees-unbounded]', async (t) => {
+    const via = await extraGateway(t, { treeLimits: { ownerTreesMax: 4, ownerBytesMax: 11_000 } });
     const codes = (responses: JsonResponse[]) => responses.map(({ json }) => json.code ?? 'ok').sort();
     const rejected = range(3).map(() => 'storage_quota_exceeded');
     const created = await Promise.all(range(7).map(() => call('POST', '', {}, { via })));

@@ -170,12 +170,14 @@ describe('uploads to PostgreSQL', () => {
     assert.equal((await call('POST', '', { digest, bytes: 5 * 2 ** 30 })).missing_parts.length, 640);
   });
 
-  test("the quota counts each of an owner's uploads and circuit files once, also for concurrent requests", async (t) => {
-    const { add, register, cleanUpAfter, serve } = await open(t);
-    const { call } = await serve({ 'server.storage_bytes_max': file.bytes + 10 });
+  test("the quota counts each of an owner's uploads and circuit files once, also for concurrent requests [mutant:file-bytes-unbounded]", async (t) => {
+    const { add, register, cleanUpAfter, serve, database } = await open(t);
     await add('alice');
     await register();
     await cleanUpAfter(25);
+    const [logs] = (await database.query(`SELECT sum(log_bytes) AS bytes FROM owner_storage WHERE owner = 'alice'`))
+      .rows;
+    const { call } = await serve({ 'server.storage_bytes_max': Number(logs.bytes) + file.bytes + 10 });
     const small = (name: string, owner?: string) => call('POST', '', { digest: sha256Hex(name), bytes: 10 }, owner);
     const codes = (await Promise.all([small('a'), small('b'), small('c')])).map(({ code }) => code);
     assert.deepEqual(codes.sort(), ['storage_quota_exceeded', 'storage_quota_exceeded', undefined]);

@@ -249,6 +249,132 @@ const POSTGRESQL: readonly Mutant[] = [
     description: 'Failed and cancelled tasks do not count towards the daily quota.',
     edits: [{ file: 'src/store/admin/owners.ts', find: 'proofs + failed + cancelled', replace: 'proofs' }],
   },
+  {
+    id: 'pending-rows-unbounded',
+    description: 'An owner can have any number of pending tasks.',
+    edits: [
+      { file: 'src/gateway/tasks/backlog.ts', find: 'if (pending + tasks > pendingMax) {', replace: 'if (false) {' },
+    ],
+  },
+  {
+    id: 'task-bytes-unbounded',
+    description: 'Submissions are not checked against the storage quota.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/backlog.ts',
+        find: 'const measurement = bytes > 0 &&',
+        replace: 'const measurement = false &&',
+      },
+    ],
+  },
+  {
+    id: 'quota-reservations-ignored',
+    description: 'Concurrent requests can each take the rest of the storage quota.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/backlog.ts',
+        find: 'measurement.storedBytes + reserved.bytes > bytesMax',
+        replace: 'measurement.storedBytes > bytesMax',
+      },
+    ],
+  },
+  {
+    id: 'finished-tasks-kept',
+    description: 'Finished tasks are never deleted.',
+    edits: [{ file: 'src/store/admin/prune.ts', find: 'AND created_at < $1', replace: 'AND false' }],
+  },
+  {
+    id: 'completed-input-kept',
+    description: "A completed task's path stays in the database.",
+    edits: [
+      {
+        file: 'src/store/migrations/sql/0001_initial_schema.up.sql',
+        find: 'ended_at = now(), ciphertext = NULL',
+        replace: 'ended_at = now()',
+      },
+    ],
+  },
+  {
+    id: 'log-bytes-unbounded',
+    description: 'An owner at its storage quota can still add audit rows and deliveries.',
+    edits: [{ file: 'src/gateway/gateway.ts', find: 'if (routeOptions.config.addsToLogs)', replace: 'if (false)' }],
+  },
+  {
+    id: 'tree-audit-rows-kept',
+    description: 'Only the audit rows about tasks expire.',
+    edits: [{ file: 'src/store/admin/prune.ts', find: "('task', 'tree', 'circuit', 'webhook')", replace: "('task')" }],
+  },
+  {
+    id: 'tree-bytes-unbounded',
+    description: 'Tree changes can exceed the storage quota.',
+    edits: [
+      {
+        file: 'src/store/trees/index.ts',
+        find: 'const isOverQuota = totalBytes > quota.ownerBytesMax;',
+        replace: 'const isOverQuota = false;',
+      },
+    ],
+  },
+  {
+    id: 'trees-unbounded',
+    description: 'An owner can have any number of trees.',
+    edits: [{ file: 'src/store/trees/index.ts', find: 'Number(count?.trees) > quota.ownerTreesMax', replace: 'false' }],
+  },
+  {
+    id: 'removal-reserve-unbounded',
+    description: 'Removals of leaves can exceed the storage quota without limit.',
+    edits: [
+      {
+        file: 'src/store/trees/index.ts',
+        find: 'if (Number(used?.bytes) + addedBytes <= reserveBytes) return;',
+        replace: 'return;',
+      },
+    ],
+  },
+  {
+    id: 'file-bytes-unbounded',
+    description: 'Uploads can exceed the storage quota.',
+    edits: [{ file: 'src/store/circuits/blobs/uploads.ts', find: 'if (bytes > ownerBytesMax)', replace: 'if (false)' }],
+  },
+  {
+    id: 'deleted-files-not-counted',
+    description: 'Deleted uploads stop counting before their content is removed.',
+    edits: [{ file: 'src/store/storage.ts', find: 'WHERE o.uploader =', replace: 'WHERE false AND o.uploader =' }],
+  },
+  {
+    id: 'deleted-trees-not-counted',
+    description: 'Deleted trees stop counting before their rows are removed.',
+    edits: [
+      { file: 'src/store/storage.ts', find: 'FROM trees WHERE', replace: 'FROM trees WHERE deleted_at IS NULL AND' },
+    ],
+  },
+  {
+    id: 'circuit-versions-unbounded',
+    description: 'An owner can have any number of circuits and versions.',
+    edits: [{ file: 'src/store/circuits/registrations.ts', find: 'if (used < max) return;', replace: 'return;' }],
+  },
+  {
+    id: 'webhook-rows-unbounded',
+    description: 'An owner can have any number of webhooks.',
+    edits: [{ file: 'src/store/notifications/webhooks.ts', find: 'rows.length >= webhooksMax', replace: 'false' }],
+  },
+  {
+    id: 'cleanup-not-shared',
+    description: 'A step of the cleanup of events serves one owner.',
+    edits: [
+      { file: 'src/store/notifications/events.ts', find: 'PRUNE_OWNERS_MAX = 8', replace: 'PRUNE_OWNERS_MAX = 1' },
+    ],
+  },
+  {
+    id: 'statistics-kept',
+    description: 'Statistics never expire.',
+    edits: [{ file: 'src/store/admin/monitoring.ts', find: "interval '25 hours'", replace: "interval '25 years'" }],
+  },
+  {
+    id: 'history-kept',
+    description: 'Daily totals and unusable API keys never expire.',
+    edits: [{ file: 'src/store/admin/prune.ts', find: '[retentionMs, STEP_ROWS]', replace: '[retentionMs, 0]' }],
+  },
 ];
 
 // What one owner can use of the coordinators and the fleet.

@@ -138,11 +138,11 @@ describe('batches', () => {
     const first = await page(id, undefined, 1);
     assert.deepEqual(
       first?.items.map(({ input, batchItem: entry }) => [input, entry?.position]),
-      [[sampleContent('results', 9).input, 0]],
+      [[sampleContent('results', 9).input.subarray(0, 32), 0]],
     );
     assert.deepEqual(
       (await page(id, 0))?.items.map(({ input }) => input),
-      [sampleContent('results', 8).input],
+      [sampleContent('results', 8).input.subarray(0, 32)],
     );
     assert.deepEqual(await page(id, 1), { items: [], size: 4 });
     const waiting = page(id, 1, 100, HOUR_MS);

@@ -10,7 +10,12 @@ import { scaled } from '../support/scale.ts';
 import { sampleTask } from '../support/store-samples.ts';
 import { openTestStore } from './support.ts';
 
-const encrypted = { ciphertext: Buffer.alloc(32), contentHash: Buffer.alloc(32), groupKey: Buffer.alloc(32) };
+const encrypted = {
+  remainder: null,
+  ciphertext: Buffer.alloc(32),
+  contentHash: Buffer.alloc(32),
+  groupKey: Buffer.alloc(32),
+};
 
 describe('concurrent task inserts', () => {
   let postgres: TestPostgres;

@@ -40,7 +40,7 @@ describe('prune', () => {
     await client.query('ALTER TABLE tasks ENABLE TRIGGER tasks_check_update');
   };
 
-  test('prune deletes tasks and batches that finished before the cutoff, with their inputs', async () => {
+  test('prune deletes tasks and batches that finished before the cutoff, with their inputs [mutant:finished-tasks-kept]', async () => {
     const old = await insert('old');
     const pending = await insert('pending');
     const recent = await insert('ended lately');
@@ -62,21 +62,59 @@ describe('prune', () => {
     assert.deepEqual(await pruneAfter(90), { tasks: 0, batches: 0, auditRows: 0 });
   });
 
-  test('prune deletes old audit rows about tasks and keeps all others', async () => {
+  test('prune deletes the old audit rows of owners, and keeps those of operators [mutant:tree-audit-rows-kept]', async () => {
     await insert('one');
     await client.query(
-      `INSERT INTO audit (actor, action, target, request_id) VALUES ('ann', 'key.create', 'k1', 'r0')`,
+      `INSERT INTO audit (actor, action, target, request_id) 
+       SELECT 'ann', unnest('{key.create,tree.append,circuit.add,webhook.update}'::text[]), 'k1', 'r0'`,
     );
     await client.query('ALTER TABLE audit DISABLE TRIGGER audit_reject_update');
     await client.query(`UPDATE audit SET at = at - interval '100 days'`);
     await insert('two');
-    assert.equal((await pruneAfter(90)).auditRows, 1);
+    assert.equal((await pruneAfter(90)).auditRows, 4);
     assert.equal(await count(`audit WHERE action = 'task.submit'`), 1);
     assert.equal(await count(`audit WHERE action = 'key.create'`), 1, 'audit rows about API keys should be kept');
   });
 
+  test('daily totals, audit rows of operators and unusable API keys expire [mutant:history-kept]', async () => {
+    for (const days of [400, 1]) {
+      const at = `now() - interval '${days} days'`;
+      await client.query(`
+        INSERT INTO audit (at, actor, action, target, request_id) VALUES (${at}, 'ann', 'key.create', 'k', 'r');
+        INSERT INTO owner_usage (owner, day, proofs, failed, cancelled, proving_ms) VALUES ('ann', ${at}, 1, 0, 0, 0);
+        INSERT INTO api_keys (id, name, hash, scopes, created_at, revoked_at, expires_at)
+        SELECT gen_random_uuid(), 'ann', sha256(random()::text::bytea), '{read}', now() - interval '500 days', *
+        FROM (VALUES (${at}, NULL), (NULL, ${at}), (NULL, NULL)) AS ends`);
+    }
+    assert.equal(await store.tasks.pruneHistory(365 * DAY_MS), false);
+    assert.deepEqual([await count('audit'), await count('owner_usage'), await count('api_keys')], [1, 1, 4]);
+  });
+
+  test('statistics and queue samples expire after 25 hours [mutant:statistics-kept]', async () => {
+    await client.query(`
+      INSERT INTO task_statistics SELECT 'ann', now() - unnest('{26h,24h}'::interval[]), 1, 0, 0, 0, 0;
+      INSERT INTO queue_samples SELECT 'ann', now() - unnest('{26h,24h}'::interval[]), now(), 0, 0, 0, 0`);
+    await store.monitoring.sampleQueue(CLUSTER.clusterId);
+    assert.deepEqual([await count('task_statistics'), await count(`queue_samples WHERE owner = 'ann'`)], [1, 1]);
+  });
+
+  test("the events that a webhook holds back, and one owner's backlog, do not delay the expiry of other events [mutant:cleanup-not-shared]", async () => {
+    await client.query(`
+      INSERT INTO events (owner, seq, created_at, subject, status, task_id, circuit_id)
+      SELECT owner, generate_series(1, events), now() - age::interval, 'task', 'failed', gen_random_uuid(), 'c'
+      FROM (VALUES ('backlog', 5000, '3 days'), ('held', 5000, '3 days'), ('other', 3, '2 days')) AS given (owner, events, age);
+      INSERT INTO webhooks (id, owner, endpoint, event_types, description, enabled, event_seq)
+      VALUES (gen_random_uuid(), 'held', '', '{}', '', true, 10)`);
+    assert.equal(await store.notifications.events.prune(DAY_MS), true);
+    const { rows } = await client.query({
+      text: 'SELECT count(*)::int FROM events GROUP BY owner ORDER BY owner',
+      rowMode: 'array',
+    });
+    assert.deepEqual(rows.flat(), [4_000, 4_990, 1]);
+  });
+
   test('rows deleted before a prune is aborted stay deleted, and the next prune finishes the work', async () => {
-    await insert('task');
+    await Promise.all(Array.from({ length: 501 }, (_, i) => insert(`task ${i}`)));
     await store.batches.insertBatch(sampleBatch('batch', [0, 1]));
     const ids = (await client.query('SELECT id FROM tasks')).rows.map(({ id }) => id);
     await endAt(1, ids, 95);

@@ -114,6 +114,29 @@ describe('task inputs and deletion', () => {
     await assert.rejects(store.tasks.resubmit('alice', old, 'r'), { code: 'task_input_erased' });
   });
 
+  test('completion erases a path or signals, and only the leaf index remains for the retention time [mutant:completed-input-kept]', async () => {
+    const signals = { kind: 'circuit', bound: '', digest: '' } as const;
+    const [path, circuit, lost] = [
+      await insert('path'),
+      await insert('signals', { payload: signals }),
+      await insert('lost'),
+    ];
+    await project(completed(path, 1), completed(circuit, 1), failed(lost, 1));
+    const copy = (await store.tasks.resubmit('alice', lost, 'r'))?.task.id ?? assert.fail('not resubmitted');
+    await project(completed(copy, 2));
+    assert.deepEqual(await column('SELECT task_id FROM task_inputs WHERE ciphertext IS NOT NULL'), [lost]);
+    assert.deepEqual(new Set(await column('SELECT task_id FROM task_inputs')), new Set([path, lost, copy]));
+    assert.deepEqual([...(await store.scheduling.inputs([path, circuit, copy]))], []);
+    const leafIndex = sampleTask('path').input.subarray(0, 32);
+    for (const id of [path, copy]) assert.deepEqual((await store.tasks.find('alice', id))?.input, leafIndex);
+    assert.deepEqual(
+      await column(`SELECT 1 FROM task_inputs WHERE position('\\x${toHex(leafIndex)}' IN remainder) > 0`),
+      [],
+    );
+    await store.tasks.eraseInputs(0);
+    assert.deepEqual(await column('SELECT 1 FROM task_inputs'), []);
+  });
+
   test("deleteFinished deletes all records of a finished task or batch, but ignores a single batch item and another owner's task", async () => {
     const { batch } = await store.batches.insertBatch(sampleBatch('batch', [0, 1], { idempotencyKey: 'batch' }));
     const [first, second] = await column('SELECT id FROM tasks');

@@ -149,7 +149,8 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
     const { http } = error.row;
     request.errorCode = error.code;
     if (error.code === 'internal') request.log.error({ err: forLog(error.cause) }, 'request failed');
-    if ((http === 429 || http === 503) && !reply.hasHeader('retry-after')) reply.header('retry-after', '1');
+    if ((http === 429 || http === 503) && !reply.hasHeader('retry-after'))
+      reply.header('retry-after', retryAfterSeconds(error));
     if (!request.raw.complete) drain(request.raw, reply, limits.bodyBytes * DRAIN_FACTOR);
     reply.code(http).type('application/json; charset=utf-8').send(errorResponse(error, request.id));
   };
@@ -439,4 +440,10 @@ function urlHost(host: string): string {
   if (host === '0.0.0.0') return '127.0.0.1';
   if (host === '::') return '[::1]';
   return host.includes(':') ? `[${host}]` : host;
+}
+
+/** Returns the default `Retry-After` of an error. A full quota frees slowly, and the daily quota at midnight UTC. */
+function retryAfterSeconds({ code, row }: ZkraftError): number {
+  if (code === 'proof_quota_exceeded') return 86_400 - (Math.floor(Date.now() / 1_000) % 86_400);
+  return row.http === 429 && !row.retryable ? 60 : 1;
 }

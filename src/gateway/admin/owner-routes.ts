@@ -7,7 +7,8 @@ import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { DayRange, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from '../../store/index.ts';
 
-export interface OwnerRouteDependencies extends Pick<Settings, 'server.pending_tasks_max' | 'server.daily_proofs_max'> {
+export interface OwnerRouteDependencies
+  extends Pick<Settings, 'server.pending_tasks_max' | 'server.daily_proofs_max' | 'server.storage_bytes_max'> {
   readonly owners: OwnerStore;
 }
 
@@ -40,6 +41,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         ...usageJson(usage),
         pending_proofs_max: usage.pendingProofsMax ?? deps['server.pending_tasks_max'],
         daily_proofs_max: usage.dailyProofsMax ?? (deps['server.daily_proofs_max'] || null),
+        storage_bytes_max: deps['server.storage_bytes_max'],
         days: days.map((totals) => ({ day: totals.day, ...totalsJson(totals) })),
       });
     },
@@ -53,7 +55,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         operationId: 'listOwners',
         summary: 'List the usage, weight and quotas of all owners',
         description:
-          'Lists, by name, the owners that have a stored API key, settings, trees, files or usage in the period. Requires the admin scope.',
+          'Lists, by name, the owners that have a stored API key, settings, tasks, trees, files or usage in the period. Requires the admin scope.',
         tags: ['owners'],
         querystring: schemas.listQuery,
         response: {
@@ -141,4 +143,6 @@ const usageJson = (usage: OwnerUsage) => ({
   ...totalsJson(usage),
   tree_bytes: usage.treeBytes,
   file_bytes: usage.fileBytes,
+  task_bytes: usage.taskBytes,
+  log_bytes: usage.logBytes,
 });

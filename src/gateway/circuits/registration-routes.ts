@@ -30,6 +30,8 @@ const REGISTER_ERRORS: readonly ErrorCode[] = [
   'upload_not_found',
   'upload_incomplete',
   'circuit_limit_exceeded',
+  'circuit_suspended',
+  'storage_quota_exceeded',
   'encryption_key_missing',
   'encryption_key_wrong',
 ];
@@ -88,7 +90,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
   api.post(
     '/circuits',
     {
-      config: { scope: 'circuits', jsonLimits: INPUT_JSON_LIMITS },
+      config: { scope: 'circuits', addsToLogs: true, jsonLimits: INPUT_JSON_LIMITS },
       schema: {
         operationId: 'addCircuit',
         summary: 'Register a circom circuit, or a new version of one',
@@ -131,7 +133,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
   api.post(
     '/circuits/:id/keys',
     {
-      config: { scope: 'circuits' },
+      config: { scope: 'circuits', addsToLogs: true },
       schema: {
         operationId: 'setCircuitKey',
         summary: 'Add a version of a circuit with another proving key',

@@ -196,7 +196,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
   api.post(
     '/circuits/:id/resume',
     {
-      config: { scope: 'circuits' },
+      config: { scope: 'circuits', addsToLogs: true },
       schema: {
         operationId: 'resumeCircuit',
         summary: 'Resume all suspended versions of a circuit',
@@ -204,7 +204,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
         tags,
         params: schemas.circuitParams,
         querystring: schemas.versionQuery,
-        response: { 200: schemas.circuitResponse, ...errors() },
+        response: { 200: schemas.circuitResponse, ...errors('storage_quota_exceeded') },
       },
     },
     (request) => change(request, request.query.version, (circuit, by) => store.resume(circuit, by)),
@@ -213,7 +213,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
   api.post(
     '/circuits/:id/versions/:digest/activate',
     {
-      config: { scope: 'circuits' },
+      config: { scope: 'circuits', addsToLogs: true },
       schema: {
         operationId: 'activateCircuitVersion',
         summary: 'Make a version the default for new tasks',
@@ -221,7 +221,10 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
         tags,
         params: schemas.versionParams,
         querystring: noQuery,
-        response: { 200: schemas.circuitResponse, ...errors('circuit_suspended', 'circuit_retired') },
+        response: {
+          200: schemas.circuitResponse,
+          ...errors('circuit_suspended', 'circuit_retired', 'storage_quota_exceeded'),
+        },
       },
     },
     (request) => change(request, request.params.digest, (version, by) => store.activate(version, by)),

@@ -49,7 +49,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
   api.post(
     '/webhooks',
     {
-      config,
+      config: { ...config, addsToLogs: true },
       schema: {
         ...operation(
           'createWebhook',
@@ -124,7 +124,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
   api.patch(
     '/webhooks/:id',
     {
-      config,
+      config: { ...config, addsToLogs: true },
       schema: {
         ...operation(
           'updateWebhook',
@@ -135,7 +135,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         body: schemas.updateBody,
         response: {
           200: schemas.webhookResponse('The changed webhook.'),
-          ...apiErrorResponses(...BODY_ERRORS, ...ENCRYPTION_ERRORS, 'webhook_not_found'),
+          ...apiErrorResponses('storage_quota_exceeded', ...BODY_ERRORS, ...ENCRYPTION_ERRORS, 'webhook_not_found'),
         },
       },
     },
@@ -164,7 +164,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
   api.post(
     '/webhooks/:id/test',
     {
-      config,
+      config: { ...config, addsToLogs: true },
       schema: {
         ...operation('testWebhook', 'Send a test message', 'Queues a message of type webhook.test.'),
         params: schemas.params,

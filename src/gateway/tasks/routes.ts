@@ -16,6 +16,7 @@ import {
   type TaskStore,
   type TaskSummary,
 } from '../../store/index.ts';
+import type { Admit } from './backlog.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
 import { INPUT_JSON_LIMITS, inputBytesMax, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest } from './prove-request.ts';
@@ -51,6 +52,7 @@ const SUBMIT_ERRORS: readonly ErrorCode[] = [
   'circuit_unavailable',
   'backlog_full',
   'proof_quota_exceeded',
+  'storage_quota_exceeded',
   'cancellation_pending',
   'body_too_large',
   'unsupported_media_type',
@@ -521,6 +523,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
             'task_input_erased',
             'backlog_full',
             'proof_quota_exceeded',
+            'storage_quota_exceeded',
             'cancellation_pending',
           ),
           409: schemas.statusConflictResponse('task_not_failed', ['circuit_suspended', 'single_party_key']),
@@ -529,13 +532,15 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
     },
     async (request, reply) => {
       const id = request.params.id.toLowerCase();
-      const found = await tasks.resubmit(request.owner, id, request.id, {
-        keyId: request.keyId,
-        admit: async ({ owner, circuitId, circuitDigest }) => {
-          await circuits.forTask(owner, circuitId, circuitDigest);
-          await backlog.admit(owner, 1);
-        },
-      });
+      const resubmit = (admit: Admit) =>
+        tasks.resubmit(request.owner, id, request.id, {
+          keyId: request.keyId,
+          admit: async ({ owner, circuitId, circuitDigest }, bytes) => {
+            await circuits.forTask(owner, circuitId, circuitDigest);
+            await admit({ tasks: 1, bytes });
+          },
+        });
+      const found = await backlog.track(request.owner, resubmit, (result) => result?.outcome === 'created');
       if (found === undefined)
         throw (await batches.findBatch(request.owner, id)) ? batchNotResubmittable() : notFound();
       const { task, outcome } = found;

@@ -1,20 +1,21 @@
-/** Stores a submission of any task kind, applying idempotency keys, deduplication and the pending task limit. */
+/** Stores a submission of any task kind, applying idempotency keys, deduplication and the owner's quotas. */
 import { createHash } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
-import { invariant, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, invariant, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import type {
-  BatchRow,
-  BatchStore,
-  NewBatch,
-  NewBatchItem,
-  Submission,
-  SubmittedTask,
-  TaskStore,
+import {
+  type BatchRow,
+  type BatchStore,
+  type NewBatch,
+  type NewBatchItem,
+  type Submission,
+  type SubmittedTask,
+  submissionBytes,
+  type TaskStore,
 } from '../../store/index.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
 import type { RequestAdmission } from '../admission.ts';
-import type { Backlog } from './backlog.ts';
+import type { Admit, Backlog } from './backlog.ts';
 
 /** A request that has passed every check that does not depend on stored data. */
 export interface TaskRequest {
@@ -31,7 +32,7 @@ export interface TaskRequest {
 export type Submitter = Pick<FastifyRequest, 'owner' | 'admission' | 'socket'>;
 
 export interface ResolvedRequest extends Pick<Submission, 'group' | 'tree'> {
-  readonly circuit: Pick<PinnedCircuit, 'circuitId' | 'digest'>;
+  readonly circuit: PinnedCircuit;
   readonly content: SingleContent | BatchContent | ChainOutline;
 }
 
@@ -74,13 +75,26 @@ export function contentOf(items: TaskContent<TaskPayload>[], isBatch: boolean): 
 }
 
 /** Creates the requested task or batch. For a retried or duplicate request, returns the existing task or batch. */
-export async function submit(
+export const submit = (
   request: TaskRequest,
   options: SubmitOptions,
   deps: SubmissionDependencies,
   admission: RequestAdmission,
+): Promise<Accepted> =>
+  deps.backlog.track(
+    options.owner,
+    (admit) => store(request, options, deps, admission, admit),
+    ({ created }) => created,
+  );
+
+async function store(
+  request: TaskRequest,
+  options: SubmitOptions,
+  deps: SubmissionDependencies,
+  admission: RequestAdmission,
+  admit: Admit,
 ): Promise<Accepted> {
-  const { tasks, batches, backlog } = deps;
+  const { tasks, batches } = deps;
 
   /**
    * Handles an error that prevents a new task, such as a deleted tree or the limit on pending tasks. The client may have
@@ -108,7 +122,7 @@ export async function submit(
   if (content.kind === 'task') {
     const newTask = { ...submission, ...content.task };
     try {
-      await backlog.admit(options.owner, 1);
+      await admit({ tasks: 1, bytes: submissionBytes([newTask], newTask) });
     } catch (error) {
       return await existingOrThrow(error, () => tasks.findSameTask(newTask));
     }
@@ -120,7 +134,8 @@ export async function submit(
 
   let newBatch: NewBatch;
   try {
-    newBatch = await admitBatch(submission, content, backlog);
+    newBatch = await admitBatch(submission, content, admit);
+    await admit({ bytes: submissionBytes(newBatch.items, newBatch) });
   } catch (error) {
     // The search for a duplicate does not use the items.
     return await existingOrThrow(error, () => batches.findSameBatch({ ...submission, items: [] }));
@@ -129,13 +144,13 @@ export async function submit(
   return { row: batch, created };
 }
 
-/** Admits the items of a batch against the owner's quota. Only then does it plan the links of a chain. */
+/** Admits the items of a batch against the owner's quotas on proofs. Only then does it plan the links of a chain. */
 export async function admitBatch(
   submission: Submission,
   content: BatchContent | ChainOutline,
-  backlog: Backlog,
+  admit: Admit,
 ): Promise<NewBatch> {
-  await backlog.admit(submission.owner, (content.kind === 'batch' ? content.items : content.circuitDigests).length);
+  await admit({ tasks: (content.kind === 'batch' ? content.items : content.circuitDigests).length });
   if (content.kind === 'batch') return { ...submission, items: content.items };
   return { ...submission, fromVersion: content.fromVersion, items: await content.plan() };
 }
@@ -144,7 +159,8 @@ export async function admitBatch(
 export function submissionOf(resolved: ResolvedRequest, options: SubmitOptions): Submission {
   const { circuit, content: _, ...source } = resolved;
   const { circuitId, digest: circuitDigest } = circuit;
-  return { ...options, ...source, circuitId, circuitDigest, contentHash: contentHash(resolved) };
+  const resultBytes = circuit.manifest.publicSignals.length * ELEMENT_BYTES;
+  return { ...options, ...source, circuitId, circuitDigest, resultBytes, contentHash: contentHash(resolved) };
 }
 
 /** Returns the task or batch that the request's idempotency key is bound to, if any. */

@@ -17,18 +17,19 @@ import {
 } from '../../prover/index.ts';
 import {
   CHAIN_LINKS_MAX,
+  type ChainPlanner,
   type LeafChange,
-  type NewBatch,
   type NewBatchItem,
   type NewTree,
   type TreeCaller,
   type TreeHistory,
+  type TreeWrite,
   UPDATES_MAX,
 } from '../../store/index.ts';
 import { transitionTask } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import type { GatewayOptions } from '../options.ts';
-import type { Backlog } from './backlog.ts';
+import type { Admit, Backlog } from './backlog.ts';
 import {
   admitBatch,
   type ChainOutline,
@@ -151,11 +152,19 @@ export class Transitions {
     return { hash: sha256(JSON.stringify(['transition', reference, from, to, digest])), resolve };
   }
 
-  /** Admits and plans the chain of one change that is not yet committed. */
-  async chainOfChange(history: TreeHistory, { owner, requestId, keyId }: TreeCaller): Promise<NewBatch> {
-    const chain = await this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE });
+  /**
+   * Runs a change of a tree with a function that admits and plans its chain. The store checks the chain's bytes, because
+   * a removal may exceed the storage quota.
+   */
+  withPlanner(caller: TreeCaller, change: (planChain: ChainPlanner) => Promise<TreeWrite>): Promise<TreeWrite> {
+    const { owner, requestId, keyId } = caller;
     const options = { owner, requestId, ...(keyId !== undefined && { keyId }), priority: 0, fresh: false };
-    return await admitBatch(submissionOf(chain, options), chain.content, this.#deps.backlog);
+    const work = (admit: Admit) =>
+      change(async (history) => {
+        const chain = await this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE });
+        return await admitBatch(submissionOf(chain, options), chain.content, admit);
+      });
+    return this.#deps.backlog.track(owner, work, ({ created }) => created);
   }
 
   /** Divides the changes into links and chooses their circuits, without hashing. */

@@ -120,7 +120,7 @@ function addWriteRoutes(
     const change = await read();
     await transitions.prepareChange(caller.owner, id, change.type);
     const { tree, created } = await write(request, 'tree_writes', id, () =>
-      trees.change(caller, id, change, treeLimits, hasher, (history) => transitions.chainOfChange(history, caller)),
+      transitions.withPlanner(caller, (planChain) => trees.change(caller, id, change, treeLimits, hasher, planChain)),
     );
     if (created) {
       const { type } = change;
@@ -191,7 +191,7 @@ function addWriteRoutes(
   api.patch(
     '/trees/:id',
     {
-      config: { scope: 'trees' },
+      config: { scope: 'trees', addsToLogs: true },
       schema: {
         operationId: 'setTreeCircuits',
         summary: 'Set the circuit versions that the transition proofs of a tree may use',
@@ -203,7 +203,7 @@ function addWriteRoutes(
         body: schemas.configureBody,
         response: {
           200: schemas.treeResponse('The tree at its current version.'),
-          ...errors(...BODY_ERRORS, ...KEY_ERRORS, 'tree_not_found', 'tree_busy'),
+          ...errors(...BODY_ERRORS, ...KEY_ERRORS, 'tree_not_found', 'tree_busy', 'storage_quota_exceeded'),
         },
       },
     },
@@ -263,7 +263,7 @@ function addWriteRoutes(
         operationId: 'updateLeaves',
         summary: 'Update or remove leaves of a tree',
         description:
-          'A request creates one version. To remove a leaf, set it to the zero value of the tree; the other leaves keep their indices. Requires the trees scope.',
+          'A request creates one version. To remove a leaf, set it to the zero value of the tree; the other leaves keep their indices. A request that only removes leaves may exceed the storage quota, within a reserve. Requires the trees scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,

@@ -3,8 +3,8 @@
  * in the statement that finishes the task.
  */
 import type { AuditContext } from '../audit.ts';
-import { ownerFiles } from '../circuits/blobs/uploads.ts';
 import type { Database, Row } from '../database.ts';
+import { type StorageUsage, storageOf, storageQuery, storedBytes } from '../storage.ts';
 
 /** The operator's settings for one owner. A limit of null means that the gateway's default applies. */
 export interface OwnerSettings {
@@ -37,11 +37,8 @@ export interface DayRange {
 }
 
 /** An owner's settings, its usage in a range of days, and its current storage. */
-export interface OwnerUsage extends OwnerSettings, UsageTotals {
+export interface OwnerUsage extends OwnerSettings, UsageTotals, StorageUsage {
   readonly owner: string;
-  readonly treeBytes: number;
-  /** Size of the owner's uploads and circuit files. */
-  readonly fileBytes: number;
 }
 
 /** The limits that apply to an owner's submissions. */
@@ -52,15 +49,14 @@ export interface OwnerQuota extends Omit<OwnerSettings, 'weight' | 'dedicatedWor
 
 /** Builds a query for the settings, storage and usage from day $1 to day $2 of the owners that `names` selects. */
 const usageQuery = (names: string): string => `
-SELECT names.owner, coalesce(weight, 1) AS weight, dedicated_workers, pending_proofs_max, daily_proofs_max, totals.*,
-  (SELECT sum(storage_bytes) FROM trees WHERE trees.owner = names.owner AND deleted_at IS NULL) AS tree_bytes,
-  (SELECT sum(bytes) FROM (${ownerFiles('names.owner')}) AS files) AS file_bytes
+SELECT names.owner, coalesce(weight, 1) AS weight, dedicated_workers, pending_proofs_max, daily_proofs_max, totals.*, storage.*
 FROM (${names}) AS names
 LEFT JOIN owners USING (owner)
 CROSS JOIN LATERAL (
   SELECT sum(proofs) AS proofs, sum(failed) AS failed, sum(cancelled) AS cancelled, sum(proving_ms) AS proving_ms
   FROM owner_usage WHERE owner_usage.owner = names.owner AND day BETWEEN $1 AND $2
 ) AS totals
+CROSS JOIN LATERAL (${storageQuery('names.owner')}) AS storage
 ORDER BY names.owner`;
 
 const USAGE = usageQuery('SELECT $3::text AS owner');
@@ -70,6 +66,7 @@ const LIST = usageQuery(`
     SELECT owner FROM owners UNION SELECT name FROM api_keys UNION SELECT owner FROM trees WHERE deleted_at IS NULL
     UNION SELECT owner FROM owner_usage WHERE day BETWEEN $1 AND $2
     UNION SELECT owner FROM uploads UNION SELECT owner FROM circuit_versions
+    UNION SELECT owner FROM owner_storage GROUP BY owner HAVING sum(task_bytes) > 0
   ) AS known WHERE owner > $3 ORDER BY owner LIMIT $4`);
 
 const DAILY = `
@@ -120,7 +117,7 @@ export class OwnerStore {
     return rows.map((row) => ({ day: row.day as string, ...totalsOf(row) }));
   }
 
-  /** Lists the owners that follow `after` by name and have an API key, settings, usage, trees or files. */
+  /** Lists the owners that follow `after` by name and have an API key, settings, usage, tasks, trees or files. */
   async list({ from, to }: DayRange, after: string | undefined, limit: number): Promise<readonly OwnerUsage[]> {
     return (await this.#database.query('listing owners', LIST, [from, to, after ?? '', limit])).map(usageOf);
   }
@@ -136,6 +133,11 @@ export class OwnerStore {
     });
     const [row] = await this.#database.query('updating an owner', UPDATE, [owner, columns, by.actor, by.requestId]);
     return settingsOf(row as Row);
+  }
+
+  /** Returns the bytes that count against the owner's storage quota. */
+  storedBytes(owner: string): Promise<number> {
+    return storedBytes(this.#database.runner('measuring storage'), owner);
   }
 
   /** Returns the owner's limits. `defaultDailyMax` applies if the owner has no daily limit of its own. */
@@ -168,6 +170,5 @@ const usageOf = (row: Row): OwnerUsage => ({
   owner: row.owner as string,
   ...settingsOf(row),
   ...totalsOf(row),
-  treeBytes: Number(row.tree_bytes),
-  fileBytes: Number(row.file_bytes),
+  ...storageOf(row),
 });

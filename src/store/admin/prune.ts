@@ -1,5 +1,5 @@
 /**
- * Deletes old finished tasks and batches with their inputs, events and results, and old task audit rows.
+ * Deletes old finished tasks and batches with their inputs, events and results, and old audit rows.
  *
  * The work is split into small transactions, so that pruning barely delays the services and can be interrupted safely.
  * Gateways run the steps in the background, and `zkraft admin tasks prune` runs them on demand.
@@ -19,7 +19,7 @@ export interface PruneOptions {
   readonly actor: string;
   readonly requestId: string;
   readonly signal: AbortSignal;
-  /** Called with the running totals after each transaction. */
+  /** Called with the running totals after each step. */
   readonly onProgress?: (done: Pruned) => void;
 }
 
@@ -54,31 +54,49 @@ DELETE FROM batches WHERE id IN (SELECT id FROM counted WHERE earlier < $2) RETU
 const TASKS = `
 DELETE FROM tasks WHERE id = ANY(ARRAY(
   SELECT id FROM tasks
-  WHERE created_at < $1 AND batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
-    AND coalesce(completed_at, created_at) < $1
-  ORDER BY created_at LIMIT $2 FOR UPDATE SKIP LOCKED))
+  WHERE batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
+    AND coalesce(completed_at, created_at) < $1 AND created_at < $1
+  ORDER BY coalesce(completed_at, created_at) LIMIT $2 FOR UPDATE SKIP LOCKED))
 RETURNING 1`;
 
-/** Deletes the old rows among the first audit rows about tasks. IDs are assumed to increase with time. */
+/** Whether an audit row records something that an owner can do. The other rows are the operators', and are few. */
+const IS_OWNER_ACTION = `split_part(action, '.', 1) IN ('task', 'tree', 'circuit', 'webhook')`;
+
+/** Deletes the old rows among the first audit rows of owners. IDs are assumed to increase with time. */
 const AUDIT = `
-DELETE FROM audit WHERE at < $1 AND id = ANY(ARRAY(SELECT id FROM audit WHERE action LIKE 'task.%' ORDER BY id LIMIT $2))
+DELETE FROM audit WHERE at < $1 AND id = ANY(ARRAY(SELECT id FROM audit WHERE ${IS_OWNER_ACTION} ORDER BY id LIMIT $2))
 RETURNING 1`;
+
+const HISTORY = `
+WITH cutoff AS (SELECT now() - $1::float8 * interval '1 millisecond' AS before), audit_rows AS (
+  DELETE FROM audit USING cutoff WHERE at < before AND id = ANY(ARRAY(SELECT id FROM audit ORDER BY id LIMIT $2)) RETURNING 1
+), keys AS (
+  DELETE FROM api_keys WHERE id = ANY(ARRAY(
+    SELECT id FROM api_keys, cutoff WHERE least(revoked_at, expires_at) < before LIMIT $2)) RETURNING 1
+), days AS (
+  DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(SELECT owner_usage.ctid FROM owner_usage, cutoff WHERE day < before::date LIMIT $2))
+  RETURNING 1
+)
+SELECT FROM audit_rows UNION ALL SELECT FROM keys UNION ALL SELECT FROM days`;
 
 /**
- * Deletes some of the records from before the cutoff time, in one transaction. Returns undefined if there are none.
- * Several processes can run steps concurrently.
+ * Deletes some of the records of each kind from before the cutoff time, so that a stream of one kind cannot keep the
+ * others from expiring. Returns undefined if there are none. Several processes can run steps concurrently.
  */
 export async function pruneStep(run: Run, before: Date): Promise<Pruned | undefined> {
   const values = [before, STEP_ROWS];
-  // Delete batches first, so that the search for single tasks does not read past their items.
   const batches = await run(BATCHES, values);
-  if (batches.length > 0)
-    return { ...NOTHING, batches: batches.length, tasks: batches.reduce((sum, { size }) => sum + size, 0) };
-  const { length: tasks } = await run(TASKS, values);
-  if (tasks > 0) return { ...NOTHING, tasks };
+  const tasks = batches.reduce((sum, { size }) => sum + size, (await run(TASKS, values)).length);
   const { length: auditRows } = await run(AUDIT, values);
-  return auditRows > 0 ? { ...NOTHING, auditRows } : undefined;
+  return tasks + auditRows > 0 ? { tasks, batches: batches.length, auditRows } : undefined;
 }
+
+/**
+ * Deletes some audit rows of any kind, revoked or expired API keys and daily totals that are older than `retentionMs`.
+ * Returns whether more may remain.
+ */
+export const pruneHistory = async (run: Run, retentionMs: number): Promise<boolean> =>
+  (await run(HISTORY, [retentionMs, STEP_ROWS])).length >= STEP_ROWS;
 
 /**
  * Deletes old records and returns the counts. Rejects with `already_running` if another prune is running. Also rejects

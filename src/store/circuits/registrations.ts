@@ -19,6 +19,7 @@ import {
   insertVersion,
   keyOf,
   lockOwner,
+  requireReady,
   setDefault,
   storableText,
 } from './versions.ts';
@@ -121,7 +122,7 @@ export class RegistrationStore {
    * Queues a registration, or returns an identical unfinished one. If an identical validation has already produced a
    * version that is not retired, and none of the version's files has been uploaded again, applies the request to that
    * version and returns a ready registration. `admit` runs only if a new validation is needed. Can reject with
-   * `circuit_limit_exceeded`.
+   * `circuit_limit_exceeded`, or with `circuit_suspended` if the request would make a suspended version the default.
    */
   async submit(registration: NewRegistration, quota: CircuitQuota, admit: () => Promise<unknown>) {
     const { request, sampleInput, identity, by } = registration;
@@ -292,7 +293,11 @@ async function finish(
   const { circuit, isStaged, timeoutMs = null } = request;
   await run('UPDATE circuit_versions SET timeout_ms = $2 WHERE digest = $1', [fromHex(digest), timeoutMs]);
   const activated = !isStaged || !(await hasDefault(run, circuit));
-  if (activated) await setDefault(run, circuit, digest);
+  if (activated) {
+    // The same files give the same version, which may have been suspended for a reason that still holds.
+    await requireReady(run, digest);
+    await setDefault(run, circuit, digest);
+  }
   const verb = request.baseDigest === undefined ? 'add' : 'set_key';
   await audit(run, circuit, verb, by, { registration_id: id, circuit_version: digest, activated });
   const [row] = await run(

@@ -35,25 +35,44 @@ export interface OwnerEvent {
 }
 
 const CHANNEL = 'zkraft_event';
-const PRUNE_ROWS_MAX = 2_000;
+const PRUNE_OWNERS_MAX = 8;
+/** Maximum number of one owner's events that a step examines. */
+const PRUNE_ROWS_MAX = 1_000;
 
 const ID = `seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint AS id`;
 const READ = `SELECT ${ID}, * FROM events WHERE owner = $1 AND seq >= $2 ORDER BY seq LIMIT $3`;
+const CUTOFF = `now() - $1::float8 * interval '1 millisecond'`;
 /**
  * An event is deleted only when its successor is old too, because a client that resumes after the event needs the row.
- * Each owner's newest event therefore remains, and the trigger numbers the next event from it. All predecessors of a deleted
- * event are deleted too, so that no gap appears if the clock has stepped backwards.
+ * Each owner's newest event therefore remains, and the trigger numbers the next event from it. Events are deleted in the
+ * order of their numbers, so that no gap appears if the clock has stepped backwards.
+ *
+ * Owners are examined separately and in random order, so that the events that one owner's webhook holds back, or one
+ * owner's backlog, cannot keep the events of others from expiring.
  */
 const PRUNE = `
-WITH expired AS (
-  SELECT owner, seq FROM events e
-  WHERE created_at < now() - $1::float8 * interval '1 millisecond'
-    AND (SELECT created_at FROM events WHERE owner = e.owner AND seq = e.seq + 1) < now() - $1::float8 * interval '1 millisecond'
-    AND NOT EXISTS (SELECT FROM webhooks w WHERE w.owner = e.owner AND w.enabled AND w.event_seq < e.seq)
-  ORDER BY created_at, seq LIMIT ${PRUNE_ROWS_MAX})
-DELETE FROM events USING (SELECT owner, max(seq) AS seq FROM expired GROUP BY owner) AS newest
-WHERE events.owner = newest.owner AND events.seq <= newest.seq
-RETURNING 1`;
+WITH RECURSIVE known (owner) AS (
+  SELECT ''::text
+  UNION ALL
+  SELECT (SELECT owner FROM events WHERE owner > known.owner ORDER BY owner LIMIT 1) FROM known WHERE known.owner IS NOT NULL
+), shuffled AS MATERIALIZED (
+  SELECT owner, (SELECT min(event_seq) FROM webhooks WHERE owner = known.owner AND enabled) AS delivered_seq
+  FROM known ORDER BY random()
+), expired AS (
+  SELECT owner, newest.seq FROM shuffled, LATERAL (
+    SELECT max(seq) AS seq FROM (
+      SELECT seq FROM events WHERE owner = shuffled.owner AND created_at < ${CUTOFF}
+      ORDER BY created_at, seq LIMIT ${PRUNE_ROWS_MAX}) AS old
+    WHERE seq <= coalesce(delivered_seq, seq)
+      AND (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq = old.seq + 1) < ${CUTOFF}) AS newest
+  WHERE newest.seq IS NOT NULL LIMIT ${PRUNE_OWNERS_MAX}
+), deleted AS (
+  DELETE FROM events WHERE ctid = ANY(ARRAY(
+    SELECT found.ctid FROM expired, LATERAL (
+      SELECT ctid FROM events WHERE owner = expired.owner AND seq <= expired.seq ORDER BY seq LIMIT ${PRUNE_ROWS_MAX}) AS found))
+  RETURNING owner
+)
+SELECT count(*)::int AS events FROM deleted GROUP BY owner`;
 
 export class EventStore {
   readonly #run: Run;
@@ -99,7 +118,8 @@ export class EventStore {
 
   /** Deletes a bounded number of old events, and returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
-    return (await this.#run(PRUNE, [retentionMs])).length >= PRUNE_ROWS_MAX;
+    const owners = await this.#run(PRUNE, [retentionMs]);
+    return owners.length === PRUNE_OWNERS_MAX || owners.some(({ events }) => events >= PRUNE_ROWS_MAX);
   }
 }
 

@@ -105,6 +105,21 @@ DELETE FROM webhook_deliveries WHERE id IN (
   SELECT id FROM webhook_deliveries WHERE finished_at < now() - $1::float8 * interval '1 millisecond'
   LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED)
 RETURNING 1`;
+/** Deletes deliveries of one deleted webhook. The search probes the index once for each webhook that has deliveries. */
+const PURGE = `
+WITH RECURSIVE known (id) AS (
+  SELECT '00000000-0000-0000-0000-000000000000'::uuid
+  UNION ALL
+  SELECT (SELECT webhook_id FROM webhook_deliveries WHERE webhook_id > known.id ORDER BY webhook_id LIMIT 1)
+  FROM known WHERE known.id IS NOT NULL
+), deleted AS (
+  SELECT id FROM (SELECT id FROM known OFFSET 1) AS used
+  WHERE id IS NOT NULL AND NOT EXISTS (SELECT FROM webhooks WHERE id = used.id) ORDER BY random() LIMIT 1
+)
+DELETE FROM webhook_deliveries WHERE id = ANY(ARRAY(
+  SELECT id FROM webhook_deliveries WHERE webhook_id = (SELECT id FROM deleted) ORDER BY seq
+  LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED))
+RETURNING 1`;
 
 /** Methods other than `find` reject with `webhook_not_found` if the owner has no webhook with the given ID. */
 export class WebhookStore {
@@ -235,9 +250,10 @@ export class WebhookStore {
     return hasMore;
   }
 
-  /** Deletes a bounded number of old finished deliveries, and returns whether more may remain. */
+  /** Deletes a bounded number of old finished deliveries and of deleted webhooks' deliveries. Returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
-    return (await this.#run(PRUNE, [retentionMs])).length === PRUNE_ROWS_MAX;
+    const purged = await this.#run(PURGE);
+    return (await this.#run(PRUNE, [retentionMs])).length === PRUNE_ROWS_MAX || purged.length > 0;
   }
 
   readonly #run: Run = (text, values) => this.#database.query('accessing webhooks', text, values);

@@ -14,6 +14,7 @@ import { fromHex, ZkraftError } from '../../common/index.ts';
 import type { TaskPayload } from '../../tasks/index.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { taskRowBytes } from '../storage.ts';
 import { type CancelOutcome, type ControlRequest, cancellationPending } from './control.ts';
 import { claimKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
 import {
@@ -124,15 +125,16 @@ WITH batch AS (
 ), items AS (
   -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
   INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
-                     request_id, group_key, tree_id, tree_version, link, input_bytes)
+                     request_id, group_key, tree_id, tree_version, link, input_bytes, storage_bytes)
   SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true,
          coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
-         priority, request_id, $12::bytea, $13::uuid, $14::bigint, given.link, octet_length(given.ciphertext)
-  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[], $11::bytea[])
-    WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, number)
+         priority, request_id, $12::bytea, $13::uuid, $14::bigint, given.link, octet_length(given.ciphertext),
+         given.storage_bytes
+  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[], $11::bytea[], $21::int[])
+    WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, storage_bytes, number)
 ), inputs AS (
-  INSERT INTO task_inputs (task_id, ciphertext)
-  SELECT given.* FROM batch, unnest($9::uuid[], $11::bytea[]) AS given (id, ciphertext)
+  INSERT INTO task_inputs (owner, task_id, ciphertext, remainder)
+  SELECT owner, given.* FROM batch, unnest($9::uuid[], $11::bytea[], $20::bytea[]) AS given (id, ciphertext, remainder)
 ), audited AS (
   INSERT INTO audit (actor, action, target, request_id, detail)
   SELECT owner, 'task.submit', id::text, request_id,
@@ -366,6 +368,7 @@ async function insertOnce(id: string, batch: NewBatch, key: DataKey, run: Run): 
 
 function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
   const { items } = batch;
+  const inputs = items.map((item, position) => encryptInput(key, itemId(id, position), item));
   return [
     id,
     batch.owner,
@@ -377,7 +380,7 @@ function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
     batch.requestId,
     items.map((_, position) => itemId(id, position)),
     items.map(({ payload }) => JSON.stringify(payload)),
-    items.map(({ input }, position) => encryptInput(key, itemId(id, position), input)),
+    inputs.map(({ ciphertext }) => ciphertext),
     groupKeyOf(key, batch),
     batch.tree?.id ?? null,
     batch.tree?.version ?? null,
@@ -386,6 +389,8 @@ function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
     items.map(({ link }) => link?.circuit_id),
     items.map(({ circuitDigest }) => circuitDigest && fromHex(circuitDigest)),
     items.map(({ link }) => link && JSON.stringify(link)),
+    inputs.map(({ remainder }) => remainder),
+    items.map((item) => taskRowBytes(item, batch)),
   ];
 }
 

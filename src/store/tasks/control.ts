@@ -11,7 +11,8 @@ import { ZkraftError } from '../../common/index.ts';
 import { requireReady } from '../circuits/versions.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { decryptInput, encryptInput, INPUT_COLUMN } from './inputs.ts';
+import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
+import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN } from './inputs.ts';
 import {
   IS_CURRENT_ITEM,
   isTerminal,
@@ -32,8 +33,11 @@ export interface CancelOutcome {
 export interface ResubmitOptions {
   /** ID of the caller's API key, for the audit log. */
   readonly keyId?: string | undefined;
-  /** An admission check that runs only if a new task is needed. If the check rejects, the store creates no task. */
-  readonly admit?: (original: TaskRow) => Promise<void>;
+  /**
+   * An admission check that runs only if a new task is needed, and receives the bytes that the task adds to the owner's
+   * storage. If the check rejects, the store creates no task.
+   */
+  readonly admit?: (original: TaskRow, bytes: number) => Promise<void>;
 }
 
 /**
@@ -83,10 +87,11 @@ WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND NOT EXISTS (SELECT FROM r
 const RESUBMIT = `
 WITH created AS (
 INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id,
-                   tree_version, priority, request_id, resubmitted_from, link, batch_id, position, input_bytes)
+                   tree_version, priority, request_id, resubmitted_from, link, batch_id, position, input_bytes,
+                   storage_bytes)
 SELECT $3, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
        priority, $4, id, link, CASE WHEN link IS NOT NULL THEN batch_id END, CASE WHEN link IS NOT NULL THEN position END,
-       octet_length($7::bytea)
+       octet_length($7::bytea), storage_bytes
 FROM tasks WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND status IN ('failed', 'cancelled')
   -- Wait for a concurrent deletion of the chain, which would otherwise cause a foreign key violation.
   AND (link IS NULL OR EXISTS (SELECT FROM batches WHERE batches.id = tasks.batch_id FOR KEY SHARE))
@@ -99,7 +104,7 @@ RETURNING *
     fresh = batches.fresh OR batches.status <> 'open', ended_at = NULL, cancel_requested_at = NULL
   FROM created, tasks original WHERE batches.id = created.batch_id AND original.id = $1
 ), inputs AS (
-  INSERT INTO task_inputs (task_id, ciphertext) SELECT id, $7::bytea FROM created
+  INSERT INTO task_inputs (task_id, owner, ciphertext, remainder) SELECT id, owner, $7::bytea, $8::bytea FROM created
 ), audited AS (
   INSERT INTO audit (actor, action, target, request_id, detail)
   SELECT $5, 'task.submit', id::text, request_id,
@@ -123,10 +128,11 @@ SELECT $2, 'task.delete', id::text, $3, jsonb_strip_nulls(jsonb_build_object('ke
 FROM (SELECT id FROM task UNION ALL SELECT id FROM batch) AS deleted
 RETURNING target`;
 
-const FIND = `SELECT ${TASK_COLUMNS}, ${INPUT_COLUMN} FROM tasks WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
+const FIND = `SELECT ${TASK_COLUMNS}, storage_bytes, ${INPUT_COLUMN} FROM tasks
+WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
 
 /** Finds the item that now holds the position of the link $1. */
-const FIND_CURRENT_LINK = `SELECT ${TASK_COLUMNS}, ${INPUT_COLUMN} FROM tasks
+const FIND_CURRENT_LINK = `SELECT ${TASK_COLUMNS}, storage_bytes, ${INPUT_COLUMN} FROM tasks
 WHERE (batch_id, position) = (SELECT batch_id, position FROM tasks WHERE id = $1) AND ${IS_CURRENT_ITEM}`;
 
 const FIND_RESUBMISSION = `
@@ -198,10 +204,10 @@ export class TaskControl {
       if (existing?.is_cancelling === true) throw cancellationPending('task');
       if (existing) return { task: taskRowOf(existing), outcome: 'duplicate' };
       const newId = randomUUID();
-      const ciphertext = await this.#copyInput(row, newId);
+      const { ciphertext, remainder } = await this.#copyInput(row, newId);
       await requireReady(this.#database.runner(operation), earlier.circuitDigest);
-      await admit?.(earlier);
-      const values = [earlier.id, owner ?? null, newId, requestId, by, keyId ?? null, ciphertext];
+      await admit?.(earlier, row.storage_bytes + ciphertext.length + INPUT_OVERHEAD_BYTES + AUDIT_BYTES);
+      const values = [earlier.id, owner ?? null, newId, requestId, by, keyId ?? null, ciphertext, remainder];
       const [created] = await this.#database.query(operation, RESUBMIT, values);
       if (created) return { task: taskRowOf(created), outcome: 'created' };
     }
@@ -258,7 +264,7 @@ export class TaskControl {
   }
 
   /** Encrypts the input in `row` for the task `newId`, because a ciphertext is valid for only one task ID. */
-  async #copyInput(row: Row, newId: string): Promise<Buffer> {
+  async #copyInput(row: Row, newId: string): Promise<EncryptedInput> {
     const remedy = 'so the task cannot be resubmitted; submit the original request again';
     if (row.ciphertext === null) {
       throw new ZkraftError(
@@ -268,7 +274,7 @@ export class TaskControl {
     }
     const key = await this.#keyring.tasks();
     const input = decryptInput(key, row);
-    if (input !== undefined) return encryptInput(key, newId, input);
+    if (input !== undefined) return encryptInput(key, newId, { payload: row.payload, input });
     await this.#keyring.confirm(key);
     throw new ZkraftError('data_corrupt', `the task's private input is damaged in the database, ${remedy}`);
   }

@@ -3,6 +3,7 @@
  * are keyed with the task key, because a reader of the database could use an unkeyed hash to test guesses of the input.
  */
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
+import { kindOf, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
 import type { Database, Row } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
@@ -12,15 +13,16 @@ import { IS_DEDICATED } from './waiting-reasons.ts';
 /** A column for a query on `tasks`: the encrypted input, or null if the input was erased. */
 export const INPUT_COLUMN = '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id) AS ciphertext';
 /**
- * Like `INPUT_COLUMN`, but also null if the encrypted input exceeds 2 KiB, which no Merkle path does. Status responses
- * do not use such inputs, and reading those inputs for one page of tasks could take hundreds of megabytes.
+ * Like `INPUT_COLUMN`, but with the remainder of a completed task's input, and null if the encrypted input exceeds 2 KiB,
+ * which no Merkle path does. Status responses do not use such inputs, and reading those inputs for one page of tasks
+ * could take hundreds of megabytes.
  */
-export const SMALL_INPUT_COLUMN =
-  '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id AND octet_length(ciphertext) <= 2048) AS ciphertext';
+export const SMALL_INPUT_COLUMN = `(SELECT CASE WHEN octet_length(ciphertext) <= 2048 THEN ciphertext ELSE remainder END
+  FROM task_inputs WHERE task_id = tasks.id) AS ciphertext`;
 
 const READ = `
 SELECT task_id AS id, ciphertext, (SELECT ${IS_DEDICATED} FROM tasks WHERE tasks.id = task_id) AS is_dedicated
-FROM task_inputs WHERE task_id = ANY($1::uuid[])`;
+FROM task_inputs WHERE task_id = ANY($1::uuid[]) AND ciphertext IS NOT NULL`;
 const READ_ROWS_MAX = 512;
 const ERASE_ROWS_MAX = 2_000;
 /** Erases expired inputs. Skips locked rows, so that several gateways can erase inputs at the same time. */
@@ -34,8 +36,25 @@ const KEY_ERRORS: readonly ErrorCode[] = ['encryption_key_missing', 'encryption_
 
 const identityOf = (taskId: string): string => `task_inputs/${taskId}`;
 
-export const encryptInput = (key: DataKey, taskId: string, input: Uint8Array): Buffer =>
-  key.encrypt(identityOf(taskId), input);
+/** The encrypted columns of `task_inputs`. */
+export interface EncryptedInput {
+  readonly ciphertext: Buffer;
+  /** What remains of the input once the task has completed. It is encrypted now, because the projection needs no key. */
+  readonly remainder: Buffer | null;
+}
+
+export function encryptInput(
+  key: DataKey,
+  taskId: string,
+  { payload, input }: TaskContent<TaskPayload>,
+): EncryptedInput {
+  const { remainderBytes } = kindOf(payload);
+  const identity = identityOf(taskId);
+  return {
+    ciphertext: key.encrypt(identity, input),
+    remainder: remainderBytes === 0 ? null : key.encrypt(identity, input.subarray(0, remainderBytes)),
+  };
+}
 
 /** Decrypts `row.ciphertext` for the task `row.id`. Returns undefined if the input is erased or corrupt. */
 export function decryptInput(key: DataKey, row: Row): Uint8Array | undefined {

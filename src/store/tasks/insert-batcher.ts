@@ -9,13 +9,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../common/index.ts';
 import type { Database, Run } from '../database.ts';
+import { taskRowBytes } from '../storage.ts';
+import type { EncryptedInput } from './inputs.ts';
 import type { NewTask } from './submission-types.ts';
 
 /** A task to insert, with its new ID, encrypted input and keyed hashes. The ID is unused if the task is a duplicate. */
-export interface EncryptedTask {
+export interface EncryptedTask extends EncryptedInput {
   readonly id: string;
   readonly task: Omit<NewTask, 'input' | 'contentHash' | 'requestHash' | 'group'>;
-  readonly ciphertext: Buffer;
   readonly contentHash: Buffer;
   readonly groupKey: Buffer;
 }
@@ -44,19 +45,21 @@ const NAME = 'insert-tasks';
 const INSERT = `
 WITH given AS (
   SELECT * FROM unnest($1::uuid[], $2::text[], $3::bytea[], $4::boolean[], $5::text[], $6::bytea[], $7::jsonb[],
-                       $8::bytea[], $9::uuid[], $10::bigint[], $11::smallint[], $12::text[], $13::text[], $14::bytea[])
+                       $8::bytea[], $9::uuid[], $10::bigint[], $11::smallint[], $12::text[], $13::text[], $14::bytea[],
+                       $15::bytea[], $16::int[])
     AS row (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
-            priority, request_id, key_id, ciphertext)
+            priority, request_id, key_id, ciphertext, remainder, storage_bytes)
 ), task AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id,
-                     tree_version, priority, request_id, input_bytes)
+                     tree_version, priority, request_id, input_bytes, storage_bytes)
   SELECT id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
-         priority, request_id, octet_length(ciphertext)
+         priority, request_id, octet_length(ciphertext), storage_bytes
   FROM given ORDER BY owner, content_hash
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING id, owner, circuit_id, request_id
 ), inputs AS (
-  INSERT INTO task_inputs (task_id, ciphertext) SELECT id, ciphertext FROM task JOIN given USING (id)
+  INSERT INTO task_inputs (task_id, owner, ciphertext, remainder)
+  SELECT id, task.owner, ciphertext, remainder FROM task JOIN given USING (id)
 ), audited AS (
   INSERT INTO audit (actor, action, target, request_id, detail)
   SELECT task.owner, 'task.submit', task.id::text, task.request_id,
@@ -87,6 +90,8 @@ function columnsOf(tasks: readonly EncryptedTask[]): unknown[][] {
     tasks.map(({ task }) => task.requestId),
     tasks.map(({ task }) => task.keyId ?? null),
     tasks.map(({ ciphertext }) => ciphertext),
+    tasks.map(({ remainder }) => remainder),
+    tasks.map(({ task }) => taskRowBytes(task, task)),
   ];
 }
 

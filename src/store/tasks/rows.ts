@@ -29,7 +29,7 @@ export interface TaskRow {
   readonly payload: TaskPayload;
   /**
    * The private input. Only `find`, `waitTerminal`, `list` and `batchResults` return it, and they omit an input that is
-   * erased, cannot be decrypted or exceeds about 2 KB.
+   * erased, cannot be decrypted or exceeds about 2 KB. Of a completed task's input, only its kind's remainder is left.
    */
   readonly input?: Uint8Array;
   readonly tree?: TreeReference;

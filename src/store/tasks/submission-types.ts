@@ -25,6 +25,8 @@ export interface Submission {
   /** Tasks with the same owner, circuit and group can share proving work. */
   readonly group: string;
   readonly tree?: TreeReference;
+  /** Size of each task's public signals, which counts against the storage quota from the start. Default 0. */
+  readonly resultBytes?: number;
   readonly priority: number;
   readonly requestId: string;
   /** Whether to create a new task even if an identical one exists. */

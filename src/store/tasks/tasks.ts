@@ -8,7 +8,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../../common/index.ts';
-import { pruneStep } from '../admin/prune.ts';
+import { pruneHistory, pruneStep } from '../admin/prune.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
@@ -121,7 +121,7 @@ export class TaskStore {
     const encrypted: EncryptedTask = {
       id,
       task,
-      ciphertext: encryptInput(dataKey, id, task.input),
+      ...encryptInput(dataKey, id, task),
       contentHash: keyedContentHash(dataKey, task),
       groupKey: groupKeyOf(dataKey, task),
     };
@@ -231,12 +231,17 @@ export class TaskStore {
   }
 
   /**
-   * Deletes a bounded number of tasks and batches that finished at least `retentionMs` ago, and of audit rows about
-   * tasks that are as old. Returns true if more may remain.
+   * Deletes a bounded number of tasks and batches that finished at least `retentionMs` ago, and of owners' audit
+   * rows that are as old. Returns true if more may remain.
    */
   async pruneFinished(retentionMs: number): Promise<boolean> {
     const run = this.#database.runner('pruning old tasks');
     return (await pruneStep(run, new Date(Date.now() - retentionMs))) !== undefined;
+  }
+
+  /** Deletes some of the operators' audit rows, unusable API keys and daily totals. Returns true if more may remain. */
+  pruneHistory(retentionMs: number): Promise<boolean> {
+    return pruneHistory(this.#database.runner('pruning the history'), retentionMs);
   }
 
   /** Waits until the task is terminal or `timeoutMs` elapses, and returns its current row. */

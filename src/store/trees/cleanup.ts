@@ -20,11 +20,16 @@ const OLDEST_MAX = `least(t.version - $1 + 1,
 /** Whether a version replaced its predecessor at least $2 milliseconds ago. */
 const HAS_EXPIRED_PREDECESSOR = `created_at <= now() - $2 * interval '1 millisecond'`;
 
+/** Owners take turns, so that one owner's trees cannot fill every step. */
 const SELECT_PRUNABLE = `
 SELECT id FROM trees t
 WHERE deleted_at IS NULL AND version - oldest_version >= $1 AND oldest_version < ${OLDEST_MAX}
   AND (SELECT ${HAS_EXPIRED_PREDECESSOR} FROM tree_versions WHERE tree_id = t.id AND version = t.oldest_version + 1)
-LIMIT ${STEP_TREES_MAX}`;
+ORDER BY row_number() OVER (PARTITION BY owner), random() LIMIT ${STEP_TREES_MAX}`;
+/** Selects the oldest deleted tree of a random owner. */
+const SELECT_DELETED = `
+SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL
+ORDER BY md5(owner || now()), deleted_at LIMIT 1 FOR UPDATE SKIP LOCKED`;
 const SELECT_SUCCESSORS = `
 SELECT v.* FROM trees t, LATERAL (
   SELECT version, cardinality(replaced_pages) AS pages, ${HAS_EXPIRED_PREDECESSOR} AS is_due FROM tree_versions
@@ -48,11 +53,12 @@ WITH pages AS (
 ), kept AS (
   UPDATE tree_versions SET pruned_at = now(), updates = NULL, replaced_pages = '{}'
   WHERE tree_id = $1 AND version >= $2 AND version < $3 AND key_hash IS NOT NULL
+), freed AS (
+  SELECT (SELECT coalesce(sum(bytes), 0) FROM pages) + sum(${VERSION_BYTES} + coalesce(octet_length(updates), 0)) AS bytes
+  FROM tree_versions WHERE tree_id = $1 AND version >= $2 AND version < $3
 )
-UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - (SELECT coalesce(sum(bytes), 0) FROM pages) - (
-  SELECT sum(${VERSION_BYTES} + coalesce(octet_length(updates), 0)) FROM tree_versions
-  WHERE tree_id = $1 AND version >= $2 AND version < $3)
-WHERE id = $1`;
+UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - bytes, reserve_bytes = greatest(0, reserve_bytes - bytes)
+FROM freed WHERE id = $1`;
 
 const deleteSome = (table: string, condition: string): string => `
 DELETE FROM ${table} WHERE ctid = ANY (ARRAY(
@@ -105,7 +111,7 @@ export function purgeDeleted(database: Database, id?: string): Promise<boolean> 
   return database.transaction('removing a deleted tree', async (run) => {
     const [tree] = await run(
       id === undefined
-        ? 'SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL ORDER BY deleted_at LIMIT 1 FOR UPDATE SKIP LOCKED'
+        ? SELECT_DELETED
         : 'SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL AND id = $1 FOR UPDATE',
       id === undefined ? [] : [id],
     );

@@ -25,10 +25,12 @@ import {
   type TreeShape,
   type TreeState,
   updateLeaves,
+  zeroValueOf,
 } from '../../prover/index.ts';
 import { writeAudit } from '../audit.ts';
 import type { Database, PoolLimits, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { AUDIT_BYTES, lockStorage, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
@@ -72,6 +74,8 @@ export const TREE_POOL_LIMITS = {
 const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
 const LOCK_NOT_AVAILABLE = '55P03';
+/** The reserve beyond the storage quota for removing leaves: a share of the quota, and a minimum for small quotas. */
+const RESERVE = { share: 1 / 16, bytesMin: 2 ** 20 };
 
 const VERSION_COLUMNS =
   'version, size, root, change_type, change_count, sequence, transition_id, needs_proof, created_at AS changed_at';
@@ -91,6 +95,7 @@ const INSERT_TREE = `
 INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, creation_key_hash, prove_transitions,
   circuit_versions, storage_bytes)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, ${VERSION_BYTES}) ON CONFLICT DO NOTHING RETURNING true`;
+/** $14 is what the version takes from the reserve for removals. Null means that it fits the quota, and clears the debt. */
 const INSERT_VERSION = `
 WITH inserted AS (
   INSERT INTO tree_versions
@@ -98,7 +103,7 @@ WITH inserted AS (
      sequence, transition_id, needs_proof)
   VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $12, $13, $13::uuid IS NOT NULL)
 )
-UPDATE trees SET version = $2, storage_bytes = $11 WHERE id = $1`;
+UPDATE trees SET version = $2, storage_bytes = $11, reserve_bytes = coalesce(reserve_bytes + $14, 0) WHERE id = $1`;
 const SELECT_CHANGES = `
 SELECT version, size, change_type, updates FROM tree_versions
 WHERE tree_id = $1 AND version > $2 AND version <= $3 AND pruned_at IS NULL ORDER BY version`;
@@ -138,7 +143,7 @@ export class TreeStore {
     const taskKey = await this.#keyring.tasks();
     const keyHash = idempotencyKey === undefined ? null : taskKey.mac('tree creation', owner, idempotencyKey);
     return this.#database.transaction('creating a tree', async (run) => {
-      await lockOwner(run, owner);
+      await lockStorage(run, owner);
       const [earlier] = await run(`${SELECT_TREES} AND creation_key_hash = $3`, [owner, null, keyHash]);
       if (earlier !== undefined) {
         const tree = treeOf(earlier, await this.#keyring.get(earlier.id, run));
@@ -157,7 +162,9 @@ export class TreeStore {
           { field: 'name' },
         );
       }
-      if ((await checkBytes(run, owner, 0, quota)).trees > quota.ownerTreesMax) {
+      await checkBytes(run, owner, AUDIT_BYTES, quota);
+      const [count] = await run('SELECT count(*) AS trees FROM trees WHERE owner = $1 AND deleted_at IS NULL', [owner]);
+      if (Number(count?.trees) > quota.ownerTreesMax) {
         throw new ZkraftError(
           'storage_quota_exceeded',
           `the limit of ${quota.ownerTreesMax} trees per owner is reached; delete a tree`,
@@ -178,6 +185,7 @@ export class TreeStore {
         VERSION_BYTES,
         0,
         null,
+        null,
       ]);
       await audit(run, caller, 'tree.create', id, { name, kind: shape.kind });
       return { tree: treeOf(await findTree(run, owner, id), key), created: true };
@@ -188,7 +196,7 @@ export class TreeStore {
    * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can
    * reject with `tree_version_conflict`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
    * `idempotency_conflict`. If the tree proves its transitions, `planChain` is required, and the store inserts that
-   * chain in the same transaction.
+   * chain in the same transaction. A change that only removes leaves may exceed the storage quota, within a reserve.
    */
   change(
     caller: TreeCaller,
@@ -217,7 +225,8 @@ export class TreeStore {
       checkChange(tree, change);
       // Before hashing, reject a change whose content alone exceeds the remaining quota. The exact size is checked
       // below.
-      await checkBytes(run, owner, content.length, quota);
+      const isRemoval = !isAppend && change.updates.every(({ leaf }) => leaf === zeroValueOf(tree.shape));
+      if (!isRemoval) await checkBytes(run, owner, content.length, quota);
 
       const { state, bytes, replaced } = await writeChange(run, key, tree, change, hasher);
       const version = tree.version + 1;
@@ -228,14 +237,20 @@ export class TreeStore {
       const root = encryptRoot(key, id, version, state);
       const sequence = tree.sequence + count;
       let taskId: string | undefined;
+      let otherBytes = AUDIT_BYTES;
       if (tree.provesTransitions) {
         invariant(planChain, 'a change to a tree that proves its transitions must have a chain planner');
         const chain = await planChain({ tree, read: new VersionPages(run, key, tree).read, changes: [change] });
         taskId = await insertBatchWith(run, chain, await this.#keyring.tasks());
+        otherBytes += submissionBytes(chain.items, chain);
       }
       await audit(run, caller, `tree.${change.type}`, id, { version, count });
-      await lockOwner(run, owner);
-      await checkBytes(run, owner, addedBytes, quota);
+      await lockStorage(run, owner);
+      // The stored bytes already include the chain and the audit row.
+      const totalBytes = (await storedBytes(run, owner)) + addedBytes;
+      const isOverQuota = totalBytes > quota.ownerBytesMax;
+      if (isOverQuota && !isRemoval) throw storageQuotaExceeded(totalBytes, quota.ownerBytesMax);
+      if (isOverQuota) await checkReserve(run, owner, addedBytes + otherBytes, quota);
       await run(INSERT_VERSION, [
         id,
         version,
@@ -250,6 +265,7 @@ export class TreeStore {
         storageBytes,
         sequence,
         taskId,
+        isOverQuota ? addedBytes + otherBytes : null,
       ]);
       const transition = taskId && { transition: { taskId, isProved: false } };
       return { tree: { ...tree, ...state, version, sequence, storageBytes, ...transition }, created: true };
@@ -518,17 +534,24 @@ function checkChange(tree: StoredTree, change: LeafChange): void {
   );
 }
 
-/** Rejects unless the owner's quota has room for `addedBytes`. Returns the owner's number of trees. */
-async function checkBytes(run: Run, owner: string, addedBytes: number, quota: TreeQuota): Promise<{ trees: number }> {
-  const [usage] = await run(
-    'SELECT count(*)::int AS trees, sum(storage_bytes) AS bytes FROM trees WHERE owner = $1 AND deleted_at IS NULL',
-    [owner],
-  );
-  const bytes = Number(usage?.bytes) + addedBytes;
-  if (bytes <= quota.ownerBytesMax) return { trees: usage?.trees };
+/** Rejects unless the owner's quota has room for `addedBytes`. */
+async function checkBytes(run: Run, owner: string, addedBytes: number, quota: TreeQuota): Promise<void> {
+  const bytes = (await storedBytes(run, owner)) + addedBytes;
+  if (bytes > quota.ownerBytesMax) throw storageQuotaExceeded(bytes, quota.ownerBytesMax);
+}
+
+/**
+ * Rejects unless the owner's reserve has room for `addedBytes`. The reserve is counted apart from the quota, so that it
+ * is also available to an owner whose quota was lowered.
+ */
+async function checkReserve(run: Run, owner: string, addedBytes: number, quota: TreeQuota): Promise<void> {
+  const reserveBytes = Math.floor(Math.max(RESERVE.bytesMin, quota.ownerBytesMax * RESERVE.share));
+  const [used] = await run('SELECT sum(reserve_bytes) AS bytes FROM trees WHERE owner = $1', [owner]);
+  if (Number(used?.bytes) + addedBytes <= reserveBytes) return;
   throw new ZkraftError(
     'storage_quota_exceeded',
-    `your trees would use at least ${bytes} bytes, and the limit is ${quota.ownerBytesMax}; delete a tree, wait for old versions to expire or raise server.storage_bytes_max`,
+    `your storage quota is full (server.storage_bytes_max), and this removal needs ${addedBytes} bytes of a reserve of ${reserveBytes}, of which ${used?.bytes} are used; ` +
+      'remove fewer leaves, delete other data, or wait for old versions to expire',
   );
 }
 
@@ -554,10 +577,6 @@ async function lockTree(run: Run, owner: string, id: string): Promise<void> {
   // A later timeout would discard the hashing.
   await run(`SET LOCAL lock_timeout = ${TREE_POOL_LIMITS.statementTimeoutMs}`);
 }
-
-/** Serializes the quota checks of an owner until the transaction ends. Take this lock after any tree lock. */
-const lockOwner = (run: Run, owner: string) =>
-  run(`SELECT pg_advisory_xact_lock(hashtext('zkraft tree quota'), hashtext($1))`, [owner]);
 
 const audit = (run: Run, caller: TreeCaller, action: string, id: string, detail: object) =>
   writeAudit(run, { ...caller, actor: caller.owner }, action, id, detail);

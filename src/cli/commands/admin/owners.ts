@@ -47,7 +47,7 @@ const ls = gatewayCommand(
     terminal.result({ success: true, ...period, owners: all }, [
       `Usage from ${period.from} to ${period.to} (UTC)`,
       ...table(
-        ['OWNER', 'WEIGHT', 'WORKERS', 'PENDING MAX', 'DAILY MAX', ...TOTALS_HEAD, 'TREES', 'FILES'],
+        ['OWNER', 'WEIGHT', 'WORKERS', 'PENDING MAX', 'DAILY MAX', ...TOTALS_HEAD, 'TASKS', 'LOGS', 'TREES', 'FILES'],
         all.map((owner) => [
           owner.owner,
           String(owner.weight),
@@ -55,8 +55,7 @@ const ls = gatewayCommand(
           limitText(owner.pending_proofs_max, 'default'),
           limitText(owner.daily_proofs_max, 'default'),
           ...totalsCells(owner),
-          mebibytes(owner.tree_bytes),
-          mebibytes(owner.file_bytes),
+          ...[owner.task_bytes, owner.log_bytes, owner.tree_bytes, owner.file_bytes].map(mebibytes),
         ]),
       ),
     ]);

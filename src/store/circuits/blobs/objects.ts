@@ -7,6 +7,7 @@
 import { ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, CHUNK_BYTES, uniformChunks } from '../../../prover/index.ts';
 import type { Database, Row } from '../../database.ts';
+import { IS_UNUSED_OBJECT } from '../../storage.ts';
 import type { S3Bucket } from './s3.ts';
 
 export interface StoredObject {
@@ -101,18 +102,22 @@ export class Objects {
     }
   }
 
-  /** Deletes all or part of one object that no blob or upload uses. Returns whether there was such an object. */
-  async removeUnused(): Promise<boolean> {
+  /**
+   * Deletes all or part of one object that no blob or upload uses: the object `onlyId`, or one of a random uploader, so
+   * that owners take turns. Returns whether there was such an object.
+   */
+  async removeUnused(onlyId?: string): Promise<boolean> {
     const query = (text: string, ...values: unknown[]) => this.#database.query('deleting an unused file', text, values);
     // Postpone the next attempt on an S3 object, so that an object that cannot be deleted does not block the others.
     const [row] = await query(
       `UPDATE blob_objects SET keep_until = CASE WHEN s3_key IS NULL THEN keep_until ELSE now() + interval '5 minutes' END
        WHERE id = (
          SELECT id FROM blob_objects o WHERE keep_until <= now() AND (s3_key IS NULL OR $1)
-           AND NOT EXISTS (SELECT FROM blobs WHERE object_id = o.id) AND NOT EXISTS (SELECT FROM uploads WHERE id = o.id)
-         ORDER BY keep_until LIMIT 1 FOR UPDATE SKIP LOCKED)
+           AND ($2::uuid IS NULL OR id = $2) AND ${IS_UNUSED_OBJECT}
+         ORDER BY md5(uploader || now()), keep_until LIMIT 1 FOR UPDATE SKIP LOCKED)
        RETURNING *`,
       this.#bucket !== undefined,
+      onlyId,
     );
     if (!row) return false;
     const { id, s3Key, s3UploadId } = objectOf(row);

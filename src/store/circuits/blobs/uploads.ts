@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/index.ts';
 import type { Database, Run } from '../../database.ts';
+import { lockStorage, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
 
 /** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */
@@ -19,23 +20,12 @@ export interface Upload {
 
 const OWNER_UPLOADS_MAX = 1_000;
 const DELETE_ROWS_MAX = 100;
+/** Maximum number of cleanup steps that `remove` runs before returning. Periodic maintenance runs the rest. */
+const REMOVE_STEPS_MAX = 8;
 
-/**
- * Builds a query for the digest and size of each upload and non-permanent circuit file of an owner, given as an SQL
- * expression. Identical files appear once.
- */
-export const ownerFiles = (owner: string): string => `
-  SELECT digest, bytes FROM uploads JOIN blob_objects USING (id) WHERE uploads.owner = ${owner}
-  UNION SELECT b.digest, o.bytes FROM circuit_versions v
-    JOIN circuit_files f ON f.version_digest = v.digest
-    JOIN blobs b ON b.digest = f.blob_digest JOIN blob_objects o ON o.id = b.object_id
-    WHERE v.owner = ${owner} AND NOT b.permanent`;
-
-/** Returns the number of uploads of owner $1, and the size of its files with a new file of digest $2 and size $3. */
-const USAGE = `
-  SELECT (SELECT count(*) FROM uploads WHERE owner = $1)::integer AS uploads, sum(bytes) AS bytes FROM (
-    SELECT $2::bytea, $3::bigint AS bytes UNION ${ownerFiles('$1')}
-  ) files`;
+/** Counts an owner's uploads, including the deleted ones whose objects have not been removed yet. */
+const COUNT = `SELECT count(*)::int AS uploads FROM blob_objects o
+WHERE uploader = $1 AND (EXISTS (SELECT FROM uploads WHERE id = o.id) OR NOT EXISTS (SELECT FROM blobs WHERE object_id = o.id))`;
 
 interface UploadObject extends StoredObject {
   readonly isVerified: boolean;
@@ -84,28 +74,28 @@ export class UploadStore {
 
   async #findOrCreate(run: Run, owner: string, file: ManifestFile, ownerBytesMax: number): Promise<StoredObject> {
     const digest = fromHex(file.digest);
-    await run(`SELECT pg_advisory_xact_lock(hashtext('zkraft upload quota'), hashtext($1))`, [owner]);
+    await lockStorage(run, owner);
     const existing = await touch(run, owner, 'digest', digest);
     if (existing) return existing;
-    const [usage] = await run(USAGE, [owner, digest, file.bytes]);
+    const [usage] = await run(COUNT, [owner]);
     if (usage?.uploads >= OWNER_UPLOADS_MAX) {
       throw new ZkraftError(
         'storage_quota_exceeded',
         `the limit of ${OWNER_UPLOADS_MAX} uploads per owner is reached; delete an upload, or wait until one has been unused for 24 hours`,
       );
     }
-    if (Number(usage?.bytes) > ownerBytesMax) {
-      throw new ZkraftError(
-        'storage_quota_exceeded',
-        `your uploads and circuit files would take ${usage?.bytes} bytes, and the limit is ${ownerBytesMax} (server.storage_bytes_max); ` +
-          'remove circuits or uploads that you no longer need. An unused upload expires after 24 hours',
-        { field: 'bytes' },
-      );
-    }
     const id = randomUUID();
     const s3Key = this.#objects.s3KeyOf(id);
-    await run('INSERT INTO blob_objects (id, bytes, s3_key) VALUES ($1, $2, $3)', [id, file.bytes, s3Key]);
+    await run('INSERT INTO blob_objects (id, bytes, s3_key, uploader) VALUES ($1, $2, $3, $4)', [
+      id,
+      file.bytes,
+      s3Key,
+      owner,
+    ]);
     await run('INSERT INTO uploads (id, owner, digest) VALUES ($1, $2, $3)', [id, owner, digest]);
+    // Measure after the insert, because a file that one of the owner's circuits already has counts only once.
+    const bytes = await storedBytes(run, owner);
+    if (bytes > ownerBytesMax) throw storageQuotaExceeded(bytes, ownerBytesMax);
     return { id, bytes: file.bytes, s3Key, s3UploadId: null };
   }
 
@@ -144,6 +134,10 @@ export class UploadStore {
   async remove(owner: string, id: string): Promise<void> {
     const [row] = await this.#run('DELETE FROM uploads WHERE owner = $1 AND id = $2 RETURNING id', [owner, id]);
     if (!row) throw notFound(id);
+    // The object counts against the quota until it is gone. Periodic maintenance repeats a step that fails.
+    for (let step = 0; step < REMOVE_STEPS_MAX; step++) {
+      if (!(await this.#objects.removeUnused(id).catch(() => false))) break;
+    }
   }
 
   /**

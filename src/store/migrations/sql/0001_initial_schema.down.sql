@@ -1,3 +1,4 @@
+DROP TABLE owner_storage;
 DROP TABLE tree_lookup;
 DROP TABLE tree_pages;
 DROP TABLE tree_versions;
@@ -29,6 +30,9 @@ DROP TABLE blobs;
 DROP TABLE blob_objects;
 DROP TABLE data_keys;
 
+DROP FUNCTION zkraft_count_storage();
+DROP FUNCTION zkraft_add_storage(text, boolean, bigint);
+DROP FUNCTION zkraft_end_inputs();
 DROP FUNCTION zkraft_complete_chain();
 DROP FUNCTION zkraft_reject_audit_update();
 DROP FUNCTION zkraft_add_events();

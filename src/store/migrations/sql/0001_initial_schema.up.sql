@@ -19,9 +19,12 @@ CREATE TABLE blob_objects (
   bytes bigint NOT NULL CHECK (bytes >= 0),
   s3_key text,
   s3_upload_id text,
+  -- The owner whose quota an object counts against after its upload is deleted. NULL unless the object is an upload's.
+  uploader text,
   -- Cleanup skips the object until this time, even if no blob or upload refers to it.
   keep_until timestamptz NOT NULL DEFAULT '-infinity'
 );
+CREATE INDEX blob_objects_uploader_idx ON blob_objects (uploader);
 
 CREATE TABLE blobs (
   digest bytea PRIMARY KEY CHECK (octet_length(digest) = 32),
@@ -108,6 +111,7 @@ CREATE TABLE circuit_registrations (
   version_digest bytea REFERENCES circuit_versions (digest),
   created_at timestamptz NOT NULL DEFAULT now(),
   finished_at timestamptz,
+  storage_bytes integer NOT NULL GENERATED ALWAYS AS (1024 + octet_length(request::text)) STORED,
   CONSTRAINT circuit_registrations_state_check CHECK (
     (status IN ('pending', 'validating')) = (finished_at IS NULL)
     AND (status = 'validating') = (lease_id IS NOT NULL)
@@ -203,6 +207,7 @@ CREATE TABLE tasks (
   group_key bytea NOT NULL CHECK (octet_length(group_key) = 32),
   -- Size of the ciphertext in task_inputs. It is stored here so that the scheduler reads only this table.
   input_bytes integer NOT NULL DEFAULT 0 CHECK (input_bytes >= 0),
+  storage_bytes integer NOT NULL DEFAULT 0 CHECK (storage_bytes >= 0),
   -- The stored tree version that the input was read from, if any. Not a foreign key: a task can outlive its tree.
   tree_id uuid,
   tree_version bigint CHECK (tree_version >= 0),
@@ -276,6 +281,9 @@ CREATE INDEX tasks_unsuccessful_idx ON tasks (status, created_at, id) WHERE stat
 CREATE INDEX tasks_owner_idx ON tasks (owner, created_at, id);
 CREATE INDEX tasks_owner_status_idx ON tasks (owner, status, created_at, id);
 CREATE INDEX tasks_created_at_idx ON tasks (created_at, id);
+-- Retention reads this index, so that it never passes unfinished tasks or the items of unfinished batches.
+CREATE INDEX tasks_finished_idx ON tasks (coalesce(completed_at, created_at))
+  WHERE batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled');
 CREATE INDEX tasks_request_id_idx ON tasks (request_id);
 -- Lists submissions, together with batches_list_idx.
 CREATE INDEX tasks_single_idx ON tasks (circuit_id, owner, status, created_at, id) WHERE batch_id IS NULL;
@@ -293,9 +301,15 @@ CREATE INDEX tasks_live_tree_idx ON tasks (tree_id, tree_version)
 -- The encrypted private input of each task. A separate table allows erasing the input of an immutable finished task.
 CREATE TABLE task_inputs (
   task_id uuid PRIMARY KEY REFERENCES tasks (id) ON DELETE CASCADE,
+  owner text NOT NULL,
   -- The time at which the task finished, by the database's clock. A trigger on tasks sets it.
   ended_at timestamptz,
-  ciphertext bytea NOT NULL
+  -- NULL once the task has completed.
+  ciphertext bytea,
+  -- The beginning of the input, encrypted separately, if status responses need it: the leaf index of a Merkle task.
+  remainder bytea,
+  storage_bytes integer NOT NULL
+    GENERATED ALWAYS AS (128 + coalesce(octet_length(ciphertext), 0) + coalesce(octet_length(remainder), 0)) STORED
 );
 ALTER TABLE task_inputs ALTER COLUMN ciphertext SET STORAGE EXTERNAL;
 CREATE INDEX task_inputs_ended_at_idx ON task_inputs (ended_at) WHERE ended_at IS NOT NULL;
@@ -350,6 +364,7 @@ CREATE TABLE idempotency_keys (
   task_id uuid REFERENCES tasks (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
   created_at timestamptz(3) NOT NULL DEFAULT now(),
   batch_id uuid REFERENCES batches (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  storage_bytes integer NOT NULL GENERATED ALWAYS AS (384 + 2 * octet_length(key)) STORED,
   PRIMARY KEY (owner, key),
   CONSTRAINT idempotency_keys_target_check CHECK (num_nonnulls(task_id, batch_id) = 1)
 );
@@ -439,10 +454,28 @@ END $$;
 CREATE TRIGGER tasks_inserted AFTER INSERT ON tasks REFERENCING NEW TABLE AS inserted
   FOR EACH STATEMENT EXECUTE FUNCTION zkraft_notify_inserted();
 
--- Starts the retention time of a finished task's input and wakes the task's waiters.
+-- Erases the inputs of the tasks that a statement has completed, and starts the retention time of the remainders and of
+-- the inputs of failed and cancelled tasks. A cached plan must not depend on the size of the table.
+CREATE FUNCTION zkraft_end_inputs() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+  completed uuid[] := ARRAY(SELECT id FROM changed WHERE status = 'completed');
+  unsuccessful uuid[] := ARRAY(SELECT id FROM changed WHERE status IN ('failed', 'cancelled'));
+BEGIN
+  IF completed <> '{}' THEN
+    DELETE FROM task_inputs WHERE task_id = ANY (completed) AND remainder IS NULL;
+    UPDATE task_inputs SET ended_at = now(), ciphertext = NULL WHERE task_id = ANY (completed);
+  END IF;
+  IF unsuccessful <> '{}' THEN
+    UPDATE task_inputs SET ended_at = now() WHERE task_id = ANY (unsuccessful);
+  END IF;
+  RETURN NULL;
+END $$;
+CREATE TRIGGER tasks_end_inputs AFTER UPDATE ON tasks REFERENCING NEW TABLE AS changed
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_end_inputs();
+
+-- Wakes the waiters of a finished task.
 CREATE FUNCTION zkraft_finish_task() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-  UPDATE task_inputs SET ended_at = now() WHERE task_id = NEW.id;
   PERFORM pg_notify('zkraft_task_done', NEW.id::text);
   RETURN NULL;
 END $$;
@@ -490,9 +523,10 @@ CREATE TABLE events (
   batch_id uuid,
   position integer,
   error_code text,
+  storage_bytes integer NOT NULL DEFAULT 320,
   PRIMARY KEY (owner, seq)
 );
-CREATE INDEX events_created_at_idx ON events (created_at);
+CREATE INDEX events_created_at_idx ON events (owner, created_at, seq);
 
 -- Adds an event for each task and batch that a statement has finished. A terminal row cannot be updated, so every
 -- terminal row in "changed" is new. Row triggers run first, so the batches are up to date.
@@ -548,7 +582,7 @@ CREATE INDEX webhooks_owner_idx ON webhooks (owner);
 CREATE TABLE webhook_deliveries (
   id uuid PRIMARY KEY,
   seq bigint GENERATED ALWAYS AS IDENTITY,
-  -- Not a foreign key, so that deleting a webhook is fast. Its deliveries expire like all others.
+  -- Not a foreign key, so that deleting a webhook is fast. Maintenance deletes its deliveries.
   webhook_id uuid NOT NULL,
   owner text NOT NULL,
   body text NOT NULL,
@@ -563,6 +597,7 @@ CREATE TABLE webhook_deliveries (
   -- Set while a gateway makes an attempt.
   lease_expires_at timestamptz(3),
   finished_at timestamptz(3),
+  storage_bytes integer NOT NULL GENERATED ALWAYS AS (1024 + octet_length(body)) STORED,
   CONSTRAINT webhook_deliveries_pending_check CHECK ((status = 'pending') = (next_attempt_at IS NOT NULL))
 );
 CREATE INDEX webhook_deliveries_webhook_idx ON webhook_deliveries (webhook_id, seq);
@@ -591,6 +626,7 @@ CREATE TABLE owner_usage (
   proving_ms bigint NOT NULL,
   PRIMARY KEY (owner, day)
 );
+CREATE INDEX owner_usage_day_idx ON owner_usage (day);
 
 -- API keys and the audit log.
 
@@ -620,7 +656,10 @@ CREATE TABLE audit (
   action text NOT NULL CHECK (action ~ '^[a-z_]{1,32}\.[a-z_]{1,32}$'),
   target text NOT NULL CHECK (char_length(target) BETWEEN 1 AND 256),
   request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
-  detail jsonb NOT NULL DEFAULT '{}' CHECK (jsonb_typeof(detail) = 'object' AND octet_length(detail::text) <= 4096)
+  detail jsonb NOT NULL DEFAULT '{}' CHECK (jsonb_typeof(detail) = 'object' AND octet_length(detail::text) <= 4096),
+  -- The row counts against the quota of the owner that has the actor's name.
+  owner text NOT NULL GENERATED ALWAYS AS (actor) STORED,
+  storage_bytes integer NOT NULL GENERATED ALWAYS AS (greatest(512, 384 + octet_length(detail::text))) STORED
 );
 CREATE INDEX audit_target_idx ON audit (target, id);
 CREATE INDEX audit_request_id_idx ON audit (request_id, id);
@@ -648,6 +687,8 @@ CREATE TABLE trees (
   version bigint NOT NULL DEFAULT 0,
   oldest_version bigint NOT NULL DEFAULT 0,
   storage_bytes bigint NOT NULL CHECK (storage_bytes >= 0),
+  -- What removals of leaves have added beyond the owner's quota, less what pruning has freed since.
+  reserve_bytes bigint NOT NULL DEFAULT 0 CHECK (reserve_bytes >= 0),
   -- Keyed hash of the owner and the idempotency key of the request that created the tree.
   creation_key_hash bytea UNIQUE,
   created_at timestamptz(3) NOT NULL DEFAULT now(),
@@ -724,3 +765,62 @@ CREATE TABLE tree_lookup (
   PRIMARY KEY (tree_id, bucket, segment)
 );
 ALTER TABLE tree_lookup ALTER COLUMN entries SET STORAGE EXTERNAL;
+
+-- The bytes of each owner's tasks and logs, for the storage quota: the sums of the storage_bytes columns of the tables
+-- below. A constant in such a column stands for the rest of the row and its index entries. An owner's totals are spread
+-- over several rows, so a row's values can be negative.
+CREATE TABLE owner_storage (
+  owner text NOT NULL,
+  slot bigint GENERATED ALWAYS AS IDENTITY,
+  task_bytes bigint NOT NULL,
+  log_bytes bigint NOT NULL,
+  PRIMARY KEY (owner, slot)
+);
+
+-- Adds to a row that no other transaction has locked, or else to a new row. Counting therefore never waits: it cannot
+-- deadlock, and a stalled gateway cannot block the projection. An owner has as many rows as it had concurrent writers.
+CREATE FUNCTION zkraft_add_storage(who text, is_log boolean, bytes bigint) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  of_tasks bigint := CASE WHEN is_log THEN 0 ELSE bytes END;
+BEGIN
+  UPDATE owner_storage SET task_bytes = task_bytes + of_tasks, log_bytes = log_bytes + bytes - of_tasks
+  WHERE owner = who AND slot = (SELECT slot FROM owner_storage WHERE owner = who LIMIT 1 FOR UPDATE SKIP LOCKED);
+  IF NOT FOUND THEN
+    INSERT INTO owner_storage (owner, task_bytes, log_bytes) VALUES (who, of_tasks, bytes - of_tasks);
+  END IF;
+END $$;
+
+-- Counts the rows of one statement, with one update for each owner. The argument is "task" or "log".
+CREATE FUNCTION zkraft_count_storage() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE
+  is_log boolean := TG_ARGV[0] = 'log';
+BEGIN
+  IF TG_OP = 'INSERT' THEN
+    PERFORM zkraft_add_storage(owner, is_log, sum(storage_bytes)) FROM added GROUP BY owner;
+  ELSIF TG_OP = 'DELETE' THEN
+    PERFORM zkraft_add_storage(owner, is_log, -sum(storage_bytes)) FROM removed GROUP BY owner;
+  ELSE
+    PERFORM zkraft_add_storage(owner, is_log, sum(bytes))
+    FROM (SELECT owner, storage_bytes AS bytes FROM added UNION ALL SELECT owner, -storage_bytes FROM removed) AS changes
+    GROUP BY owner HAVING sum(bytes) <> 0;
+  END IF;
+  RETURN NULL;
+END $$;
+
+DO $$
+DECLARE
+  counted record;
+BEGIN
+  FOR counted IN SELECT * FROM (VALUES
+    ('tasks', 'task'), ('task_inputs', 'task'), ('idempotency_keys', 'task'),
+    ('audit', 'log'), ('events', 'log'), ('webhook_deliveries', 'log'), ('circuit_registrations', 'log')
+  ) AS tables (name, kind) LOOP
+    EXECUTE format('CREATE TRIGGER %1$s_count_inserted AFTER INSERT ON %1$I REFERENCING NEW TABLE AS added
+      FOR EACH STATEMENT EXECUTE FUNCTION zkraft_count_storage(%2$L)', counted.name, counted.kind);
+    EXECUTE format('CREATE TRIGGER %1$s_count_deleted AFTER DELETE ON %1$I REFERENCING OLD TABLE AS removed
+      FOR EACH STATEMENT EXECUTE FUNCTION zkraft_count_storage(%2$L)', counted.name, counted.kind);
+  END LOOP;
+END $$;
+-- Only an input's size can change.
+CREATE TRIGGER task_inputs_count_updated AFTER UPDATE ON task_inputs REFERENCING OLD TABLE AS removed NEW TABLE AS added
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_count_storage('task');

@@ -1,0 +1,89 @@
+/**
+ * The storage quota: one limit on the bytes of an owner's trees, files, tasks and logs. See "Storage quota" in
+ * docs/design/store.md.
+ *
+ * Trees and files are measured from their rows. Tasks and logs have too many rows for that, so triggers keep their
+ * totals in `owner_storage`, from the `storage_bytes` column of each row.
+ */
+import { ZkraftError } from '../common/index.ts';
+import type { Row, Run } from './database.ts';
+import type { NewBatchItem, Submission } from './tasks/submission-types.ts';
+
+/** The bytes that count against an owner's quota. */
+export interface StorageUsage {
+  /** Includes deleted trees until their rows have been removed. */
+  readonly treeBytes: number;
+  /** Uploads and circuit files, including deleted uploads until their content has been removed. */
+  readonly fileBytes: number;
+  /** Tasks with their results, inputs and idempotency keys. */
+  readonly taskBytes: number;
+  /** Audit rows, events, webhook deliveries and circuit registrations. */
+  readonly logBytes: number;
+}
+
+/** A task's row with its proof, its event history and their index entries, without the parts whose size varies. */
+const TASK_BYTES = 3_072;
+/** The bytes of an audit row, as in the schema. */
+export const AUDIT_BYTES = 512;
+/** What the row of an input adds to the input: 128 bytes as in the schema, the encryption and a remainder. */
+export const INPUT_OVERHEAD_BYTES = 128 + 48 + 80;
+
+/** Returns a task's `storage_bytes`. They include the result, so that completing a task cannot exceed the quota. */
+export const taskRowBytes = (
+  { payload, link }: Omit<NewBatchItem, 'input'>,
+  { resultBytes = 0 }: Pick<Submission, 'resultBytes'>,
+): number =>
+  TASK_BYTES + resultBytes + JSON.stringify(payload).length + (link === undefined ? 0 : JSON.stringify(link).length);
+
+/** Returns the bytes that storing these tasks adds at most, without an idempotency key. */
+export const submissionBytes = (items: readonly NewBatchItem[], submission: Pick<Submission, 'resultBytes'>): number =>
+  items.reduce(
+    (sum, item) => sum + taskRowBytes(item, submission) + INPUT_OVERHEAD_BYTES + item.input.length,
+    AUDIT_BYTES,
+  );
+
+/** A condition on `blob_objects o`: neither a blob nor an upload uses the object. */
+export const IS_UNUSED_OBJECT =
+  'NOT EXISTS (SELECT FROM blobs WHERE object_id = o.id) AND NOT EXISTS (SELECT FROM uploads WHERE id = o.id)';
+
+/** Builds a query for the digest and size of each file of an owner. Identical files appear once. */
+const ownerFiles = (owner: string): string => `
+  SELECT digest, bytes FROM uploads JOIN blob_objects USING (id) WHERE uploads.owner = ${owner}
+  UNION SELECT b.digest, o.bytes FROM circuit_versions v
+    JOIN circuit_files f ON f.version_digest = v.digest
+    JOIN blobs b ON b.digest = f.blob_digest JOIN blob_objects o ON o.id = b.object_id
+    WHERE v.owner = ${owner} AND NOT b.permanent
+  UNION SELECT uuid_send(id), bytes FROM blob_objects o WHERE o.uploader = ${owner} AND ${IS_UNUSED_OBJECT}`;
+
+/** Builds a query for the one row that `storageOf` converts. `owner` is an SQL expression. */
+export const storageQuery = (owner: string): string => `
+  SELECT sum(task_bytes) AS task_bytes, sum(log_bytes) AS log_bytes,
+    (SELECT sum(storage_bytes) FROM trees WHERE trees.owner = ${owner}) AS tree_bytes,
+    (SELECT sum(bytes) FROM (${ownerFiles(owner)}) AS files) AS file_bytes
+  FROM owner_storage WHERE owner_storage.owner = ${owner}`;
+
+/** Converts sums, which are NULL if there are no rows. */
+export const storageOf = (row: Row): StorageUsage => ({
+  treeBytes: Number(row.tree_bytes),
+  fileBytes: Number(row.file_bytes),
+  taskBytes: Number(row.task_bytes),
+  logBytes: Number(row.log_bytes),
+});
+
+/** Returns the bytes that count against the owner's quota, including those that the caller's transaction has added. */
+export async function storedBytes(run: Run, owner: string): Promise<number> {
+  const [row] = await run(storageQuery('$1'), [owner]);
+  return Object.values(storageOf(row as Row)).reduce((sum, bytes) => sum + bytes);
+}
+
+/** Serializes an owner's exact quota checks until the transaction ends. Take this lock after any tree lock. */
+export const lockStorage = (run: Run, owner: string) =>
+  run(`SELECT pg_advisory_xact_lock(hashtext('zkraft storage quota'), hashtext($1))`, [owner]);
+
+/** Creates the error for a request after which an owner would store `bytes` bytes. */
+export const storageQuotaExceeded = (bytes: number, bytesMax: number): ZkraftError =>
+  new ZkraftError(
+    'storage_quota_exceeded',
+    `your data would use at least ${bytes} bytes, and the limit is ${bytesMax} (server.storage_bytes_max); ` +
+      'zkraft status shows what uses the space. Delete finished tasks, trees, uploads or circuits, or wait for old data to expire',
+  );
