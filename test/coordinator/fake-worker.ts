@@ -98,8 +98,8 @@ export class FakeWorker {
   }
 
   /** Registers the worker, opens its task stream and starts heartbeats. */
-  async join(slots = 2, heartbeatMs = 50, chunkMax = 0): Promise<this> {
-    await this.register({ slots, chunkMax });
+  async join(slots = 2, heartbeatMs = 50, chunkMax = 0, taskKinds = ['merkle']): Promise<this> {
+    await this.register({ slots, chunkMax, taskKinds });
     this.receive();
     this.#startHeartbeats(heartbeatMs);
     return this;

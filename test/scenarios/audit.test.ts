@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { COMPONENT_NAMES, COORDINATORS } from '../support/network/components.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
-import { auditRecords, type EventRecord, type TaskRecord } from './audit.ts';
+import { auditRecords, auditWorkers, type EventRecord, type Expectation, type TaskRecord } from './audit.ts';
+import { coverageGaps } from './chaos-report.ts';
 import { FAULT_CYCLE_LENGTH, FAULT_KINDS, planFaults } from './fault-plan.ts';
 import { auditNotifications, type Received } from './notification-audit.ts';
 import { makeRequests } from './task-load.ts';
@@ -21,7 +22,7 @@ const history = [
 const violationsWith = (overrides: {
   tasks?: TaskRecord[];
   history?: EventRecord[];
-  submissions?: typeof submissions;
+  submissions?: Expectation[];
 }): string =>
   [...auditRecords(overrides.tasks ?? tasks, overrides.history ?? history, overrides.submissions ?? submissions)].join(
     '\n',
@@ -56,12 +57,15 @@ describe('scenario audit', () => {
     const events = ['a', 'b'];
     const webhook = [request('b'), request('a'), request('b')];
     const audit = (overrides: Partial<Received>): string =>
-      [...auditNotifications(events, { eventSource: events, sdk: events, webhook, ...overrides })].join('\n');
+      [...auditNotifications(events, { eventSource: events, sdk: events, replay: events, webhook, ...overrides })].join(
+        '\n',
+      );
     assert.equal(audit({}), '');
     assert.match(audit({ eventSource: ['a'] }), /EventSource received b 0 times/);
     assert.match(audit({ sdk: ['a', 'a', 'b'] }), /stream received a 2 times/);
     assert.match(audit({ sdk: ['a', 'b', 'c'] }), /c, which did not happen/);
     assert.match(audit({ sdk: ['b', 'a'] }), /streams differ/);
+    assert.match(audit({ replay: ['a'] }), /changed when it was read again/);
     assert.match(audit({ webhook: [request('a')] }), /webhook received b 0 times/);
     assert.match(audit({ webhook: [...webhook, request('a', 'other')] }), /webhook received a 2 times/);
     assert.match(audit({ webhook: [...webhook, request('a', 'a', false)] }), /invalid signature/);
@@ -72,20 +76,56 @@ describe('scenario audit', () => {
   });
 
   it('the scenario audit detects a duplicate completion, a missing completion and an event after completion', () => {
-    assert.match(
-      violationsWith({ history: [...history, event('task-0', 'completed')] }),
-      /task-0 was completed 2 times/,
-    );
-    assert.match(violationsWith({ history: history.filter(({ kind }) => kind !== 'completed') }), /completed 0 times/);
+    assert.match(violationsWith({ history: [...history, event('task-0', 'completed')] }), /task-0 ended 2 times/);
+    assert.match(violationsWith({ history: history.filter(({ kind }) => kind !== 'completed') }), /ended 0 times/);
     assert.match(
       violationsWith({ history: [...history, event('task-0', 'retry_scheduled')] }),
-      /last event of task task-0 is not a completion/,
+      /task-0 is completed, but its last event is retry_scheduled/,
     );
   });
 
   it('the scenario audit detects a failed task', () => {
     const failed = { id: 'task-0', status: 'failed', attempt: 1, error_code: 'attempts_exhausted' };
     assert.match(violationsWith({ tasks: [failed, ...tasks.slice(1)] }), /task-0 is failed \(attempts_exhausted\)/);
+  });
+
+  it('the scenario audit accepts an expected failure or cancellation, and detects an invalid task that completed or has another error', () => {
+    const audit = (status: string, code: string | null, kinds: string[], outcome: string): string =>
+      violationsWith({
+        tasks: [{ id: 'task', status, attempt: 1, error_code: code }],
+        history: ['assigned', ...kinds, status].map((kind) => event('task', kind)),
+        submissions: [{ taskIds: new Set(['task']), outcomes: [outcome] }],
+      });
+    assert.equal(audit('failed', 'invalid_input', [], 'invalid_input'), '');
+    assert.equal(audit('cancelled', 'task_cancelled', [], 'cancelled'), '');
+    assert.equal(audit('cancelled', 'task_cancelled', ['retry_scheduled'], 'cancelled'), '');
+    assert.match(audit('completed', null, [], 'invalid_input'), /is completed .* expected invalid_input/);
+    assert.match(audit('failed', 'attempts_exhausted', [], 'invalid_input'), /is failed .* expected invalid_input/);
+    assert.match(audit('cancelled', 'task_cancelled', [], 'completed'), /is cancelled .* expected completed/);
+    assert.match(audit('cancelled', 'task_cancelled', ['completed'], 'cancelled'), /ended 2 times/);
+  });
+
+  it('the worker audit detects an honest worker that is blocked, missing or blamed, and ignores other workers', () => {
+    const active = { worker_id: 'worker-1', state: 'active', unschedulable_reason: null, bad_proofs: 0 } as const;
+    const hostile = { ...active, worker_id: 'hostile', state: 'quarantined', bad_proofs: 3 } as const;
+    const audit = (second: Partial<Parameters<typeof auditWorkers>[0][number]>): string =>
+      [...auditWorkers([active, hostile, { ...active, worker_id: 'worker-2', ...second }])].join('\n');
+    assert.equal(audit({}), '');
+    assert.equal(audit({ state: 'quarantined' }), 'worker-2 is quarantined');
+    assert.equal(audit({ unschedulable_reason: 'paused' }), 'worker-2 receives no tasks: paused');
+    assert.equal(audit({ bad_proofs: 1 }), 'worker-2 is blamed for 1 invalid proofs');
+    assert.equal(audit({ worker_id: 'other' }), 'worker-2 is unknown');
+  });
+
+  it('a chaos run is inconclusive if it injected every fault but an attack never happened, or if workers were idle', () => {
+    const workloads = new Map([['hostile worker', { counts: { stalls: 0, rejections: 1 }, remarks: { releases: 0 } }]]);
+    const gaps = (faults: number, inFlight: number): string[] => {
+      const injections = planFaults(new SeededRandom(1), faults).map((fault) => ({ fault, inFlight, recoveryMs: 0 }));
+      return coverageGaps({ injections, workloads });
+    };
+    assert.deepEqual(gaps(FAULT_CYCLE_LENGTH, 1), ['hostile worker: 0 stalls']);
+    assert.deepEqual(gaps(3, 1), []);
+    assert.deepEqual(gaps(3, 0), ['only 0 of 3 faults had proofs in flight']);
   });
 
   it('the scenario audit detects an attempt count that disagrees with the event history', () => {

@@ -4,17 +4,31 @@
  * Verification is independent of zkraft's prover. Roots are computed with circomlibjs, and snarkjs verifies the proofs
  * with the key that the gateway serves. Completions are counted in the task event history.
  */
-import { type Client, createClient } from '../../src/client/index.ts';
+import { type Client, type ClusterWorker, createClient } from '../../src/client/index.ts';
 import { naiveLevels, oraclePoseidon } from '../support/merkle-circuits.ts';
+import { WORKERS } from '../support/network/components.ts';
 import type { Network } from '../support/network/network.ts';
 import { loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
-import type { Request, Submission } from './task-load.ts';
+import type { Submission } from './task-load.ts';
+
+/** What a client expects of one request, or of one item of a batch. */
+export interface Expectation {
+  /** All task IDs that the gateway returned for the request. */
+  readonly taskIds: ReadonlySet<string>;
+  /** The allowed outcomes: `completed`, `cancelled` or the error code of a failure. Default: `completed`. */
+  readonly outcomes?: readonly string[];
+  /** The statement that a proof must satisfy, unless the caller verifies the proof itself. */
+  readonly statement?: { readonly circuitId: string; readonly signals: readonly bigint[] };
+}
 
 export interface Audit {
   readonly completed: number;
+  readonly failed: number;
+  readonly cancelled: number;
   readonly verified: number;
   /** Retry counts across all tasks, by error code. */
   readonly retries: Readonly<Record<string, number>>;
+  readonly attempts: number;
   readonly attemptsMax: number;
   /** One message per violated guarantee. */
   readonly violations: readonly string[];
@@ -44,63 +58,67 @@ export async function loadOracles(): Promise<void> {
   await (await loadSnarkjs()).curves.getCurveFromName('bn128');
 }
 
-/** `otherTaskIds` are further accepted tasks, whose proofs the caller verifies. */
-export async function auditScenario(
-  network: Network,
-  submissions: readonly Submission[],
-  otherTaskIds: readonly string[] = [],
-): Promise<Audit> {
-  const { tasks, events } = await readRecord(network);
-  const others = otherTaskIds.map((id) => ({ taskIds: new Set([id]) }));
-  const violations = [...auditRecords(tasks, events, [...submissions, ...others])];
-  const retries: Record<string, number> = {};
-  for (const { kind, code } of events) {
-    if (kind === 'retry_scheduled') retries[code ?? 'none'] = (retries[code ?? 'none'] ?? 0) + 1;
-  }
+export async function auditScenario(network: Network, submissions: readonly Submission[]): Promise<Audit> {
+  const tasks = await auditTasks(network, submissions);
   const proofs = await verifyProofs(network.gatewayUrl, submissions);
-  return {
-    completed: tasks.filter(({ status }) => status === 'completed').length,
-    verified: proofs.verified,
-    retries,
-    attemptsMax: Math.max(0, ...tasks.map(({ attempt }) => attempt)),
-    violations: [...violations, ...proofs.violations],
-  };
+  return { ...tasks, verified: proofs.verified, violations: [...tasks.violations, ...proofs.violations] };
 }
 
 /** Audits the database without verifying proofs, and returns the violations. */
 export async function auditDatabase(
   network: Network,
-  submissions: readonly Pick<Submission, 'taskIds'>[],
-): Promise<string[]> {
-  const { tasks, events } = await readRecord(network);
-  return [...auditRecords(tasks, events, submissions)];
+  expectations: readonly Expectation[],
+): Promise<readonly string[]> {
+  return (await auditTasks(network, expectations)).violations;
 }
 
-async function readRecord(network: Network) {
-  const tasks = await network.query<TaskRecord>('SELECT id, status, attempt, error_code FROM tasks');
+/** Audits and counts the tasks in the database, except those of `ignoredOwners`. Retries are counted for all owners. */
+export async function auditTasks(
+  network: Network,
+  expectations: readonly Expectation[],
+  ignoredOwners: readonly string[] = [],
+): Promise<Omit<Audit, 'verified'>> {
+  const tasks = await network.query<TaskRecord>(
+    'SELECT id, status, attempt, error_code FROM tasks WHERE owner <> ALL($1)',
+    [ignoredOwners],
+  );
   const events = await network.query<EventRecord>(
     'SELECT task_id, kind, attempt, code FROM task_events ORDER BY generation, log_index, kind',
   );
-  return { tasks, events };
+  const retries: Record<string, number> = {};
+  for (const { kind, code } of events) {
+    if (kind === 'retry_scheduled') retries[code ?? 'none'] = (retries[code ?? 'none'] ?? 0) + 1;
+  }
+  const count = (status: string): number => tasks.filter((task) => task.status === status).length;
+  return {
+    completed: count('completed'),
+    failed: count('failed'),
+    cancelled: count('cancelled'),
+    retries,
+    attempts: events.filter(({ kind }) => kind === 'assigned').length,
+    attemptsMax: Math.max(0, ...tasks.map(({ attempt }) => attempt)),
+    violations: [...auditRecords(tasks, events, expectations)],
+  };
 }
 
 /**
  * Yields a message for each of these violations:
  * - A request was never accepted, became several tasks, or shares its task with another request.
  * - An accepted task is missing, or a task exists that no request created.
- * - A task was not completed exactly once, or its last event is not the completion.
+ * - A task has an outcome that is not allowed: a valid task failed, for example, or an invalid one completed.
+ * - A task did not end exactly once, or its last event is not its outcome.
  * - A task's attempt count disagrees with its event history.
  */
 export function* auditRecords(
   tasks: readonly TaskRecord[],
   events: readonly EventRecord[],
-  submissions: readonly Pick<Submission, 'taskIds'>[],
+  expectations: readonly Expectation[],
 ): Generator<string> {
   const byId = new Map(tasks.map((task) => [task.id, task]));
   const histories = new Map<string, EventRecord[]>(tasks.map(({ id }) => [id, []]));
   for (const event of events) histories.get(event.task_id)?.push(event);
   const accepted = new Set<string>();
-  for (const [number, { taskIds }] of submissions.entries()) {
+  for (const [number, { taskIds, outcomes = ['completed'] }] of expectations.entries()) {
     const [id, ...others] = taskIds;
     if (id === undefined) {
       yield `request ${number} was never accepted`;
@@ -111,46 +129,61 @@ export function* auditRecords(
     accepted.add(id);
     const task = byId.get(id);
     if (task === undefined) yield `task ${id} was accepted and is lost`;
-    else yield* auditTask(task, histories.get(id) ?? []);
+    else yield* auditTask(task, histories.get(id) ?? [], outcomes);
   }
   for (const { id } of tasks) if (!accepted.has(id)) yield `task ${id} was never submitted`;
 }
 
-function* auditTask(task: TaskRecord, history: readonly EventRecord[]): Generator<string> {
-  const { id, status, attempt } = task;
-  const count = (kind: string): number => history.filter((event) => event.kind === kind).length;
-  if (status !== 'completed')
-    yield `task ${id} is ${status} (${task.error_code ?? 'no code'}) after ${attempt} attempts`;
-  if (count('completed') !== 1) yield `task ${id} was completed ${count('completed')} times`;
-  if (history.at(-1)?.kind !== 'completed')
-    yield `the last event of task ${id} is not a completion: ${history.at(-1)?.kind}`;
+function* auditTask(task: TaskRecord, history: readonly EventRecord[], outcomes: readonly string[]): Generator<string> {
+  const { id, status, attempt, error_code: code } = task;
+  const count = (...kinds: string[]): number => history.filter(({ kind }) => kinds.includes(kind)).length;
+  if (!outcomes.includes(status === 'failed' ? (code ?? '') : status))
+    yield `task ${id} is ${status} (${code ?? 'no code'}) after ${attempt} attempts; expected ${outcomes.join(' or ')}`;
+  const endings = count('completed', 'failed', 'cancelled');
+  if (endings !== 1) yield `task ${id} ended ${endings} times`;
+  if (history.at(-1)?.kind !== status) yield `task ${id} is ${status}, but its last event is ${history.at(-1)?.kind}`;
   if (count('assigned') !== attempt)
     yield `task ${id} counts ${attempt} attempts, but its event history has ${count('assigned')}`;
-  if (count('retry_scheduled') !== attempt - 1) {
-    yield `task ${id} took ${attempt} attempts, and was sent back to the queue ${count('retry_scheduled')} times`;
+  const retries = count('retry_scheduled');
+  // A task can be cancelled while it is in the queue.
+  if (retries !== attempt - 1 && !(status === 'cancelled' && retries === attempt))
+    yield `task ${id} took ${attempt} attempts, and was sent back to the queue ${retries} times`;
+}
+
+/** Yields a message for each of the network's own workers that cannot receive tasks or was blamed for a proof. */
+export function* auditWorkers(
+  workers: readonly Pick<ClusterWorker, 'worker_id' | 'state' | 'unschedulable_reason' | 'bad_proofs'>[],
+): Generator<string> {
+  for (const id of WORKERS) {
+    const worker = workers.find(({ worker_id: workerId }) => workerId === id);
+    if (worker?.state !== 'active') yield `${id} is ${worker?.state ?? 'unknown'}`;
+    else if (worker.unschedulable_reason !== null) yield `${id} receives no tasks: ${worker.unschedulable_reason}`;
+    if (worker?.bad_proofs) yield `${id} is blamed for ${worker.bad_proofs} invalid proofs`;
   }
 }
 
-/** Fetches each submission's proof from the gateway and verifies it with snarkjs against the requested statement. */
-export async function verifyProofs(
-  url: string,
-  submissions: readonly Submission[],
-): Promise<{ readonly verified: number; readonly violations: readonly string[] }> {
-  const client = createClient({ url });
-  const rootOf = await rootOracle();
+type Verification = Pick<Audit, 'verified' | 'violations'>;
+
+/** Verifies the proof of each submission against the requested statement. */
+export async function verifyProofs(url: string, submissions: readonly Submission[]): Promise<Verification> {
+  return await verifyStatements(createClient({ url }), await expectationsOf(submissions));
+}
+
+/** Fetches the proof of each expectation that has a statement, and verifies it with snarkjs. */
+export async function verifyStatements(client: Client, expectations: readonly Expectation[]): Promise<Verification> {
   const keys = new Map<string, Awaited<ReturnType<Client['verificationKey']>>>();
   const violations: string[] = [];
   let verified = 0;
-  for (const { request, taskIds } of submissions) {
+  for (const { taskIds, statement } of expectations) {
     const [id] = taskIds;
-    if (id === undefined) continue;
+    if (id === undefined || statement === undefined) continue;
     const { status, proof, public_signals: publicSignals, circuit_id: circuitId } = await client.getTask(id);
     if (proof === undefined || publicSignals === undefined) {
       violations.push(`task ${id} is ${status} and has no proof`);
       continue;
     }
-    const expected = [String(rootOf(request)), String(request.external_hash)];
-    if (circuitId !== `merkle-${request.depth}`) violations.push(`task ${id} was proved with ${circuitId}`);
+    const expected = statement.signals.map(String);
+    if (circuitId !== statement.circuitId) violations.push(`task ${id} was proved with ${circuitId}`);
     if (publicSignals.join() !== expected.join())
       violations.push(`task ${id} proves ${publicSignals.join()}, not ${expected}`);
     const key = keys.get(circuitId) ?? (await client.verificationKey(circuitId));
@@ -161,14 +194,14 @@ export async function verifyProofs(
   return { verified, violations };
 }
 
-/** Returns a function that computes Merkle roots with circomlibjs and caches them by tree. */
-async function rootOracle(): Promise<(request: Request) => bigint> {
+/** Derives the statement of each submission, with a root that circomlibjs computes. */
+export async function expectationsOf(submissions: readonly Submission[]): Promise<Expectation[]> {
   const hash = await oraclePoseidon();
   const roots = new Map<readonly bigint[], bigint>();
-  return ({ leaves, depth }) => {
-    const known = roots.get(leaves) ?? naiveLevels(hash, leaves, depth).at(-1)?.[0];
-    if (known === undefined) throw new Error('the oracle found no root');
-    roots.set(leaves, known);
-    return known;
-  };
+  return submissions.map(({ taskIds, request: { leaves, depth, external_hash: externalHash } }) => {
+    const root = roots.get(leaves) ?? naiveLevels(hash, leaves, depth).at(-1)?.[0];
+    if (root === undefined) throw new Error('the oracle found no root');
+    roots.set(leaves, root);
+    return { taskIds, statement: { circuitId: `merkle-${depth}`, signals: [root, externalHash] } };
+  });
 }

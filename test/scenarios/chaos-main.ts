@@ -10,7 +10,7 @@ import yargs from 'yargs';
 import { ensurePostgres } from '../../scripts/setup/postgres.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { runChaos } from './chaos.ts';
-import { reportLines, summaryLine, withProofsInFlight } from './chaos-report.ts';
+import { coverageGaps, reportLines, summaryLine } from './chaos-report.ts';
 
 const SEED_BELOW = 1_000_000_000;
 const FAULTS_PER_MINUTE_MAX = 30;
@@ -77,14 +77,9 @@ try {
   const { signal } = interrupt;
   const result = await runChaos({ tasks, faults, injectForMs, seed, report, timeoutMs, keep: values.keep, signal });
   process.stdout.write(`\n${reportLines(result).join('\n')}\n`);
-  const inFlight = withProofsInFlight(result.injections);
-  const enough = inFlight * 3 >= result.injections.length * 2;
-  if (!enough)
-    process.stdout.write(
-      `inconclusive: only ${inFlight} of ${result.injections.length} faults occurred with proofs in flight\n`,
-    );
   process.stdout.write(`${summaryLine(result)}\n`);
-  process.exitCode = result.audit.violations.length + result.loggedErrors.length === 0 && enough ? 0 : 1;
+  process.exitCode =
+    result.audit.violations.length + result.loggedErrors.length + coverageGaps(result).length === 0 ? 0 : 1;
 } catch (error) {
   process.stderr.write(`${interrupt.signal.aborted ? 'Interrupted.' : (error as Error).stack}\n`);
   process.exitCode = interrupt.signal.aborted ? 130 : 1;

@@ -3,11 +3,17 @@
  * relies on the SDK's retries, so a step that a fault interrupts must still take effect exactly once.
  */
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { BatchResult, Client, LeafUpdate, Tree } from '../../src/client/index.ts';
-import type { areaCircuit } from '../support/area-circuit.ts';
+import { type ErrorCode, ZkraftError } from '../../src/common/index.ts';
+import { BENIGN_INPUT, type hostileCircuit } from '../support/hostile-calculators.ts';
+import { DEPTH } from '../support/network/network.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
-import { snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { type Audit, type Expectation, expectationsOf } from './audit.ts';
+import type { Clients, Owner } from './chaos-clients.ts';
+import { pick } from './fault-plan.ts';
+import type { Submission } from './task-load.ts';
 import { auditTransitions, TransitionLoad, type TransitionRecord } from './transition-load.ts';
 
 export interface Workload {
@@ -18,15 +24,17 @@ export interface Workload {
   /** Checks the results after the last step, when all tasks have finished. */
   audit(): Promise<WorkloadAudit>;
   /** Further checks that block the event loop, and therefore run after the network has stopped. */
-  auditAfterStop?(): Promise<Pick<WorkloadAudit, 'verified' | 'violations'>>;
+  auditAfterStop?(): Promise<Pick<Audit, 'verified' | 'violations'>>;
 }
 
 export interface WorkloadAudit {
-  readonly summary: string;
-  /** IDs of all tasks and batch items that the workload created. */
-  readonly taskIds: readonly string[];
-  readonly verified: number;
-  readonly violations: readonly string[];
+  /** How often each thing happened. A count of zero makes a run inconclusive. */
+  readonly counts: Readonly<Record<string, number>>;
+  /** Further counts, which may be zero. */
+  readonly remarks?: Readonly<Record<string, number>>;
+  /** One entry for each task and batch item that the workload created. */
+  readonly expectations?: readonly Expectation[];
+  readonly violations?: readonly string[];
 }
 
 const WAIT = { timeoutMs: 20 * 60_000 };
@@ -41,25 +49,22 @@ export const TRANSITION_CIRCUITS = ['merkle-append-4-4', 'merkle-update-4-2'];
 /** A transition tree is soon full, so the workload starts a new one after this many changes. */
 const CHANGES_PER_TREE = 24;
 
-/** A result together with the statement and the key that it must satisfy. */
-interface Claim {
-  readonly result: Pick<BatchResult, 'task_id' | 'proof'>;
-  readonly signals: readonly unknown[];
-  readonly key: unknown;
-}
+const POLL_MS = 100;
+const RACE_DELAY_MS_MAX = 3_000;
+/** Time for which a gateway may still accept a revoked key from its cache. */
+const KEY_CACHE_MS = 2_000;
+/** Number of latest acknowledgements that count as recent. A failover would lose these first. */
+const RECENT = 30;
+const REREADERS = 8;
 
-async function verifyClaims(claims: readonly Claim[]): Promise<Omit<WorkloadAudit, 'summary'>> {
-  const violations: string[] = [];
-  for (const { result, signals, key } of claims) {
-    if (result.proof && (await snarkjsVerify(key as never, signals.map(String), result.proof as never))) continue;
-    violations.push(`task ${result.task_id} has no valid proof of ${signals}`);
-  }
-  return {
-    taskIds: claims.map(({ result }) => result.task_id),
-    verified: claims.length - violations.length,
-    violations,
+/** Returns a rejection handler that ignores errors with the given codes. */
+export const ignoring =
+  (...codes: ErrorCode[]) =>
+  (error: unknown): undefined => {
+    if (!codes.includes(ZkraftError.from(error).code)) throw error;
   };
-}
+
+const idOf = (task: { readonly task_id: string } | undefined) => new Set(task === undefined ? [] : [task.task_id]);
 
 async function resultsOf(client: Client, batchId: string): Promise<BatchResult[]> {
   const results: BatchResult[] = [];
@@ -74,7 +79,7 @@ async function resultsOf(client: Client, batchId: string): Promise<BatchResult[]
 export async function treeWorkloads(client: Client, random: SeededRandom): Promise<Workload[]> {
   const { tree_id: treeId } = await client.createTree({ depth: TREE_DEPTH });
   const changes: { readonly leaves: bigint[]; readonly updates: LeafUpdate[]; readonly response: Tree }[] = [];
-  const proofs: { readonly result: BatchResult; readonly version: number; readonly externalHash: bigint }[] = [];
+  const proofs: { readonly taskIds: Set<string>; readonly version: number; readonly externalHash: bigint }[] = [];
   const leaf = (): bigint => 1n + random.bigintBelow(LEAF_BELOW);
   let size = 0;
   let repeated = 0;
@@ -104,7 +109,7 @@ export async function treeWorkloads(client: Client, random: SeededRandom): Promi
     );
     proofs.push(
       ...items.map(({ external_hash: externalHash }, i) => ({
-        result: results[i] as BatchResult,
+        taskIds: idOf(results[i]),
         version,
         externalHash,
       })),
@@ -129,59 +134,194 @@ export async function treeWorkloads(client: Client, random: SeededRandom): Promi
     const stored: string[] = [];
     for await (const page of client.treeLeaves(treeId)) stored.push(...page);
     if (stored.join() !== reference.leaves.join()) violations.push('the stored tree has the wrong leaves');
-    const summary = `${changes.length} versions compared, ${repeated} deliberate duplicates`;
-    return { summary, taskIds: [], verified: 0, violations };
+    return { counts: { 'versions compared': changes.length, 'deliberate duplicates': repeated }, violations };
   };
-  const auditProofs = async (): Promise<WorkloadAudit> => {
-    const key = await client.verificationKey(`merkle-${TREE_DEPTH}`);
-    const audit = await verifyClaims(
-      proofs.map(({ result, version, externalHash }) => ({ result, key, signals: [roots.get(version), externalHash] })),
-    );
-    return { ...audit, summary: `${proofs.length} batch items` };
-  };
+  const auditProofs = async (): Promise<WorkloadAudit> => ({
+    counts: { 'batch items': proofs.length },
+    expectations: proofs.map(({ taskIds, version, externalHash }) => ({
+      taskIds,
+      statement: { circuitId: `merkle-${TREE_DEPTH}`, signals: [roots.get(version) ?? 0n, externalHash] },
+    })),
+  });
   return [
     { name: 'tree changes', pauseMs: 400, step: change, audit: auditChanges },
     { name: 'stored tree proofs', pauseMs: 3_000, step: prove, audit: auditProofs },
   ];
 }
 
-/** Registers a circuit under new IDs, and proves single inputs and batches with the latest one. */
+/**
+ * Registers a circuit for `out = a * b` under new IDs, and proves single inputs and batches with the latest one. Some
+ * inputs violate a constraint, and some have a wrong expected output.
+ */
 export function circuitWorkload(
   client: Client,
   random: SeededRandom,
-  { zkey, wasm, verificationKey: key }: Awaited<ReturnType<typeof areaCircuit>>,
+  { zkey, wasm }: Awaited<ReturnType<typeof hostileCircuit>>,
 ): Workload {
   const circuitIds: string[] = [];
-  const claims: Claim[] = [];
+  const expectations: Expectation[] = [];
+  const outcomes = ['completed', 'unsatisfied_constraint', 'completed', 'public_signals_mismatch', 'completed'];
   let steps = 0;
   const step = async (): Promise<void> => {
     if (steps++ % STEPS_PER_REGISTRATION === 0 && circuitIds.length < REGISTRATIONS_MAX) {
-      const circuit = { circuit_id: `area-${circuitIds.length}`, zkey, wasm };
-      await client.addCircuit(circuit);
+      // With a long timeout, the pause of a worker cannot look like a circuit fault.
+      const circuit = { circuit_id: `product-${circuitIds.length}`, sample_input: BENIGN_INPUT, timeout: '5m' };
+      await client.addCircuit({ ...circuit, zkey, wasm });
       circuitIds.push(circuit.circuit_id);
     }
     const circuitId = circuitIds.at(-1) ?? '';
-    const inputs = Array.from({ length: 1 + (steps % 2) }, (_, i) => ({
-      w: 2 * steps + i,
-      h: 1 + random.below(1_000),
-    }));
-    const [input = {}] = inputs;
+    const items = Array.from({ length: 1 + 2 * (steps % 2) }, (_, i) => {
+      const outcome = outcomes[(expectations.length + i) % outcomes.length] as string;
+      const a = BigInt(expectations.length + i + 1);
+      const b = outcome === 'unsatisfied_constraint' ? 0n : 1n + random.bigintBelow(1_000n);
+      const output = outcome === 'public_signals_mismatch' ? a * b + 1n : pick(random, [a * b, null]);
+      return { outcome, input: { a, b }, expected: [output, null] };
+    });
+    const [single] = items.length === 1 ? items : [];
     const { task_id: taskId } = await client.submitProof(
-      inputs.length > 1 ? { circuit_id: circuitId, inputs } : { circuit_id: circuitId, input },
+      single
+        ? { circuit_id: circuitId, input: single.input, expected_public_signals: single.expected }
+        : {
+            circuit_id: circuitId,
+            inputs: items.map(({ input }) => input),
+            expected_public_signals: items.map(({ expected }) => expected),
+          },
     );
-    const results = inputs.length > 1 ? await resultsOf(client, taskId) : [await client.waitForTask(taskId, WAIT)];
-    claims.push(...inputs.map(({ w, h }, i) => ({ result: results[i] as Claim['result'], key, signals: [w * h] })));
+    const results = single ? [await client.waitForTask(taskId, WAIT)] : await resultsOf(client, taskId);
+    for (const [i, { outcome, input }] of items.entries()) {
+      const statement = outcome === 'completed' ? { circuitId, signals: [input.a * input.b, input.a] } : undefined;
+      expectations.push({ taskIds: idOf(results[i]), outcomes: [outcome], statement });
+    }
   };
   const audit = async (): Promise<WorkloadAudit> => {
-    const proofs = await verifyClaims(claims);
-    const violations = [...proofs.violations];
+    const violations: string[] = [];
     for (const circuitId of circuitIds) {
       const { length } = (await client.getCircuit(circuitId)).versions;
       if (length !== 1) violations.push(`circuit ${circuitId} has ${length} versions`);
     }
-    return { ...proofs, violations, summary: `${circuitIds.length} registered, ${claims.length} tasks` };
+    const count = (outcome: string): number => expectations.filter((task) => task.outcomes?.includes(outcome)).length;
+    const counts = {
+      registered: circuitIds.length,
+      'valid inputs': count('completed'),
+      'unsatisfied constraints': count('unsatisfied_constraint'),
+      'wrong expected outputs': count('public_signals_mismatch'),
+    };
+    return { counts, expectations, violations };
   };
   return { name: 'custom circuits', pauseMs: 1_500, step, audit };
+}
+
+/**
+ * Cancels tasks and batches, some at once and the others shortly after their assignment. That delay grows when the
+ * cancellation wins and shrinks when the proof wins, so it stays close to the time at which the two race.
+ */
+export function cancellationWorkload(client: Client, random: SeededRandom): Workload {
+  const leaves = [1n + random.bigintBelow(LEAF_BELOW)];
+  const completed: Submission[] = [];
+  const cancelled: Expectation[] = [];
+  const counts = { 'won by the cancellation': 0, 'of them after an assignment': 0, 'won by the proof': 0 };
+  let delayMs = POLL_MS;
+  const step = async (): Promise<void> => {
+    const items = Array.from({ length: pick(random, [1, 1, 3]) }, () => ({
+      leaf_index: 0,
+      external_hash: random.bigintBelow(LEAF_BELOW),
+    }));
+    const isImmediate = random.below(4) === 0;
+    const [single] = items.length === 1 ? items : [];
+    const tree = { leaves, depth: DEPTH };
+    const { task_id: taskId } = await (single
+      ? client.submitMerkleTask({ ...tree, ...single })
+      : client.submitMerkleBatch({ ...tree, items }));
+    if (!isImmediate) {
+      while ((await client.getTask(taskId)).status === 'pending') await sleep(POLL_MS);
+      await sleep(delayMs);
+    }
+    await client.cancelTask(taskId).catch(ignoring('task_ended'));
+    const task = await client.waitForTask(taskId, WAIT);
+    if (!isImmediate)
+      delayMs = task.status === 'completed' ? delayMs / 2 : Math.min(RACE_DELAY_MS_MAX, 2 * delayMs + 20);
+    const results = single ? [task] : await resultsOf(client, taskId);
+    for (const [i, item] of items.entries()) {
+      const taskIds = idOf(results[i]);
+      if (results[i]?.status === 'completed') completed.push({ taskIds, request: { ...tree, ...item } });
+      else cancelled.push({ taskIds, outcomes: ['cancelled'] });
+    }
+    counts[task.status === 'completed' ? 'won by the proof' : 'won by the cancellation'] += 1;
+    if (task.status === 'cancelled' && task.attempt > 0) counts['of them after an assignment'] += 1;
+  };
+  const audit = async () => ({ counts, expectations: [...cancelled, ...(await expectationsOf(completed))] });
+  return { name: 'cancellations', pauseMs: 1_000, step, audit };
+}
+
+/** Creates and revokes API keys, and keeps trying the revoked keys on every gateway. */
+export function revocationWorkload(clients: Clients, admin: Client, random: SeededRandom): Workload {
+  const { history } = clients;
+  const revoked: { readonly id: string; readonly key: string }[] = [];
+  const counts = { revoked: 0, 'later uses rejected': 0 };
+  const tryKey = (key: string, onResponse: (isAccepted: boolean, observer: string, sentMs: number) => void) =>
+    Promise.all(
+      clients.connectToEach('visitor', key).map(async (client, i) => {
+        const sentMs = performance.now();
+        const identity = await client.identity().catch(ignoring('unauthenticated'));
+        onResponse(identity !== undefined, `its holder via gateway ${i + 1}`, sentMs);
+      }),
+    );
+  const tryRevoked = ({ id, key }: (typeof revoked)[number]) =>
+    tryKey(key, (isAccepted, observer, sentMs) => {
+      const subject = `the revocation of key ${id}`;
+      if (isAccepted) history.record({ subject, state: 'missing' }, observer, sentMs - KEY_CACHE_MS);
+      else counts['later uses rejected'] += 1;
+    });
+  const step = async (): Promise<void> => {
+    if (revoked.length > 0) await Promise.all([...revoked.slice(-1), pick(random, revoked)].map(tryRevoked));
+    const { id, key } = await clients.createKey(admin, 'visitor');
+    history.record({ subject: `key ${id}`, state: 'final' }, 'admin', performance.now());
+    await tryKey(key, (isAccepted, observer, sentMs) =>
+      history.record({ subject: `key ${id}`, state: isAccepted ? 'final' : 'missing' }, observer, sentMs),
+    );
+    await admin.revokeKey(id);
+    history.record({ subject: `the revocation of key ${id}`, state: 'final' }, 'admin', performance.now());
+    counts.revoked = revoked.push({ id, key });
+  };
+  const audit = async (): Promise<WorkloadAudit> => {
+    await sleep(KEY_CACHE_MS);
+    for (const key of revoked) await tryRevoked(key);
+    return { counts };
+  };
+  return { name: 'API keys', pauseMs: KEY_CACHE_MS + 500, step, audit };
+}
+
+/**
+ * Reads again what was acknowledged to an owner: a sample during the run, and everything on every gateway afterwards.
+ * The history records the responses.
+ */
+export function rereadWorkload(clients: Clients, { name, client, options }: Owner, random: SeededRandom): Workload {
+  const counts = { 'during the run': 0, 'after it': 0 };
+  const read = async (from: Client, path: string): Promise<void> => {
+    const [collection, id = '', , version] = path.split('/');
+    const reading =
+      collection === 'tasks'
+        ? from.getTask(id)
+        : Promise.all([from.getTree(id), from.treeVersion(id, Number(version))]);
+    await reading.catch(ignoring('task_not_found', 'tree_not_found', 'tree_version_not_found'));
+  };
+  const step = async (): Promise<void> => {
+    const paths = clients.history.pathsOf(name);
+    if (paths.length === 0) return;
+    await read(client, pick(random, random.below(3) === 0 ? paths : paths.slice(-RECENT)));
+    counts['during the run'] += 1;
+  };
+  const audit = async (): Promise<WorkloadAudit> => {
+    for (const gateway of clients.connectToEach(name, options.apiKey)) {
+      const paths = clients.history.pathsOf(name).values();
+      const reader = async (): Promise<void> => {
+        for (const path of paths) await read(gateway, path).then(() => counts['after it']++);
+      };
+      await Promise.all(Array.from({ length: REREADERS }, reader));
+    }
+    return { counts };
+  };
+  return { name: `rereads of ${name}`, pauseMs: 250, step, audit };
 }
 
 /** Changes trees that prove their transitions. The audit applies every link to the reference contract in an EVM. */
@@ -197,8 +337,8 @@ export function transitionWorkload(client: Client, random: SeededRandom): Worklo
     records[Math.floor(changes++ / CHANGES_PER_TREE)] = await load.collect(WAIT.timeoutMs);
   };
   const audit = async (): Promise<WorkloadAudit> => {
-    const taskIds = records.flatMap(({ links }) => links.map(({ task_id: taskId }) => taskId));
-    return { summary: `${changes} changes, ${taskIds.length} links`, taskIds, verified: 0, violations: [] };
+    const expectations = records.flatMap(({ links }) => links.map((link) => ({ taskIds: idOf(link) })));
+    return { counts: { changes, links: expectations.length }, expectations };
   };
   const auditAfterStop = async () => {
     const violations: string[] = [];

@@ -1,13 +1,13 @@
 /**
- * A short chaos run that kills, pauses and restarts each component once, and partitions each coordinator once. Use
- * `npm run chaos` for longer runs.
+ * A short chaos run that fails the database over, kills, pauses and restarts each component once, and partitions each
+ * coordinator once. Use `npm run chaos` for longer runs.
  */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { after, describe, it } from 'node:test';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type ChaosResult, runChaos } from './chaos.ts';
-import { reportLines, withProofsInFlight } from './chaos-report.ts';
+import { coverageGaps, reportLines } from './chaos-report.ts';
 import { FAULT_CYCLE_LENGTH } from './fault-plan.ts';
 
 const SEED = Number(process.env.ZKRAFT_CHAOS_SEED ?? 20);
@@ -19,7 +19,7 @@ const WITHOUT_PROC = existsSync('/proc/self/stat') ? false : 'needs /proc to fin
 describe('network with killed, paused, restarted and partitioned components', { skip: WITHOUT_PROC }, () => {
   after(() => closeSnarkjs());
 
-  it('every accepted request takes effect once, and every event is delivered, despite kills, pauses, restarts and partitions', async (t) => {
+  it('no acknowledged result changes or disappears, and every task has its due outcome, despite faults and hostile participants', async (t) => {
     const interrupt = new AbortController();
     for (const name of ['SIGINT', 'SIGTERM'] as const) process.once(name, () => interrupt.abort(new Error(name)));
     const report = (line: string): void => t.diagnostic(line);
@@ -28,11 +28,12 @@ describe('network with killed, paused, restarted and partitioned components', { 
     for (const line of reportLines(result)) t.diagnostic(line);
     assert.deepEqual(result.audit.violations, []);
     assert.deepEqual(result.loggedErrors, []);
-    assert.ok(result.tasks > TASKS && result.notifications.events > result.tasks);
-    assert.equal(result.audit.completed, result.tasks);
-    assert.equal(result.audit.verified, result.tasks);
+    assert.deepEqual(coverageGaps(result), []);
+    const { completed, failed, cancelled, verified } = result.audit;
+    assert.ok(completed > TASKS);
+    assert.equal(completed + failed + cancelled, result.tasks);
+    assert.equal(verified, completed);
     assert.equal(result.injections.length, FAULTS);
     assert.ok(result.statesCompared > 0, 'no state was compared');
-    assert.ok(withProofsInFlight(result.injections) * 3 >= FAULTS * 2, 'too few faults occurred with proofs in flight');
   });
 });

@@ -1,17 +1,22 @@
 /**
- * The chaos scenario. It submits tasks, changes trees, proves transitions and registers circuits while components are killed, paused,
- * restarted and partitioned. It then checks that every request took effect exactly once, that every proof is valid, and
- * that every event reached the event streams and a webhook.
+ * The chaos scenario. Two honest owners, a hostile owner and a hostile worker use a network while its components are
+ * killed, paused, restarted and partitioned, and its database fails over. The scenario then checks the clients' history,
+ * the outcome of every task, every proof and every event.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createClient } from '../../src/client/index.ts';
-import { areaCircuit } from '../support/area-circuit.ts';
+import type { Client } from '../../src/client/index.ts';
+import { hostileCircuit } from '../support/hostile-calculators.ts';
 import { Network } from '../support/network/network.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
-import { type Audit, auditScenario } from './audit.ts';
+import { type Audit, auditTasks, auditWorkers, type Expectation, expectationsOf, verifyStatements } from './audit.ts';
+import { HOSTILE_OWNERS, hostileOwner, hostileWorker } from './chaos-adversaries.ts';
+import { Clients, GATEWAY_FLAGS, type Owner } from './chaos-clients.ts';
 import {
+  cancellationWorkload,
   circuitWorkload,
+  rereadWorkload,
+  revocationWorkload,
   TRANSITION_CIRCUITS,
   transitionWorkload,
   treeWorkloads,
@@ -20,7 +25,9 @@ import {
 } from './chaos-workloads.ts';
 import { type Injection, injectFaults } from './fault-injection.ts';
 import { planFaults } from './fault-plan.ts';
-import { type NotificationAudit, WEBHOOK_ENV, watchNotifications } from './notification-audit.ts';
+import { checkHistory, History } from './history.ts';
+import { WEBHOOK_ENV, watchNotifications } from './notification-audit.ts';
+import { until } from './probes.ts';
 import { type LoadCounts, makeRequests, TaskLoad } from './task-load.ts';
 
 export interface ChaosOptions {
@@ -42,11 +49,10 @@ export interface ChaosOptions {
 
 export interface ChaosResult {
   readonly seed: number;
-  /** Number of tasks of all workloads, counting each item of a batch. */
+  /** Number of tasks of the honest owners, counting each item of a batch. */
   readonly tasks: number;
-  /** Summary of each workload, by name. */
-  readonly workloads: Readonly<Record<string, string>>;
-  readonly notifications: NotificationAudit;
+  /** The counts of each workload, by name. */
+  readonly workloads: ReadonlyMap<string, Pick<WorkloadAudit, 'counts' | 'remarks'>>;
   readonly injections: readonly Injection[];
   readonly load: LoadCounts;
   readonly audit: Audit;
@@ -70,8 +76,8 @@ const STEADY_MS = 1_000;
  * plus this margin. The margin includes the tasks of the other workloads.
  */
 const BACKLOG_MARGIN = 12;
-/** Client options with which a request outlasts any fault. */
-const PERSISTENT = { timeoutMs: 5_000, retry: { retriesMax: 1_000, initialMs: 100, capMs: 1_000 } };
+/** Time after the last task within which the honest workers must be able to receive tasks again. */
+const WORKERS_SETTLE_MS = 120_000;
 
 /**
  * Runs the scenario. Rejects on a timeout, or if a component exits unexpectedly or fails to start or stop. All
@@ -88,18 +94,23 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     depths: DEPTHS,
     circuits: TRANSITION_CIRCUITS,
     env: WEBHOOK_ENV,
+    gateways: 2,
     onUnexpectedExit: stop,
   });
+  for (const name of ['gateway', 'gateway-2'] as const) network.configure(name, GATEWAY_FLAGS);
+  const history = new History();
   signal?.addEventListener('abort', () => stop(signal.reason), { once: true });
   // On an abort, kill the processes, so that operations waiting for them fail promptly.
   abort.signal.addEventListener('abort', () => void network.killAndWait(), { once: true });
   let keep = true;
   try {
-    const result = await runOn(network, options, abort);
+    const result = await runOn(new Clients(network, history, abort.signal), options, abort);
     keep = options.keep === true || result.audit.violations.length + result.loggedErrors.length > 0;
     return result;
   } catch (error) {
     keep = signal?.aborted !== true;
+    // A lost result usually makes a workload fail, and the history explains that failure.
+    for (const violation of checkHistory(history.observations)) report(`violation: ${violation}`);
     throw abort.signal.aborted ? abort.signal.reason : error;
   } finally {
     clearTimeout(limit);
@@ -111,63 +122,106 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   }
 }
 
-async function runOn(network: Network, options: ChaosOptions, abort: AbortController): Promise<ChaosResult> {
+async function runOn(clients: Clients, options: ChaosOptions, abort: AbortController): Promise<ChaosResult> {
   const { seed, report } = options;
-  const area = await areaCircuit();
+  const { network, history, signal } = clients;
+  const circuits = { honest: await hostileCircuit('honest'), endless: await hostileCircuit('loop') };
   // Loading circomlibjs later would discard the global reference to snarkjs's threads, and the process would not exit.
   await closeSnarkjs();
-  report('starting PostgreSQL, three coordinators, a gateway and two workers');
+  report('starting PostgreSQL, three coordinators, two gateways and two workers');
   await network.start();
-  const { signal } = abort;
-  const client = createClient({
-    ...PERSISTENT,
-    url: network.gatewayUrl,
-    // After an abort, fail with an error that the SDK does not retry.
-    fetch: (input, init) => (signal.aborted ? Promise.resolve(new Response('', { status: 400 })) : fetch(input, init)),
-  });
-  const auditNotifications = await watchNotifications(network, client, signal);
-  const workloads = [
-    ...(await treeWorkloads(client, new SeededRandom(seed + 1))),
-    circuitWorkload(client, new SeededRandom(seed + 2), area),
-    transitionWorkload(client, new SeededRandom(seed + 3)),
+  const admin = await clients.createAdmin();
+  const connect = async (name: string) => clients.connect(name, (await clients.createKey(admin, name)).key);
+  const [alice, bob] = [await connect('alice'), await connect('bob')];
+  let streams = 0;
+  const random = (): SeededRandom => new SeededRandom(seed + ++streams);
+  const falseFaults = new Map<string, string[]>();
+  const honest = [
+    {
+      owner: alice,
+      auditEvents: await watchNotifications(clients, alice),
+      own: [circuitWorkload(alice.client, random(), circuits.honest), cancellationWorkload(alice.client, random())],
+    },
+    {
+      owner: bob,
+      auditEvents: await watchNotifications(clients, bob),
+      own: [...(await treeWorkloads(bob.client, random())), transitionWorkload(bob.client, random())],
+    },
   ];
+  const others = [
+    await hostileOwner(clients, admin, random(), circuits.endless),
+    await hostileWorker(network, admin, random(), falseFaults),
+    revocationWorkload(clients, admin, random()),
+    ...[alice, bob].map((owner) => rereadWorkload(clients, owner, random())),
+  ];
+  const workloads = [...honest.flatMap(({ own }) => own), ...others];
+
   const startedMs = performance.now();
   const stopWorkloads = runWorkloads(workloads, abort);
-  const { injections, load } = await injectUnderLoad(network, options, abort);
+  const { injections, load } = await injectUnderLoad(network, alice, options, abort);
   await stopWorkloads();
   await waitForAllTasks(network, report, signal);
-  report('waiting for the events');
-  const notifications = await auditNotifications();
-  report('verifying the trees and proofs');
+  const workerViolations = await settledWorkers(admin);
+
+  report('waiting for the events, and verifying the trees and proofs');
   const audits = new Map<string, WorkloadAudit>();
-  for (const { name, audit } of workloads) audits.set(name, await audit());
-  const others = [...audits.values()];
-  const otherTaskIds = others.flatMap(({ taskIds }) => taskIds);
-  const audit = await auditScenario(network, load.submissions, otherTaskIds);
+  const verifications: Pick<Audit, 'verified' | 'violations'>[] = [];
+  const expectations: Expectation[] = [];
+  for (const { owner, own, auditEvents } of honest) {
+    const expected = owner === alice ? await expectationsOf(load.submissions) : [];
+    for (const { name, audit } of [...own, { name: `events of ${owner.name}`, audit: auditEvents }]) {
+      audits.set(name, await audit());
+      expected.push(...(audits.get(name)?.expectations ?? []));
+    }
+    verifications.push(await verifyStatements(owner.client, expected));
+    expectations.push(...expected.map((expectation) => allowFalseFaults(expectation, falseFaults)));
+  }
+  report('reading all results again');
+  for (const { name, audit } of others) audits.set(name, await audit());
+  const tasks = await auditTasks(network, expectations, HOSTILE_OWNERS);
   const durationMs = Math.round(performance.now() - startedMs);
   report('stopping all components');
   await network.stop();
   report('applying the transition proofs to the contract');
-  const parts: Pick<Audit, 'verified' | 'violations'>[] = [audit, ...others];
-  for (const { auditAfterStop } of workloads) if (auditAfterStop) parts.push(await auditAfterStop());
-  const verified = parts.reduce((sum, part) => sum + part.verified, 0);
-  const startRetries = [...network.components.values()].reduce((sum, component) => sum + component.startRetries, 0);
-  const loggedErrors = network.loggedErrors();
+  for (const { auditAfterStop } of workloads) if (auditAfterStop) verifications.push(await auditAfterStop());
+  const observations = [...history.observations];
+  audits.set('history', {
+    counts: { responses: history.responses, 'distinct observations': observations.length },
+    violations: [...checkHistory(observations)],
+  });
   const states = network.comparedStates();
-  const violations = [...parts, notifications, states].flatMap((part) => part.violations);
+  const parts = [tasks, ...verifications, ...audits.values(), { violations: workerViolations }, states];
   return {
     seed,
-    tasks: load.submissions.length + otherTaskIds.length,
-    workloads: Object.fromEntries([...audits].map(([name, { summary }]) => [name, summary])),
-    notifications,
+    tasks: expectations.length,
+    workloads: audits,
     injections,
     load: load.counts,
-    audit: { ...audit, verified, violations },
-    startRetries,
-    loggedErrors,
+    audit: {
+      ...tasks,
+      verified: verifications.reduce((sum, { verified }) => sum + verified, 0),
+      violations: parts.flatMap(({ violations = [] }) => violations),
+    },
+    startRetries: [...network.components.values()].reduce((sum, component) => sum + component.startRetries, 0),
+    loggedErrors: network.loggedErrors(),
     statesCompared: states.compared,
     durationMs,
   };
+}
+
+/** Lets a task that must fail do so with a code that the hostile worker reported for it. */
+function allowFalseFaults(expectation: Expectation, falseFaults: ReadonlyMap<string, readonly string[]>): Expectation {
+  const { taskIds, outcomes = ['completed'] } = expectation;
+  if (outcomes.includes('completed') || outcomes.includes('cancelled')) return expectation;
+  return { taskIds, outcomes: [...outcomes, ...[...taskIds].flatMap((id) => falseFaults.get(id) ?? [])] };
+}
+
+/** Waits for the honest workers to recover from the last faults, and returns what is still wrong with them. */
+async function settledWorkers(admin: Client): Promise<string[]> {
+  const violations = async () => [...auditWorkers((await admin.workers({ retriesMax: 10 })).workers)];
+  const isSettled = async () => (await violations()).length === 0;
+  await until('the workers are active', isSettled, WORKERS_SETTLE_MS, POLL_INTERVAL_MS).catch(() => {});
+  return await violations();
 }
 
 /** Repeats the steps of each workload. Returns a function that waits for the current steps and starts no more. */
@@ -189,19 +243,20 @@ function runWorkloads(workloads: readonly Workload[], abort: AbortController): (
  * Injects the faults. Before each fault, lets the client submit the next share of the tasks, so that the fault has work
  * to disrupt.
  */
-async function injectUnderLoad(network: Network, options: ChaosOptions, abort: AbortController) {
+async function injectUnderLoad(network: Network, owner: Owner, options: ChaosOptions, abort: AbortController) {
   const { seed, tasks, faults, report } = options;
   const random = new SeededRandom(seed);
   const plan = planFaults(random, faults);
   const requests = makeRequests(random, tasks, DEPTHS);
-  const load = new TaskLoad({ requests, random, url: network.gatewayUrl, signal: abort.signal });
+  const load = new TaskLoad({ requests, random, signal: abort.signal, ...owner.options });
+  const backlog = () => network.unfinishedTasks(HOSTILE_OWNERS);
   const backlogMax = Math.ceil(tasks / faults) + BACKLOG_MARGIN;
   const submitting = load.run();
   submitting.catch((error: unknown) => abort.abort(error));
   // With `injectForMs`, also submit one task per second, so that submissions continue during the faults. A full
   // backlog pauses these submissions; otherwise a slow machine would never catch up and would inject few faults.
   const submitSteadily = async (): Promise<void> => {
-    const unfinished = await Promise.race([network.unfinishedTasks().catch(() => 0), sleep(STEADY_MS, 0)]);
+    const unfinished = await Promise.race([backlog().catch(() => 0), sleep(STEADY_MS, 0)]);
     if (unfinished < backlogMax) load.releaseOne();
   };
   const steady = options.injectForMs === undefined ? undefined : setInterval(submitSteadily, STEADY_MS);
@@ -211,6 +266,7 @@ async function injectUnderLoad(network: Network, options: ChaosOptions, abort: A
     plan,
     injectForMs: options.injectForMs,
     backlogMax,
+    backlog,
     signal: abort.signal,
     onNext: (number) => load.releaseUpTo(Math.ceil((tasks * (number + 1)) / faults)),
     onRecovered: (number, { fault, inFlight, recoveryMs }) => {

@@ -23,6 +23,8 @@ export interface InjectionOptions {
    * The limit does not apply to a fault that overlaps the previous one.
    */
   readonly backlogMax: number;
+  /** Returns the number of unfinished tasks that count towards `backlogMax`. */
+  readonly backlog: () => Promise<number>;
   /** Callback invoked before each fault, with its zero-based index. */
   readonly onNext: (index: number) => void;
   readonly onRecovered: (index: number, injection: Injection) => void;
@@ -45,7 +47,7 @@ export async function injectFaults(options: InjectionOptions): Promise<Injection
     if (performance.now() > deadlineMs) break;
     if (!fault.overlaps) {
       await open;
-      await pollUntil(async () => (await network.unfinishedTasks()) <= options.backlogMax, signal);
+      await pollUntil(async () => (await options.backlog()) <= options.backlogMax, signal);
     }
     signal.throwIfAborted();
     options.onNext(number);

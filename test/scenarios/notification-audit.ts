@@ -1,9 +1,11 @@
-/** Receives a network's events through two event streams and a webhook, and checks that none is lost or repeated. */
+/** Receives an owner's events through two event streams and a webhook, and checks that none is lost or repeated. */
 import { EventSource } from 'eventsource';
-import type { Client, EventType } from '../../src/client/index.ts';
+import type { EventType } from '../../src/client/index.ts';
 import { EVENT_TYPES } from '../../src/store/index.ts';
-import type { Network } from '../support/network/network.ts';
 import { isSignedWith, startWebhookReceiver } from '../support/webhook-receiver.ts';
+import type { Clients, Owner } from './chaos-clients.ts';
+import type { WorkloadAudit } from './chaos-workloads.ts';
+import { taskFact } from './history.ts';
 import { until } from './probes.ts';
 
 /** Settings that let the gateways reach the receiver and retry soon. */
@@ -22,25 +24,17 @@ const SETTLE_LIMIT_MS = 180_000;
 
 const FINISHED = `
 SELECT CASE WHEN batch_id IS NULL THEN 'task.' ELSE 'item.' END || status || ' ' || id AS event FROM tasks
-WHERE status IN ('completed', 'failed', 'cancelled')
-UNION ALL SELECT 'batch.' || status || ' ' || id FROM batches WHERE status <> 'open'`;
+WHERE owner = $1 AND status IN ('completed', 'failed', 'cancelled')
+UNION ALL SELECT 'batch.' || status || ' ' || id FROM batches WHERE owner = $1 AND status <> 'open'`;
 
 /** The events that arrived, each written as its type, a space and the task's ID. */
 export interface Received {
   readonly eventSource: readonly string[];
   readonly sdk: readonly string[];
+  /** The stream when it is read again from its start, after the run. */
+  readonly replay: readonly string[];
   /** The requests to which the receiver responded with success. */
   readonly webhook: readonly { readonly event: string; readonly id: string; readonly isSigned: boolean }[];
-}
-
-export interface NotificationAudit {
-  readonly events: number;
-  /** Number of times that the SDK's stream was opened. */
-  readonly connections: number;
-  readonly webhookRequests: number;
-  /** Number of webhook requests for an event that the receiver had already accepted. */
-  readonly webhookRepeats: number;
-  readonly violations: readonly string[];
 }
 
 const nameOf = (json: string): string => {
@@ -50,12 +44,12 @@ const nameOf = (json: string): string => {
 
 /** Starts listening, until `signal` aborts. Call the returned function when all tasks have finished. */
 export async function watchNotifications(
-  network: Network,
-  client: Client,
-  signal: AbortSignal,
-): Promise<() => Promise<NotificationAudit>> {
+  { network, history, signal }: Clients,
+  { name, client, options }: Owner,
+): Promise<() => Promise<WorkloadAudit>> {
   const eventSource: string[] = [];
   const sdk: string[] = [];
+  const replay: string[] = [];
   const webhook: Received['webhook'][number][] = [];
   const receiver = await startWebhookReceiver((response, request, index) => {
     if (index % REJECTED_ONE_IN === 0) return response.writeHead(503).end();
@@ -69,7 +63,10 @@ export async function watchNotifications(
   let lastEventId: string | undefined;
   const openSource = (): void => {
     if (signal.aborted) return;
-    const source = new EventSource(`${network.gatewayUrl}/api/v1/events${lastEventId ? `?after=${lastEventId}` : ''}`);
+    const source = new EventSource(`${options.url}/api/v1/events${lastEventId ? `?after=${lastEventId}` : ''}`, {
+      fetch: (url, init) =>
+        options.fetch(url, { ...init, headers: { ...init.headers, authorization: `Bearer ${options.apiKey}` } }),
+    });
     const close = (): void => source.close();
     signal.addEventListener('abort', close);
     for (const type of ['heartbeat', ...EVENT_TYPES]) {
@@ -87,21 +84,26 @@ export async function watchNotifications(
   };
   openSource();
 
-  let connections = 0;
+  const positions: string[] = [];
   const failures: string[] = [];
-  (async () => {
-    for await (const {
-      type,
-      data: { task_id: taskId },
-    } of client.events({ signal, onOpen: () => connections++ })) {
-      sdk.push(`${type} ${taskId}`);
+  const readStream = async (into: string[], after?: string): Promise<void> => {
+    try {
+      for await (const { type, data } of client.events({ signal, after, onOpen: (at) => positions.push(at) })) {
+        into.push(`${type} ${data.task_id}`);
+        history.record(taskFact(data), `the event stream of ${name}`, performance.now());
+      }
+    } catch (error) {
+      failures.push(`the event stream of ${name} failed: ${(error as Error).message}`);
     }
-  })().catch((error: Error) => failures.push(`the SDK's event stream failed: ${error.message}`));
-  await until('both event streams are open', async () => connections > 0 && lastEventId !== undefined);
+  };
+  void readStream(sdk);
+  await until('both event streams are open', async () => positions.length > 0 && lastEventId !== undefined);
 
   return async () => {
-    const expected = (await network.query<{ event: string }>(FINISHED)).map(({ event }) => event);
-    const violations = () => [...auditNotifications(expected, { eventSource, sdk, webhook })];
+    const expected = (await network.query<{ event: string }>(FINISHED, [name])).map(({ event }) => event);
+    const connections = positions.length;
+    void readStream(replay, positions[0]);
+    const violations = () => [...auditNotifications(expected, { eventSource, sdk, replay, webhook })];
     const logged = async (status: 'pending' | 'failed') =>
       (await client.webhookDeliveries(webhookId, { status })).deliveries.map(
         ({ delivery_id: deliveryId }) => `delivery ${deliveryId} is ${status}`,
@@ -110,21 +112,23 @@ export async function watchNotifications(
     // After a timeout, the violations say what is missing.
     await until('all events have arrived', isSettled, SETTLE_LIMIT_MS, POLL_MS).catch(() => {});
     return {
-      events: expected.length,
-      connections,
-      webhookRequests: receiver.requests.length,
-      webhookRepeats: webhook.length - new Set(webhook.map(({ id }) => id)).size,
+      counts: {
+        events: expected.length,
+        'stream connections': connections,
+        'webhook requests': receiver.requests.length,
+      },
+      remarks: { 'repeats after acceptance': webhook.length - new Set(webhook.map(({ id }) => id)).size },
       violations: [...failures, ...violations(), ...(await logged('pending')), ...(await logged('failed'))],
     };
   };
 }
 
 /**
- * Yields a message unless each stream has every expected event exactly once, both streams have the same order, and the
+ * Yields a message unless each stream has every expected event exactly once, all streams have the same order, and the
  * webhook has every event under exactly one message ID, with valid signatures.
  */
 export function* auditNotifications(expected: readonly string[], received: Received): Generator<string> {
-  const { eventSource, sdk, webhook } = received;
+  const { eventSource, sdk, replay, webhook } = received;
   const messages = new Map(webhook.map(({ id, event }) => [`${id} ${event}`, event]));
   const channels = { 'the EventSource': eventSource, "the SDK's stream": sdk, 'the webhook': [...messages.values()] };
   for (const [channel, events] of Object.entries(channels)) {
@@ -137,5 +141,6 @@ export function* auditNotifications(expected: readonly string[], received: Recei
     for (const [event, count] of counts) if (count !== 1) yield `${channel} received ${event} ${count} times`;
   }
   if (eventSource.join() !== sdk.join()) yield 'the two event streams differ';
+  if (replay.join() !== sdk.join()) yield 'the event stream changed when it was read again';
   for (const { event, isSigned } of webhook) if (!isSigned) yield `the webhook for ${event} has an invalid signature`;
 }

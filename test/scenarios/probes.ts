@@ -1,6 +1,6 @@
 /** Helpers with which scenarios query the test network, wait for conditions and pause workers. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { COORDINATORS, type ComponentName } from '../support/network/components.ts';
+import { COORDINATORS, type ComponentName, WORKERS } from '../support/network/components.ts';
 import { DEPTH, type Network } from '../support/network/network.ts';
 
 export interface ProbeResult {
@@ -77,7 +77,6 @@ export function acceptedProofs(network: Network, sinceMs: number): string[] {
   return [...new Set(accepted.map(({ task_id: id }) => id))];
 }
 
-const WORKERS = ['worker-1', 'worker-2'] as const;
 const REPORTS_ARRIVE_MS = 150;
 
 /** Pauses both workers at a moment when at least one holds a lease. */

@@ -5,7 +5,7 @@
  * The task ID of every successful response is recorded, so that the scenario can check that retries and deliberate
  * duplicates return the original task.
  */
-import { type Client, createClient, type MerkleTaskRequest } from '../../src/client/index.ts';
+import { type Client, type ClientOptions, createClient, type MerkleTaskRequest } from '../../src/client/index.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
 import { pick } from './fault-plan.ts';
 
@@ -81,10 +81,16 @@ export function makeRequests(
   });
 }
 
+interface TaskLoadOptions extends Pick<ClientOptions, 'url' | 'apiKey' | 'fetch'> {
+  readonly requests: readonly Request[];
+  readonly random: SeededRandom;
+  readonly signal: AbortSignal;
+}
+
 export class TaskLoad {
   readonly #requests: readonly Request[];
   readonly #random: SeededRandom;
-  readonly #url: string;
+  readonly #client: ClientOptions;
   readonly #signal: AbortSignal;
   readonly #taskIds: readonly Set<string>[];
   #released = 0;
@@ -94,11 +100,11 @@ export class TaskLoad {
   readonly #waits: Promise<void>[] = [];
   readonly #counts = { tries: 0, noResponse: 0, rejected: 0, sentTwice: 0, waitedFor: 0 };
 
-  constructor(options: { requests: readonly Request[]; random: SeededRandom; url: string; signal: AbortSignal }) {
-    this.#requests = options.requests;
-    this.#random = options.random;
-    this.#url = options.url;
-    this.#signal = options.signal;
+  constructor({ requests, random, signal, ...client }: TaskLoadOptions) {
+    this.#requests = requests;
+    this.#random = random;
+    this.#client = { ...client, timeoutMs: TRY_LIMIT_MS, retry: RETRY };
+    this.#signal = signal;
     this.#taskIds = this.#requests.map(() => new Set<string>());
     this.#signal.addEventListener('abort', () => this.#wakeAll(), { once: true });
   }
@@ -160,11 +166,10 @@ export class TaskLoad {
     const request = this.#requests[number];
     const ids = this.#taskIds[number];
     if (request === undefined || ids === undefined) throw new Error(`there is no request ${number}`);
+    const send = this.#client.fetch ?? fetch;
     const client = createClient({
-      url: this.#url,
-      timeoutMs: TRY_LIMIT_MS,
-      retry: RETRY,
-      fetch: (input, init) => this.#counted(ids, () => fetch(input, init)),
+      ...this.#client,
+      fetch: (input, init) => this.#counted(ids, () => send(input, init)),
     });
     const { task_id: taskId } = await submitRequest(client, request, this.#signal);
     ids.add(taskId);
@@ -172,7 +177,7 @@ export class TaskLoad {
   }
 
   #wait(taskId: string): void {
-    const client = createClient({ url: this.#url, retry: RETRY });
+    const client = createClient(this.#client);
     const wait = client.waitForTask(taskId, { timeoutMs: WAIT_LIMIT_MS, signal: this.#signal }).then((task) => {
       this.#counts.waitedFor += 1;
       if (task.status !== 'completed')

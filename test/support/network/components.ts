@@ -14,7 +14,8 @@ import { type PrivatePostgres, removePrivatePostgres, startPrivatePostgres } fro
 import { HANG_TIMEOUT_MS, type OutputEvent, send, type TestProcess } from './process.ts';
 
 export const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'] as const;
-export const COMPONENT_NAMES = ['worker-1', 'worker-2', ...COORDINATORS, 'gateway', 'postgres'] as const;
+export const WORKERS = ['worker-1', 'worker-2'] as const;
+export const COMPONENT_NAMES = [...WORKERS, ...COORDINATORS, 'gateway', 'postgres'] as const;
 /** A component name. `gateway-2` exists only in networks with two gateways. */
 export type ComponentName = (typeof COMPONENT_NAMES)[number] | 'gateway-2';
 

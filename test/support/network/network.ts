@@ -20,7 +20,14 @@ import { start } from '../cli.ts';
 import { encryptionKeys } from '../encryption.ts';
 import { putBuiltInKeys } from '../shared-keys.ts';
 import { closeSnarkjs } from '../snarkjs-oracle.ts';
-import { COORDINATORS, type Component, type ComponentName, PostgresComponent, ServiceComponent } from './components.ts';
+import {
+  COORDINATORS,
+  type Component,
+  type ComponentName,
+  PostgresComponent,
+  ServiceComponent,
+  WORKERS,
+} from './components.ts';
 import { PeerLinks, peerHost } from './peer-links.ts';
 import type { TestProcess } from './process.ts';
 import { ReplicatedPostgres } from './replicated-postgres.ts';
@@ -76,7 +83,6 @@ export const RELAXED_TIMEOUTS: Flags = {
   'coordinator-raft-election-timeout': '2s',
   'coordinator-heartbeat-timeout': '30s',
 };
-const WORKERS = ['worker-1', 'worker-2'] as const;
 /** The `NODE_OPTIONS` that every coordinator needs. */
 export const COORDINATOR_PRELOADS = ['./peer-names.mjs', './many-attempts.js']
   .map((path) => `--import ${new URL(path, import.meta.url).href}`)
@@ -278,10 +284,11 @@ export class Network {
     );
   }
 
-  /** Counts tasks that are not in a terminal state. Rejects if the database is unavailable. */
-  async unfinishedTasks(): Promise<number> {
-    const count = `SELECT count(*)::int AS open FROM tasks WHERE status NOT IN ('completed', 'failed', 'cancelled')`;
-    const [row] = await this.query<{ open: number }>(count);
+  /** Counts unfinished tasks, except those of `ignoredOwners`. Rejects if the database is unavailable. */
+  async unfinishedTasks(ignoredOwners: readonly string[] = []): Promise<number> {
+    const count = `SELECT count(*)::int AS open FROM tasks
+      WHERE status NOT IN ('completed', 'failed', 'cancelled') AND owner <> ALL($1)`;
+    const [row] = await this.query<{ open: number }>(count, [ignoredOwners]);
     return row?.open ?? 0;
   }
 
