@@ -5,7 +5,7 @@ import { COMPONENT_NAMES, COORDINATORS } from '../support/network/components.ts'
 import { SeededRandom } from '../support/seeded-random.ts';
 import { auditRecords, auditWorkers, type EventRecord, type Expectation, type TaskRecord } from './audit.ts';
 import { coverageGaps } from './chaos-report.ts';
-import { FAULT_CYCLE_LENGTH, FAULT_KINDS, planFaults } from './fault-plan.ts';
+import { FAULT_CYCLE_LENGTH, planFaults } from './fault-plan.ts';
 import { auditNotifications, type Received } from './notification-audit.ts';
 import { makeRequests } from './task-load.ts';
 
@@ -149,13 +149,15 @@ describe('fault plan', () => {
   });
 
   it('the first half of a fault plan cycles through the fault kinds and components in order, but the second half does not', () => {
-    const turn = FAULT_KINDS.flatMap((kind) =>
-      (kind === 'partition' ? COORDINATORS : COMPONENT_NAMES).map((component) => `${kind} ${component}`),
-    );
+    const turn = [
+      'failover postgres',
+      ...['kill', 'pause', 'restart'].flatMap((kind) => COMPONENT_NAMES.map((component) => `${kind} ${component}`)),
+      ...COORDINATORS.map((component) => `partition ${component}`),
+    ];
     assert.equal(turn.length, FAULT_CYCLE_LENGTH);
     const names = plan.map(({ kind, component }) => `${kind} ${component}`);
     assert.deepEqual(names.slice(0, 30), [...turn, ...turn].slice(0, 30));
-    assert.notDeepEqual(names.slice(30, 54), [...turn, ...turn].slice(6, 30));
+    assert.notDeepEqual(names.slice(30, 50), [...turn, ...turn].slice(30));
   });
 
   it('some planned faults overlap the preceding fault, and the two always affect different components', () => {

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ChannelCredentials } from '@grpc/grpc-js';
 import type { Client } from '../../src/client/index.ts';
 import { type ErrorCode, toBytesBE, ZkraftError } from '../../src/common/index.ts';
-import type { AssignmentItem, Lease } from '../../src/common/rpc/index.ts';
+import { type AssignmentItem, channelSockets, type Lease } from '../../src/common/rpc/index.ts';
 import { ensureCertificates } from '../../src/dev/cluster/certificates.ts';
 import { certificatesDir } from '../../src/dev/cluster/plan.ts';
 import { TASK_KINDS, type TaskPayload } from '../../src/tasks/index.ts';
@@ -227,7 +227,8 @@ export async function hostileWorker(
     const leader = COORDINATORS[(await network.health()).findIndex((node) => node?.raft.is_leader)];
     if (leader === undefined) return;
     const port = Number(network.grpcAddress(leader).split(':')[1]);
-    const worker = new FakeWorker(port, HOSTILE_WORKER, undefined, undefined, credentials);
+    const sockets = channelSockets(credentials);
+    const worker = new FakeWorker(port, HOSTILE_WORKER, undefined, undefined, sockets.credentials);
     try {
       await worker.join(4, HEARTBEAT_MS, 2, [...TASK_KINDS]);
       const endMs = performance.now() + SESSION_MS;
@@ -240,6 +241,7 @@ export async function hostileWorker(
       }
     } finally {
       worker.disconnect();
+      sockets.end();
     }
   };
   return {

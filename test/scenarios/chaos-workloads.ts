@@ -50,7 +50,7 @@ export const TRANSITION_CIRCUITS = ['merkle-append-4-4', 'merkle-update-4-2'];
 const CHANGES_PER_TREE = 24;
 
 const POLL_MS = 100;
-const RACE_DELAY_MS_MAX = 3_000;
+const RACE_DELAY_MS_MAX = 15_000;
 /** Time for which a gateway may still accept a revoked key from its cache. */
 const KEY_CACHE_MS = 2_000;
 /** Number of latest acknowledgements that count as recent. A failover would lose these first. */

@@ -3,6 +3,7 @@
  * killed, paused, restarted and partitioned, and its database fails over. The scenario then checks the clients' history,
  * the outcome of every task, every proof and every event.
  */
+import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../src/client/index.ts';
 import { hostileCircuit } from '../support/hostile-calculators.ts';
@@ -86,6 +87,8 @@ const WORKERS_SETTLE_MS = 120_000;
 export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const { report, signal } = options;
   const abort = new AbortController();
+  // Every workload and every pending request listens to this signal.
+  setMaxListeners(0, abort.signal);
   const stop = (error: unknown): void => abort.abort(error);
   const limit = setTimeout(() => {
     stop(new Error(`the scenario timed out after ${options.timeoutMs / 1_000} s`));
@@ -95,6 +98,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     circuits: TRANSITION_CIRCUITS,
     env: WEBHOOK_ENV,
     gateways: 2,
+    standby: true,
     onUnexpectedExit: stop,
   });
   for (const name of ['gateway', 'gateway-2'] as const) network.configure(name, GATEWAY_FLAGS);
@@ -128,7 +132,7 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
   const circuits = { honest: await hostileCircuit('honest'), endless: await hostileCircuit('loop') };
   // Loading circomlibjs later would discard the global reference to snarkjs's threads, and the process would not exit.
   await closeSnarkjs();
-  report('starting PostgreSQL, three coordinators, two gateways and two workers');
+  report('starting PostgreSQL with a standby, three coordinators, two gateways and two workers');
   await network.start();
   const admin = await clients.createAdmin();
   const connect = async (name: string) => clients.connect(name, (await clients.createKey(admin, name)).key);

@@ -70,6 +70,12 @@ async function injectFault(network: Network, fault: Fault, inFlight: number | un
   const component = network.component(fault.component);
   const startedMs = performance.now();
   switch (fault.kind) {
+    case 'failover':
+      await component.kill();
+      await sleep(fault.durationMs);
+      await network.replicated.promote();
+      await network.replicated.rebuildStandby();
+      break;
     case 'kill':
       await component.kill();
       await sleep(fault.durationMs);

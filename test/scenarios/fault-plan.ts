@@ -9,9 +9,10 @@
 import { COMPONENT_NAMES, COORDINATORS, type ComponentName } from '../support/network/components.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
 
-export const FAULT_KINDS = ['kill', 'pause', 'restart', 'partition'] as const;
+export const FAULT_KINDS = ['failover', 'kill', 'pause', 'restart', 'partition'] as const;
 /**
  * Fault kinds:
+ * - `failover`: SIGKILL of the PostgreSQL primary, then promotion of its synchronous standby and a new standby.
  * - `kill`: SIGKILL, then a restart.
  * - `pause`: SIGSTOP, then SIGCONT.
  * - `restart`: SIGTERM, a graceful exit, then a restart.
@@ -58,7 +59,7 @@ export function planFaults(random: SeededRandom, count: number): Fault[] {
 }
 
 const targetsFor = (kind: FaultKind): readonly ComponentName[] =>
-  kind === 'partition' ? COORDINATORS : COMPONENT_NAMES;
+  kind === 'failover' ? ['postgres'] : kind === 'partition' ? COORDINATORS : COMPONENT_NAMES;
 
 /** Number of faults needed to apply each kind to each eligible component once. */
 export const FAULT_CYCLE_LENGTH = FAULT_KINDS.reduce((sum, kind) => sum + targetsFor(kind).length, 0);

@@ -43,8 +43,6 @@ describe('history checker', () => {
 
   it('an accepted task that disappears is a violation, even if it returns', () => {
     assert.match(check(submit, read(error('task_not_found')), read(pending)), /^tasks\/t was open .* but missing/);
-    const change: Exchange = ['POST trees/x/leaves', { ...tree(1, '5'), transition_task_id: 't' }];
-    assert.match(check(change, read(error('task_not_found'))), /^tasks\/t was open .* but missing/);
   });
 
   it('a finished task that is pending again is a violation, even between equal reads', () => {

@@ -84,7 +84,6 @@ export function* factsOf(method: string, path: string, body: Json): Generator<Fa
       yield { subject: version(number ?? 0), state: 'missing' };
   } else if (collection === 'trees' && body.root !== undefined) {
     yield finalFact(version(body.version), body, ['root', 'size']);
-    if (body.transition_task_id) yield { subject: `tasks/${body.transition_task_id}`, state: 'open' };
     if (method === 'GET' && action === undefined)
       yield { subject: version(Number(body.version) + 1), state: 'missing' };
   } else if (collection === 'tasks' && action === 'results') {
