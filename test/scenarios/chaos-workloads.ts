@@ -41,7 +41,6 @@ const WAIT = { timeoutMs: 20 * 60_000 };
 const TREE_DEPTH = 8;
 const LEAF_BELOW = 1n << 250n;
 const TWICE_ONE_IN = 5;
-const STEPS_PER_REGISTRATION = 6;
 /** Stays below the limit of 100 circuits per owner. */
 const REGISTRATIONS_MAX = 90;
 const TRANSITION_DEPTH = 4;
@@ -150,27 +149,30 @@ export async function treeWorkloads(client: Client, random: SeededRandom): Promi
 }
 
 /**
- * Registers a circuit for `out = a * b` under new IDs, and proves single inputs and batches with the latest one. Some
- * inputs violate a constraint, and some have a wrong expected output.
+ * Returns two workloads: one registers a circuit for `out = a * b` under new IDs, and the other proves single inputs and
+ * batches with the latest one. Some inputs violate a constraint, and some have a wrong expected output.
  */
-export function circuitWorkload(
+export async function circuitWorkloads(
   client: Client,
   random: SeededRandom,
   { zkey, wasm }: Awaited<ReturnType<typeof hostileCircuit>>,
-): Workload {
+): Promise<Workload[]> {
   const circuitIds: string[] = [];
+  const register = async (): Promise<void> => {
+    if (circuitIds.length === REGISTRATIONS_MAX) return;
+    // With a long timeout, the pause of a worker cannot look like a circuit fault.
+    const circuit = { circuit_id: `product-${circuitIds.length}`, sample_input: BENIGN_INPUT, timeout: '5m' };
+    await client.addCircuit({ ...circuit, zkey, wasm });
+    circuitIds.push(circuit.circuit_id);
+  };
+  await register();
+
   const expectations: Expectation[] = [];
   const outcomes = ['completed', 'unsatisfied_constraint', 'completed', 'public_signals_mismatch', 'completed'];
   let steps = 0;
-  const step = async (): Promise<void> => {
-    if (steps++ % STEPS_PER_REGISTRATION === 0 && circuitIds.length < REGISTRATIONS_MAX) {
-      // With a long timeout, the pause of a worker cannot look like a circuit fault.
-      const circuit = { circuit_id: `product-${circuitIds.length}`, sample_input: BENIGN_INPUT, timeout: '5m' };
-      await client.addCircuit({ ...circuit, zkey, wasm });
-      circuitIds.push(circuit.circuit_id);
-    }
+  const prove = async (): Promise<void> => {
     const circuitId = circuitIds.at(-1) ?? '';
-    const items = Array.from({ length: 1 + 2 * (steps % 2) }, (_, i) => {
+    const items = Array.from({ length: 1 + 2 * (++steps % 2) }, (_, i) => {
       const outcome = outcomes[(expectations.length + i) % outcomes.length] as string;
       const a = BigInt(expectations.length + i + 1);
       const b = outcome === 'unsatisfied_constraint' ? 0n : 1n + random.bigintBelow(1_000n);
@@ -193,22 +195,27 @@ export function circuitWorkload(
       expectations.push({ taskIds: idOf(results[i]), outcomes: [outcome], statement });
     }
   };
-  const audit = async (): Promise<WorkloadAudit> => {
+  const auditCircuits = async (): Promise<WorkloadAudit> => {
     const violations: string[] = [];
     for (const circuitId of circuitIds) {
       const { length } = (await client.getCircuit(circuitId)).versions;
       if (length !== 1) violations.push(`circuit ${circuitId} has ${length} versions`);
     }
+    return { counts: { circuits: circuitIds.length }, violations };
+  };
+  const auditProofs = async (): Promise<WorkloadAudit> => {
     const count = (outcome: string): number => expectations.filter((task) => task.outcomes?.includes(outcome)).length;
     const counts = {
-      registered: circuitIds.length,
       'valid inputs': count('completed'),
       'unsatisfied constraints': count('unsatisfied_constraint'),
       'wrong expected outputs': count('public_signals_mismatch'),
     };
-    return { counts, expectations, violations };
+    return { counts, expectations };
   };
-  return { name: 'custom circuits', pauseMs: 1_500, step, audit };
+  return [
+    { name: 'registrations', pauseMs: 12_000, step: register, audit: auditCircuits },
+    { name: 'circuit proofs', pauseMs: 1_500, step: prove, audit: auditProofs },
+  ];
 }
 
 /**

@@ -15,7 +15,7 @@ import { HOSTILE_OWNERS, hostileOwner, hostileWorker } from './chaos-adversaries
 import { Clients, GATEWAY_FLAGS, type Owner } from './chaos-clients.ts';
 import {
   cancellationWorkload,
-  circuitWorkload,
+  circuitWorkloads,
   rereadWorkload,
   revocationWorkload,
   TRANSITION_CIRCUITS,
@@ -144,7 +144,10 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
     {
       owner: alice,
       auditEvents: await watchNotifications(clients, alice),
-      own: [circuitWorkload(alice.client, random(), circuits.honest), cancellationWorkload(alice.client, random())],
+      own: [
+        ...(await circuitWorkloads(alice.client, random(), circuits.honest)),
+        cancellationWorkload(alice.client, random()),
+      ],
     },
     {
       owner: bob,

@@ -72,11 +72,21 @@ class Link {
     if (this.#isPartitioned || this.#isClosed || this.#reopening !== undefined || (await listens(this.#target))) return;
     if (this.#reopening !== undefined || !this.#server.listening) return;
     this.#server.close();
-    this.#reopening = (async () => {
-      while (!this.#isClosed && !(await listens(this.#target))) await sleep(POLL_INTERVAL_MS);
+    this.#reopening = this.#reopen().finally(() => {
       this.#reopening = undefined;
-      if (!this.#isClosed) await this.#listen();
-    })();
+    });
+  }
+
+  /** Listens again once the target is up. A failure to listen is retried, because nothing else would reopen the link. */
+  async #reopen(): Promise<void> {
+    while (!this.#isClosed && !this.#server.listening) {
+      if ((await listens(this.#target)) && !this.#isClosed) {
+        await this.#listen().catch((error: Error) =>
+          process.emitWarning(`a peer link cannot listen: ${error.message}`),
+        );
+      }
+      if (!this.#server.listening) await sleep(POLL_INTERVAL_MS);
+    }
   }
 }
 
