@@ -98,6 +98,8 @@ contract TransitionTree {
     ) external {
         checkLink(linkSequence, capacity, oldRoot, newRoot, leaves);
         require(indices.length == leaves.length, "indices and leaves differ in length");
+        // A repeated last update would give the same signals as the padding, but a different sequence number.
+        require(!endsWithRepeat(indices) || !endsWithRepeat(leaves), "last update is repeated");
 
         uint256[] memory signals = new uint256[](2 + 2 * capacity);
         (signals[0], signals[1]) = (oldRoot, newRoot);
@@ -134,6 +136,10 @@ contract TransitionTree {
             // The evaluation is modulo r, so it cannot distinguish a leaf from that leaf plus r.
             require(leaves[i] < R, "leaf is not below r");
         }
+    }
+
+    function endsWithRepeat(uint256[] calldata values) private pure returns (bool) {
+        return values.length > 1 && values[values.length - 1] == values[values.length - 2];
     }
 
     /// Evaluates the polynomial whose highest coefficient is the first leaf, by Horner's rule.

@@ -415,7 +415,7 @@ export const SETTINGS = {
   'worker.memory_mb': setting(
     count(0, 16_777_216),
     0,
-    'Memory in MiB that the worker offers for proving keys and running proofs; 0 uses the memory of the container or machine, less a reserve of up to 384 MiB.',
+    'Memory in MiB that the worker offers for proving keys and running proofs; 0 uses the memory of the container or machine, less a reserve of 320 MiB and 64 MiB per slot, but at least half of it.',
   ),
   'worker.token': setting(
     text(8192),

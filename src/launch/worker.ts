@@ -149,7 +149,10 @@ function checkListener(config: Config, isJoined: boolean): void {
   );
 }
 
-const memoryBytesOf = (config: Config): number => config.get('worker.memory_mb') * 2 ** 20 || provingMemoryBytes();
+const threadsOf = (config: Config): number => config.get('worker.concurrency') || readBudget().concurrency;
+
+const memoryBytesOf = (config: Config): number =>
+  config.get('worker.memory_mb') * 2 ** 20 || provingMemoryBytes(threadsOf(config));
 
 /** Returns a function that reloads the worker's TLS files and token, so that they can be rotated without a restart. */
 function accessLoader(config: Config): () => WorkerAccess {
@@ -173,13 +176,12 @@ function accessLoader(config: Config): () => WorkerAccess {
  * Creates a worker's prover. If `worker.concurrency` is 0, the thread count is derived from available CPUs and memory.
  */
 export function createWorkerProver(config: Config, logger: Logger): Promise<Prover> {
-  const concurrency = config.get('worker.concurrency');
   return createProver({
     backend: config.get('zkp.backend'),
     kernel: config.get('zkp.kernel'),
     gpuAdapter: config.get('zkp.gpu_adapter'),
     circuitsMax: config.get('zkp.compile_cache_size'),
-    threads: concurrency > 0 ? concurrency : readBudget().concurrency,
+    threads: threadsOf(config),
     memoryBytesMax: memoryBytesOf(config),
     cacheDir: join(config.get('data.dir'), 'key-checks'),
     onWarning: (message) => logger.warn(message),

@@ -6,6 +6,7 @@
 
 export * from './artifacts/index.ts';
 export { type ProverSettings, proveSequentially } from './backends/backend.ts';
+export { signalMismatch } from './backends/proof-steps.ts';
 export {
   type BackendChoice,
   type BackendDescription,

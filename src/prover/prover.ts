@@ -18,6 +18,7 @@ import {
   readNext,
   warmThreads,
 } from './backends/backend.ts';
+import { MemoryBudget } from './backends/memory-budget.ts';
 import type { ProofInput } from './backends/proof-steps.ts';
 import { type BackendChoice, loadBackend } from './backends/registry.ts';
 import { type SharedCircuit, SharedCircuits } from './backends/shared-circuits.ts';
@@ -42,6 +43,7 @@ import type {
   BadProof,
   BatchItem,
   BatchOptions,
+  BoundSignal,
   CircuitArtifacts,
   CircuitInput,
   ClaimLike,
@@ -59,6 +61,7 @@ import type {
 } from './types.ts';
 import { DEFAULT_CIRCUITS_MAX } from './types.ts';
 import { cloneableInput } from './witness/input.ts';
+import { collectGarbage, withCodeBytes } from './witness/limits.ts';
 
 /** Default limit on calls waiting for a thread. */
 const QUEUE_MAX = 1024;
@@ -90,17 +93,28 @@ export async function createProver(config: ProverConfig = {}): Promise<Prover> {
   }
   const settings = { ...config, circuitsMax };
   const { name, module } = await loadBackend(config.backend ?? 'auto');
-  const kernels =
-    module.usesKernels === false
+  const selected = module.usesKernels === false ? undefined : await selectKernels(config.kernel);
+  let memory: WebAssembly.Memory | undefined;
+  const start = async (): Promise<[Backend, ProvingThreads]> => {
+    const kernels = selected && { ...selected, memory: createKernelMemory() };
+    memory = kernels?.memory;
+    const threads = await startThreads(count, queueMax, { kernels });
+    try {
+      return [await module.create({ settings, threads, kernels, budget }), threads];
+    } catch (error) {
+      await threads.close();
+      throw error;
+    }
+  };
+  const budget: MemoryBudget | undefined =
+    config.memoryBytesMax === undefined
       ? undefined
-      : { ...(await selectKernels(config.kernel)), memory: createKernelMemory() };
-  const threads = await startThreads(count, queueMax, { kernels });
-  try {
-    return new PooledProver(name, await module.create({ settings, threads, kernels }), threads, settings);
-  } catch (error) {
-    await threads.close();
-    throw error;
-  }
+      : new MemoryBudget(memoryBytesMax, {
+          size: () => memory?.buffer.byteLength ?? 0,
+          replace: () => prover.restart(start).then(collectGarbage),
+        });
+  const prover = new PooledProver(name, ...(await start()), settings, budget);
+  return prover;
 }
 
 /** Starts `threads` proving threads. With 0, calls run on the calling thread. */
@@ -117,19 +131,36 @@ export async function startThreads(
 export class PooledProver implements Prover {
   readonly backend: string;
   readonly threads: number;
-  readonly #backend: Backend;
-  readonly #threads: ProvingThreads;
+  #backend: Backend;
+  #threads: ProvingThreads;
+  #isClosed = false;
+  readonly #budget: MemoryBudget | undefined;
   readonly #circuits: SharedCircuits;
   readonly #kernel: ProverSettings['kernel'];
 
   /** Closing the prover closes `backend` and `threads`. */
-  constructor(name: string, backend: Backend, threads: ProvingThreads, settings: ProverSettings = {}) {
+  constructor(
+    name: string,
+    backend: Backend,
+    threads: ProvingThreads,
+    settings: ProverSettings = {},
+    budget?: MemoryBudget,
+  ) {
+    this.#budget = budget;
     this.backend = name;
     this.threads = threads.threads;
     this.#backend = backend;
     this.#threads = threads;
     this.#circuits = new SharedCircuits(settings.circuitsMax ?? DEFAULT_CIRCUITS_MAX);
     this.#kernel = settings.kernel;
+  }
+
+  /** Replaces the backend and the threads, which must be idle. */
+  async restart(start: () => Promise<[Backend, ProvingThreads]>): Promise<void> {
+    const started = await start();
+    const stopping = this.#stop();
+    [this.#backend, this.#threads] = started;
+    await Promise.all([stopping, this.#isClosed && this.#stop()]);
   }
 
   get device(): string | undefined {
@@ -142,7 +173,8 @@ export class PooledProver implements Prover {
 
   async warm(circuit: CircuitArtifacts, options: WarmOptions & { readonly precompute?: boolean } = {}): Promise<void> {
     throwIfAborted(options.signal);
-    await this.#backend.warm(await this.#share(circuit, options), options);
+    using work = await this.#admit(circuit, options);
+    await this.#backend.warm(work.shared, options);
   }
 
   async warmVerifier(verificationKey: VerificationKey): Promise<void> {
@@ -150,7 +182,7 @@ export class PooledProver implements Prover {
   }
 
   async prove(circuit: CircuitArtifacts, input: CircuitInput, options: ProveOptions = {}): Promise<ProveResult> {
-    return await this.#prove(circuit, { signals: cloneableInput(input) }, options);
+    return await this.#prove(circuit, { signals: cloneableInput(input), bound: options.boundSignals }, options);
   }
 
   async proveWitness(circuit: CircuitArtifacts, source: FileSource, options: ProveOptions = {}): Promise<ProveResult> {
@@ -185,17 +217,16 @@ export class PooledProver implements Prover {
   async *proveBatch(
     circuit: CircuitArtifacts,
     inputs: Iterable<CircuitInput>,
-    options: BatchOptions = {},
+    { boundSignals, ...options }: BatchOptions & { readonly boundSignals?: readonly (readonly BoundSignal[])[] } = {},
   ): AsyncGenerator<BatchItem, void> {
-    if (this.#backend.proveBatch === undefined) {
-      yield* proveSequentially(inputs, (input, limits) => this.prove(circuit, input, limits), options);
-      return;
-    }
     // The inputs keep their order, because only the caller knows which of them are similar.
-    function* cloned(): Generator<BatchInput, void> {
-      for (const input of inputs) yield { signals: cloneableInput(input) };
+    function* cloned(): Generator<ProofInput, void> {
+      let position = 0;
+      for (const input of inputs) yield { signals: cloneableInput(input), bound: boundSignals?.[position++] };
     }
-    yield* this.#proveBatch(circuit, cloned(), options);
+    yield* this.#backend.proveBatch === undefined
+      ? proveSequentially(cloned(), (input, limits) => this.#prove(circuit, input, limits), options)
+      : this.#proveBatch(circuit, cloned(), options);
   }
 
   async *proveMerkleBatch(
@@ -233,14 +264,22 @@ export class PooledProver implements Prover {
     };
   }
 
-  async #share(circuit: CircuitArtifacts, { witnessLimits }: BatchOptions): Promise<SharedCircuit> {
-    return { ...(await this.#circuits.get(circuit)), witnessLimits };
+  /** Makes a circuit available to the threads, and reserves memory for its calculator until the result is disposed of. */
+  async #admit(
+    circuit: CircuitArtifacts,
+    { witnessLimits, signal }: BatchOptions,
+  ): Promise<Disposable & { shared: SharedCircuit }> {
+    const shared = { ...(await this.#circuits.get(circuit)), witnessLimits };
+    const bytes = witnessLimits ? withCodeBytes(witnessLimits.memoryBytes, circuit.wasm?.length ?? 0) : 0;
+    const release = await this.#budget?.admit(bytes, signal);
+    return { shared, [Symbol.dispose]: () => release?.() };
   }
 
   async #prove(circuit: CircuitArtifacts, input: ProofInput, options: ProveOptions): Promise<ProveResult> {
     throwIfAborted(options.signal);
     const { timeoutMs = PROVE_TIMEOUT_MS } = options;
-    const result = await this.#backend.prove(await this.#share(circuit, options), input, { ...options, timeoutMs });
+    using work = await this.#admit(circuit, options);
+    const result = await this.#backend.prove(work.shared, input, { ...options, timeoutMs });
     return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
   }
 
@@ -251,10 +290,11 @@ export class PooledProver implements Prover {
     options: BatchOptions,
   ): AsyncGenerator<BatchItem, void> {
     throwIfAborted(options.signal);
+    using work = await this.#admit(circuit, options);
     const backend = this.#backend;
     invariant(backend.proveBatch !== undefined, 'the backend must support batches');
     try {
-      for await (const item of backend.proveBatch(await this.#share(circuit, options), inputs, options)) {
+      for await (const item of backend.proveBatch(work.shared, inputs, options)) {
         if (backend.verifiesProofs || 'error' in item) {
           yield item;
           continue;
@@ -334,7 +374,12 @@ export class PooledProver implements Prover {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true;
     this.#circuits.clear();
+    await this.#stop();
+  }
+
+  async #stop(): Promise<void> {
     await Promise.all([this.#threads.close(), this.#backend.close?.()]);
   }
 

@@ -121,7 +121,21 @@ export interface WarmOptions {
   readonly onProgress?: (phase: ProgressPhase, fraction: number) => void;
 }
 
+/** A value that a public signal must have. */
+export interface BoundSignal {
+  /** Zero-based index among the public signals. */
+  readonly position: number;
+  readonly value: bigint;
+  /** True for a public input, and false for an output. */
+  readonly isInput: boolean;
+}
+
 export interface ProveOptions extends WarmOptions {
+  /**
+   * Signals that `Prover.prove` compares with the witness before it proves. It rejects with `public_inputs_changed` for
+   * a different input, and otherwise with `public_signals_mismatch` for a different output.
+   */
+  readonly boundSignals?: readonly BoundSignal[];
   /** Time limit, excluding key preparation. On expiry, the call rejects with `prover_timeout`. Default: 10 minutes. */
   readonly timeoutMs?: number;
   readonly onStage?: (stage: ProveStage) => void;
@@ -288,11 +302,12 @@ export interface Prover extends AsyncDisposable {
   /**
    * Creates one proof per input, all for one circuit. With the `wasm` backend, a proof costs less the more wire values
    * it shares with the previous proof. Inputs are read lazily, and results are delivered as for `proveMerkleBatch`.
+   * `boundSignals` has one list for each input; see `ProveOptions`. With `witnessLimits`, the batch uses one thread.
    */
   proveBatch(
     circuit: CircuitArtifacts,
     inputs: Iterable<CircuitInput>,
-    options?: BatchOptions,
+    options?: BatchOptions & { readonly boundSignals?: readonly (readonly BoundSignal[])[] },
   ): AsyncIterableIterator<BatchItem>;
   /**
    * Creates a membership proof for each item. The `wasm` backend reuses work between the proofs, and saves the most if

@@ -25,9 +25,10 @@ import {
   proveSequentially,
   publicInputPositions,
   publicInputsOf,
+  signalMismatch,
   signalNameHash,
 } from '../prover/index.ts';
-import type { BatchItem, CircuitInput } from '../prover/types.ts';
+import type { CircuitInput } from '../prover/types.ts';
 import type { Fault } from './faults.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
 
@@ -136,7 +137,7 @@ export function circuitTask(
   const bound: BoundSignal[] = [];
   for (let position = 0; position < count; position++) {
     const [given, wanted] = [inputs.get(position), expected?.[position] ?? null];
-    if (given !== undefined && wanted !== null && fromBytesBE(given) !== wanted) throw mismatch(position);
+    if (given !== undefined && wanted !== null && fromBytesBE(given) !== wanted) throw signalMismatch(position);
     const value = given ?? (wanted === null ? undefined : toBytesBE(wanted));
     if (value !== undefined) bound.push({ position, isInput: given !== undefined, value });
   }
@@ -218,27 +219,6 @@ function readTask({ payload, input }: TaskContent<Binding>) {
   throw invalidInput('the input of the task does not match its payload');
 }
 
-const mismatch = (position: number): ZkraftError =>
-  new ZkraftError(
-    'public_signals_mismatch',
-    `public signal ${position} differs from its value in expected_public_signals; correct the input or the expected value`,
-    { field: 'expected_public_signals' },
-  );
-
-/** Replaces a proof that has wrong public signals with an error, so that an honest worker never reports the proof. */
-function checkItem(item: BatchItem, bound: readonly BoundSignal[]): BatchItem {
-  if ('error' in item) return item;
-  const wrong = bound.filter(
-    ({ position, value }) => item.result.publicSignals[position] !== String(fromBytesBE(value)),
-  );
-  // Report a public input that the calculator changed in preference to a wrong output, which the change may explain.
-  const first = wrong.find(({ isInput }) => isInput) ?? wrong[0];
-  if (first === undefined) return item;
-  if (!first.isInput) return { position: item.position, error: mismatch(first.position) };
-  const message = `the witness calculator changed the input at public signal ${first.position}; register the unmodified wasm file from circom`;
-  return { position: item.position, error: new ZkraftError('public_inputs_changed', message) };
-}
-
 const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
   invalid_input: 'input',
   unsatisfied_constraint: 'input',
@@ -279,12 +259,13 @@ export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' |
     );
     // The worker enforces the task's deadline through `signal`, so the prover's own timeout must not apply.
     const options = { signal, witnessLimits, timeoutMs: Number.POSITIVE_INFINITY };
+    const boundSignals = parts.map(({ bound }) => bound.map((each) => ({ ...each, value: fromBytesBE(each.value) })));
+    const proveAlone = (input: CircuitInput) =>
+      prover.prove(circuit, input, { ...options, boundSignals: boundSignals.flat() });
     // Unlike a batch item, a single proof can be split across idle threads.
-    const items =
-      inputs.length === 1
-        ? proveSequentially(inputs, (input) => prover.prove(circuit, input, options), options)
-        : prover.proveBatch(circuit, inputs, options);
-    for await (const item of items) yield checkItem(item, parts[item.position]?.bound ?? []);
+    yield* inputs.length === 1
+      ? proveSequentially(inputs, proveAlone, options)
+      : prover.proveBatch(circuit, inputs, { ...options, boundSignals });
   },
 };
 

@@ -14,6 +14,8 @@ export interface Budget {
 const MIB = 1024 * 1024;
 /** Memory reserved for the main thread, gRPC, the keys of loaded circuits and V8 overhead. */
 const RESERVED_BYTES = 384 * MIB;
+/** Memory reserved for each thread after the first: its V8 heap, its inputs and its cached witness calculators. */
+const THREAD_BYTES = 64 * MIB;
 /**
  * Memory per proving thread, for its V8 heap, the proving key and the witness calculator. The snarkjs backend gives the
  * witness calculator a large WebAssembly memory regardless of the circuit.
@@ -45,6 +47,8 @@ export function readBudget(
   };
 }
 
-/** Returns the default amount of memory that a worker offers for proving keys and proofs in progress. */
-export const provingMemoryBytes = ({ memoryBytes }: Pick<Budget, 'memoryBytes'> = readBudget()): number =>
-  Math.floor(Math.max(memoryBytes - RESERVED_BYTES, memoryBytes / 2));
+/** Returns the default amount of memory that a worker with `slots` offers for proving keys and proofs in progress. */
+export const provingMemoryBytes = (
+  slots: number,
+  { memoryBytes }: Pick<Budget, 'memoryBytes'> = readBudget(),
+): number => Math.floor(Math.max(memoryBytes - RESERVED_BYTES - (slots - 1) * THREAD_BYTES, memoryBytes / 2));

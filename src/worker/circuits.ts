@@ -3,8 +3,8 @@
  *
  * A worker never generates or chooses a proving key. The assignment identifies a manifest by digest, the manifest
  * identifies each file by digest, and every file is verified before use. Tasks that need the same circuit share one
- * load operation. Loading continues even if those tasks are cancelled, because later tasks are likely to need the
- * circuit.
+ * load operation, and each owner's circuits are loaded one at a time. If its tasks are cancelled, a load continues for
+ * later tasks, but only until a task waits for another circuit.
  */
 import { setMaxListeners } from 'node:events';
 import { buffer } from 'node:stream/consumers';
@@ -30,9 +30,9 @@ import type { LoadCircuit } from './options.ts';
 
 /**
  * Maximum total size of the loaded circuits' witness calculators. A circuit whose calculator exceeds this limit is
- * still loaded, but evicts all other circuits.
+ * loaded again for each assignment.
  */
-const LOADED_BYTES_MAX = 128 * 2 ** 20;
+const LOADED_BYTES_MAX = 64 * 2 ** 20;
 /** Maximum number of cached circuits that the worker advertises when it registers with the leader. */
 const ADVERTISED_MAX = 256;
 /**
@@ -77,6 +77,11 @@ export class Circuits {
   readonly #cached = new LRUCache<string, Pick<Description, 'circuitId' | 'files'>>({ max: ADVERTISED_MAX });
   /** Downloads in progress, by file digest. Circuits that need the same file share one download. */
   readonly #downloads = new Map<string, Promise<Uint8Array | undefined>>();
+  readonly #loads = new Set<{ readonly digest: string; readonly stop: AbortController }>();
+  /** For each owner with a load in progress, a promise that resolves when all of its loads have ended. */
+  readonly #ownerLoads = new Map<string, Promise<void>>();
+  /** The circuit of each pending call to `get`. */
+  readonly #wanted = new Set<{ readonly digest: string }>();
   readonly #stop = new AbortController();
 
   constructor(options: CircuitsOptions) {
@@ -133,20 +138,42 @@ export class Circuits {
         { field: 'circuit.manifest_digest' },
       );
     }
-    await this.#disk.reserve(description.files, signal);
-    signal.throwIfAborted();
-    const size = Math.min(LOADED_BYTES_MAX, description.manifest.files.wasm.bytes + 1);
-    const load = () => shared(this.#loaded, digest, () => this.#load(description), { size });
-    const loading = load();
-    const circuit = await untilAborted(loading, signal);
-    if (!hasKeyChanged(circuit)) return circuit;
-    // An operator or another process has removed or replaced the key file.
-    if (this.#loaded.peek(digest) === loading) this.#loaded.delete(digest);
-    return untilAborted(load(), signal);
+    const wanted = { digest };
+    this.#wanted.add(wanted);
+    try {
+      this.#stopUnwantedLoads();
+      await this.#disk.reserve(description.files, signal, description.manifest.owner);
+      signal.throwIfAborted();
+      const size = Math.min(LOADED_BYTES_MAX, description.manifest.files.wasm.bytes + 1);
+      const load = () => shared(this.#loaded, digest, () => this.#loadInTurn(description), { size });
+      const loading = load();
+      const circuit = await untilAborted(loading, signal);
+      if (!hasKeyChanged(circuit)) return circuit;
+      // An operator or another process has removed or replaced the key file.
+      if (this.#loaded.peek(digest) === loading) this.#loaded.delete(digest);
+      return await untilAborted(load(), signal);
+    } finally {
+      this.#wanted.delete(wanted);
+      this.#stopUnwantedLoads();
+    }
   }
 
   close(): void {
     this.#stop.abort(new ZkraftError('shutting_down', 'the worker is stopping'));
+    for (const { stop } of this.#loads) stop.abort(this.#stop.signal.reason);
+  }
+
+  /** Stops the loads that no task waits for, if they could take bandwidth or disk space from one that a task needs. */
+  #stopUnwantedLoads(): void {
+    if (this.#loads.size === 0) return;
+    const wanted = new Set([...this.#wanted].map(({ digest }) => digest));
+    const loading = new Set([...this.#loads].map(({ digest }) => digest));
+    if (![...wanted].some((digest) => loading.has(digest) || !this.#loaded.has(digest))) return;
+    for (const { digest, stop } of this.#loads) {
+      if (wanted.has(digest)) continue;
+      this.#loaded.delete(digest);
+      stop.abort(new ZkraftError('cancelled', 'no task needs the circuit'));
+    }
   }
 
   #description(digest: string, signal: AbortSignal): Promise<Description> {
@@ -159,20 +186,38 @@ export class Circuits {
   async #describe(digest: string): Promise<Description> {
     const bytes = await this.#options.artifacts.blobs
       .get(digest)
-      .catch(() => this.#downloadToMemory(digest, MANIFEST_BYTES_MAX));
+      .catch(() => this.#downloadToMemory(digest, MANIFEST_BYTES_MAX, this.#stop.signal));
     return describe(digest, bytes);
   }
 
-  async #load(description: Description): Promise<CircuitArtifacts> {
+  /** Loads a circuit after the earlier circuits of its owner, because the leader limits a worker's downloads. */
+  #loadInTurn(description: Description): Promise<CircuitArtifacts> {
+    const { digest, manifest } = description;
+    const load = { digest, stop: new AbortController() };
+    const { signal } = load.stop;
+    this.#loads.add(load);
+    const queue = manifest.owner ?? `built-in ${digest}`;
+    const earlier = this.#ownerLoads.get(queue) ?? Promise.resolve();
+    const loading = earlier.then(() => this.#load(description, signal));
+    const end = (): void => {
+      this.#loads.delete(load);
+      if (manifest.files.wasm.bytes >= LOADED_BYTES_MAX) this.#loaded.delete(digest);
+      if (this.#ownerLoads.get(queue) === ended) this.#ownerLoads.delete(queue);
+    };
+    const ended: Promise<void> = loading.then(end, end);
+    this.#ownerLoads.set(queue, ended);
+    return loading;
+  }
+
+  async #load(description: Description, signal: AbortSignal): Promise<CircuitArtifacts> {
+    signal.throwIfAborted();
     const { artifacts, loadCircuit } = this.#options;
     const { blobs } = artifacts;
     const { digest, manifest, manifestBytes } = description;
     const uncached = new Map([[digest, manifestBytes]]);
     const fetchAndLoad = async (): Promise<CircuitArtifacts> => {
       for (const file of provingFiles(manifest)) {
-        const content = await shared(this.#downloads, file.digest, () =>
-          this.#fetchFile(file).finally(() => this.#downloads.delete(file.digest)),
-        );
+        const content = await this.#fetchShared(file, signal);
         if (content) uncached.set(file.digest, content);
       }
       return loadCircuit(withUncachedBlobs(artifacts, uncached), description);
@@ -180,7 +225,7 @@ export class Circuits {
     // The load operation reserves the files separately, because loading continues if the waiting tasks are cancelled.
     const reservation = new AbortController();
     try {
-      await this.#disk.reserve(description.files, reservation.signal);
+      await untilAborted(this.#disk.reserve(description.files, reservation.signal, manifest.owner), signal);
       // Ignore a failure, because the manifest is also in memory.
       await blobs.put(manifestBytes).catch(() => {});
       const circuit = await fetchAndLoad().catch(async (thrown) => {
@@ -195,12 +240,25 @@ export class Circuits {
     }
   }
 
+  async #fetchShared(file: ManifestFile, signal: AbortSignal): Promise<Uint8Array | undefined> {
+    const fetch = () => this.#fetchFile(file, signal).finally(() => this.#downloads.delete(file.digest));
+    for (;;) {
+      signal.throwIfAborted();
+      try {
+        return await untilAborted(shared(this.#downloads, file.digest, fetch), signal);
+      } catch (thrown) {
+        // If the load that started the download was stopped, this load starts it again.
+        if (ZkraftError.from(thrown).code !== 'cancelled') throw thrown;
+      }
+    }
+  }
+
   /** Downloads a file unless it is cached. Returns the content only if the file could not be written to the cache. */
-  async #fetchFile(file: ManifestFile): Promise<Uint8Array | undefined> {
+  async #fetchFile(file: ManifestFile, signal: AbortSignal): Promise<Uint8Array | undefined> {
     const { artifacts, logger, onFetched } = this.#options;
     if (await artifacts.blobs.has(file.digest)) return undefined;
     try {
-      await this.#download(file.digest, file.bytes, (chunks) => artifacts.blobs.write(file, chunks));
+      await this.#download(file.digest, file.bytes, signal, (chunks) => artifacts.blobs.write(file, chunks));
     } catch (thrown) {
       const error = diskFailure(thrown, 'the circuit cache', 'storage_unavailable');
       if (thrown instanceof ZkraftError || file.bytes > UNCACHED_BYTES_MAX) throw error;
@@ -208,15 +266,15 @@ export class Circuits {
         { digest: file.digest, code: error.code },
         `could not cache a circuit file; it will be downloaded again when needed: ${error.message}`,
       );
-      return this.#downloadToMemory(file.digest, file.bytes);
+      return this.#downloadToMemory(file.digest, file.bytes, signal);
     }
     onFetched(file.bytes);
     logger.info({ digest: file.digest, bytes: file.bytes }, 'fetched a circuit file');
     return undefined;
   }
 
-  #downloadToMemory(digest: string, bytesMax: number): Promise<Uint8Array> {
-    return this.#download(digest, bytesMax, async (chunks) => {
+  #downloadToMemory(digest: string, bytesMax: number, signal: AbortSignal): Promise<Uint8Array> {
+    return this.#download(digest, bytesMax, signal, async (chunks) => {
       const content = await buffer(chunks);
       this.#options.onFetched(content.length);
       return collectChunks({ digest, bytes: content.length }, [content]);
@@ -226,10 +284,10 @@ export class Circuits {
   #download<T>(
     digest: string,
     bytesMax: number,
+    signal: AbortSignal,
     consume: (chunks: AsyncIterable<Uint8Array>) => Promise<T>,
   ): Promise<T> {
     const { connected, logger, backoff, clock, random } = this.#options;
-    const { signal } = this.#stop;
     const open = async function* (offset: number) {
       yield* (await connected(signal)).fetchArtifact(digest, offset);
     };
@@ -275,7 +333,7 @@ function shared<T>(
   if (result === undefined) {
     result = start();
     cache.set(key, result, options);
-    result.catch(() => cache.delete(key));
+    result.catch(() => cache.get(key) === result && cache.delete(key));
   }
   return result;
 }

@@ -8,7 +8,7 @@ export class DiskCache {
   readonly #remove: (digest: string) => Promise<void>;
   /** Sizes of the files that are stored or have space reserved, from least to most recently used. */
   readonly #sizes = new Map<string, number>();
-  readonly #reservations = new Set<readonly ManifestFile[]>();
+  readonly #reservations = new Set<{ readonly files: readonly ManifestFile[]; readonly owner: string | undefined }>();
   readonly #events = new EventEmitter().setMaxListeners(0);
   #bytes = 0;
   #removals: Promise<void> = Promise.resolve();
@@ -30,9 +30,10 @@ export class DiskCache {
 
   /**
    * Makes room for all files of a circuit and protects them from removal until `signal` aborts. Waits while the files
-   * in use leave too little room. Rejects with `artifact_too_large` or `signal.reason`.
+   * in use leave too little room, or while several circuits of `owner` would take more than half of the cache.
+   * Rejects with `artifact_too_large` or `signal.reason`.
    */
-  async reserve(files: readonly ManifestFile[], signal: AbortSignal): Promise<void> {
+  async reserve(files: readonly ManifestFile[], signal: AbortSignal, owner?: string): Promise<void> {
     if (bytesOf(files) > this.#bytesMax) {
       throw new ZkraftError(
         'artifact_too_large',
@@ -40,11 +41,11 @@ export class DiskCache {
         { field: 'worker.cache_bytes_max' },
       );
     }
-    while (!signal.aborted && bytesOf([files, ...this.#reservations].flat()) > this.#bytesMax) {
+    while (!signal.aborted && !this.#hasRoom(files, owner)) {
       await once(this.#events, 'release', { signal }).catch(() => {});
     }
     signal.throwIfAborted();
-    const reservation = [...files];
+    const reservation = { files, owner };
     this.#reservations.add(reservation);
     const release = (): void => {
       this.#reservations.delete(reservation);
@@ -57,8 +58,15 @@ export class DiskCache {
     await this.#removals;
   }
 
+  #hasRoom(files: readonly ManifestFile[], owner: string | undefined): boolean {
+    const reservations = [...this.#reservations];
+    if (bytesOf([...files, ...reservations.flatMap((each) => each.files)]) > this.#bytesMax) return false;
+    const held = reservations.flatMap((each) => (owner !== undefined && each.owner === owner ? each.files : []));
+    return bytesOf([...files, ...held]) <= Math.max(this.#bytesMax / 2, bytesOf(files), bytesOf(held));
+  }
+
   #evict(): void {
-    const inUse = new Set([...this.#reservations].flat().map(({ digest }) => digest));
+    const inUse = new Set([...this.#reservations].flatMap(({ files }) => files.map(({ digest }) => digest)));
     for (const [digest, bytes] of this.#sizes) {
       if (this.#bytes <= this.#bytesMax) return;
       if (inUse.has(digest)) continue;

@@ -38,7 +38,7 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly logger: Logger;
   /** Number of assignments proved concurrently. Default: the prover's thread count, limited by `readBudget`. */
   readonly concurrency?: number;
-  /** Memory that the worker offers for proving keys and proofs in progress. Default: `provingMemoryBytes()`. */
+  /** Memory that the worker offers for proving keys and proofs in progress. Default: see `provingMemoryBytes`. */
   readonly memoryBytes?: number;
   /** Directory for the worker key. Default: each process generates a key and keeps it in memory. */
   readonly keyDir?: string;

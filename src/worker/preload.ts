@@ -6,14 +6,13 @@
  */
 import { type Logger, toHex, ZkraftError } from '../common/index.ts';
 import type { CircuitRef } from '../common/rpc/index.ts';
-import { builtInCircuit, estimateCost, merkleCircuitDepth } from '../prover/index.ts';
+import { builtInCircuit, estimateCost, merkleCircuitDepth, witnessBytesMax } from '../prover/index.ts';
 import type { Prover } from '../prover/types.ts';
 import type { Circuits } from './circuits.ts';
 import { untilAborted } from './clock.ts';
 import type { Connection } from './connection.ts';
 
-/** Limits for validating a witness calculator. Without an assignment, the circuit's own limits are unknown. */
-const WITNESS_MARGIN_BYTES = 256 * 2 ** 20;
+/** Time limit for validating a witness calculator. Without an assignment, the circuit's own limit is unknown. */
 const WITNESS_TIMEOUT_MS = 10_000;
 
 export interface PreloadOptions {
@@ -34,11 +33,13 @@ export async function preloadKeys(options: PreloadOptions, signal: AbortSignal):
     const name = { circuitId, manifestDigest: toHex(manifestDigest) };
     const inUse = new AbortController();
     try {
-      const { keyBytes, witnessBytes } = estimateCost(await circuits.manifest(name.manifestDigest, signal));
-      if (keyBytes > freeBytes) continue;
-      freeBytes -= keyBytes;
+      const manifest = await circuits.manifest(name.manifestDigest, signal);
+      const cost = estimateCost(manifest);
+      if (cost.keyBytes > freeBytes) continue;
+      freeBytes -= cost.keyBytes;
       const circuit = await untilAborted(circuits.get(name, inUse.signal), signal);
-      const witnessLimits = { memoryBytes: witnessBytes + WITNESS_MARGIN_BYTES, timeoutMs: WITNESS_TIMEOUT_MS };
+      const memoryBytes = witnessBytesMax(manifest, cost);
+      const witnessLimits = memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: WITNESS_TIMEOUT_MS };
       await untilAborted(prover.warm(circuit, { signal, witnessLimits, precompute: false }), signal);
       logger.info({ circuit: circuitId }, 'preloaded a proving key');
     } catch (thrown) {

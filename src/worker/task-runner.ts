@@ -19,6 +19,11 @@ import { leaseKey } from './report.ts';
 /** Time after an abort at which the assignment's slot is freed for other work, even if the prover has not stopped. */
 const ABORT_GRACE_MS = 5_000;
 /**
+ * Time after a revocation at which the rest of a running chunk starts again without the revoked tasks, one of which may
+ * never end. The delay lets the revocations of a whole chunk arrive first.
+ */
+const RESTART_DELAY_MS = 500;
+/**
  * Delay before the worker explicitly acknowledges an assignment or reports that proving has started. For an assignment
  * that finishes sooner, the worker sends only the results.
  */
@@ -76,6 +81,8 @@ interface Chunk {
   running: boolean;
   /** True once the circuit is loaded and proving has started. */
   started: boolean;
+  /** Restarts the running proofs without the revoked tasks. Defined while the chunk is proving. */
+  restartSoon?: (() => void) | undefined;
 }
 
 export class TaskRunner {
@@ -172,10 +179,11 @@ export class TaskRunner {
   #abortTask(key: string, result: TaskResult): boolean {
     const chunk = this.#byKey.get(key);
     if (chunk === undefined) return false;
-    // Abort a running chunk only if this task is its last unfinished task. Otherwise, the chunk continues and any
-    // proof for this task is ignored.
     if (chunk.running && chunk.unfinished.size === 1) chunk.abort.abort(new RunAborted(result));
-    else this.#finish(chunk, key, result);
+    else {
+      this.#finish(chunk, key, result);
+      chunk.restartSoon?.();
+    }
     return true;
   }
 
@@ -247,7 +255,9 @@ export class TaskRunner {
       // count the loading time as proving time.
       if (fetchMs >= NOTICE_DELAY_MS) notify();
       else cancelNotice = clock.after(NOTICE_DELAY_MS, notify);
-      return await this.#proveChunk(chunk, artifacts);
+      let result: TaskResult | undefined;
+      while (result === undefined) result = await this.#proveChunk(chunk, artifacts);
+      return result;
     } catch (thrown) {
       const reason = abort.signal.reason;
       if (reason instanceof RunAborted) return reason.end;
@@ -262,18 +272,29 @@ export class TaskRunner {
 
   /**
    * Proves a chunk's unfinished tasks. Each task finishes as soon as its own proof or error is available. Returns the
-   * failure to report for any task that the prover omitted.
+   * result for the remaining tasks, or undefined if the chunk must be restarted.
    */
-  async #proveChunk(chunk: Chunk, artifacts: CircuitArtifacts): Promise<TaskResult> {
-    const { signal } = chunk.abort;
+  async #proveChunk(chunk: Chunk, artifacts: CircuitArtifacts): Promise<TaskResult | undefined> {
+    const { prover, clock } = this.#options;
+    const stop = new AbortController();
+    const { signal } = stop;
+    const onAbort = (): void => stop.abort(chunk.abort.signal.reason);
+    if (chunk.abort.signal.aborted) onAbort();
+    chunk.abort.signal.addEventListener('abort', onAbort, { once: true });
+    let cancelRestart: (() => void) | undefined;
+    chunk.restartSoon = () => {
+      cancelRestart ??= clock.after(RESTART_DELAY_MS, () => stop.abort());
+    };
     const remaining = [...chunk.unfinished.values()];
-    const { prover } = this.#options;
     const [{ payload, witnessLimits }] = chunk.tasks;
     const items = kindOf(payload).prove(remaining, { prover, circuit: artifacts, signal, witnessLimits });
     try {
-      for (;;) {
+      let hasTimedOut = false;
+      // Witness generation could also time out for each remaining task, so skip those tasks and free the slot.
+      while (chunk.unfinished.size > 0 && !hasTimedOut) {
         const { done, value } = await this.#withGrace(items.next(), signal);
-        if (signal.reason instanceof RunAborted && signal.reason.end.kind === 'revoked') return signal.reason.end;
+        const { reason } = chunk.abort.signal;
+        if (reason instanceof RunAborted && reason.end.kind === 'revoked') return reason.end;
         if (done === true) break;
         const task = remaining[value.position];
         if (task === undefined) continue;
@@ -282,12 +303,19 @@ export class TaskRunner {
             ? { kind: 'proved', result: value.result }
             : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
         this.#finish(chunk, leaseKey(task.lease), result);
-        if (chunk.unfinished.size === 0) break;
-        // Witness generation could also time out for each remaining task, so skip those tasks and free the slot.
-        if (result.kind === 'failed' && result.error.code === 'witness_timeout') return skipped();
+        hasTimedOut = result.kind === 'failed' && result.error.code === 'witness_timeout';
       }
+      // Keep the slot until the prover has freed the chunk's memory, which the next assignment may need.
+      await this.#withGrace(Promise.resolve(items.return?.()), signal);
+      if (hasTimedOut) return skipped();
+    } catch (error) {
+      if (signal.aborted && !chunk.abort.signal.aborted && chunk.unfinished.size > 0) return undefined;
+      throw error;
     } finally {
-      // Close the prover's iterator without waiting, because waiting for a hung prover would keep the slot occupied.
+      cancelRestart?.();
+      chunk.restartSoon = undefined;
+      chunk.abort.signal.removeEventListener('abort', onAbort);
+      // Do not wait here, because waiting for a hung prover would keep the slot occupied.
       items.return?.().catch(() => undefined);
     }
     const error = new ZkraftError('prover_crashed', 'the prover finished the batch without a result for this task');

@@ -127,7 +127,7 @@ class RunningWorker implements Worker {
         workerId: id,
         addresses: options.coordinatorAddresses,
         slots: this.#slots,
-        memoryBytes: options.memoryBytes ?? provingMemoryBytes(),
+        memoryBytes: options.memoryBytes ?? provingMemoryBytes(this.#slots),
         chunkMax: options.chunkMax,
         backends: [{ name: prover.backend, device: prover.device ?? '' }],
         softwareVersion: options.softwareVersion,
@@ -244,7 +244,7 @@ class RunningWorker implements Worker {
   }
 
   async #preload(): Promise<void> {
-    const { prover, preloadCircuits: circuitsMax = 0, memoryBytes = provingMemoryBytes() } = this.#options;
+    const { prover, preloadCircuits: circuitsMax = 0, memoryBytes = provingMemoryBytes(this.#slots) } = this.#options;
     const stop = this.#stopPreloading;
     const connected = () => this.#link.connected().catch(() => undefined);
     const leader = await connected();

@@ -23,7 +23,8 @@ const MIB = 2 ** 20;
 async function addCircuit(fixture: CoordinatorFixture, cost: Partial<CircuitCost> = {}) {
   const [pinned = assert.fail('no circuit is pinned')] = await proofs.artifacts.circuits.list();
   const digest = sha256Hex(randomUUID());
-  const version = { ...pinned, digest, owner: 'alice', cost: { ...COST, ...cost }, isSuspended: false };
+  const manifest = { ...pinned.manifest, circuitType: 'custom' };
+  const version = { ...pinned, manifest, digest, owner: 'alice', cost: { ...COST, ...cost }, isSuspended: false };
   const { versions, rows } = fixture.store;
   versions.set(digest, version);
   return {

@@ -384,7 +384,106 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [];
 const COORDINATOR_PER_WORKER: readonly Mutant[] = [];
 
 // What one owner can use of a worker.
-const WORKER: readonly Mutant[] = [];
+const WORKER: readonly Mutant[] = [
+  {
+    id: 'chunk-takes-all-threads',
+    description: 'A batch runs an untrusted calculator on every idle thread.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/batch-run.ts',
+        find: 'circuit.witnessLimits ? 1',
+        replace: 'circuit.witnessLimits ? threads.threads',
+      },
+    ],
+  },
+  {
+    id: 'borrowed-threads-kept',
+    description: 'Other work waits for a job that has borrowed every thread.',
+    edits: [{ file: 'src/prover/threads/thread-pool.ts', find: 'next.isSlow = true;', replace: '' }],
+  },
+  {
+    id: 'assignment-time-unbounded',
+    description: 'A worker proves an assignment without a deadline.',
+    edits: [
+      {
+        file: 'src/worker/task-runner.ts',
+        find: "first.timeoutMs, 'prover_timeout',",
+        replace: "2 ** 30, 'prover_timeout',",
+      },
+    ],
+  },
+  {
+    id: 'cancelled-task-keeps-thread',
+    description: 'A cancelled task keeps running if its chunk has other tasks.',
+    edits: [{ file: 'src/worker/task-runner.ts', find: 'chunk.restartSoon?.();', replace: '' }],
+  },
+  {
+    id: 'calculator-memory-unbounded',
+    description: 'A witness calculator can grow its memory to 4 GiB.',
+    edits: [
+      { file: 'src/prover/witness/limits.ts', find: 'Math.floor(memoryBytes / PAGE_BYTES)', replace: 'PAGES_MAX' },
+    ],
+  },
+  {
+    id: 'calculator-margin-not-reserved',
+    description: "A proof's cost includes only the memory that the sample needed.",
+    edits: [
+      {
+        file: 'src/prover/artifacts/cost.ts',
+        find: 'withCodeBytes(bytesMax,',
+        replace: 'withCodeBytes(cost.witnessBytes,',
+      },
+    ],
+  },
+  {
+    id: 'calculator-instances-kept',
+    description: 'Finished calculator instances stay in memory until V8 collects them.',
+    edits: [
+      {
+        file: 'src/prover/witness/index.ts',
+        find: '&& this.#limits) collectGarbage();',
+        replace: '&& false) collectGarbage();',
+      },
+    ],
+  },
+  {
+    id: 'idle-keys-take-calculator-memory',
+    description: "The kernels' memory does not count against the room for calculators.",
+    edits: [
+      {
+        file: 'src/prover/prover.ts',
+        find: 'memory?.buffer.byteLength ?? 0',
+        replace: '0 * (memory?.buffer.byteLength ?? 0)',
+      },
+    ],
+  },
+  {
+    id: 'owner-downloads-unbounded',
+    description: "An owner's circuits are downloaded concurrently.",
+    edits: [{ file: 'src/worker/circuits.ts', find: 'this.#ownerLoads.set(queue, ended);', replace: '' }],
+  },
+  {
+    id: 'cancelled-download-continues',
+    description: 'A download continues without a task while other circuits are needed.',
+    edits: [
+      {
+        file: 'src/worker/circuits.ts',
+        find: 'if (wanted.has(digest)) continue;',
+        replace: 'if (wanted.size > 0) continue;',
+      },
+    ],
+  },
+  {
+    id: 'owner-fills-disk-cache',
+    description: "One owner's running tasks can hold the whole disk cache.",
+    edits: [{ file: 'src/worker/disk-cache.ts', find: 'this.#bytesMax / 2', replace: 'this.#bytesMax' }],
+  },
+  {
+    id: 'worker-queue-unbounded',
+    description: 'A worker queues any number of assignments.',
+    edits: [{ file: 'src/worker/intake.ts', find: 'draining || tasks.isFull ||', replace: 'draining ||' }],
+  },
+];
 
 export const BOUND_MUTANTS = [
   ...GATEWAY,

@@ -50,7 +50,7 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ['wasm', 'snarkjs'],
     ['backend.ts'],
     ['common-calls.ts'],
-    ['proof-steps.ts'],
+    ['memory-budget.ts', 'proof-steps.ts'],
     ['shared-circuits.ts'],
   ],
 };

@@ -121,10 +121,18 @@ describe('proving circuit tasks', () => {
     ['wrong-witness', 'self_check_failed'],
   ] as const) {
     it(`the "${behaviour}" calculator causes the circuit fault ${code}, alone and in a batch`, async () => {
+      const trigger = await task(TRIGGER_INPUT);
       assert.deepEqual(await prove(behaviour, [trigger]), [`circuit ${code}`]);
       assert.deepEqual(await prove(behaviour, [benign, trigger, benign]), ['42,6', `circuit ${code}`, '42,6']);
     });
   }
+
+  it('a wrong expected output is reported before proving, alone and in a batch', async () => {
+    // Proving this witness would fail with self_check_failed.
+    const mismatch = 'input public_signals_mismatch';
+    assert.deepEqual(await prove('wrong-witness', [trigger]), [mismatch]);
+    assert.deepEqual(await prove('wrong-witness', [benign, trigger, benign]), ['42,6', mismatch, '42,6']);
+  });
 
   it('a calculator that loops causes the circuit fault witness_timeout, and later tasks succeed', async () => {
     assert.deepEqual(await prove('loop', [trigger, trigger], 100), new Array(2).fill('circuit witness_timeout'));

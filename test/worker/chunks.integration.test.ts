@@ -162,6 +162,20 @@ describe('chunks', () => {
     assert.equal(leader.of('reportFailure').length, 0);
   });
 
+  it('cancelling an endless task lets the rest of its chunk finish [mutant:cancelled-task-keeps-thread]', async () => {
+    const { leader, allow } = await setUp();
+    const { assignment, leases } = chunkOf(3);
+    for (const leafIndex of [0, 2]) allow(leafIndex);
+    leader.assign(assignment);
+    await leader.until(() => leader.completions.length === 1, 'the first proof is reported');
+    cancel(leader, nth(leases, 1));
+    await leader.until(() => leader.completions.length === 2, 'the last proof is reported');
+    assert.deepEqual(
+      [leader.completions.map(({ lease }) => lease), leader.failures],
+      [[nth(leases, 0), nth(leases, 2)], []],
+    );
+  });
+
   it('cancelling all tasks of a chunk aborts the prover and frees the slot', async () => {
     const { leader, allow, prover } = await setUp();
     const { assignment, leases } = chunkOf(3);

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fromHex } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import type { FetchArtifactResponse } from '../../src/common/rpc/index.ts';
@@ -13,8 +14,10 @@ import { isOnDisk, openZkey } from '../../src/prover/formats/index.ts';
 import { createProver, encodeManifest, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { Circuits } from '../../src/worker/circuits.ts';
 import { systemClock } from '../../src/worker/clock.ts';
-import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
+import { BENIGN_INPUT, hostileCircuit, PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
+import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { memoryArtifacts } from '../support/worker-fixtures.ts';
 
 const dir = temporaryDirectory('test-circuits');
 
@@ -42,6 +45,16 @@ const version = await source.blobs.put(
     files,
   }),
 );
+
+const OPTIONS = {
+  cacheBytesMax: 2 ** 20,
+  loadedMax: 8,
+  backoff: { initialMs: 1, capMs: 1 },
+  clock: systemClock,
+  random: () => 0,
+  logger: silentLogger,
+  onFetched: () => {},
+};
 
 /** Creates a leader on which worker w1 holds a lease for the circuit. */
 function createLeader() {
@@ -74,19 +87,7 @@ test('the leader gives the URL of a proving file only to a worker that holds a l
 
 test('a worker proves with a key on disk, downloads a removed or corrupt key again, and finds the cached key after a restart', async (t) => {
   const artifacts = await openDirectoryArtifacts(join(dir, 'cache'));
-  const start = () =>
-    new Circuits({
-      artifacts,
-      cacheBytesMax: 2 ** 20,
-      loadedMax: 8,
-      loadCircuit,
-      connected: async () => createLeader(),
-      backoff: { initialMs: 1, capMs: 1 },
-      clock: systemClock,
-      random: () => 0,
-      logger: silentLogger,
-      onFetched: () => {},
-    });
+  const start = () => new Circuits({ ...OPTIONS, artifacts, loadCircuit, connected: async () => createLeader() });
   const leftover = await artifacts.blobs.put(new Uint8Array(2 ** 20));
   const circuits = start();
   await circuits.scanCache();
@@ -103,4 +104,60 @@ test('a worker proves with a key on disk, downloads a removed or corrupt key aga
   const restarted = start();
   await restarted.scanCache();
   assert.deepEqual(restarted.cachedCircuits(), [{ circuitId: 'product', manifestDigest: fromHex(version) }]);
+});
+
+/** Starts a cache whose leader never finishes sending a key with a name that starts with "huge". */
+function withSlowLeader(t: TestContext) {
+  const downloading = new Set<string>();
+  async function* fetchArtifact(digest: string): AsyncGenerator<FetchArtifactResponse> {
+    const chunk = await source.blobs.get(digest);
+    const [name, message] = [`${Buffer.from(chunk)}`, { totalBytes: BigInt(chunk.length), url: '' }];
+    downloading.add(name);
+    try {
+      while (name.startsWith('huge')) yield await sleep(5, { ...message, chunk: new Uint8Array() });
+      yield { ...message, chunk };
+    } finally {
+      downloading.delete(name);
+    }
+  }
+  const circuits = new Circuits({
+    ...OPTIONS,
+    artifacts: memoryArtifacts(),
+    loadCircuit: async () => ({ zkey }) as never,
+    connected: async () => ({ fetchArtifact }),
+  });
+  t.after(() => circuits.close());
+  const get = async (owner: string, key: string, signal = t.signal) => {
+    const manifest = { ...PRODUCT_MANIFEST, owner, files: { ...files, zkey: await store(Buffer.from(key)) } };
+    const manifestDigest = await source.blobs.put(encodeManifest(manifest));
+    return {
+      loaded: circuits.get({ circuitId: 'product', manifestDigest }, signal).then(
+        () => true,
+        () => false,
+      ),
+    };
+  };
+  return { downloading, get };
+}
+
+test("an owner downloads one circuit at a time, beside other owners' circuits [mutant:owner-downloads-unbounded]", async (t) => {
+  const { downloading, get } = withSlowLeader(t);
+  await get('eve', 'huge 1');
+  await until(() => downloading.has('huge 1'));
+  await get('eve', 'huge 2');
+  assert.ok(await (await get('bob', 'small')).loaded);
+  assert.deepEqual([...downloading], ['huge 1']);
+});
+
+test('the download of a cancelled task stops when a task needs another circuit [mutant:cancelled-download-continues]', async (t) => {
+  const { downloading, get } = withSlowLeader(t);
+  const task = new AbortController();
+  const { loaded } = await get('eve', 'huge', task.signal);
+  await until(() => downloading.has('huge'));
+  task.abort();
+  await loaded;
+  await sleep(20);
+  assert.ok(downloading.has('huge'), 'the download should continue for later tasks');
+  assert.ok(await (await get('bob', 'small')).loaded);
+  await until(() => downloading.size === 0);
 });

@@ -8,10 +8,11 @@ import { DiskCache } from '../../src/worker/disk-cache.ts';
 function setUp() {
   const removed: string[] = [];
   const cache = new DiskCache(30, async (digest) => void removed.push(digest));
-  const use = async (names: string, user = new AbortController()) => {
+  const use = async (names: string, user = new AbortController(), owner?: string) => {
     await cache.reserve(
       [...names].map((digest) => ({ digest, bytes: 10 })),
       user.signal,
+      owner,
     );
     return user;
   };
@@ -48,4 +49,16 @@ test('the disk cache rejects a reservation that exceeds the cache size or is can
   const waiting = use('d', user);
   user.abort(new Error('cancelled'));
   await assert.rejects(waiting, /cancelled/);
+});
+
+test("an owner's second circuit waits beyond half of the cache, and another owner's does not [mutant:owner-fills-disk-cache]", async () => {
+  const { use } = setUp();
+  const first = await use('ab', undefined, 'eve');
+  const order: string[] = [];
+  const second = use('c', undefined, 'eve').then(() => order.push('eve'));
+  await nextTurn();
+  assert.deepEqual(order, []);
+  await use('d', undefined, 'bob');
+  first.abort();
+  await second;
 });

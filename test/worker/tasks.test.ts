@@ -128,7 +128,7 @@ describe('assignments', () => {
     assert.equal(prover.activeMax, 2);
   });
 
-  it('a worker does not acknowledge assignments that arrive while its task queue is full', async () => {
+  it('a worker does not acknowledge assignments that arrive while its task queue is full [mutant:worker-queue-unbounded]', async () => {
     const { prover } = gatedProver();
     const clock = new FakeClock();
     const { leader, worker } = await setUp({ concurrency: 1, queueMax: 2, clock }, prover);
@@ -185,7 +185,7 @@ describe('proving failures', () => {
     });
   }
 
-  it('when a task exceeds its assigned timeout, the worker aborts the task, reports prover_timeout and frees the slot', async () => {
+  it('when a task exceeds its assigned timeout, the worker aborts the task, reports prover_timeout and frees the slot [mutant:assignment-time-unbounded]', async () => {
     const { prover } = gatedProver();
     const { leader, worker } = await setUp({ concurrency: 1 }, prover);
     leader.assign({ ...assignmentFor('w1', circuit), timeoutMs: 60n });

@@ -1,4 +1,5 @@
 /** Derives the deadlines and witness calculator limits of an assignment from its circuit's cost. */
+import { type WitnessLimits, witnessBytesMax } from '../../prover/index.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 
 export interface Deadlines {
@@ -11,10 +12,10 @@ export interface Deadlines {
 }
 
 export interface CircuitLimits extends Deadlines {
-  readonly witness: { readonly memoryBytes: number; readonly timeoutMs: number };
+  /** Undefined for a built-in circuit. */
+  readonly witness: WitnessLimits | undefined;
 }
 
-const MIB = 1024 * 1024;
 /** Factor by which a worker may be slower than the circuit's cost predicts. */
 const SLOWDOWN_MAX = 10;
 const DOWNLOAD_BYTES_PER_MS_MIN = 1_000;
@@ -34,14 +35,11 @@ export function circuitLimits({ cost, manifest, timeoutMs }: ScheduledVersion, d
   const { zkey, wasm } = manifest.files;
   const preparationMs = (zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX * cost.loadMs;
   const provingMs = Math.max(defaults.timeoutMs, SLOWDOWN_MAX * (cost.witnessMs + cost.proveMs));
+  const memoryBytes = witnessBytesMax(manifest, cost);
+  const witnessMs = Math.ceil(timeoutMs ?? Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX * cost.witnessMs));
   return {
     staleMs: Math.ceil(Math.max(defaults.staleMs, preparationMs)),
     timeoutMs: Math.ceil(timeoutMs === undefined ? provingMs : timeoutMs + SHARING_MS),
-    witness: {
-      // Add a fixed margin. The scheduler reserves no memory for the margin, so the margin must not grow with
-      // `witnessBytes`, which the circuit's owner controls.
-      memoryBytes: Math.ceil(cost.witnessBytes) + (cost.measured ? 64 : 256) * MIB,
-      timeoutMs: Math.ceil(timeoutMs ?? Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX * cost.witnessMs)),
-    },
+    witness: memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: witnessMs },
   };
 }

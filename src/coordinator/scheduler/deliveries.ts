@@ -169,7 +169,7 @@ export class Deliveries {
       // The worker's preparation timeout is shorter than `staleMs`, so that the worker can report an infrastructure
       // fault before the leader expires the lease.
       preparationMs: BigInt(Math.ceil(staleMs * 0.9)),
-      witnessLimits: { memoryBytes: BigInt(witness.memoryBytes), timeoutMs: BigInt(witness.timeoutMs) },
+      witnessLimits: witness && { memoryBytes: BigInt(witness.memoryBytes), timeoutMs: BigInt(witness.timeoutMs) },
       circuit,
       items,
     };

@@ -170,19 +170,14 @@ export class Transitions {
   /** Divides the changes into links and chooses their circuits, without hashing. */
   async #outline(history: TreeHistory, { toVersion, remedy, digest, socket }: ChainOptions): Promise<ResolvedChain> {
     const { tree, read, changes } = history;
-    const counts = changes.map((change) => ({
-      type: change.type,
-      count: change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length,
-    }));
-    checkLimit(
-      counts.reduce((sum, { count }) => sum + count, 0),
-      CHAIN_LEAVES_MAX,
-      'leaves',
-      remedy,
+    const counts = changes.map((change) =>
+      change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length,
     );
+    const leaves = counts.reduce((sum, count) => sum + count, 0);
+    checkLimit(leaves, CHAIN_LEAVES_MAX, 'leaves', remedy);
     const versions = await this.#choose(tree, new Set(changes.map(({ type }) => type)), digest);
     const circuits = [...versions.keys()];
-    const links = splitTransition(tree, counts, circuits).map(
+    const links = splitTransition(tree, changes, circuits).map(
       ({ circuitId }) => versions.get(circuitId) as PinnedCircuit,
     );
     checkLimit(links.length, CHAIN_LINKS_MAX, 'links', remedy);

@@ -1,7 +1,7 @@
 /** Circuit artifacts: manifests, content-addressed stores and validated loading. */
 
 export { type CheckedFiles, type CircuitFiles, checkCircuitFiles } from './check.ts';
-export { estimateCost } from './cost.ts';
+export { estimateCost, witnessBytesMax } from './cost.ts';
 export { openDirectoryArtifacts } from './directory.ts';
 export {
   type CircuitFromFilesOptions,

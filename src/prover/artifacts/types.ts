@@ -31,7 +31,7 @@ export interface CircuitCost {
   readonly loadMs: number;
   /** Memory of the loaded key without optional precomputed tables. A worker's threads share this memory. */
   readonly keyBytes: number;
-  /** Memory of each running proof, including `witnessBytes`. */
+  /** Memory of each running proof, including the most that its witness calculator may use. */
   readonly proofBytes: number;
   /** WebAssembly memory of one instance of the witness calculator. */
   readonly witnessBytes: number;

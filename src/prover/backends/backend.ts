@@ -6,7 +6,7 @@
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { KernelChoice, SelectedKernels } from '../kernels/index.ts';
-import type { Executor } from '../threads/executor.ts';
+import { type Executor, runUntilReleased } from '../threads/executor.ts';
 import type {
   BatchItem,
   BatchOptions,
@@ -17,6 +17,7 @@ import type {
   WarmOptions,
 } from '../types.ts';
 import type { CommonCalls, WarmTarget } from './common-calls.ts';
+import type { MemoryBudget } from './memory-budget.ts';
 import type { ProofInput } from './proof-steps.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
 
@@ -57,6 +58,8 @@ export interface BackendContext<Calls = unknown> {
   readonly threads: ProvingThreads<Calls>;
   /** The kernels that the threads run, and the memory that they share. Undefined if `usesKernels` is false. */
   readonly kernels: (SelectedKernels & { readonly memory: WebAssembly.Memory }) | undefined;
+  /** Limits the growth of the kernels' memory. Undefined without `memoryBytesMax`. */
+  readonly budget?: MemoryBudget | undefined;
 }
 
 /** The options of `createProver`, apart from the choice of backend. */
@@ -92,8 +95,9 @@ export interface ProverSettings {
    */
   readonly tableBytesMax?: number;
   /**
-   * Limit in bytes on the memory of all keys and proofs in the `wasm` backend. The limit does not cover witness
-   * calculators. Default: the memory of the machine or container. WebAssembly can use at most 4 GiB in any case.
+   * Limit in bytes on the memory of all keys and proofs in the `wasm` backend. If you set it, it also covers the witness
+   * calculators that run with `witnessLimits`. Default: the memory of the machine or container. Keys and proofs can use
+   * at most 4 GiB in any case.
    */
   readonly memoryBytesMax?: number;
 }
@@ -127,12 +131,14 @@ export function divide<T>(items: readonly T[], lengthMax: number): T[][] {
   return slices;
 }
 
-/** Sends a `warm` call to each idle thread, or a single call if none is idle. Busy threads initialize on first use. */
-export async function warmThreads(threads: ProvingThreads, target: WarmTarget): Promise<void> {
-  const idle = Math.max(1, threads.threads - threads.running - threads.waiting);
-  await Promise.all(
-    Array.from({ length: idle }, () => threads.run({ kind: 'warm', ...target }, { timeoutMs: PROVE_TIMEOUT_MS })),
-  );
+/**
+ * Sends a `warm` call to each idle thread, or a single call if none is idle or the witness calculator is not trusted.
+ * The other threads initialize on first use.
+ */
+export async function warmThreads(threads: ProvingThreads, target: WarmTarget, signal?: AbortSignal): Promise<void> {
+  const idle = target.circuit?.witnessLimits ? 1 : Math.max(1, threads.threads - threads.running - threads.waiting);
+  const warm = () => runUntilReleased(threads, { kind: 'warm', ...target }, { signal, timeoutMs: PROVE_TIMEOUT_MS });
+  await Promise.all(Array.from({ length: idle }, warm));
 }
 
 /**

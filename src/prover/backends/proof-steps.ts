@@ -7,13 +7,24 @@ import {
   readRange,
   type VerificationKey,
   type Witness,
+  witnessValue,
 } from '../formats/index.ts';
-import type { BadProof, CircuitInput, ProofClaim, ProveStage, ProveTimings, UncheckedClaim } from '../types.ts';
+import type {
+  BadProof,
+  BoundSignal,
+  CircuitInput,
+  ProofClaim,
+  ProveStage,
+  ProveTimings,
+  UncheckedClaim,
+} from '../types.ts';
 import type { WitnessProvider } from '../witness/provider.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
 
 /** The source of a proof's witness: the circuit's input signals, or a .wtns file, which no thread modifies. */
-export type ProofInput = { readonly signals: CircuitInput } | { readonly wtns: BinaryFile };
+export type ProofInput =
+  | { readonly signals: CircuitInput; readonly bound?: readonly BoundSignal[] | undefined }
+  | { readonly wtns: BinaryFile };
 
 /** The arguments of a call that starts from the input of one proof. */
 export interface ProofRequest {
@@ -50,6 +61,7 @@ export async function withWitness<Result extends object>(
   const startedAtMs = performance.now();
   const witness = 'wtns' in input ? readWitness(input.wtns, circuit) : await witnesses.create(circuit, input.signals);
   const witnessMs = performance.now() - startedAtMs;
+  checkBound(witness, input);
   try {
     return { ...(await use(witness)), witnessMs };
   } finally {
@@ -66,10 +78,35 @@ export function witnessesOf(
 ): (() => Promise<Witness>)[] {
   const signals = inputs.flatMap((input) => ('signals' in input ? [input.signals] : []));
   const generated = witnesses.createEach(circuit, signals);
-  return inputs.map((input) =>
-    'wtns' in input ? async () => readWitness(input.wtns, circuit) : (generated.shift() as () => Promise<Witness>),
-  );
+  return inputs.map((input) => {
+    if ('wtns' in input) return async () => readWitness(input.wtns, circuit);
+    const create = generated.shift() as () => Promise<Witness>;
+    return async () => checkBound(await create(), input);
+  });
 }
+
+/** Returns the witness if it has the input's bound signals. Otherwise, wipes it and throws. */
+function checkBound(witness: Witness, input: ProofInput): Witness {
+  const bound = ('bound' in input && input.bound) || [];
+  const wrong = bound.filter(
+    ({ position, value }) => position + 1 >= witness.wires || witnessValue(witness, position + 1) !== value,
+  );
+  // Report a public input that the calculator changed in preference to a wrong output, which the change may explain.
+  const first = wrong.find(({ isInput }) => isInput) ?? wrong[0];
+  if (first === undefined) return witness;
+  witness.values.fill(0);
+  if (!first.isInput) throw signalMismatch(first.position);
+  const message = `the witness calculator changed the input at public signal ${first.position}; use the unmodified wasm file from circom`;
+  throw new ZkraftError('public_inputs_changed', message);
+}
+
+/** Creates the error for a public signal that differs from its expected value. */
+export const signalMismatch = (position: number): ZkraftError =>
+  new ZkraftError(
+    'public_signals_mismatch',
+    `public signal ${position} differs from its value in expected_public_signals; correct the input or the expected value`,
+    { field: 'expected_public_signals' },
+  );
 
 /** Parses a copy of a .wtns file. If the file is rejected, wipes the copy. */
 function readWitness(wtns: BinaryFile, { key: { header } }: SharedCircuit): Witness {

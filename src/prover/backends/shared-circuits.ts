@@ -3,7 +3,7 @@
  * time, because a running call holds its own reference to the buffers. A key on disk is not copied.
  */
 import { LRUCache } from 'lru-cache';
-import { fileVersionOf, isOnDisk, openZkey, type ZkeyFile } from '../formats/index.ts';
+import { isOnDisk, openZkey, type ZkeyFile } from '../formats/index.ts';
 import type { CircuitArtifacts, WitnessLimits } from '../types.ts';
 
 /** A circuit in a form that can be sent to a thread without copying its files. */
@@ -22,6 +22,8 @@ const SLICE_BYTES = 4 * 1024 * 1024;
 
 export class SharedCircuits {
   readonly #cache: LRUCache<string, Promise<SharedCircuit>>;
+  /** Circuits whose key is on disk. The copy of such a circuit's calculator lives only as long as the caller's object. */
+  readonly #onDisk = new WeakMap<CircuitArtifacts, Promise<SharedCircuit>>();
 
   constructor(circuitsMax: number) {
     this.#cache = new LRUCache({ max: Math.min(circuitsMax, CACHE_ENTRIES_MAX), maxSize: CACHE_BYTES_MAX });
@@ -29,16 +31,18 @@ export class SharedCircuits {
 
   get(circuit: CircuitArtifacts): Promise<SharedCircuit> {
     const { digest, zkey, wasm } = circuit;
-    // Include the file version, because a proving key that was removed and stored again needs a new cache entry.
-    const id = digest + fileVersionOf(zkey);
-    const cached = this.#cache.get(id);
+    const cached = isOnDisk(zkey) ? this.#onDisk.get(circuit) : this.#cache.get(digest);
     if (cached) return cached;
     const shared = share(circuit);
     // Do not cache a failed allocation, which may succeed later.
-    shared.catch(() => this.#cache.delete(id));
-    const bytes = (isOnDisk(zkey) ? 0 : zkey.length) + (wasm?.length ?? 0);
+    shared.catch(() => this.#onDisk.delete(circuit) || this.#cache.delete(digest));
+    if (isOnDisk(zkey)) {
+      this.#onDisk.set(circuit, shared);
+      return shared;
+    }
+    const bytes = zkey.length + (wasm?.length ?? 0);
     // Clamp the size so that an oversized circuit is still cached. Such a circuit evicts all other entries.
-    this.#cache.set(id, shared, { size: Math.min(CACHE_BYTES_MAX, Math.max(1, bytes)) });
+    this.#cache.set(digest, shared, { size: Math.min(CACHE_BYTES_MAX, Math.max(1, bytes)) });
     return shared;
   }
 

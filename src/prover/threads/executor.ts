@@ -14,6 +14,11 @@ export interface CallOptions<Event = never> {
    * True for a step of a key load or of a running proof. A thread pool starts such calls before other waiting calls.
    */
   readonly isUrgent?: boolean | undefined;
+  /**
+   * Identifies the work to which the call belongs, if that work uses several threads at once. A thread pool does not let
+   * one job keep others from starting. Default: the call is a job of its own.
+   */
+  readonly job?: object | undefined;
   readonly onEvent?: ((event: Event) => void) | undefined;
   /** Runs just before the call starts, with the call's time in the queue. If the callback throws, the call fails. */
   readonly onStart?: ((queueMs: number) => void) | undefined;
@@ -114,6 +119,17 @@ export class InlineExecutor<Calls, Event = never> implements Executor<Calls, Eve
     this.#closed = true;
     await this.#last;
   }
+}
+
+/** Runs a call, and settles only after the call can no longer use memory, even if its thread had to be terminated. */
+export async function runUntilReleased<Calls, Event, C extends Call<Calls>>(
+  executor: Executor<Calls, Event>,
+  call: C,
+  options: Omit<CallOptions<Event>, 'onReleased'>,
+): Promise<CallResult<Calls, C>> {
+  let onReleased = (): void => {};
+  const released = new Promise<void>((resolve) => (onReleased = resolve));
+  return await executor.run(call, { ...options, onReleased }).finally(() => released);
 }
 
 export const abortedError = (): ZkraftError => new ZkraftError('prover_aborted', 'proving was cancelled');

@@ -4,6 +4,9 @@
  * Piscina receives a call only when a thread is free, so this class controls queue order and length. Aborting a running
  * call terminates its thread, which is the only way to interrupt WebAssembly, and Piscina starts a new thread. If a
  * thread crashes, only that thread's call fails. Idle threads do not keep the process alive.
+ *
+ * A job can borrow all idle threads, but the other jobs get them back: a job without a running call starts first, and
+ * on an additional thread if the borrowed ones stay busy. A pool of n threads therefore has at most 2n - 1.
  */
 import type { Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
@@ -29,6 +32,9 @@ const THREAD_EXEC_ARGV = process.allowedNodeEnvironmentFlags.has('--experimental
   ? ['--no-experimental-require-module']
   : [];
 
+/** Time after which a call on a borrowed thread no longer makes other jobs wait. Starting a thread is much faster. */
+const BORROW_MS = 1_000;
+
 export interface PoolOptions {
   /** Module whose default export is the result of `serveCalls`. */
   readonly file: URL;
@@ -49,6 +55,8 @@ interface Queued<Calls, Event> {
   readonly settle: (outcome: { readonly ok: unknown } | { readonly error: ZkraftError }) => void;
   /** Number of events already delivered to `onEvent`. */
   eventsDelivered: number;
+  /** True once a call of a job has run for `BORROW_MS`. */
+  isSlow?: boolean;
 }
 
 export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> {
@@ -67,7 +75,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     this.#queueMax = options.queueMax;
     this.#piscina = new Piscina({
       filename: options.file.href,
-      ...(options.onDemand ? { minThreads: 1, idleTimeout: 60_000 } : { minThreads: options.threads }),
+      minThreads: options.onDemand ? 1 : options.threads,
+      idleTimeout: options.onDemand ? 60_000 : 5_000,
       maxThreads: options.threads,
       execArgv: THREAD_EXEC_ARGV,
       recordTiming: false,
@@ -164,9 +173,21 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     if (at >= 0) entry.options.onReleased?.();
   }
 
+  /** Removes and returns the next call that may start. */
+  #takeNext(): Queued<Calls, Event> | undefined {
+    if (this.#waiting.length === 0) return undefined;
+    const running = [...this.#running.values()];
+    // The slow calls of one job count as one thread.
+    if (new Set(running.map((entry) => (entry.isSlow ? jobOf(entry) : entry))).size >= this.threads) return undefined;
+    const jobs = new Set(running.map(jobOf));
+    const at = this.#waiting.findIndex((entry) => !jobs.has(jobOf(entry)));
+    if (at >= 0) return this.#waiting.splice(at, 1)[0];
+    return running.length < this.threads ? this.#waiting.shift() : undefined;
+  }
+
   #dispatch(): void {
-    while (this.#running.size < this.threads) {
-      const next = this.#waiting.shift();
+    for (;;) {
+      const next = this.#takeNext();
       if (!next) return;
       this.#running.set(next.id, next);
       for (const thread of this.#piscina.threads) this.#known.add(thread);
@@ -179,6 +200,12 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
         next.options.onReleased?.();
         continue;
       }
+      const onSlow = (): void => {
+        next.isSlow = true;
+        this.#dispatch();
+      };
+      const slowTimer = next.options.job && setTimeout(onSlow, BORROW_MS);
+      this.#piscina.options.maxThreads = Math.max(this.threads, this.#running.size);
       const request: CallRequest<Calls> = { id: next.id, call: next.call };
       this.#piscina
         .run(request, { signal: next.stop.signal })
@@ -202,6 +229,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
           },
         )
         .finally(() => {
+          clearTimeout(slowTimer);
           this.#running.delete(next.id);
           this.#dispatch();
         });
@@ -243,6 +271,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     await this.#waitForRemovedThreads();
   }
 }
+
+const jobOf = <Calls, Event>(entry: Queued<Calls, Event>): object => entry.options.job ?? entry;
 
 function deliverEvent<Calls, Event>(entry: Queued<Calls, Event>, event: Event): void {
   entry.eventsDelivered += 1;

@@ -1,7 +1,7 @@
 /** Runs the circuit validation checks, cheapest first. The checks block their thread and run in a child process. */
 import { createHash } from 'node:crypto';
 import { sha256Hex, ZkraftError } from '../../common/index.ts';
-import { estimateCost } from '../artifacts/cost.ts';
+import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
 import { WasmBackend } from '../backends/wasm/backend.ts';
@@ -19,7 +19,7 @@ import { checkKeyHeader } from '../formats/proving-key.ts';
 import { selectKernels } from '../kernels/index.ts';
 import { PooledProver, startThreads } from '../prover.ts';
 import { verifyPhase2 } from '../setup/phase2.ts';
-import type { CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
+import type { BoundSignal, CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 import { readSignals, signalNameHash } from '../witness/input.ts';
 import { deriveBinding } from './binding.ts';
@@ -167,7 +167,10 @@ async function loadAndProve(
     ...estimateCost(manifest),
     loadMs: Math.ceil(performance.now() - startedAtMs),
     ...(loaded.circuit.isStreamed ? {} : { keyBytes: loaded.bytes }),
-    proofBytes: incrementalBytes(loaded.circuit) + 32 * manifest.wires + witnessBytes,
+    proofBytes:
+      incrementalBytes(loaded.circuit) +
+      32 * manifest.wires +
+      calculatorBytesOf(manifest, { witnessBytes, measured: sampleInput !== undefined }),
     witnessBytes,
   };
   if (!sampleInput) return cost;
@@ -179,10 +182,10 @@ async function loadAndProve(
     prover.prove({ digest, circuitId, zkey: key.file, wasm, verificationKey }, sampleInput, {
       witnessLimits,
       timeoutMs,
+      boundSignals: boundInputs(manifest, sampleInput),
     });
   try {
     const first = await prove();
-    checkBinding(manifest, sampleInput, first.publicSignals);
     const { timings } = first.timings.witnessMs + first.timings.proveMs < REPEAT_BELOW_MS ? await prove() : first;
     const proveMs = Math.ceil(timings.proveMs + timings.verifyMs);
     return { ...cost, measured: true, witnessMs: Math.ceil(timings.witnessMs), proveMs };
@@ -191,15 +194,12 @@ async function loadAndProve(
   }
 }
 
-/** Checks that the sample's public inputs appear at the positions that the manifest records. */
-function checkBinding({ publicInputs = [] }: CircuitManifest, sample: CircuitInput, signals: readonly string[]): void {
+/** Returns the sample's public inputs, at the positions that the manifest records. */
+function boundInputs({ publicInputs = [] }: CircuitManifest, sample: CircuitInput): BoundSignal[] {
   const given = new Map([...readSignals(sample)].map(([name, values]) => [signalNameHash(name), values]));
-  for (const { nameHash, position } of publicInputs) {
-    const changed = given.get(nameHash)?.findIndex((value, i) => String(value) !== signals[position + i]) ?? -1;
-    if (changed < 0) continue;
-    const message = `the witness calculator changed the input at public signal ${position + changed}; use the unmodified wasm file from circom`;
-    throw new ZkraftError('public_inputs_changed', message);
-  }
+  return publicInputs.flatMap(({ nameHash, position }) =>
+    (given.get(nameHash) ?? []).map((value, i) => ({ position: position + i, value, isInput: true })),
+  );
 }
 
 function sampleError(thrown: unknown): ZkraftError {

@@ -17,7 +17,7 @@ import { isBelow, R_WORDS, SCALAR_BYTES, viewOf, type Witness, witnessValue } fr
 import type { CircuitInput, PublicInput, WitnessLimits } from '../types.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
-import { capModule, memoryExceeded, withDeadline } from './limits.ts';
+import { capModule, collectGarbage, memoryExceeded, withDeadline } from './limits.ts';
 
 /** Source location of a constraint that the inputs do not satisfy. */
 export interface FailedConstraint {
@@ -36,6 +36,11 @@ const ELEMENT_WORDS = 8;
 const WASM_BYTES_MAX = 1024 * 1024 * 1024;
 /** Maximum number of wires in a circuit. At 32 bytes per wire, the largest witness is 1 GiB. */
 const WIRES_MAX = 1 << 25;
+/**
+ * Memory from which an untrusted instance is freed at once. Smaller instances are left to V8, which collects after about
+ * 64 MiB, because a forced collection takes several milliseconds.
+ */
+const LARGE_INSTANCE_BYTES = 16 * 2 ** 20;
 const TEMPLATE_CHARS_MAX = 64;
 const MESSAGE_CHARS_MAX = 2_000;
 /** The value with which `locateInput` marks an input. Unset signals are zero. */
@@ -194,17 +199,32 @@ export class WitnessCalculator {
 
   /** Calls `use` with an instance that has seen no input. All code of the module runs inside this method. */
   #withInstance<T>(use: (instance: CalculatorInstance) => T): T {
+    let instance: CalculatorInstance | undefined;
     const run = (): T => {
-      const instance = this.#unused ?? new CalculatorInstance(this.#module, this.#limits);
+      instance = this.#unused ?? new CalculatorInstance(this.#module, this.#limits);
       this.#unused = undefined;
       const result = use(instance);
       this.#memoryBytes = Math.max(this.#memoryBytes, instance.memoryBytes);
       return result;
     };
+    const attempt = (): T => {
+      try {
+        return this.#limits ? withDeadline(this.#limits.timeoutMs, run) : run();
+      } catch (error) {
+        // The stack trace of the original error would keep the instance and its memory alive.
+        throw this.#limits ? ZkraftError.fromJSON(moduleError(error).toJSON()) : moduleError(error);
+      }
+    };
+    const takeBytes = (): number => {
+      const bytes = instance?.memoryBytes ?? 0;
+      instance = undefined;
+      return bytes;
+    };
+    // The two helpers have returned when the collection runs, so no stack frame refers to the instance.
     try {
-      return this.#limits ? withDeadline(this.#limits.timeoutMs, run) : run();
-    } catch (error) {
-      throw moduleError(error);
+      return attempt();
+    } finally {
+      if (takeBytes() >= LARGE_INSTANCE_BYTES && this.#limits) collectGarbage();
     }
   }
 }

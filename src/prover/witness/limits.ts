@@ -4,7 +4,8 @@
  * A calculator defines its own memory, so the host can limit that memory only by rewriting the module. The binary
  * format is defined in chapter 5 of the WebAssembly Core Specification.
  */
-import { type Context, createContext, Script } from 'node:vm';
+import { setFlagsFromString } from 'node:v8';
+import { type Context, createContext, runInNewContext, Script } from 'node:vm';
 import { systemCodeOf, timerMs, ZkraftError } from '../../common/index.ts';
 
 const PREAMBLE_BYTES = 8;
@@ -18,6 +19,12 @@ const FUNCTION_TYPE = 0x60;
 const FUNCTION_REFERENCE = 0x70;
 const INTEGER_TYPES = [0x7f, 0x7e];
 const HAS_MAXIMUM = 1;
+
+/** Allowance for the copies and the compiled code of a calculator, as a multiple of its file size. */
+const CODE_FACTOR = 10;
+
+/** Returns the memory of a calculator's instance together with its code. */
+export const withCodeBytes = (memoryBytes: number, wasmBytes: number): number => memoryBytes + CODE_FACTOR * wasmBytes;
 
 export const memoryExceeded = (memoryBytes: number): ZkraftError =>
   new ZkraftError(
@@ -137,4 +144,17 @@ export function withDeadline<T>(timeoutMs: number, run: () => T): T {
   } finally {
     context.run = undefined;
   }
+}
+
+let collect: (() => void) | undefined;
+
+/** Frees this thread's unreachable WebAssembly memories and modules, which have no method to release them. */
+export function collectGarbage(): void {
+  if (collect === undefined) {
+    setFlagsFromString('--expose-gc');
+    collect = runInNewContext('gc') as () => void;
+  }
+  collect();
+  // V8 frees buffers in the background. A second collection waits until the first has freed them.
+  collect();
 }

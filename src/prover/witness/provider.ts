@@ -9,12 +9,14 @@ import type { Witness, ZkeyFile } from '../formats/index.ts';
 import type { CircuitInput, WireMap, WitnessLimits } from '../types.ts';
 import type { BuiltInWitnesses, GeneratorSupport, WitnessGenerator } from './generator.ts';
 import { requireSameCircuit, WitnessCalculator } from './index.ts';
+import { collectGarbage, withCodeBytes } from './limits.ts';
 
 /** Maximum number of witness calculators that one thread caches. */
 const CALCULATORS_MAX = 8;
 /**
  * Limit on the total .wasm size of cached calculators. The compiled code is several times larger. A calculator that
- * exceeds the limit by itself is still cached, but evicts all others.
+ * exceeds the limit by itself is still cached, but evicts all others. An untrusted calculator counts with its code, and
+ * is kept only until the end of the call if it exceeds the limit.
  */
 const CALCULATOR_BYTES_MAX = 64 * 1024 * 1024;
 
@@ -35,6 +37,7 @@ export class WitnessProvider {
   });
   readonly #builtIns: BuiltInWitnesses;
   readonly #generators = new Map<GeneratorSupport['create'], WitnessGenerator>();
+  #isOverfull = false;
 
   constructor(builtIns: BuiltInWitnesses) {
     this.#builtIns = builtIns;
@@ -43,6 +46,7 @@ export class WitnessProvider {
   async warm(circuit: WitnessCircuit): Promise<void> {
     // With a built-in generator, the calculator is only a fallback and is compiled on first use.
     if ((await this.#generatorFor(circuit)) === undefined && circuit.wasm) this.#calculatorFor(circuit);
+    this.#trimCache();
   }
 
   /** Computes one witness, which the caller must wipe. The next call may overwrite it. */
@@ -80,6 +84,14 @@ export class WitnessProvider {
   /** Zeroes the private intermediate values that the built-in generators keep between witnesses. */
   wipe(): void {
     for (const generator of this.#generators.values()) generator.wipe();
+    this.#trimCache();
+  }
+
+  #trimCache(): void {
+    if (!this.#isOverfull) return;
+    this.#isOverfull = false;
+    this.#calculators.clear();
+    collectGarbage();
   }
 
   async #generatorFor({ circuitId, wireMap }: WitnessCircuit): Promise<WitnessGenerator | undefined> {
@@ -100,9 +112,11 @@ export class WitnessProvider {
     if (calculator === undefined) {
       calculator = new WitnessCalculator(new Uint8Array(wasm), witnessLimits);
       requireSameCircuit(calculator, key.header);
+      const size = witnessLimits ? withCodeBytes(0, wasm.byteLength) : wasm.byteLength;
+      if (witnessLimits && size > CALCULATOR_BYTES_MAX) this.#isOverfull = true;
       // Cap the reported size. Otherwise, the cache would reject a calculator larger than CALCULATOR_BYTES_MAX, and
       // every proof would then compile the calculator again.
-      this.#calculators.set(cacheKey, calculator, { size: Math.min(wasm.byteLength, CALCULATOR_BYTES_MAX) });
+      this.#calculators.set(cacheKey, calculator, { size: Math.min(size, CALCULATOR_BYTES_MAX) });
     }
     return calculator;
   }

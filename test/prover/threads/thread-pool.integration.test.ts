@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { ThreadPool } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
@@ -150,6 +151,22 @@ describe('ThreadPool', () => {
       );
     await Promise.all([0, 1, 2, 3, 4].map(run));
     assert.deepEqual(started, [0, 1, 3, 4, 2]);
+  });
+
+  it('ThreadPool starts another job while one job blocks all threads and has more calls waiting [mutant:borrowed-threads-kept]', async (t) => {
+    const borrowed = new ThreadPool<TestCalls, unknown>({ file: FILE, threads: 2, queueMax: 9 });
+    t.after(() => borrowed.close());
+    const [gate, job] = [new Int32Array(new SharedArrayBuffer(4)), {}];
+    const block = (options: object) => borrowed.run({ kind: 'block', gate }, { ...LONG, ...options });
+    const blocked = [1, 2, 3].map(() => block({ job, isUrgent: true }));
+    assert.equal((await borrowed.run({ kind: 'echo', value: 1 }, { timeoutMs: 20_000 })).value, 1);
+    // Two jobs fill the pool, so a third job waits.
+    blocked.push(block({}), block({}));
+    await nextTurn();
+    assert.deepEqual([borrowed.running, borrowed.waiting], [3, 2]);
+    Atomics.store(gate, 0, 1);
+    Atomics.notify(gate, 0);
+    await Promise.all(blocked);
   });
 
   it('ThreadPool terminates a call that exceeds its timeout', async () => {

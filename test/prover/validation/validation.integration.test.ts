@@ -85,7 +85,7 @@ describe('the checks of a circuit', () => {
 });
 
 describe('the validation process', () => {
-  it('the validation process reports its stages and returns the manifest, the verification key and the measured cost', async () => {
+  it('the validation process reports its stages and returns the manifest, the verification key and the measured cost [mutant:calculator-margin-not-reserved]', async () => {
     const stages = new Set<string>();
     const { manifest, vkey, cost } = await validateCircuit(
       requestFor(
@@ -100,7 +100,8 @@ describe('the validation process', () => {
     assert.deepEqual(manifest, { ...PRODUCT_MANIFEST, owner: 'alice', files: Object.fromEntries(files) });
     assert.deepEqual(JSON.parse(Buffer.from(vkey).toString()), verificationKey);
     assert.deepEqual([...stages], ['files', 'key', 'sample']);
-    assert.ok(cost.measured && cost.proofBytes > cost.witnessBytes && cost.witnessBytes >= 65_536);
+    assert.ok(cost.measured && cost.witnessBytes >= 65_536);
+    assert.ok(cost.proofBytes > cost.witnessBytes + 2 ** 26 + 10 * wasm.length, 'the margin and the code count');
   });
 
   it('the validation process inherits no environment, cannot dump core, and is killed on cancellation', {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import binaryen from 'binaryen';
-import { R, toBytesBE } from '../../../src/common/index.ts';
+import { R, toBytesBE, type ZkraftError } from '../../../src/common/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 
@@ -40,7 +40,7 @@ it('the deadline stops a loop in any exported function, even inside an exception
   assert.equal(run({}).wires, 1);
 });
 
-it('a calculator can grow its memory up to the limit but no further, and cannot grow its WebAssembly table', () => {
+it('a calculator can grow its memory up to the limit but no further, and cannot grow its WebAssembly table [mutant:calculator-memory-unbounded]', () => {
   const orRaise = (grow: string): string => `(if (i32.eq ${grow} (i32.const -1)) (then (call $raise (i32.const 5))))`;
   assert.equal(run({ compute: orRaise('(memory.grow (i32.const 3))') }).wires, 1);
   for (const parts of [
@@ -54,6 +54,29 @@ it('a calculator can grow its memory up to the limit but no further, and cannot 
   ]) {
     assert.throws(() => run(parts), isCodedError('witness_memory_exceeded'));
   }
+});
+
+it('a large instance is freed when its run succeeds, fails or times out [mutant:calculator-instances-kept]', () => {
+  const memoryBytes = 2 ** 27;
+  const touchPages = `(local $at i32) (loop $next (local.set $at (i32.add (local.get $at) (i32.const 4096)))
+    (i32.store (local.get $at) (i32.const 1)) (br_if $next (i32.lt_u (local.get $at) (i32.const ${memoryBytes - 4096}))))`;
+  const outcomes: ZkraftError[] = [];
+  for (const ending of ['', '(call $raise (i32.const 4))', '(unreachable)', LOOP]) {
+    const wasm = assemble({ memory: `${memoryBytes / 65_536}`, compute: `${touchPages} ${ending}` });
+    const calculator = new WitnessCalculator(wasm, { memoryBytes, timeoutMs: ending === LOOP ? 1_000 : 600_000 });
+    const before = process.memoryUsage.rss();
+    try {
+      calculator.run({ a: 1 });
+    } catch (error) {
+      // A batch keeps its errors until the end of a slice.
+      outcomes.push(error as ZkraftError);
+    }
+    assert.ok(process.memoryUsage.rss() - before < memoryBytes / 2, `the instance was kept after "${ending}"`);
+  }
+  assert.deepEqual(
+    outcomes.map(({ code }) => code),
+    ['unsatisfied_constraint', 'circuit_wasm_invalid', 'witness_timeout'],
+  );
 });
 
 it('a calculator module is rejected if it declares a WebAssembly feature that circom never generates', () => {

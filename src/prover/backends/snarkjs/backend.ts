@@ -1,5 +1,4 @@
 /** The `snarkjs` backend, a reference implementation that runs each proof in one thread. index.ts is the thread's side. */
-import { unlessAborted } from '../../threads/executor.ts';
 import { type Backend, type BackendContext, warmThreads } from '../backend.ts';
 import type { snarkjsCalls } from './index.ts';
 
@@ -8,8 +7,7 @@ export const usesKernels = false;
 export const describe = async (): Promise<string> => 'reference backend using snarkjs and circomlibjs (GPL-3.0)';
 
 export const create = async ({ threads }: BackendContext<ReturnType<typeof snarkjsCalls>>): Promise<Backend> => ({
-  warm: (circuit, { signal }) =>
-    unlessAborted(warmThreads(threads, { circuit, verificationKey: circuit.verificationKey }), signal),
+  warm: (circuit, { signal }) => warmThreads(threads, { circuit, verificationKey: circuit.verificationKey }, signal),
 
   async prove(circuit, input, { signal, timeoutMs, onStage }) {
     let queueMs = 0;

@@ -6,7 +6,7 @@
  */
 import { invariant } from '../../../common/index.ts';
 import { selectKernels } from '../../kernels/index.ts';
-import { type Executor, unlessAborted } from '../../threads/executor.ts';
+import { type Executor, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveMode, ProveResult, ProveStage, WarmOptions } from '../../types.ts';
 import {
   type Backend,
@@ -34,9 +34,9 @@ export async function describe(settings: ProverSettings): Promise<string> {
   return `kernels ${kernel.name}: ${reasons.join('; ')}`;
 }
 
-export async function create({ settings, threads, kernels }: BackendContext<WasmCalls>): Promise<WasmBackend> {
+export async function create({ settings, threads, kernels, budget }: BackendContext<WasmCalls>): Promise<WasmBackend> {
   invariant(kernels !== undefined, 'the wasm backend requires threads that run the kernels');
-  const host = await WasmHost.create({ ...settings, selected: kernels }, kernels.memory);
+  const host = await WasmHost.create({ ...settings, selected: kernels, budget }, kernels.memory);
   return new WasmBackend(host, threads, settings.mode ?? 'auto');
 }
 
@@ -61,13 +61,14 @@ export class WasmBackend implements Backend {
   /** Starts loading the circuit's key if necessary. The caller must release the result. */
   acquireKey(circuit: SharedCircuit, { onProgress }: WarmOptions = {}): KeyUse {
     const threads = this.#threads as Executor<PrepareCalls, ProveStage>;
-    const run: PrepareRunner['run'] = async (call) => {
-      let onReleased = (): void => {};
-      const released = new Promise<void>((resolve) => (onReleased = resolve));
-      const options = { timeoutMs: PROVE_TIMEOUT_MS, accepted: true, isUrgent: true, onReleased };
-      // A call that has timed out can still write to the key's memory until its thread exits.
-      return await threads.run(call, options).finally(() => released);
-    };
+    const run: PrepareRunner['run'] = (call, signal) =>
+      runUntilReleased(threads, call, {
+        signal,
+        job: signal,
+        timeoutMs: PROVE_TIMEOUT_MS,
+        accepted: true,
+        isUrgent: true,
+      });
     return this.#host.use(circuit, { concurrency: Math.max(1, threads.threads), run }, (fraction) =>
       onProgress?.('load', fraction),
     );
@@ -76,14 +77,16 @@ export class WasmBackend implements Backend {
   async warm(circuit: SharedCircuit, options: WarmOptions & { readonly precompute?: boolean }): Promise<void> {
     const { signal, onProgress } = options;
     const use = this.acquireKey(circuit, options);
+    const warm = () => warmThreads(this.#threads, { circuit, verificationKey: circuit.verificationKey }, signal);
+    // An untrusted calculator runs after the load, so that one circuit never claims two threads as two jobs.
+    const warming = circuit.witnessLimits ? use.ready.then(warm) : warm();
     try {
-      const warming = warmThreads(this.#threads, { circuit, verificationKey: circuit.verificationKey });
       const [key] = await unlessAborted(Promise.all([use.ready, warming]), signal);
       if (options.precompute === false) return;
       const building = key.precomputeAll({ signal, onProgress: (fraction) => onProgress?.('precompute', fraction) });
       await unlessAborted(building, signal);
     } finally {
-      use.release();
+      await Promise.allSettled([use.release(), warming]);
     }
   }
 
@@ -108,7 +111,7 @@ export class WasmBackend implements Backend {
       return { ...result, timings: { loadMs, ...result.timings } };
     } finally {
       this.#active -= 1;
-      use.release();
+      await use.release();
     }
   }
 
@@ -126,7 +129,7 @@ export class WasmBackend implements Backend {
     const call = { kind: 'prove' as const, circuit, input, areaAt: 0 };
     let queueMs = 0;
     let area: Region | undefined;
-    const { proof, publicSignals, ...timings } = await this.#threads.run(call, {
+    const { proof, publicSignals, ...timings } = await runUntilReleased(this.#threads, call, {
       signal,
       timeoutMs,
       onEvent: onStage,
@@ -136,10 +139,7 @@ export class WasmBackend implements Backend {
         area = this.#host.allocateArea(circuit.prepared.proof.bytes);
         call.areaAt = area.at;
       },
-      onReleased: () => {
-        if (area) this.#host.freeArea(area);
-      },
-    });
+    }).finally(() => area && this.#host.freeArea(area));
     return { proof, publicSignals, backend: 'wasm', timings: { queueMs, ...timings } };
   }
 
@@ -155,7 +155,7 @@ export class WasmBackend implements Backend {
       yield* new BatchRun({ threads: this.#threads, host: this.#host, circuit, key, signal }, inputs).items();
     } finally {
       this.#active -= 1;
-      use.release();
+      await use.release();
     }
   }
 }

@@ -9,6 +9,7 @@
  * its thread crashes, the items of that slice are retried individually.
  */
 import { invariant, ZkraftError } from '../../../common/index.ts';
+import { runUntilReleased } from '../../threads/executor.ts';
 import type { BatchItem } from '../../types.ts';
 import { BATCH_WINDOW, type BatchInput, divide, PROVE_TIMEOUT_MS, type ProvingThreads, readNext } from '../backend.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
@@ -101,22 +102,30 @@ export class BatchRun {
       signal?.removeEventListener('abort', onAbort);
       this.#stop.abort();
       this.#notifyChange();
+      // The caller's next work may need the loops' memory.
+      while (this.#loops > 0) await this.#waitForChange();
     }
   }
 
   /**
    * Starts loops until their number equals the number of threads that are not busy with other work, with a minimum of
-   * 1. More loops would waste work, because the first proof of each loop has no previous proof to reuse.
+   * 1. More loops would waste work, because the first proof of each loop has no previous proof to reuse. An
+   * untrusted calculator gets one loop, because it could keep every thread that it borrows until its timeout.
    */
   #startLoops(): void {
-    const { threads, running, waiting } = this.#context.threads;
+    const { running, waiting } = this.#context.threads;
     const others = running + waiting - this.#slicesInFlight;
-    const missing = Math.max(1, threads - others) - this.#loops;
+    const missing = Math.max(1, this.#threadsMax - others) - this.#loops;
     // A thread has become free near the end of the batch. Divide the last slice, so that the new loops have work.
     const [last] = this.#slices;
     if (missing > 0 && last !== undefined && this.#slices.length === 1)
       this.#slices.splice(0, 1, ...divide(last, Math.ceil(last.length / (missing + 1))));
     for (let i = 0; i < missing; i++) void this.#runLoop(this.#loops === 0);
+  }
+
+  get #threadsMax(): number {
+    const { circuit, threads } = this.#context;
+    return circuit.witnessLimits ? 1 : Math.max(1, threads.threads);
   }
 
   /** Proves slices one after another, until none remain. */
@@ -156,7 +165,7 @@ export class BatchRun {
 
   /** Reads the next window of inputs and queues its slices. Returns false at the end of the batch. */
   #readWindow(): boolean {
-    const { threads, key } = this.#context;
+    const { key } = this.#context;
     const inputs = readNext(this.#inputs, BATCH_WINDOW);
     const items: SliceItem[] = [];
     for (const input of inputs) {
@@ -165,7 +174,7 @@ export class BatchRun {
       else items.push({ position, input });
     }
     const byWork = Math.floor(SLICE_POINTS / key.circuit.domainSize);
-    const byThreads = Math.ceil(items.length / Math.max(1, threads.threads));
+    const byThreads = Math.ceil(items.length / this.#threadsMax);
     this.#slices.push(...divide(items, Math.max(1, Math.min(SLICE_ITEMS, byWork, byThreads))));
     this.#notifyChange();
     return inputs.length > 0;
@@ -197,27 +206,24 @@ export class BatchRun {
   /** Sends a slice to a thread. Settles only after the thread has stopped using the loop's memory. */
   async #run(items: Slice, state: LoopState): Promise<readonly SliceOutcome[]> {
     const { threads, circuit, key } = this.#context;
-    let onReleased = (): void => {};
-    const released = new Promise<void>((resolve) => (onReleased = resolve));
     const { region, isNew } = state;
     state.isNew = true;
     this.#slicesInFlight += 1;
     try {
-      const outcomes = await threads.run(
+      const outcomes = await runUntilReleased(
+        threads,
         { kind: 'prove-slice', circuit: { ...circuit, prepared: key.circuit }, stateAt: region.at, isNew, items },
         {
           signal: this.#stop.signal,
           timeoutMs: PROVE_TIMEOUT_MS,
           // Once the batch has produced a result, further slices are exempt from the queue limit.
           accepted: this.#itemsYielded > 0 || this.#ready.size > 0,
-          onReleased,
         },
       );
       state.isNew = false;
       return outcomes;
     } finally {
       this.#slicesInFlight -= 1;
-      await released;
     }
   }
 

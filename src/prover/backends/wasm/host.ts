@@ -5,7 +5,7 @@
  * keys are loaded or when an allocation needs more memory.
  */
 import { totalmem } from 'node:os';
-import { readCgroupLimits } from '../../../common/index.ts';
+import { readCgroupLimits, ZkraftError } from '../../../common/index.ts';
 import { fileVersionOf, type VerificationKey, type ZkeyFile } from '../../formats/index.ts';
 import {
   createKernelMemory,
@@ -14,6 +14,7 @@ import {
   RESERVED_BYTES,
   type SelectedKernels,
 } from '../../kernels/index.ts';
+import type { MemoryBudget } from '../memory-budget.ts';
 import { type KeyPlan, type MemoryLimits, planKey } from './groth16/index.ts';
 import { type KeyEnvironment, LoadedKey, type PrepareRunner } from './loaded-key.ts';
 import { MemoryRegions, type Region } from './memory-regions.ts';
@@ -32,6 +33,7 @@ export interface HostOptions {
    * Memory limit in bytes. Defaults to the memory of the machine or container. The effective limit never exceeds 4 GiB.
    */
   readonly memoryBytesMax?: number | undefined;
+  readonly budget?: MemoryBudget | undefined;
   readonly cacheDir?: string | undefined;
   readonly onWarning?: ((message: string) => void) | undefined;
 }
@@ -48,8 +50,11 @@ export interface KeyUse {
   readonly plan: KeyPlan;
   /** Resolves when the key is loaded. Rejects if `LoadedKey.load` fails or the `onProgress` passed to `use` throws. */
   readonly ready: Promise<LoadedKey>;
-  /** Releases this reference. If the key is still loading and has no other user, cancels the load. Idempotent. */
-  release(): void;
+  /**
+   * Releases this reference. If the key is still loading and has no other user, cancels the load and waits until its
+   * memory is free. Idempotent.
+   */
+  release(): Promise<void>;
 }
 
 interface User {
@@ -106,6 +111,12 @@ export class WasmHost {
    * there is still not enough memory.
    */
   allocateArea(bytes: number): Region {
+    const { budget } = this.#options;
+    while (this.#wouldGrowBeyond(budget?.cacheBytesMax, bytes) && this.#evictOldest());
+    if (this.#wouldGrowBeyond(budget?.kernelBytesMax, bytes)) {
+      const message = `prover memory limit reached: the running witness calculators leave no room for ${bytes} more bytes; run fewer proofs at once`;
+      throw new ZkraftError('overloaded', message);
+    }
     for (;;) {
       try {
         return this.#regions.allocate(bytes);
@@ -118,11 +129,18 @@ export class WasmHost {
 
   /** Allocates optional working memory without evicting any key. Returns undefined if not enough memory is free. */
   tryAllocateArea(bytes: number): Region | undefined {
+    if (this.#wouldGrowBeyond(this.#options.budget?.cacheBytesMax, bytes)) return undefined;
     try {
       return this.#regions.allocate(bytes);
     } catch {
       return undefined;
     }
+  }
+
+  #wouldGrowBeyond(sizeMax: number | undefined, bytes: number): boolean {
+    return (
+      sizeMax !== undefined && this.#regions.endOfNext(bytes) > Math.max(sizeMax, this.kernels.memory.buffer.byteLength)
+    );
   }
 
   /** Wipes and frees a call's working memory. Call this method only when no thread can still write to the region. */
@@ -149,10 +167,11 @@ export class WasmHost {
     entry.users.add(user);
     this.#keys.delete(digest);
     this.#keys.set(digest, entry);
-    const release = (): void => {
+    const release = async (): Promise<void> => {
       entry.users.delete(user);
       if (entry.users.size === 0 && entry.loaded === undefined) this.#abandon(digest, entry);
       while (this.#keys.size > this.#options.circuitsMax && this.#evictOldest());
+      if (entry.cancel.signal.aborted) await entry.ready.catch(() => {});
     };
     return { plan: entry.plan, ready, release };
   }
@@ -177,7 +196,7 @@ export class WasmHost {
         }
       }
     };
-    const ready = LoadedKey.load(this.#environment(runner), plan, verificationKey, {
+    const ready = LoadedKey.load(this.#environment(runner, cancel.signal), plan, verificationKey, {
       signal: cancel.signal,
       onProgress,
     });
@@ -201,10 +220,11 @@ export class WasmHost {
     if (this.#keys.get(digest) === entry) this.#keys.delete(digest);
   }
 
-  #environment(runner: PrepareRunner): KeyEnvironment {
+  #environment(runner: PrepareRunner, signal: AbortSignal): KeyEnvironment {
     const { tableBytesMax, memoryBytesMax } = this.#limits;
     return {
-      ...runner,
+      concurrency: runner.concurrency,
+      run: (call) => runner.run(call, signal),
       kernels: this.kernels,
       tableBytesMax,
       cacheDir: this.#options.cacheDir,

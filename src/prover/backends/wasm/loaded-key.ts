@@ -44,8 +44,11 @@ const SAVING_MIN = 0.05;
 export interface PrepareRunner {
   /** Maximum number of calls that can run at the same time, at least 1. */
   readonly concurrency: number;
-  /** Runs a call. The promise must not settle while the call can still write to memory. */
-  run<C extends Call<PrepareCalls>>(call: C): Promise<CallResult<PrepareCalls, C>>;
+  /**
+   * Runs a call. The promise must not settle while the call can still write to memory. All calls for one key have the
+   * same `signal`, which is aborted if the load is abandoned.
+   */
+  run<C extends Call<PrepareCalls>>(call: C, signal?: AbortSignal): Promise<CallResult<PrepareCalls, C>>;
 }
 
 export interface KeyEnvironment extends PrepareRunner {

@@ -66,6 +66,18 @@ export class MemoryRegions {
     return { at, bytes: size };
   }
 
+  /** Returns the address at which an allocation of `bytes` would end. */
+  endOfNext(bytes: number): number {
+    const size = Math.max(ALIGNMENT, aligned(bytes));
+    return (this.#gaps.find((gap) => gap.bytes >= size)?.at ?? this.#tail) + size;
+  }
+
+  /** Start of the free space at the end of the memory. */
+  get #tail(): number {
+    const last = this.#gaps.at(-1);
+    return last !== undefined && last.at + last.bytes === this.#end ? last.at : this.#end;
+  }
+
   #split(gap: Gap, size: number): number {
     const { at } = gap;
     gap.at += size;
@@ -75,8 +87,7 @@ export class MemoryRegions {
   }
 
   #grow(size: number): number {
-    const last = this.#gaps.at(-1);
-    const at = last !== undefined && last.at + last.bytes === this.#end ? last.at : this.#end;
+    const at = this.#tail;
     const missing = at + size - this.#memory.buffer.byteLength;
     if (missing > 0) {
       try {

@@ -170,6 +170,7 @@ export class ParallelProof {
       timeoutMs,
       accepted: true,
       isUrgent: true,
+      job: this,
       onEvent: this.#options.onStage,
       onReleased,
       ...overrides,

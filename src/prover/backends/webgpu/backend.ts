@@ -133,7 +133,7 @@ export class WebGpuBackend implements Backend {
       throw new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`);
     } finally {
       clearTimeout(timer);
-      use.release();
+      await use.release();
     }
     invariant(false, 'a one-item batch must produce a result');
   }
@@ -175,7 +175,7 @@ export class WebGpuBackend implements Backend {
       }
     } finally {
       stop.abort();
-      use.release();
+      await use.release();
     }
   }
 

@@ -42,7 +42,7 @@ export async function proveWithGpu(
   { threads, circuit, signal, computeMsms }: GpuProvingContext,
   inputs: readonly ProofInput[],
 ): Promise<(ProveResult | ZkraftError | undefined)[]> {
-  const limits = { signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true };
+  const limits = { signal, job: signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true };
   const witnessBytes = circuit.key.header.wires * 32;
   const slices = divide(inputs, Math.min(SLICE_ITEMS, Math.ceil(inputs.length / Math.max(1, threads.threads))));
   const targets = slices.map(({ length }) => new Uint8Array(new SharedArrayBuffer(length * witnessBytes)));

@@ -24,7 +24,7 @@ export type TransitionLink = {
     }
   | {
       readonly type: 'update';
-      /** The updates in order, without padding. The leaf "0" is a removal. */
+      /** The updates in order, without padding, so the last two differ. The leaf "0" is a removal. */
       readonly updates: readonly { readonly leaf_index: number; readonly leaf: string }[];
     }
 );
@@ -72,12 +72,13 @@ export function parseLink(link: TransitionLink, field = 'link'): ParsedLink {
     return { ...common, type: 'append', start, leaves: leaves.map((leaf, i) => element(leaf, `leaves[${i}]`)) };
   }
   const updates = list(link.updates, 'updates', capacity);
-  return {
-    ...common,
-    type: 'update',
-    indices: updates.map((update, i) => integer(update?.leaf_index, `updates[${i}].leaf_index`, 2 ** depth)),
-    leaves: updates.map((update, i) => element(update.leaf, `updates[${i}].leaf`)),
-  };
+  const indices = updates.map((update, i) => integer(update?.leaf_index, `updates[${i}].leaf_index`, 2 ** depth));
+  const leaves = updates.map((update, i) => element(update.leaf, `updates[${i}].leaf`));
+  // A repeated last update has the public signals of the padding, so one proof would fit links of several lengths.
+  if (indices.at(-1) === indices.at(-2) && leaves.at(-1) === leaves.at(-2)) {
+    throw invalid(`updates[${updates.length - 1}]`, 'different from the previous update; start a new link with it');
+  }
+  return { ...common, type: 'update', indices, leaves };
 }
 
 /** Extends a non-empty list to `length` entries by repeating its last entry. */

@@ -51,26 +51,30 @@ export interface PlanOptions {
 /**
  * Divides changes into links without reading or hashing the tree. Consecutive changes of one type are merged. Each link
  * takes as many leaves as the largest circuit allows, which minimizes the number of proofs to verify, and then uses
- * the smallest circuit that fits those leaves.
+ * the smallest circuit that fits those leaves. A link never ends with two equal updates, which verifiers reject.
  *
  * Throws `invalid_request` for an unsupported kind of tree, `tree_full`, or `circuit_not_found` if `circuits` has no
  * circuit for one of the changes.
  */
 export function splitTransition(
   { shape, size }: Pick<TreeState, 'shape' | 'size'>,
-  changes: readonly Omit<LinkExtent, 'circuitId'>[],
+  changes: readonly LeafChanges[],
   circuits: readonly string[],
 ): LinkExtent[] {
   checkProvableShape(shape, 'tree');
   const runs: { type: LinkExtent['type']; count: number }[] = [];
-  for (const { type, count } of changes) {
+  for (const change of changes) {
+    const [type, count] = [change.type, countOf(change)];
     const last = runs.at(-1);
     if (last?.type === type) last.count += count;
     else if (count > 0) runs.push({ type, count });
   }
   const available = circuits.flatMap((id) => transitionCircuit(id) ?? []).sort((a, b) => a.capacity - b.capacity);
   const links: LinkExtent[] = [];
-  let end = size;
+  const updates = updatesOf(changes);
+  const isRepeat = (i: number): boolean =>
+    updates[i]?.leafIndex === updates[i - 1]?.leafIndex && updates[i]?.leaf === updates[i - 1]?.leaf;
+  let [end, updated] = [size, 0];
   for (const run of runs) {
     const { type } = run;
     const candidates = available.filter((each) => each.type === type && each.depth === shape.depth);
@@ -87,11 +91,13 @@ export function splitTransition(
     // An append must stay inside one aligned subtree.
     const roomIn = ({ capacity }: TransitionCircuit): number => capacity - (type === 'append' ? end % capacity : 0);
     for (let remaining = run.count; remaining > 0; ) {
-      const count = Math.min(remaining, roomIn(largest));
+      let count = Math.min(remaining, roomIn(largest));
+      while (type === 'update' && count > 1 && isRepeat(updated + count - 1)) count -= 1;
       const { circuitId } = candidates.find((each) => roomIn(each) >= count) ?? largest;
       links.push({ type, circuitId, count });
       remaining -= count;
       if (type === 'append') end += count;
+      else updated += count;
     }
   }
   return links;
@@ -106,14 +112,10 @@ export function splitTransition(
  */
 export async function* planTransition(options: PlanOptions): AsyncGenerator<PlannedLink, TreeChange> {
   const { state, changes, signal } = options;
-  const extents = splitTransition(
-    state,
-    changes.map((change) => ({ type: change.type, count: countOf(change) })),
-    options.circuits,
-  );
+  const extents = splitTransition(state, changes, options.circuits);
   checkChanges(state.size, changes);
   const leaves = Buffer.concat(changes.flatMap((change) => (change.type === 'append' ? [change.leaves] : [])));
-  const updates = changes.flatMap((change) => (change.type === 'update' ? change.updates : []));
+  const updates = updatesOf(changes);
   const replay = new Replay(options);
   let [appended, updated] = [0, 0];
   for (const { type, circuitId, count } of extents) {
@@ -134,6 +136,9 @@ export async function* planTransition(options: PlanOptions): AsyncGenerator<Plan
 
 const countOf = (change: LeafChanges): number =>
   change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
+
+const updatesOf = (changes: readonly LeafChanges[]): LeafUpdate[] =>
+  changes.flatMap((change) => (change.type === 'update' ? change.updates : []));
 
 /** Checks the updates against the size that the tree has when they apply. */
 function checkChanges(initialSize: number, changes: readonly LeafChanges[]): void {

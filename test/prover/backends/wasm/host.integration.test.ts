@@ -95,8 +95,8 @@ describe('WasmHost', () => {
     const fractions: number[] = [];
     const first = use('key', zkey, () => assert.fail('unexpected progress after release'));
     const second = use('key', zkey, (fraction) => fractions.push(fraction));
-    first.release();
-    first.release();
+    await first.release();
+    await first.release();
     assert.equal(await first.ready, await second.ready);
     assert.ok(fractions.length > 1 && fractions.every((fraction, i) => fraction > (fractions[i - 1] ?? 0)));
     assert.equal(fractions.at(-1), 1);
@@ -133,7 +133,7 @@ describe('WasmHost', () => {
     const { started, resume } = holdNextCall(fixture);
     const cancelled = fixture.use('key', zkey);
     await started;
-    cancelled.release();
+    void cancelled.release();
     const key = await fixture.use('key', zkey).ready;
     assert.ok(fixture.host.usedBytes > key.bytes);
     resume();

@@ -26,10 +26,14 @@ const CIRCUITS = [
 const sequenceOf = (length: number, first = 1): bigint[] => Array.from({ length }, (_, i) => BigInt(first + i));
 
 describe('splitTransition', () => {
+  const updatesTo = (leaves: bigint[]) =>
+    ({ type: 'update', updates: leaves.map((leaf) => ({ leafIndex: 0, leaf })) }) as const;
   const split = (size: number, ...changes: [type: 'append' | 'update', count: number][]): string[] =>
     splitTransition(
       { shape, size },
-      changes.map(([type, count]) => ({ type, count })),
+      changes.map(([type, count]) =>
+        type === 'append' ? { type, leaves: new Uint8Array(32 * count) } : updatesTo(sequenceOf(count)),
+      ),
       CIRCUITS,
     ).map(({ circuitId, count }) => `${count} in ${circuitId.replace(/merkle-|-10/g, '')}`);
 
@@ -47,8 +51,16 @@ describe('splitTransition', () => {
     );
   });
 
+  it('no link ends with two equal updates, even if they belong to different changes', () => {
+    const counts = (...changes: bigint[][]): number[] =>
+      splitTransition({ shape, size: 1 }, changes.map(updatesTo), CIRCUITS).map(({ count }) => count);
+    assert.deepEqual(counts([1n, 1n, 2n]), [3]);
+    assert.deepEqual(counts([1n, 2n], [2n, 3n]), [2, 2]);
+    assert.deepEqual(counts([1n, 2n, 3n, 3n, 3n, 3n]), [3, 1, 1, 1]);
+  });
+
   it('a missing circuit, a full tree and an unsupported tree are rejected with a remedy', () => {
-    const update = [{ type: 'update', count: 1 }] as const;
+    const update = [updatesTo([1n])];
     assert.throws(
       () => splitTransition({ shape, size: 1 }, update, ['merkle-update-9-1', 'merkle-append-10-4']),
       isCodedError('circuit_not_found', /zkraft setup --circuit merkle-update-10-1/),

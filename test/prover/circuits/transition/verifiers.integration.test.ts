@@ -148,6 +148,12 @@ const ATTACKS: readonly [title: string, claim: LinkClaim, field: string, reason:
   ],
   ['reordered updates', withUpdates([2, 8n], [1, 9n]), ...BAD_PROOF],
   ['an updated leaf plus r', withUpdates([1, 9n], [2, 8n + R]), 'link.updates[1].leaf', 'leaf is not below r'],
+  [
+    'a valid proof whose padding is published as an update',
+    changed(await proveOne(TREE, SEQUENCE, update([1, 9n])), { updates: Array(2).fill({ leaf_index: 1, leaf: '9' }) }),
+    'link.updates[1]',
+    'last update is repeated',
+  ],
   ['no updates', withUpdates(), 'link.updates', 'count is out of range'],
   [
     'more updates than the proof covers',
@@ -203,6 +209,15 @@ describe('an honest chain', () => {
     const lines = (await readFile(file('chain.jsonl'), 'utf8')).trimEnd().split('\n');
     for (const line of lines) await contract.send(JSON.parse(line).calldata);
     assert.deepEqual(await stateOf(contract), state);
+  });
+
+  it('both verifiers accept the chain of a tree whose update was applied twice', async () => {
+    const chain = await prove(await plan([], 0, append(1n), update([0, 9n], [0, 9n])));
+    const expected = { depth: DEPTH, root: String(imtRoot([9n])), size: 1, sequence: 3 };
+    assert.deepEqual(await verifyTransition(verifier, keys, emptyTransitionState(DEPTH), chain), expected);
+    const contract = await deployTransitionTree(evm, sources);
+    for (const { calldata } of chain) await contract.send(calldata);
+    assert.deepEqual(await stateOf(contract), expected);
   });
 
   it('proveTransition rejects a link whose input proves another statement', async () => {

@@ -1,0 +1,68 @@
+/** Tests that a hostile witness calculator leaves a prover's threads and memory to the other work. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { circuitFromFiles, createProver, loadCircuit, type Prover } from '../../src/prover/index.ts';
+import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT } from '../support/hostile-calculators.ts';
+import { putMerkleKeys } from '../support/shared-keys.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+const MIB = 2 ** 20;
+const dir = temporaryDirectory('isolation');
+const [honest, endless] = [
+  await circuitFromFiles(await hostileCircuit('honest')),
+  await circuitFromFiles(await hostileCircuit('loop')),
+];
+const limitedTo = (mib: number) => ({ witnessLimits: { memoryBytes: mib * MIB, timeoutMs: 600_000 } });
+
+async function proveHonestly(prover: Prover, mib: number): Promise<void> {
+  const { publicSignals } = await prover.prove(honest, BENIGN_INPUT, { ...limitedTo(mib), timeoutMs: 20_000 });
+  assert.deepEqual(publicSignals, ['42', '6']);
+}
+
+/** Starts tasks that never end. Resolves with a function that cancels them. */
+async function startEndless(prover: Prover, tasks: number, mib: number) {
+  const stop = new AbortController();
+  const options = { ...limitedTo(mib), signal: stop.signal };
+  await prover.warm(endless, { ...options, precompute: false });
+  const running =
+    tasks === 1
+      ? prover.prove(endless, TRIGGER_INPUT, { ...options, mode: 'throughput' })
+      : prover.proveBatch(endless, Array(tasks).fill(TRIGGER_INPUT), options).next();
+  const cancelled = assert.rejects(running, { code: 'prover_aborted' });
+  // With the key loaded, the calls reach their threads without I/O.
+  await sleep(1);
+  return () => {
+    stop.abort();
+    return cancelled;
+  };
+}
+
+it('a batch of endless calculators leaves the second thread to other work [mutant:chunk-takes-all-threads]', async () => {
+  await using prover = await createProver({ threads: 2 });
+  const cancel = await startEndless(prover, 4, 16);
+  await proveHonestly(prover, 16).finally(cancel);
+});
+
+it('cancelling an endless calculator frees its thread and memory for the next proof, and stops no other work', async () => {
+  await using prover = await createProver({ threads: 2, memoryBytesMax: 100 * MIB });
+  const cancelOther = await startEndless(prover, 1, 16);
+  for (const tasks of [1, 2]) {
+    const cancel = await startEndless(prover, tasks, 60);
+    await assert.rejects(proveHonestly(prover, 60), { code: 'overloaded' });
+    await cancel();
+    await proveHonestly(prover, 60);
+  }
+  await cancelOther();
+});
+
+it("the kernels' memory is replaced if idle keys have taken a calculator's room [mutant:idle-keys-take-calculator-memory]", async () => {
+  const merkle = await loadCircuit(await putMerkleKeys(join(dir, 'keys'), [4]), 'merkle-4');
+  await using prover = await createProver({ threads: 1, memoryBytesMax: 100 * MIB });
+  await prover.warm(merkle);
+  await proveHonestly(prover, 16);
+  assert.deepEqual(prover.loadedCircuits, [merkle.digest, honest.digest]);
+  await proveHonestly(prover, 96);
+  assert.deepEqual(prover.loadedCircuits, [honest.digest]);
+});
