@@ -28,8 +28,12 @@ const slotsLimit = nullable(
 
 const workerFields = {
   worker_id: Type.String(),
-  state: Type.Enum(['active', 'suspect', 'dead', 'unregistered', 'drained', 'quarantined'], {
-    description: 'quarantined or drained if the worker is, and otherwise its liveness',
+  identity: Type.String({
+    description:
+      "the name in the worker's certificate, or its ID without mutual TLS; trust, pauses and quarantine apply to the identity",
+  }),
+  state: Type.Enum(['active', 'suspect', 'dead', 'unregistered', 'paused', 'drained', 'quarantined'], {
+    description: 'quarantined, drained or paused if the worker is, and otherwise its liveness',
   }),
   liveness: Type.Enum(['active', 'suspect', 'dead', 'unregistered'], {
     description:
@@ -42,6 +46,7 @@ const workerFields = {
   owners: ownersLimit,
   slots_max: slotsLimit,
   used: count('occupied slots'),
+  allowance: nullable(Type.Integer(), 'tasks that the identity may hold at once; null if it is fully trusted'),
   proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
   speed: nullable(
     Type.Object({ circuit_id: Type.String(), ms_per_proof: Type.Number() }),

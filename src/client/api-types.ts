@@ -425,8 +425,13 @@ export interface ClusterMember {
 
 export interface ClusterWorker {
   worker_id: string;
-  /** Quarantined or drained if the worker is, and otherwise its liveness. */
-  state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'drained' | 'quarantined';
+  /**
+   * The name in the worker's certificate, or its ID without mutual TLS; trust, pauses and quarantine apply
+   * to the identity.
+   */
+  identity: string;
+  /** Quarantined, drained or paused if the worker is, and otherwise its liveness. */
+  state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'drained' | 'quarantined';
   /**
    * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
    * for invalid proofs.
@@ -443,6 +448,8 @@ export interface ClusterWorker {
   slots_max: null | number;
   /** Occupied slots. */
   used: number;
+  /** Tasks that the identity may hold at once; null if it is fully trusted. */
+  allowance: null | number;
   /** Proofs that this leader accepted from the worker in about the last minute. */
   proofs_last_minute: number;
   /** Time for which one proof occupied a slot, in the worker's latest circuit; null until measured. */
@@ -1602,8 +1609,13 @@ export interface WorkerResponse {
 
 export interface WorkerDetails {
   worker_id: string;
-  /** Quarantined or drained if the worker is, and otherwise its liveness. */
-  state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'drained' | 'quarantined';
+  /**
+   * The name in the worker's certificate, or its ID without mutual TLS; trust, pauses and quarantine apply
+   * to the identity.
+   */
+  identity: string;
+  /** Quarantined, drained or paused if the worker is, and otherwise its liveness. */
+  state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'drained' | 'quarantined';
   /**
    * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
    * for invalid proofs.
@@ -1620,6 +1632,8 @@ export interface WorkerDetails {
   slots_max: null | number;
   /** Occupied slots. */
   used: number;
+  /** Tasks that the identity may hold at once; null if it is fully trusted. */
+  allowance: null | number;
   /** Proofs that this leader accepted from the worker in about the last minute. */
   proofs_last_minute: number;
   /** Time for which one proof occupied a slot, in the worker's latest circuit; null until measured. */

@@ -165,6 +165,7 @@ const STATUS_TONES: Readonly<Record<string, Tone>> = {
   suspended: 'warning',
   suspect: 'warning',
   drained: 'warning',
+  paused: 'bad',
   quarantined: 'bad',
   failed: 'bad',
   dead: 'bad',

@@ -19,6 +19,7 @@ import { type CoordinatorOptions, withDefaults } from './options.ts';
 import { Replica } from './replica.ts';
 import {
   ArtifactSender,
+  CallLimits,
   type CoordinatorStatus,
   createStatusHttp,
   createWorkerAuth,
@@ -402,12 +403,17 @@ class CoordinatorNode implements Coordinator {
     const { workerCa, grpcTls, heartbeatIntervalMs, artifacts } = this.#options;
     const ca = workerCa && new WorkerCa(workerCa, grpcTls);
     const authenticate = createWorkerAuth(workerToken === '' ? undefined : workerToken);
+    const limits = new CallLimits(
+      () => this.#replica?.state,
+      () => performance.now(),
+    );
     const joining =
       ca &&
       new Joining({
         ca,
         requiresCertificate: grpcTls?.clientCa !== undefined,
         authenticate,
+        limits,
         replica: () => this.#replica,
         isServing: () => this.#leaderContext !== undefined && !this.#isClosed,
         logger: this.#logger,
@@ -424,6 +430,8 @@ class CoordinatorNode implements Coordinator {
         this.#waitForLeader(() => this.#knowsLeaderAfter(term), AbortSignal.timeout(ELECTION_WAIT_MS)),
       nextLeader: (clusterId, term, signal) => this.#nextLeader(clusterId, term, signal),
       authenticate,
+      limits,
+      identityWorkersMax: this.#options.identityWorkersMax,
       joinedIdOf: (authContext) => ca?.identify(authContext)?.workerId,
       heartbeatIntervalMs,
       metrics: this.#metrics,

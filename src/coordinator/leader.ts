@@ -21,6 +21,7 @@ import {
   EncryptionKeyCheck,
   EvictedTasks,
   Fleet,
+  firstProofMs,
   HeartbeatTable,
   LeaseTable,
   LivenessMonitor,
@@ -34,11 +35,12 @@ import {
 } from './scheduler/index.ts';
 import { CircuitSuspender, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
 import {
-  claimsUnprovable,
   type LeaseRef,
   loadOf,
+  pauseMs,
   type StateEvent,
   slotsUsed,
+  standingOf,
   tasksSharingEpoch,
   taskUnder,
 } from './state/index.ts';
@@ -150,6 +152,8 @@ export class Leader {
       channel: streams,
       heartbeats: this.heartbeats,
       reconnectMs: limits['coordinator.heartbeat_timeout'],
+      initialAllowance: limits.initialAllowance,
+      wallNow,
       now,
     });
     this.scheduler = new Scheduler({
@@ -192,6 +196,7 @@ export class Leader {
       catalog,
       heartbeats: this.heartbeats,
       policy: this.policy,
+      allowances: this.fleet.allowances,
       speeds: this.speeds,
       ownsDatabase,
       logger,
@@ -216,6 +221,10 @@ export class Leader {
       heartbeatTimeoutMs: limits['coordinator.heartbeat_timeout'],
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
       reassignTimeoutMs: limits.reassignTimeoutMs,
+      recallMs: ({ spec }) => {
+        const circuit = catalog.cached(spec.circuitDigest);
+        return Math.max(limits.recallTimeoutMs, circuit ? firstProofMs(circuit, this.speeds.estimateMs(circuit)) : 0);
+      },
       ableToRun: ({ spec: { owner, isDedicated, circuitDigest, payload } }) => {
         const cost = catalog.cached(circuitDigest)?.cost;
         return cost
@@ -337,7 +346,6 @@ export class Leader {
             'this worker session was replaced by a newer registration with the same worker ID',
           );
           streams.end(event.workerId, replaced, event.replacedSessionId);
-          this.fleet.reputation.forget(event.workerId);
         }
         break;
       case 'worker_refused':
@@ -370,8 +378,12 @@ export class Leader {
             ),
           );
         }
+        if (event.to === 'released' || event.to === 'drained') this.fleet.touchAll();
         this.scheduler.wake();
         break;
+      case 'failure_refuted':
+        this.#onRefuted(event.identity, event.paused);
+        return;
       case 'assigned':
         this.leases.grant(event.lease, now());
         this.speeds.leased(event.lease, now());
@@ -413,6 +425,7 @@ export class Leader {
       case 'cancelled':
         metrics.add('coordinator_tasks_total', { outcome: 'cancelled' });
         logger.info(this.#logFields(event.taskId), 'task cancelled');
+        this.fleet.touchDoubts();
         this.scheduler.cancelled(event.taskId);
         break;
       case 'projected':
@@ -445,10 +458,7 @@ export class Leader {
     return spec !== undefined && 'circuitDigest' in spec ? this.#options.catalog.cached(spec.circuitDigest) : undefined;
   }
 
-  /**
-   * Charges the owner for a lease that ended without a proof, and lowers the reputation of a worker that was at fault.
-   * A crash that the circuit may have caused counts against the worker only once another worker proves the task.
-   */
+  /** Charges the owner for a lease that ended without a proof. */
   #accountForFailure(event: Extract<StateEvent, { kind: 'lease_ended' }>): void {
     const { lease, fault } = event;
     const elapsedMs = this.speeds.meter(lease, this.#options.now());
@@ -457,16 +467,33 @@ export class Leader {
       (fault === 'worker' || fault === 'infrastructure') && !mayBeCircuitCrash(event, this.#circuitOf(lease.taskId));
     this.scheduler.settle(lease.taskId, isExcused ? undefined : elapsedMs);
     if (!isExcused) this.#database.projector.charge(lease.taskId, elapsedMs ?? 0);
-    if (mayBeCircuitCrash(event, this.#circuitOf(lease.taskId))) return;
-    if (event.fault === 'worker') this.fleet.recordFailure(lease.workerId, lease.epoch);
+    this.fleet.touchDoubts();
   }
 
-  /** Counts a circuit fault if a failed task crashed or stalled at least two workers. */
+  #onRefuted(identity: string, paused: boolean): void {
+    const { replica, logger } = this.#options;
+    const standing = standingOf(replica.state, identity);
+    logger.warn({ identity, strikes: standing.strikes }, 'another worker proved tasks that this worker had failed');
+    if (paused) {
+      logger.error(
+        { identity, pause_ms: pauseMs(standing) },
+        `worker paused after repeated failures; check its log, then run zkraft admin workers release ${identity}`,
+      );
+    }
+    this.fleet.touchAll();
+    this.scheduler.wake();
+  }
+
+  /** Counts a circuit fault if a failed task crashed or stalled at least two identities. */
   #checkForCrashes(taskId: string): void {
     const circuit = this.#circuitOf(taskId);
     const { failures, error } = this.#options.replica.state.tasks.get(taskId) ?? {};
     const crashes = failures?.recent.filter((failure) => mayBeCircuitCrash(failure, circuit)) ?? [];
-    if (circuit !== undefined && error?.code === 'attempts_exhausted' && crashes.length >= 2)
+    if (
+      circuit !== undefined &&
+      error?.code === 'attempts_exhausted' &&
+      new Set(crashes.map(({ identity }) => identity)).size >= 2
+    )
       void this.suspender.recordFault(circuit.digest, 'prover_crashed');
   }
 
@@ -482,17 +509,10 @@ export class Leader {
     this.#status.recordProof(lease.workerId, circuitDigest);
     const { provingMs, failures } = replica.state.tasks.get(lease.taskId) ?? {};
     this.scheduler.settle(lease.taskId, provingMs);
-    // The proof refutes every report that the task is unprovable, and shows that the circuit caused no earlier crash.
-    for (const failure of failures?.recent ?? []) {
-      const { workerId } = failure;
-      if (workerId === null || workerId === lease.workerId) continue;
-      if (mayBeCircuitCrash(failure, this.#circuitOf(lease.taskId))) this.fleet.recordFailure(workerId, lease.epoch);
-      if (!claimsUnprovable(failure)) continue;
-      this.fleet.recordFailure(workerId, lease.epoch);
-      this.#options.logger.warn(
-        { ...this.#logFields(lease.taskId), worker_id: workerId },
-        'the worker reported an input or circuit fault for a task that another worker then proved',
-      );
+    if (failures !== undefined) {
+      // The proof settles doubts, so slots that no task could use may now be usable.
+      this.fleet.touchDoubts();
+      this.scheduler.wake();
     }
     this.scheduler.slotFreed();
   }
@@ -572,7 +592,9 @@ export class Leader {
     const { state } = replica;
     const count = { active: 0, suspect: 0, dead: 0 };
     let slots = 0;
+    let paused = 0;
     for (const worker of state.workers.values()) {
+      if (this.fleet.allowances.pauseOf(worker) !== undefined) paused += 1;
       count[this.heartbeats.liveness(worker.id, now())] += 1;
       slots += worker.slots;
     }
@@ -581,6 +603,7 @@ export class Leader {
       coordinator_workers_active: count.active,
       coordinator_workers_suspect: count.suspect,
       coordinator_workers_dead: count.dead,
+      coordinator_workers_paused: paused,
       coordinator_capacity_total: slots,
       coordinator_capacity_used: slotsUsed(state),
       coordinator_queue_depth: this.#queueDepth,

@@ -32,6 +32,10 @@ export const COORDINATOR_METRICS = {
     type: 'gauge',
     help: 'Workers that have sent no heartbeat for coordinator.heartbeat_timeout and are about to be removed. Always 0 on a non-leader.',
   },
+  coordinator_workers_paused: {
+    type: 'gauge',
+    help: 'Registered workers that are paused after repeated failures of tasks that other workers then proved. Always 0 on a non-leader.',
+  },
   coordinator_capacity_total: {
     type: 'gauge',
     help: 'Proving slots of all registered workers: the number of assignments that they can run concurrently. Always 0 on a non-leader.',
@@ -140,6 +144,7 @@ export const LEADER_GAUGES = [
   'coordinator_workers_active',
   'coordinator_workers_suspect',
   'coordinator_workers_dead',
+  'coordinator_workers_paused',
   'coordinator_capacity_total',
   'coordinator_capacity_used',
   'coordinator_queue_depth',

@@ -50,6 +50,15 @@ export const LIMITS = {
    * two heartbeats.
    */
   reassignTimeoutMs: 10_000,
+  /** Tasks that a new worker may hold, and so the private inputs that it can read without proving anything. */
+  initialAllowance: 4,
+  /**
+   * Minimum time after which an unproven worker's lease goes to another identity. With the retry delay and the wait for
+   * a slot, such a worker delays a task by less than 30 s.
+   */
+  recallTimeoutMs: 20_000,
+  /** Workers that may register with one certificate: a tenth of the cluster's limit. */
+  identityWorkersMax: 1_000,
   /** Time limit for one proving attempt. The scheduler extends it for slow circuits; see circuit-limits.ts. */
   taskTimeoutMs: 300_000,
   /**

@@ -7,13 +7,22 @@ import type { Logger } from '../common/index.ts';
 import type { PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { Replica } from './replica.ts';
-import type { HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
-import { type CoordinatorState, loadOf } from './state/index.ts';
+import type { Allowances, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
+import {
+  type CoordinatorState,
+  identityOf,
+  isDrained,
+  isQuarantined,
+  loadOf,
+  pauseMs,
+  standingOf,
+} from './state/index.ts';
 
 export interface StatusPublisherOptions {
   readonly replica: Replica;
   readonly heartbeats: HeartbeatTable;
   readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
+  readonly allowances: Pick<Allowances, 'of' | 'pauseOf'>;
   readonly store: StatusStore;
   readonly catalog: Pick<CircuitCatalog, 'cached'>;
   readonly speeds: Pick<WorkerSpeeds, 'of'>;
@@ -134,15 +143,22 @@ export class StatusPublisher {
 
   /** Describes a worker. An ID that the replicated state does not contain is described as unregistered. */
   describeWorker(workerId: string): WorkerStatus {
-    const { replica, heartbeats, policy, catalog, speeds, now } = this.#options;
+    const { replica, heartbeats, policy, allowances, catalog, speeds, now } = this.#options;
     const { state } = replica;
     const worker = state.workers.get(workerId);
-    const { drained = false, quarantined = false, badProofs = 0 } = state.standings.get(workerId) ?? {};
+    const identity = identityOf(state, workerId);
+    const standing = standingOf(state, identity);
+    const [drained, quarantined] = [isDrained(state, workerId), isQuarantined(state, workerId)];
+    const pause = allowances.pauseOf(worker ?? { identity, invitation: '' });
+    const allowance = allowances.of({ identity });
     const joined = state.joined.get(workerId);
     const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
     const reasons = [
       quarantined && 'quarantined',
       drained && 'drained',
+      pause === 'identity' &&
+        `paused after repeated failures, until ${new Date(standing.pausedAtMs + pauseMs(standing)).toISOString()}`,
+      pause === 'invitation' && 'paused after repeated failures of unproven workers with the same invitation',
       worker?.draining && 'stopping',
       worker && policy.versionProblem(worker.softwareVersion),
     ];
@@ -152,7 +168,8 @@ export class StatusPublisher {
     const ms = speeds.of(workerId, circuitDigest);
     return {
       worker_id: workerId,
-      state: quarantined ? 'quarantined' : drained ? 'drained' : liveness,
+      identity,
+      state: quarantined ? 'quarantined' : drained ? 'drained' : pause === undefined ? liveness : 'paused',
       liveness,
       host: worker?.host ?? '',
       software_version: worker?.softwareVersion ?? '',
@@ -161,13 +178,14 @@ export class StatusPublisher {
       owners: joined?.limits?.owners?.slice() ?? null,
       slots_max: joined?.limits?.slots ?? null,
       used: loadOf(state, workerId),
+      allowance: Number.isFinite(allowance) ? allowance : null,
       proofs_last_minute: recent.reduce((sum, [, proofs]) => sum + proofs, 0),
       speed:
         circuitId === undefined || ms === undefined ? null : { circuit_id: circuitId, ms_per_proof: Math.round(ms) },
       drained,
       quarantined,
       unschedulable_reason: reasons.filter(Boolean).join('; ') || null,
-      bad_proofs: badProofs,
+      bad_proofs: standing.badProofs,
       cached_circuits: worker?.cachedCircuits.length ?? 0,
       session_id: worker?.sessionId ?? null,
       certificate_expires_at: joined === undefined ? null : new Date(joined.expiresAtMs).toISOString(),
@@ -175,6 +193,14 @@ export class StatusPublisher {
   }
 }
 
-/** Returns, in order, the IDs of the workers that are registered, have joined with a token or have a standing. */
-export const knownWorkerIds = ({ workers, standings, joined }: CoordinatorState): string[] =>
-  [...new Set([...workers.keys(), ...standings.keys(), ...joined.keys()])].sort();
+/**
+ * Returns, in order, the IDs of the workers that are registered or have joined with a token, and the names that are
+ * drained, are quarantined or have sent invalid proofs but have no registered worker.
+ */
+export function knownWorkerIds({ workers, identities, standings, joined }: CoordinatorState): string[] {
+  const ids = new Set([...workers.keys(), ...joined.keys()]);
+  for (const [name, { drained, quarantined, badProofs }] of standings) {
+    if ((drained || quarantined || badProofs > 0) && !identities.has(name)) ids.add(name);
+  }
+  return [...ids].sort();
+}

@@ -147,8 +147,8 @@ export class WorkerAdmin {
   }
 
   #requireKnown(workerId: string): string {
-    const { workers, standings, joined } = this.#options.replica.state;
-    if (workers.has(workerId) || standings.has(workerId) || joined.has(workerId)) return workerId;
+    const { workers, identities, standings, joined } = this.#options.replica.state;
+    if ([workers, identities, standings, joined].some((known) => known.has(workerId))) return workerId;
     const message = `worker ${workerId} is not registered; list the workers with zkraft admin workers ls`;
     throw new ZkraftError('worker_not_found', message, { field: 'id' });
   }
@@ -156,10 +156,11 @@ export class WorkerAdmin {
   /** Throws unless the replicated state has room for a record about the worker. */
   #requireRoom(workerId: string): string {
     const { workers, standings } = this.#options.replica.state;
-    if (workers.has(workerId) || standings.has(workerId) || standings.size < STANDINGS_MAX) return workerId;
+    const restricted = [...standings.values()].filter(({ quarantined, drained }) => quarantined || drained);
+    if (workers.has(workerId) || standings.has(workerId) || restricted.length < STANDINGS_MAX) return workerId;
     throw new ZkraftError(
       'overloaded',
-      `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined, are drained or have sent invalid proofs, and cannot track more; first remove some of these records with zkraft admin workers release WORKER`,
+      `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined or drained, and cannot track more; first remove some of these records with zkraft admin workers release WORKER`,
     );
   }
 

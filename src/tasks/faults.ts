@@ -6,6 +6,9 @@ export type Fault = (typeof FAULTS)[number];
 export interface Failure {
   /** Null if the lease holder is unknown. */
   readonly workerId: string | null;
+  /** The lease holder's identity and invitation (see the coordinator's `Worker`). Absent if the holder is unknown. */
+  readonly identity?: string;
+  readonly invitation?: string;
   readonly fault: Fault;
   readonly code: string;
 }

@@ -26,7 +26,11 @@ const worker: WorkerView = {
   isReserved: false,
   taskKinds: ['merkle'],
   cachedCircuits: new Set(),
-  reliable: true,
+  identity: 'w1',
+  invitation: 'token:shared',
+  isProven: true,
+  isTrusted: false,
+  admits: () => true,
 };
 
 const row = (id: number, fields: Partial<ReadyTask> = {}): ReadyTask => ({
@@ -91,7 +95,7 @@ describe('ChunkPlan', () => {
   test("a retried task joins a chunk only if the chunk's worker is allowed to run the retry", () => {
     const plan = new ChunkPlan();
     plan.start(row(0), worker, 4);
-    plan.start(row(1), { ...worker, id: 'w2', reliable: false }, 4);
+    plan.start(row(1), { ...worker, id: 'w2', isProven: false }, 4);
     const allowed = { ...worker, id: 'w3' };
     plan.start(row(2), allowed, 4);
     plan.join(row(3, { attempt: 1 }), () => [allowed]);

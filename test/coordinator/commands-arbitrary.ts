@@ -94,6 +94,8 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
         softwareVersion: '0.1.0',
         backends: ['snarkjs'],
         cachedCircuits: [],
+        identity: step.pick % 4 === 0 ? 'shared' : workerId,
+        invitation: 'token:shared',
         host: '',
         memoryBytes: 2 ** 30,
         taskKinds: ['merkle'],

@@ -171,7 +171,8 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     const [id, isConnected, memoryBytes] = [`w${random.below(300)}`, !rare(10), 100 + random.below(900)];
     const view: WorkerView = {
       ...{ id, sessionId: 1, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
-      ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, reliable: rare(40) },
+      ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, isProven: rare(40) },
+      ...{ identity: id, invitation: `certificate:${id}`, isTrusted: false, admits: () => true },
       ...{ memoryBytes, freeBytes: memoryBytes - random.below(90), running: new Map() },
       ...{ taskKinds: rare(5) ? ['circuit'] : ['merkle'], cachedCircuits: circuits(5), loadedCircuits: circuits(30) },
     };
@@ -188,7 +189,7 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     assert.equal(policy.choose(small, index.shortlist(small)), policy.choose(small, all));
     assert.ok(index.shortlist(small).length <= 23);
     // For a large task or a retry, the index may choose another worker, but one of the same tier.
-    const failed = all.filter(({ reliable }) => reliable).slice(0, random.below(9));
+    const failed = all.filter(({ isProven }) => isProven).slice(0, random.below(9));
     const failures = failed.map((worker) => ({ workerId: worker.id, fault: 'worker', code: 'internal' }) as const);
     const large = { ...small, cost: { keyBytes: 500 + random.below(500), proofBytes: 5 }, failures };
     const tierOf = (worker: WorkerView | undefined) => worker && (failures.length === 0 || workerTier(worker));

@@ -34,6 +34,7 @@ export class FakeWorker {
   readonly assignments: ReceivedAssignment[] = [];
   readonly cancellations: Lease[] = [];
   sessionId = 0n;
+  onAssignment: ((assignment: ReceivedAssignment) => void) | undefined;
   /** How the task stream ended; undefined while it is open. */
   streamEnd: RemoteError | 'end' | undefined;
   readonly #client: CoordinatorServiceClient;
@@ -127,8 +128,11 @@ export class FakeWorker {
     const stream = this.#client.receiveTasks({ workerId: this.id, sessionId }, this.#metadata());
     this.#stream = stream;
     stream.on('data', ({ event }: ReceiveTasksResponse) => {
-      if (event?.$case === 'assignment')
-        this.assignments.push({ ...event.value, lease: leasesOf(event.value)[0] as Lease });
+      if (event?.$case === 'assignment') {
+        const assignment = { ...event.value, lease: leasesOf(event.value)[0] as Lease };
+        this.assignments.push(assignment);
+        this.onAssignment?.(assignment);
+      }
       if (event?.$case === 'cancellation' && event.value.lease) this.cancellations.push(event.value.lease);
       this.#wake();
     });

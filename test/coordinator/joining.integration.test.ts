@@ -22,8 +22,8 @@ import {
   WORKER_KEY_HEADER,
 } from '../../src/common/rpc/index.ts';
 import { type CertificatePair, createCa, issueCertificate, keyFingerprint } from '../../src/common/x509/index.ts';
+import { UNAUTHENTICATED_MAX } from '../../src/coordinator/service/connections.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
-import { UNAUTHENTICATED_MAX } from '../../src/coordinator/service/unauthenticated-connections.ts';
 import { JoinedIdentity } from '../../src/worker/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';

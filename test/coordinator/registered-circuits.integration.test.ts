@@ -62,15 +62,21 @@ async function fullPass(fixture: CoordinatorFixture): Promise<void> {
 }
 
 describe('fault attribution', () => {
-  test('evaluateClaim confirms a fault only if a second worker reports the same fault class [mutant:fault-self-confirmed]', () => {
-    const by = (workerId: string, fault: Fault) => ({ workerId, fault, code: 'internal' });
+  test('evaluateClaim confirms a fault only if a second identity reports the same fault class [mutant:fault-self-confirmed]', () => {
+    // The workers `a` and `a2` share an invitation.
+    const named = (identity: string) => ({ identity, invitation: identity.charAt(0) });
+    const by = (identity: string, fault: Fault) => ({ ...named(identity), workerId: `${identity}-1`, fault, code: '' });
     const report = by('a', 'circuit');
-    assert.equal(evaluateClaim(report, [], ['a']), 'unconfirmed');
-    assert.equal(evaluateClaim(report, [report], ['a', 'b']), 'retry');
-    assert.equal(evaluateClaim(report, [by('b', 'worker')], ['a', 'b']), 'retry');
-    assert.equal(evaluateClaim(report, [by('b', 'input')], ['a', 'b', 'c']), 'retry');
-    assert.equal(evaluateClaim(report, [by('b', 'input')], ['a', 'b']), 'unconfirmed');
-    assert.equal(evaluateClaim(report, [by('b', 'circuit')], ['a', 'b', 'c']), 'confirmed');
+    const verdict = (earlier: (typeof report)[], ...able: string[]) => evaluateClaim(report, earlier, able.map(named));
+    assert.equal(verdict([], 'a', 'a'), 'unconfirmed');
+    assert.equal(verdict([{ ...report, workerId: 'a-2' }], 'a'), 'unconfirmed');
+    assert.equal(verdict([{ ...report, workerId: 'a-2' }], 'a', 'b'), 'retry');
+    assert.equal(verdict([by('b', 'worker')], 'a', 'b'), 'retry');
+    assert.equal(verdict([by('b', 'input')], 'a', 'b', 'c'), 'retry');
+    assert.equal(verdict([by('b', 'input')], 'a', 'b'), 'unconfirmed');
+    assert.equal(verdict([by('b', 'circuit')], 'a', 'b', 'c'), 'confirmed');
+    assert.equal(verdict([by('a2', 'circuit')], 'a', 'a2', 'b'), 'retry');
+    assert.equal(verdict([by('a2', 'circuit')], 'a', 'a2', 'a3'), 'confirmed');
   });
 
   test('describeClaim omits reported template and signal names that are not short identifiers', () => {
@@ -112,7 +118,7 @@ describe('fault attribution', () => {
   for (const isRefuted of [false, true]) {
     const title = isRefuted
       ? 'a worker loses its preference for retries if another worker refutes its input fault'
-      : 'a confirmed input fault counts against no worker [mutant:input-fault-blamed]';
+      : 'a confirmed input fault counts against no worker';
     coordinatorTest(title, async (fixture) => {
       const [circuit, other] = [await addCircuit(fixture), await addCircuit(fixture)];
       const reporter = await addWorker(fixture, 'z');
@@ -124,6 +130,8 @@ describe('fault attribution', () => {
       await (isRefuted ? second.prove() : second.fail('invalid_input'));
       await second.client.drain();
       await addWorker(fixture, 'a');
+      // Registering again keeps the trust, and makes `a` win a tie.
+      await addWorker(fixture, 'z');
       const recent = [{ workerId: 'y', fault: 'worker', code: 'internal' }] as const;
       const retry = other.submit({ attempt: 1, failures: { excused: 0, recent } });
       await fixture.until(() => retry.workerId !== null);
@@ -153,16 +161,22 @@ describe('fault attribution', () => {
   );
 
   coordinatorTest(
-    'the only worker that is large enough cannot suspend a circuit [mutant:one-worker-suspends]',
+    "one worker's reports suspend a circuit only if no other worker is eligible [mutant:one-worker-suspends]",
     async (fixture) => {
       const circuit = await addCircuit(fixture);
       await addWorker(fixture, 'small', { memoryBytes: 19n });
+      const busy = await addWorker(fixture, 'busy');
+      circuit.submit();
+      await busy.next();
       const worker = await addWorker(fixture, 'large');
       for (let i = 0; i < 3; i++) {
         circuit.submit();
-        assert.equal(await worker.fail('witness_timeout'), false);
+        assert.equal(await worker.fail('witness_timeout'), true);
       }
       assert.equal(circuit.isSuspended(), false);
+      await busy.client.drain();
+      for (let i = 0; i < 3; i++) assert.equal(await worker.fail('witness_timeout'), false);
+      assert.equal(circuit.isSuspended(), true);
     },
   );
 
@@ -183,6 +197,7 @@ describe('fault attribution', () => {
         await (isRefuted ? second.prove() : second.fail('prover_crashed'));
         await second.client.drain();
         await addWorker(fixture, 'a');
+        await addWorker(fixture, 'z');
         const recent = [{ workerId: 'y', fault: 'worker', code: 'internal' }] as const;
         const retry = other.submit({ attempt: 1, failures: { excused: 0, recent } });
         await fixture.until(() => retry.workerId !== null);

@@ -104,7 +104,7 @@ describe('SendReports', () => {
     { 'worker.token': 'the-token-of-the-fleet' },
   );
 
-  test('the coordinator stops reading reports from a worker that does not read the responses', async () => {
+  test('the coordinator stops reading reports from a worker that does not read the responses [mutant:worker-reports-unbounded]', async () => {
     let handled = 0;
     const respond = async (): Promise<{ willRetry: boolean }> => {
       handled += 1;
@@ -113,7 +113,7 @@ describe('SendReports', () => {
     const handler = { method: 'StartTask', respond };
     const serve = createReportStreams({
       reports: { acknowledgement: handler, start: handler, completion: handler, failure: handler },
-      callerOf: () => ({ authContext: {}, joinedId: undefined, keyHash: '' }),
+      callerOf: () => ({ authContext: {}, joinedId: undefined, account: '', keyHash: '' }),
       recordError: (_, thrown) => thrown as Error,
     } satisfies ReportStreamsOptions);
     let sent = 0;

@@ -82,7 +82,11 @@ export class Simulation {
       const offer = { slots, chunkMax, memoryBytes, backends: ['wasm'], taskKinds: [PAYLOAD.kind] };
       const cachedCircuits = [0, 1, 2].flatMap((n) => owners[(i + n) % owners.length]?.name ?? []);
       const worker = { ...offer, id: `worker-${i}`, softwareVersion: VERSION, cachedCircuits, host: '', keyHash: '' };
-      this.#apply({ kind: 'worker_added', worker, held: [] });
+      this.#apply({
+        kind: 'worker_added',
+        worker: { ...worker, identity: worker.id, invitation: 'token:shared' },
+        held: [],
+      });
     }
     const now = () => this.nowMs;
     const common = {
@@ -96,7 +100,13 @@ export class Simulation {
       now,
     };
     const connections = { channel: { isOpen: () => true }, heartbeats: { liveness: () => 'active' as const } };
-    this.#fleet = new Fleet({ ...common, ...connections, reconnectMs: 0 });
+    this.#fleet = new Fleet({
+      ...common,
+      ...connections,
+      reconnectMs: 0,
+      initialAllowance: Number.POSITIVE_INFINITY,
+      wallNow: now,
+    });
     this.#scheduler = new Scheduler({
       ...common,
       store: {

@@ -1,5 +1,5 @@
 /**
- * Unit tests, on a virtual clock, of the scheduling policy, queue scan, deadlines, worker reputation and recovery of
+ * Unit tests, on a virtual clock, of the scheduling policy, queue scan, deadlines and recovery of
  * leases that exist only in the database.
  */
 import assert from 'node:assert/strict';
@@ -17,7 +17,6 @@ import {
   type WorkerView,
 } from '../../src/coordinator/scheduler/index.ts';
 import { MARK_LAG_MS, ReadyMarks } from '../../src/coordinator/scheduler/ready-scan.ts';
-import { Reputation } from '../../src/coordinator/scheduler/reputation.ts';
 import type { LeaseRef } from '../../src/coordinator/state/index.ts';
 import { type LeasedTask, type ReadyKey, type ReadyTask, readyFromStart } from '../../src/store/index.ts';
 import { fc } from '../support/fast-check.ts';
@@ -44,7 +43,11 @@ const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
   isReserved: false,
   taskKinds: ['merkle'],
   cachedCircuits: new Set<string>(),
-  reliable: false,
+  identity: id,
+  invitation: `certificate:${id}`,
+  isProven: false,
+  isTrusted: false,
+  admits: () => true,
   ...fields,
 });
 const task = (fields: Partial<TaskView> = {}): TaskView => ({
@@ -86,33 +89,45 @@ describe('scheduling policy', () => {
     assert.match(policy.versionProblem('0.2.0') ?? '', /0\.2\.0 is not compatible .* run a 0\.1\.x release/);
   });
 
-  test('the scheduling policy prefers a worker with the circuit cached, and breaks ties by lowest load and then by lowest ID', () => {
+  test('the scheduling policy prefers a worker with the circuit cached, and breaks ties by lowest load and then by earliest registration', () => {
     const cached = worker('z', { cachedCircuits: new Set([DIGEST]), freeSlots: 1 });
     assert.equal(policy.choose(task(), [worker('a'), cached])?.id, 'z');
     assert.equal(policy.choose(task({ circuitDigest: OTHER }), [worker('a'), cached])?.id, 'a');
     assert.equal(policy.choose(task(), [worker('b'), worker('a', { freeSlots: 1 })])?.id, 'b');
-    assert.equal(policy.choose(task(), [worker('b'), worker('a')])?.id, 'a');
+    assert.equal(policy.choose(task(), [worker('a', { sessionId: 2 }), worker('b')])?.id, 'b');
   });
 
-  test('a retry goes to a reliable worker if possible, otherwise to a worker that has not failed the task, otherwise to any worker', () => {
+  test('a retry goes to a proven worker if possible, otherwise to a worker that has not failed the task, otherwise to any worker', () => {
     const [a, b] = [worker('a'), worker('b')];
-    const proven = worker('z', { reliable: true });
+    const proven = worker('z', { isProven: true });
     const choice = (workers: WorkerView[], ...failed: string[]) =>
       policy.choose(
         task({ failures: failed.map((workerId) => ({ workerId, fault: 'worker', code: 'internal' })) }),
         workers,
       )?.id;
-    assert.equal(choice([a, b, proven]), 'a', 'reputation does not affect the first attempt');
+    assert.equal(choice([a, b, proven]), 'a', 'trust does not affect the first attempt');
     assert.equal(choice([a, b, proven], 'a'), 'z');
     assert.equal(
       choice([a, b, { ...proven, freeSlots: 0 }], 'a'),
       undefined,
-      'the retry waits for the busy reliable worker',
+      'the retry waits for the busy proven worker',
     );
     assert.equal(choice([a, b, proven], 'a', 'z'), 'b');
     assert.equal(choice([a, b, proven], 'a', 'b', 'z'), 'a', 'every worker has failed the task');
     assert.equal(choice([a, b], 'b', 'a'), 'b', 'the earliest failure ranks first');
-    assert.equal(choice([a, { ...proven, softwareVersion: '9.0.0' }], 'a'), 'a', 'the reliable worker is incompatible');
+    assert.equal(choice([a, { ...proven, softwareVersion: '9.0.0' }], 'a'), 'a', 'the proven worker is incompatible');
+  });
+
+  test('a fault report is checked by another invitation if possible, and last by the same identity', () => {
+    const failures = [
+      { workerId: 'a-1', identity: 'a', invitation: 'x', fault: 'input', code: 'invalid_input' },
+    ] as const;
+    const choice = (...workers: WorkerView[]) => policy.choose(task({ failures }), workers)?.id;
+    const sibling = worker('a-2', { identity: 'a', invitation: 'x', isProven: true });
+    const related = worker('b', { invitation: 'x', isProven: true });
+    assert.equal(choice(sibling, related, worker('c')), 'c');
+    assert.equal(choice(sibling, related, worker('c', { freeSlots: 0 })), undefined);
+    assert.equal(choice(sibling, related), 'b');
   });
 
   test('a lowest-priority task outranks new highest-priority tasks after nine ageing intervals', () => {
@@ -373,41 +388,6 @@ test('a silent worker is suspect after half the timeout and dead after the full 
   watch.seen('w', 200_000);
   watch.extendDeadlines(40_000, 200_000);
   assert.equal(watch.liveness('w', 230_000), 'dead', 'a heartbeat after the pause gets no extension');
-});
-
-describe('Reputation', () => {
-  /**
-   * Returns whether a worker is reliable after the given attempt outcomes. `lost` is a failure under a new lease epoch,
-   * and `lost in same chunk` is another failure under the same epoch as the preceding failure.
-   */
-  const after = (...ends: readonly ('proved' | 'lost' | 'lost in same chunk')[]): boolean => {
-    const trust = new Reputation();
-    let epoch = 1;
-    for (const end of ends) {
-      if (end === 'proved') trust.recordSuccess('w');
-      else {
-        if (end === 'lost') epoch += 1;
-        trust.recordFailure({ workerId: 'w', epoch });
-      }
-    }
-    return trust.isReliable('w');
-  };
-  const times = <T>(count: number, end: T): T[] => Array.from({ length: count }, () => end);
-
-  test('a worker is reliable while its recent successes outnumber its failures', () => {
-    assert.equal(after(), false);
-    assert.equal(after('proved'), true);
-    assert.equal(after('proved', 'lost'), false);
-    assert.equal(after('proved', 'proved', 'lost'), true, 'one failure does not outweigh two successes');
-    assert.equal(
-      after('proved', 'proved', 'lost', ...times(127, 'lost in same chunk' as const)),
-      true,
-      'a failed chunk counts once',
-    );
-    assert.equal(after(...times(1_000, 'proved' as const), ...times(8, 'lost' as const)), false);
-    assert.equal(after(...times(127, 'lost' as const), 'proved'), false, 'one success does not outweigh many failures');
-    assert.equal(after(...times(127, 'lost' as const), ...times(9, 'proved' as const)), true);
-  });
 });
 
 describe('the saved position of the queue scan (ReadyMarks)', () => {

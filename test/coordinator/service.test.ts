@@ -1,4 +1,5 @@
 /** Unit tests of the gRPC layer: time limits, download backpressure, certificate names, report decoding and error encoding. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { Socket } from 'node:net';
@@ -20,12 +21,9 @@ import {
 import { createMetrics } from '../../src/coordinator/metrics.ts';
 import { type ArtifactCall, ArtifactSender } from '../../src/coordinator/service/artifact-sender.ts';
 import { requireCertificateName } from '../../src/coordinator/service/auth.ts';
+import { CallLimits } from '../../src/coordinator/service/call-limits.ts';
+import { Connections, UNAUTHENTICATED_MAX, UNAUTHENTICATED_MS } from '../../src/coordinator/service/connections.ts';
 import { WorkerServiceDefinition } from '../../src/coordinator/service/report-streams.ts';
-import {
-  UNAUTHENTICATED_MAX,
-  UNAUTHENTICATED_MS,
-  UnauthenticatedConnections,
-} from '../../src/coordinator/service/unauthenticated-connections.ts';
 import {
   createWorkerService,
   WATCH_MS_MAX,
@@ -68,7 +66,7 @@ class Reader extends Writable {
 }
 
 describe('ArtifactSender', () => {
-  it('ArtifactSender buffers only one chunk per stalled download, and counts stalled downloads towards the download limit', async () => {
+  it('ArtifactSender buffers only one chunk per stalled download, and counts stalled downloads towards the download limit [mutant:worker-downloads-unbounded]', async () => {
     const blobs = {
       size: async () => CHUNKS * CHUNK,
       read: async function* () {
@@ -204,6 +202,10 @@ describe('limits on calls and connections', () => {
       nextLeader: (_clusterId, _term, signal) => once(signal, 'abort').then(() => undefined),
       joinedIdOf: () => 'w1',
       metrics: createMetrics(),
+      limits: new CallLimits(
+        () => undefined,
+        () => 0,
+      ),
       logger: silentLogger,
     };
     const metadata = Metadata.fromHttp2Headers({ [WORKER_KEY_HEADER]: 'a'.repeat(64) });
@@ -219,10 +221,10 @@ describe('limits on calls and connections', () => {
 
   it('a connection is closed after its lifetime, unless it has authenticated', (t) => {
     t.mock.timers.enable({ apis: ['setTimeout'] });
-    const connections = new UnauthenticatedConnections();
+    const connections = new Connections();
     const sockets = [1, 2].map(socketFrom);
     for (const socket of sockets) connections.add(socket);
-    connections.authenticated({ remotePort: 2 });
+    connections.authenticated({ remotePort: 2 }, 'w1', 1);
     const closedAfter = (ms: number): boolean[] => {
       t.mock.timers.tick(ms);
       return sockets.map(({ destroyed }) => destroyed);
@@ -232,13 +234,13 @@ describe('limits on calls and connections', () => {
   });
 
   it('an unauthenticated connection beyond the limit closes only the oldest one', () => {
-    const connections = new UnauthenticatedConnections();
+    const connections = new Connections();
     const sockets = Array.from({ length: UNAUTHENTICATED_MAX + 1 }, (_, port) => socketFrom(port));
     for (const socket of sockets) connections.add(socket);
     assert.deepEqual(
       sockets.flatMap(({ destroyed, remotePort }) => (destroyed ? [remotePort] : [])),
       [0],
     );
-    connections.closeAll();
+    connections.closeUnauthenticated();
   });
 });

@@ -43,7 +43,15 @@ class StateFixture {
     const worker = { id, slots, softwareVersion: '0.1.0', backends: ['snarkjs'], cachedCircuits: [], host: 'h' };
     this.do({
       kind: 'worker_added',
-      worker: { ...worker, keyHash: `key of ${id}`, chunkMax, memoryBytes: 2 ** 30, taskKinds: ['merkle'] },
+      worker: {
+        ...worker,
+        identity: id,
+        invitation: 'token:shared',
+        keyHash: `key of ${id}`,
+        chunkMax,
+        memoryBytes: 2 ** 30,
+        taskKinds: ['merkle'],
+      },
       held,
     });
     return this.index;

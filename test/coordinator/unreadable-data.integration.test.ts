@@ -31,7 +31,7 @@ describe('unreadable inputs', () => {
     },
   );
 
-  coordinatorTest("a missing input does not lower the assigned worker's reputation", async (fixture) => {
+  coordinatorTest("a missing input does not lower the assigned worker's trust", async (fixture) => {
     const reliable = await fixture.worker('reliable', 1);
     fixture.submit();
     await reliable.complete((await reliable.assignment()).lease, proofs.proof, proofs.signals);

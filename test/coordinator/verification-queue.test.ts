@@ -245,7 +245,7 @@ describe('verification batching', () => {
     ]);
   });
 
-  it('a proof is rejected with "overloaded" when the verification queue, or its worker\'s share of the queue, is full', async () => {
+  it('a proof is rejected with "overloaded" when the verification queue, or its worker\'s share of the queue, is full [mutant:worker-verifications-unbounded]', async () => {
     const fixture = new QueueFixture(1, 8);
     await fixture.grantCredit(['a', 'b', 'c', 'd', 'e'], 1);
     fixture.send('a.running');

@@ -381,7 +381,149 @@ const POSTGRESQL: readonly Mutant[] = [
 const COORDINATOR_PER_OWNER: readonly Mutant[] = [];
 
 // What one worker can use of the coordinators and the queue.
-const COORDINATOR_PER_WORKER: readonly Mutant[] = [];
+const COORDINATOR_PER_WORKER: readonly Mutant[] = [
+  {
+    id: 'allowance-unlimited',
+    description: 'A new worker may use all the slots that it claims.',
+    edits: [
+      { file: 'src/coordinator/options.ts', find: 'initialAllowance: 4,', replace: 'initialAllowance: Infinity,' },
+    ],
+  },
+  {
+    id: 'allowance-not-shared',
+    description: 'Each unproven worker of an invitation has its own allowance.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/allowances.ts',
+        find: 'if (this.#isProven(worker)) return Math.max(0, own);',
+        replace: 'if (worker) return Math.max(0, own);',
+      },
+    ],
+  },
+  {
+    id: 'doubts-uncounted',
+    description: 'A worker gets new tasks in place of those that it has just failed.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/allowances.ts',
+        find: 'if (byOwner === undefined) return true;',
+        replace: 'if (byOwner === undefined || owner) return true;',
+      },
+    ],
+  },
+  {
+    id: 'never-paused',
+    description: 'Refuted failures never pause a worker.',
+    edits: [
+      { file: 'src/coordinator/state/trust.ts', find: 'isNew && standing.strikes === STRIKES_MAX', replace: 'false' },
+    ],
+  },
+  {
+    id: 'stall-unbounded',
+    description: 'An unproven worker keeps a lease until the proving timeout.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/liveness.ts',
+        find: 'if (trust > 0) return;',
+        replace: 'if (trust >= 0) return;',
+      },
+    ],
+  },
+  {
+    id: 'identity-is-id',
+    description: 'Each ID of a certificate is an identity of its own.',
+    edits: [
+      {
+        file: 'src/coordinator/service/auth.ts',
+        find: 'return { identity: name,',
+        replace: 'return { identity: workerId,',
+      },
+    ],
+  },
+  {
+    id: 'identity-workers-unbounded',
+    description: 'One certificate can fill the table of workers.',
+    edits: [
+      {
+        file: 'src/coordinator/service/worker-service.ts',
+        find: 'siblings.size >= options.identityWorkersMax',
+        replace: 'false',
+      },
+    ],
+  },
+  {
+    id: 'worker-entries-unbounded',
+    description: 'A worker can cause any number of Raft entries.',
+    edits: [
+      {
+        file: 'src/coordinator/service/call-limits.ts',
+        find: '{ base: 30, perWorker: 2 }',
+        replace: '{ base: Infinity, perWorker: 2 }',
+      },
+    ],
+  },
+  {
+    id: 'worker-calls-unbounded',
+    description: 'A worker can make any number of calls.',
+    edits: [
+      {
+        file: 'src/coordinator/service/call-limits.ts',
+        find: '{ base: 1_000, perWorker: 1_000 }',
+        replace: '{ base: Infinity, perWorker: 1_000 }',
+      },
+    ],
+  },
+  {
+    id: 'worker-connections-unbounded',
+    description: 'A certificate can open any number of connections.',
+    edits: [{ file: 'src/coordinator/service/connections.ts', find: 'sockets.size > max', replace: 'false' }],
+  },
+  {
+    id: 'worker-streams-unbounded',
+    description: 'A certificate can keep any number of calls open.',
+    edits: [
+      {
+        file: 'src/coordinator/service/joining.ts',
+        find: "this.#options.limits.check('open calls', workerId, calls.size);",
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'worker-reports-unbounded',
+    description: 'The leader reads any number of unanswered reports from a stream.',
+    edits: [
+      {
+        file: 'src/coordinator/service/report-streams.ts',
+        find: 'if (inFlight >= IN_FLIGHT_MAX) call.pause();',
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'worker-verifications-unbounded',
+    description: 'One worker can fill the verification queue.',
+    edits: [
+      {
+        file: 'src/coordinator/service/verification-queue.ts',
+        find: 'Math.max(1, Math.floor(queueMax / 4))',
+        replace: 'queueMax',
+      },
+    ],
+  },
+  {
+    id: 'worker-downloads-unbounded',
+    description: 'One worker can occupy all downloads.',
+    edits: [{ file: 'src/coordinator/service/artifact-sender.ts', find: '|| active >= max', replace: '' }],
+  },
+  {
+    id: 'standings-unbounded',
+    description: 'The replicated state keeps the standing of every ID that ever registered.',
+    edits: [
+      { file: 'src/coordinator/state/trust.ts', find: 'state.standings.size >= STANDINGS_MAX', replace: 'false' },
+    ],
+  },
+];
 
 // What one owner can use of a worker.
 const WORKER: readonly Mutant[] = [

@@ -256,13 +256,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'fault-unconfirmed',
     description: 'One worker can fail a task although another worker could confirm the fault.',
-    edits: [{ file: 'src/coordinator/service/faults.ts', find: 'able.every(', replace: 'able.some(' }],
+    edits: [{ file: 'src/coordinator/service/faults.ts', find: 'untried.length === 0', replace: 'true' }],
   },
   {
     id: 'fault-self-confirmed',
     description: 'A worker can confirm its own fault report.',
     edits: [
-      { file: 'src/coordinator/service/faults.ts', find: '&& failure.workerId !== report.workerId', replace: '' },
+      { file: 'src/coordinator/service/faults.ts', find: '&& failure.identity !== report.identity', replace: '' },
     ],
   },
   {
@@ -273,7 +273,9 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'one-worker-suspends',
     description: 'Unconfirmed circuit faults suspend a circuit.',
-    edits: [{ file: 'src/coordinator/service/reports.ts', find: 'replica.state.workers.size === 1', replace: 'true' }],
+    edits: [
+      { file: 'src/coordinator/service/reports.ts', find: "verdict === 'unconfirmed' && !isDisputed", replace: 'true' },
+    ],
   },
   {
     id: 'built-in-suspended',
@@ -282,8 +284,14 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'input-fault-blamed',
-    description: 'An input fault lowers the reputation of the worker that reported it.',
-    edits: [{ file: 'src/coordinator/leader.ts', find: "event.fault === 'worker'", replace: 'true' }],
+    description: 'A failure counts against a worker although the task proved to be bad.',
+    edits: [
+      {
+        file: 'src/coordinator/state/apply.ts',
+        find: "if (outcome.kind === 'failed') dropDoubts(state, lease.taskId);",
+        replace: '',
+      },
+    ],
   },
   {
     id: 'large-task-starved',

@@ -103,6 +103,8 @@ export const sampleWorker = (id: string, changes: Partial<WorkerStatus> = {}): W
   speed: null,
   drained: true,
   quarantined: false,
+  identity: id,
+  allowance: null,
   unschedulable_reason: 'drained',
   bad_proofs: 0,
   cached_circuits: 0,

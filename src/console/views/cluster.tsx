@@ -88,14 +88,14 @@ function WorkerStatus({ state, unschedulable_reason: reason, owners }: ClusterWo
   return (
     <>
       <Status status={state} />
-      {state === 'active' && reason !== null && <small>{reason}</small>}
+      {(state === 'active' || state === 'paused') && reason !== null && <small>{reason}</small>}
       {owners !== null && <small>only for {owners.join(', ')}</small>}
     </>
   );
 }
 
-function WorkerAction({ worker_id: workerId, drained, quarantined }: ClusterWorker) {
-  const verb = drained || quarantined ? 'release' : 'drain';
+function WorkerAction({ worker_id: workerId, state, drained, quarantined }: ClusterWorker) {
+  const verb = drained || quarantined || state === 'paused' ? 'release' : 'drain';
   return (
     <ActionButton action={({ client, signal }) => client[`${verb}Worker`](workerId, { signal })}>
       {labelOf(verb)}

@@ -43,3 +43,13 @@ export function circuitLimits({ cost, manifest, timeoutMs }: ScheduledVersion, d
     witness: memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: witnessMs },
   };
 }
+
+/** Factor by which an unproven worker may be slower than expected, and its expected download rate. */
+const UNPROVEN_SLOWDOWN_MAX = 3;
+const DOWNLOAD_BYTES_PER_MS = 30_000;
+
+/** Returns the time that an unproven worker gets to download and load a circuit and make a proof of `proofMs`. */
+export function firstProofMs({ cost, manifest }: ScheduledVersion, proofMs: number): number {
+  const { zkey, wasm } = manifest.files;
+  return UNPROVEN_SLOWDOWN_MAX * ((zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS + cost.loadMs + proofMs);
+}

@@ -1,17 +1,22 @@
 /** Combines the replicated state with the leader's own observations into the scheduler's view of the workers. */
-import type { CircuitCatalog } from '../circuits.ts';
-import type { Replica } from '../replica.ts';
-import { isDraining, isLive, isQuarantined, loadOf, tasksOf, type Worker } from '../state/index.ts';
+import {
+  isDraining,
+  isLive,
+  isQuarantined,
+  loadOf,
+  mayServe,
+  standingOf,
+  tasksOf,
+  type Worker,
+} from '../state/index.ts';
+import { Allowances, type AllowancesOptions } from './allowances.ts';
 import type { TaskChannel } from './deliveries.ts';
 import type { HeartbeatTable } from './liveness.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
-import { Reputation } from './reputation.ts';
 import { WorkerIndex } from './worker-index.ts';
 
-export interface FleetOptions {
-  readonly replica: Pick<Replica, 'state'>;
+export interface FleetOptions extends AllowancesOptions {
   readonly policy: SchedulingPolicy;
-  readonly catalog: Pick<CircuitCatalog, 'cached'>;
   readonly channel: Pick<TaskChannel, 'isOpen'>;
   readonly heartbeats: Pick<HeartbeatTable, 'liveness'>;
   /** Time for which a worker without a task stream stays eligible. */
@@ -26,10 +31,12 @@ export const WORKER_CIRCUITS_MAX = 256;
 interface Observations {
   readonly cachedCircuits: Set<string>;
   loadedCircuits: Set<string>;
+  /** The circuits for which the worker has sent a proof. The other sets also contain the worker's own claims. */
+  readonly provedCircuits: Set<string>;
 }
 
 export class Fleet {
-  readonly reputation = new Reputation();
+  readonly allowances: Allowances;
   /** The eligible workers as of the last `refresh`, with the changes that the current scheduling pass has made. */
   readonly index: WorkerIndex;
   readonly #options: FleetOptions;
@@ -42,9 +49,16 @@ export class Fleet {
   readonly #observations = new WeakMap<Worker, Observations>();
   /** Time at which the leader first noticed that a worker had no task stream, by worker ID. */
   readonly #disconnectedMs = new Map<string, number>();
+  /** IDs of the workers that would be eligible but for a pause, and of those that are eligible and not paused. */
+  readonly #paused = new Set<string>();
+  readonly #unpaused = new Set<string>();
+  /** IDs of the workers whose free slots are withheld, because an allowance that they share is used up. */
+  readonly #withheld = new Set<string>();
+  #haveDoubtsChanged = true;
 
   constructor(options: FleetOptions) {
     this.#options = options;
+    this.allowances = new Allowances(options);
     this.index = new WorkerIndex(options.policy);
     this.#changed = new Set(options.replica.state.workers.keys());
   }
@@ -54,8 +68,21 @@ export class Fleet {
     this.#changed.add(workerId);
   }
 
-  /** Finds the changes that no event reports: closed streams and missed heartbeats. */
+  /** Records that a task failed or ended after a failure, which changes the doubts in the replicated state. */
+  touchDoubts(): void {
+    this.#haveDoubtsChanged = true;
+  }
+
+  /** Records a strike or a release, which can affect every worker of an identity or invitation. */
+  touchAll(): void {
+    this.touchDoubts();
+    for (const workerId of this.#options.replica.state.workers.keys()) this.touch(workerId);
+  }
+
+  /** Finds the changes that no event reports: closed streams, missed heartbeats, and expired pauses and doubts. */
   checkConnections(): void {
+    this.touchDoubts();
+    for (const workerId of this.#paused) this.touch(workerId);
     for (const { id, isConnected } of this.index.views()) if (!isConnected || !this.#isConnected(id)) this.touch(id);
   }
 
@@ -64,6 +91,7 @@ export class Fleet {
    * only between passes, because it discards chunks that are not leased.
    */
   refresh(): number {
+    this.#refreshAllowances();
     let changedSlots = 0;
     for (const workerId of this.#changed) {
       changedSlots += this.index.get(workerId)?.freeSlots ?? 0;
@@ -75,39 +103,69 @@ export class Fleet {
     return changedSlots;
   }
 
+  #refreshAllowances(): void {
+    const { workers } = this.#options.replica.state;
+    if (this.#haveDoubtsChanged) this.allowances.countDoubts();
+    this.#haveDoubtsChanged = false;
+    for (const workerId of this.#changed) this.allowances.update(workerId);
+    for (const workerId of this.#withheld) {
+      const worker = workers.get(workerId);
+      if (worker !== undefined && this.allowances.room(worker) > 0) this.touch(workerId);
+    }
+    for (const workerId of this.#changed) {
+      for (const ids of [this.#paused, this.#unpaused, this.#withheld]) ids.delete(workerId);
+      const worker = workers.get(workerId);
+      if (worker === undefined || !this.#isAvailable(worker)) continue;
+      (this.allowances.pauseOf(worker) === undefined ? this.#unpaused : this.#paused).add(workerId);
+      if (this.allowances.room(worker) === 0) this.#withheld.add(workerId);
+    }
+  }
+
+  /** Takes a free slot, and part of the worker's allowance, for a planned chunk of at most `tasks` tasks. */
+  takeSlot(view: WorkerView, tasks: number): void {
+    this.allowances.plan(view.id, tasks);
+    view.freeSlots = this.allowances.room(view) === 0 ? 0 : view.freeSlots - 1;
+    this.update(view);
+  }
+
   /** Indexes a view that the current pass has changed. The next `refresh` rebuilds the view. */
   update(view: WorkerView): void {
     this.index.set(view);
     this.touch(view.id);
   }
 
-  /** Returns whether a worker in the index is still connected. If it is not, the worker loses its free slots. */
-  confirmConnected(view: WorkerView): boolean {
-    if (this.#isConnected(view.id)) return true;
-    view.isConnected = false;
+  /**
+   * Returns whether a worker in the index is still connected and has room in its allowance, which other workers may
+   * have used. If not, the worker loses its free slots.
+   */
+  confirmAvailable(view: WorkerView): boolean {
+    const room = this.allowances.room(view);
+    view.isConnected = this.#isConnected(view.id);
+    if (view.isConnected && room > 0) {
+      view.chunkMax = Math.min(view.chunkMax, room);
+      return true;
+    }
     view.freeSlots = 0;
     this.update(view);
     return false;
   }
 
-  /** Records an accepted proof, which raises the worker's reputation and shows that the worker has the circuit. */
+  /** Records an accepted proof, which shows that the worker has the circuit, and may have raised its allowance. */
   recordSuccess(workerId: string, circuitDigest: string): void {
-    const worker = this.#options.replica.state.workers.get(workerId);
+    const { workers, identities } = this.#options.replica.state;
+    const worker = workers.get(workerId);
     if (worker === undefined) return;
-    this.reputation.recordSuccess(workerId);
     this.touch(workerId);
-    const { cachedCircuits, loadedCircuits } = this.#observed(worker);
-    for (const digests of [cachedCircuits, loadedCircuits]) {
+    if (this.index.get(workerId)?.isTrusted !== true) {
+      for (const sibling of identities.get(worker.identity) ?? []) this.touch(sibling);
+      this.touchDoubts();
+    }
+    const observed = this.#observed(worker);
+    for (const digests of [observed.cachedCircuits, observed.loadedCircuits, observed.provedCircuits]) {
       digests.add(circuitDigest);
       const [oldest = ''] = digests;
       if (digests.size > WORKER_CIRCUITS_MAX) digests.delete(oldest);
     }
-  }
-
-  /** Lowers a worker's reputation for the failed assignment that `epoch` identifies. Ignores unregistered workers. */
-  recordFailure(workerId: string, epoch: number): void {
-    if (this.#options.replica.state.workers.has(workerId)) this.reputation.recordFailure({ workerId, epoch });
-    this.touch(workerId);
   }
 
   recordLoaded(worker: Worker, circuitDigests: readonly string[]): void {
@@ -116,7 +174,6 @@ export class Fleet {
   }
 
   forget(workerId: string): void {
-    this.reputation.forget(workerId);
     this.#disconnectedMs.delete(workerId);
   }
 
@@ -126,12 +183,28 @@ export class Fleet {
     return registered.filter((worker) => this.#isEligible(worker)).map((worker) => this.#viewOf(worker));
   }
 
-  /** Returns the IDs of the eligible workers that could run the task if they were idle. */
-  ableToRun(task: TaskView): string[] {
-    return this.workers().flatMap((worker) => (this.#options.policy.canRun(task, worker) ? [worker.id] : []));
+  /** Returns the eligible workers that could run the task if they were idle. */
+  ableToRun(task: TaskView): WorkerView[] {
+    return this.workers().filter((worker) => this.#options.policy.canRun(task, worker));
   }
 
   #isEligible(worker: Worker): boolean {
+    return this.#isAvailable(worker) && (this.allowances.pauseOf(worker) === undefined || !this.#hasSubstitute(worker));
+  }
+
+  /** Returns whether an unpaused worker serves a paused worker's owners. If not, the pause would stop their tasks. */
+  #hasSubstitute({ identity, owners }: Worker): boolean {
+    const { state } = this.#options.replica;
+    const { dedicatedOwner } = standingOf(state, identity);
+    const isDedicated = dedicatedOwner !== undefined;
+    const served = isDedicated ? [dedicatedOwner] : (owners ?? ['']);
+    return served.every((owner) => {
+      for (const id of this.#unpaused) if (mayServe(state.workers.get(id) ?? {}, { owner, isDedicated })) return true;
+      return false;
+    });
+  }
+
+  #isAvailable(worker: Worker): boolean {
     const { replica, policy } = this.#options;
     if (isDraining(replica.state, worker) || isQuarantined(replica.state, worker.id)) return false;
     return policy.versionProblem(worker.softwareVersion) === undefined && !this.#isAbsent(worker.id);
@@ -160,26 +233,38 @@ export class Fleet {
 
   #viewOf(worker: Worker): WorkerView {
     const { replica, catalog } = this.#options;
-    const { id, slots, memoryBytes } = worker;
-    const { cachedCircuits, loadedCircuits } = this.#observed(worker);
+    const { id, identity, invitation, memoryBytes } = worker;
+    const observed = this.#observed(worker);
+    const allowance = this.allowances.of(worker);
+    const room = this.allowances.room(worker);
+    const slots = Math.min(worker.slots, allowance);
+    const isTrusted = allowance === Number.POSITIVE_INFINITY;
+    const isProven = standingOf(replica.state, identity).trust > 0;
+    // Unproven workers get single tasks, so that the allowance which they share lets as many as possible earn trust.
+    const chunkShare = isProven || isTrusted ? Math.floor(allowance / slots) : 1;
     const isConnected = this.#isConnected(id);
     const view: WorkerView = {
       id,
+      identity,
+      invitation,
       sessionId: worker.sessionId,
       slots,
       memoryBytes,
       softwareVersion: worker.softwareVersion,
-      chunkMax: worker.chunkMax,
+      chunkMax: Math.min(worker.chunkMax, chunkShare),
       taskKinds: worker.taskKinds,
       owners: worker.owners,
-      cachedCircuits,
-      loadedCircuits,
+      // A worker could attract tasks by claiming to have every key, so its claims count only once it is fully trusted.
+      cachedCircuits: isTrusted ? observed.cachedCircuits : observed.provedCircuits,
+      loadedCircuits: isTrusted ? observed.loadedCircuits : observed.provedCircuits,
       isConnected,
       isReserved: false,
-      freeSlots: isConnected ? Math.max(0, slots - loadOf(replica.state, id)) : 0,
+      freeSlots: isConnected ? Math.max(0, Math.min(room, slots - loadOf(replica.state, id))) : 0,
       freeBytes: memoryBytes,
       running: new Map(),
-      reliable: this.reputation.isReliable(id),
+      isProven,
+      isTrusted,
+      admits: (owner) => this.allowances.admits(worker, owner),
     };
     // The free memory matters only if the worker has a free slot.
     if (view.freeSlots === 0) return view;
@@ -194,6 +279,7 @@ export class Fleet {
     const observed = this.#observations.get(worker) ?? {
       cachedCircuits: new Set(worker.cachedCircuits),
       loadedCircuits: new Set<string>(),
+      provedCircuits: new Set<string>(),
     };
     this.#observations.set(worker, observed);
     return observed;

@@ -1,5 +1,6 @@
 /** Task scheduling, assignment delivery, and the expiry of leases and workers. */
 
+export * from './allowances.ts';
 export * from './autoscaling.ts';
 export * from './cancellations.ts';
 export * from './chunks.ts';

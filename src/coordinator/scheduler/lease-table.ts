@@ -52,6 +52,9 @@ interface Entry {
  */
 const EXPIRY_RETRY_MS = 5_000;
 
+const isExpiring = ({ expiryProposedMs }: Entry, nowMs: number): boolean =>
+  expiryProposedMs !== undefined && nowMs - expiryProposedMs < EXPIRY_RETRY_MS;
+
 export class LeaseTable {
   readonly #limits: LeaseLimits;
   readonly #entries = new Map<string, Entry>();
@@ -159,10 +162,21 @@ export class LeaseTable {
       .map((entry) => entry.lease);
   }
 
+  /**
+   * Returns whether the caller may propose a lease's early expiry. It may not while an earlier proposal can still be
+   * committed, or if the assignment is unacknowledged, which has a shorter limit of its own.
+   */
+  beginRecall(lease: LeaseRef, nowMs: number): boolean {
+    const entry = this.#entry(lease);
+    if (entry === undefined || !entry.delivered || isExpiring(entry, nowMs)) return false;
+    entry.expiryProposedMs = nowMs;
+    return true;
+  }
+
   sweep(nowMs: number): LeaseAction[] {
     const actions: LeaseAction[] = [];
     for (const entry of this.#entries.values()) {
-      if (entry.expiryProposedMs !== undefined && nowMs - entry.expiryProposedMs < EXPIRY_RETRY_MS) continue;
+      if (isExpiring(entry, nowMs)) continue;
       const action = this.#dueAction(entry, nowMs);
       if (action === undefined) continue;
       if (action.kind === 'expire') entry.expiryProposedMs = nowMs;

@@ -1,9 +1,20 @@
 /** Failure detection on the leader: tracks worker heartbeats, resends assignments, and expires leases and workers. */
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { Replica } from '../replica.ts';
-import { type CommandBody, isLive, type LiveTask, liveLease, loadOf, tasksOf, type Worker } from '../state/index.ts';
+import {
+  type CommandBody,
+  isLive,
+  type LeaseRef,
+  type LiveTask,
+  liveLease,
+  loadOf,
+  standingOf,
+  tasksOf,
+  type Worker,
+} from '../state/index.ts';
 import type { Deliveries, TaskChannel } from './deliveries.ts';
 import type { LeaseAction, LeaseTable } from './lease-table.ts';
+import type { WorkerView } from './policy.ts';
 
 /** A worker becomes suspect after half the heartbeat timeout without contact, and dead after the full timeout. */
 export type Liveness = 'active' | 'suspect' | 'dead';
@@ -51,12 +62,17 @@ export interface LivenessMonitorOptions {
   readonly heartbeatTimeoutMs: number;
   readonly deliveryTimeoutMs: number;
   readonly reassignTimeoutMs: number;
-  /** Returns the IDs of the eligible workers that could run the task if they were idle. */
-  readonly ableToRun: (task: LiveTask) => readonly string[];
+  /** Returns the eligible workers that could run the task if they were idle. */
+  readonly ableToRun: (task: LiveTask) => readonly WorkerView[];
+  /** Returns the time after which a new worker's lease on the task is recalled. */
+  readonly recallMs: (task: LiveTask) => number;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
   readonly logger: Logger;
 }
+
+const isLastAttempt = ({ attempt, failures, retry }: LiveTask): boolean =>
+  attempt - (failures?.excused ?? 0) >= retry.attemptsMax;
 
 /**
  * Enforces lease and heartbeat deadlines. The monitor extends the deadlines by the time for which the leader was
@@ -100,13 +116,45 @@ export class LivenessMonitor {
     for (const action of leases.sweep(nowMs)) this.#execute(action);
     const idleWorkers = new Map<string, string[]>();
     const taken = new Set<string>();
+    const ableWorkers = new Map<string, readonly WorkerView[]>();
     for (const worker of replica.state.workers.values()) {
       if (this.#removing.has(worker.id)) continue;
+      this.#recallStalled(worker, ableWorkers, nowMs);
       const silentMs = heartbeats.silentMs(worker.id, nowMs);
       if (silentMs >= heartbeatTimeoutMs) this.#remove(worker, `no heartbeat for ${heartbeatTimeoutMs} ms`);
       else if (silentMs >= reassignTimeoutMs && this.#takeIdleWorker(worker.id, idleWorkers, taken, nowMs)) {
         this.#remove(worker, `no heartbeat for ${reassignTimeoutMs} ms while another worker was idle`);
       }
+    }
+  }
+
+  /**
+   * Takes overdue leases back from an unproven worker if another identity can run their tasks. An unproven identity
+   * qualifies only if it is idle and the task is on its first attempt, so that new workers do not pass a slow task
+   * around. Each pause quadruples the time limit, so that a slow honest worker eventually finishes a proof.
+   *
+   * `ableWorkers` caches the result of `ableToRun` during one sweep.
+   */
+  #recallStalled({ id, identity }: Worker, ableWorkers: Map<string, readonly WorkerView[]>, nowMs: number): void {
+    const { replica, leases, ableToRun, recallMs } = this.#options;
+    const { state } = replica;
+    const { trust, pauses } = standingOf(state, identity);
+    if (trust > 0) return;
+    for (const task of tasksOf(state, id).filter(isLive)) {
+      const lease = liveLease(task) as LeaseRef;
+      const limitMs = Math.round(recallMs(task) * 4 ** pauses);
+      if (leases.ageMs(lease, nowMs) < limitMs || isLastAttempt(task)) continue;
+      const key = `${task.spec.circuitDigest}/${task.spec.owner}`;
+      const able = ableWorkers.get(key) ?? ableToRun(task);
+      ableWorkers.set(key, able);
+      const canTakeOver = (other: WorkerView): boolean =>
+        other.identity !== identity &&
+        other.isConnected &&
+        task.failures?.recent.some((failure) => failure.identity === other.identity) !== true &&
+        (other.isProven || (task.attempt === 1 && !state.leases.has(other.id)));
+      if (!able.some(canTakeOver) || !leases.beginRecall(lease, nowMs)) continue;
+      const message = `worker ${id} is unproven and sent no proof within ${limitMs} ms, so the task goes to another worker`;
+      this.#execute({ kind: 'expire', lease, code: 'lease_expired', message });
     }
   }
 
@@ -128,16 +176,16 @@ export class LivenessMonitor {
     const { replica, heartbeats, channel, reassignTimeoutMs, ableToRun } = this.#options;
     const { state } = replica;
     const tasks = tasksOf(state, silentId).filter(isLive);
-    if (tasks.some(({ attempt, failures, retry }) => attempt - (failures?.excused ?? 0) >= retry.attemptsMax)) {
-      return false;
-    }
+    if (tasks.some(isLastAttempt)) return false;
     const isIdle = (id: string): boolean =>
       channel.isOpen(id) &&
       heartbeats.silentMs(id, nowMs) < reassignTimeoutMs &&
       loadOf(state, id) < (state.workers.get(id)?.slots ?? 0);
     return tasks.some((task) => {
       const key = `${task.spec.owner}/${task.spec.circuitDigest}`;
-      const idle = (idleWorkers.get(key) ?? ableToRun(task)).filter((id) => isIdle(id) && !taken.has(id));
+      const idle = (idleWorkers.get(key) ?? ableToRun(task).map(({ id }) => id)).filter(
+        (id) => isIdle(id) && !taken.has(id),
+      );
       idleWorkers.set(key, idle);
       const id = idle.pop();
       if (id !== undefined) taken.add(id);

@@ -3,10 +3,10 @@
  *
  * Rank orders the tasks of one owner. A task's rank is its priority plus 1 for each `ageingMs` of waiting time, so no
  * task starves. Among eligible workers, the policy prefers, in this order, the worker that has the key loaded, has the
- * circuit on disk, has the larger fraction of free slots, or has the lower ID.
+ * circuit on disk, has the larger fraction of free slots, or has been registered for longer.
  *
  * A retry goes to the best tier (`retryTier`) that contains an eligible worker, and waits if all workers in that tier
- * are busy. As long as a reliable worker is eligible and has not failed the task, the task therefore loses at most one
+ * are busy. As long as a proven worker is eligible and has not failed the task, the task therefore loses at most one
  * attempt to workers that always fail.
  */
 import compare from 'semver/functions/compare.js';
@@ -31,7 +31,10 @@ export interface TaskView extends CircuitView {
 
 export interface WorkerView {
   readonly id: string;
+  readonly identity: string;
+  readonly invitation: string;
   readonly sessionId: number;
+  /** The slots that the worker offers, up to its allowance (allowances.ts). */
   readonly slots: number;
   /** Free slots. The scheduler decrements this field as it assigns tasks during a pass. */
   freeSlots: number;
@@ -45,8 +48,8 @@ export interface WorkerView {
   /** Whether the current scheduling pass has reserved the worker for a waiting task. */
   isReserved: boolean;
   readonly softwareVersion: string;
-  /** Maximum number of tasks that the worker accepts in one assignment. */
-  readonly chunkMax: number;
+  /** Maximum number of tasks in the worker's next assignment, within its allowance. */
+  chunkMax: number;
   /** Kinds of task that the worker can prove. */
   readonly taskKinds: readonly string[];
   /** The only owners whose tasks the worker may receive. Absent for a shared worker. */
@@ -55,8 +58,12 @@ export interface WorkerView {
   readonly cachedCircuits: ReadonlySet<string>;
   /** Digests of the circuits whose keys are in the worker's memory. */
   readonly loadedCircuits: ReadonlySet<string>;
-  /** Whether the worker's reputation score (recent accepted proofs minus recent failed assignments) is positive. */
-  readonly reliable: boolean;
+  /** Whether the worker's identity has any trust. */
+  readonly isProven: boolean;
+  /** Whether the worker's identity has an unlimited allowance. */
+  readonly isTrusted: boolean;
+  /** Returns whether the worker may receive the first attempt of an owner's task. */
+  readonly admits: (owner: string) => boolean;
 }
 
 export interface SchedulingPolicy {
@@ -150,7 +157,7 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
 
   const candidates: SchedulingPolicy['candidates'] = (task, workers) => {
     const able = workers.filter((worker) => canRun(task, worker));
-    if (task.failures.length === 0) return able;
+    if (task.failures.length === 0) return able.filter((worker) => worker.admits(task.owner));
     const best = Math.max(...able.map((worker) => retryTier(worker, task.failures)));
     return able.filter((worker) => retryTier(worker, task.failures) === best);
   };
@@ -174,21 +181,27 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
 }
 
 /**
- * Ranks a worker for a retry; a higher value is better. From best to worst, the tiers are: reliable connected workers,
- * other connected workers, reconnecting workers, workers that failed the task (an earlier failure ranks higher), and
- * workers that reported the task as unprovable.
+ * Ranks a worker for a retry; a higher value is better. From best to worst, the tiers are: proven connected workers,
+ * other connected workers, reconnecting workers, workers that are related to one that failed the task, workers that
+ * failed the task (an earlier failure ranks higher), and identities that reported the task as unprovable.
+ *
+ * Workers of one invitation may have one holder. They count as related if the worker is unproven, or if it would be
+ * asked to confirm the other's report.
  */
 function retryTier(worker: WorkerView, failures: readonly Failure[]): number {
+  const related = failures.filter(({ invitation }) => invitation === worker.invitation);
+  const claims = related.filter(claimsUnprovable);
+  if (claims.some(({ identity }) => identity === worker.identity)) return -failures.length;
   const index = failures.findIndex(({ workerId }) => workerId === worker.id);
-  const failure = failures[index];
-  if (failure !== undefined) return claimsUnprovable(failure) ? -failures.length : -index;
-  return workerTier(worker);
+  if (index >= 0) return -index;
+  const isRelated = (worker.isProven ? claims : related).length > 0;
+  return workerTier(worker) / (isRelated ? 4 : 1);
 }
 
 /** Returns the tier of a worker that has not failed the task, from 1 to 3. */
-export function workerTier({ reliable, isConnected }: WorkerView): number {
+export function workerTier({ isProven, isConnected }: WorkerView): number {
   if (!isConnected) return 1;
-  return reliable ? 3 : 2;
+  return isProven ? 3 : 2;
 }
 
 export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircuits }: WorkerView): number {
@@ -202,5 +215,9 @@ function prefer(task: TaskView, a: WorkerView, b: WorkerView): boolean {
   const freeA = a.freeSlots / a.slots;
   const freeB = b.freeSlots / b.slots;
   if (freeA !== freeB) return freeA > freeB;
-  return a.id < b.id;
+  return isSenior(a, b);
 }
+
+/** Breaks ties by the time of registration, which, unlike the ID, a worker cannot choose to its advantage. */
+export const isSenior = (a: WorkerView, b: WorkerView): boolean =>
+  a.sessionId === b.sessionId ? a.id < b.id : a.sessionId < b.sessionId;

@@ -592,8 +592,7 @@ export class Scheduler {
       pass.plan.start(row, worker, size);
       pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
-      worker.freeSlots -= 1;
-      fleet.update(worker);
+      fleet.takeSlot(worker, size);
       if (worker.owners !== undefined) this.fair.serveLimited(account);
       else this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
       this.#lookahead.refill(now());
@@ -619,7 +618,7 @@ export class Scheduler {
     const { policy, fleet } = this.#options;
     while (fleet.index.freeSlotsFor(task) > 0) {
       const worker = policy.choose(task, [...this.#reservedFor(row, pass), ...fleet.index.shortlist(task)]);
-      if (worker === undefined || fleet.confirmConnected(worker)) return worker;
+      if (worker === undefined || fleet.confirmAvailable(worker)) return worker;
     }
     return undefined;
   }

@@ -11,13 +11,13 @@
  */
 import { TASK_KINDS } from '../../tasks/index.ts';
 import { Heap } from './heap.ts';
-import { keyLocality, type SchedulingPolicy, type TaskView, type WorkerView, workerTier } from './policy.ts';
+import { isSenior, keyLocality, type SchedulingPolicy, type TaskView, type WorkerView, workerTier } from './policy.ts';
 
 /** Workers taken from each heap. The number exceeds the number of workers in a task's failure history. */
 const SHORTLIST = 10;
 const NO_COST = { keyBytes: 0, proofBytes: 0 };
 
-const newHeap = (): Heap<WorkerView> => new Heap((a, b) => a.id < b.id);
+const newHeap = (): Heap<WorkerView> => new Heap(isSenior);
 
 /** The workers that support one kind of task. Each array has one heap for each `workerTier`. */
 interface KindIndex {
@@ -155,6 +155,7 @@ class Pool {
   readonly #kinds = new Map<string, KindIndex>();
   /** For each circuit, the workers with a free slot that have or run the circuit. */
   readonly #holders = new Map<string, Heap<WorkerView>>();
+  readonly #byInvitation = new Map<string, Set<WorkerView>>();
   #freeSlots = 0;
 
   constructor(policy: Policy, owner: string) {
@@ -205,6 +206,10 @@ class Pool {
       heap.set(view, -2 * keyLocality(digest, view) - freeSlots / view.slots);
     }
     this.#workers.set(view.id, { view, freeSlots, heaps, holding });
+    this.#byInvitation.set(
+      view.invitation,
+      (this.#byInvitation.get(view.invitation) ?? new Set<WorkerView>()).add(view),
+    );
     this.#freeSlots += freeSlots;
   }
 
@@ -213,6 +218,8 @@ class Pool {
     if (indexed === undefined) return;
     this.#workers.delete(workerId);
     this.#freeSlots -= indexed.freeSlots;
+    const related = this.#byInvitation.get(indexed.view.invitation);
+    if (related?.delete(indexed.view) && related.size === 0) this.#byInvitation.delete(indexed.view.invitation);
     for (const heap of indexed.heaps) heap.delete(indexed.view);
     for (const digest of indexed.holding) {
       const heap = this.#holders.get(digest);
@@ -232,8 +239,24 @@ class Pool {
     ];
   }
 
-  largest({ kind, cost }: TaskView, extra: number): WorkerView[] {
+  largest(task: TaskView, extra: number): WorkerView[] {
+    const { kind, cost, failures } = task;
     const tiers = this.#kinds.get(kind)?.bySize ?? [];
-    return tiers.toReversed().flatMap((heap) => heap.lowest(SHORTLIST + extra, -cost.keyBytes - cost.proofBytes));
+    return [
+      ...tiers.toReversed().flatMap((heap) => heap.lowest(SHORTLIST + extra, -cost.keyBytes - cost.proofBytes)),
+      ...(failures.length === 0 ? [] : this.#unrelated(task)),
+    ];
+  }
+
+  /** Returns some workers of other invitations than those that failed the task. The heaps could hide all of them. */
+  #unrelated(task: TaskView): WorkerView[] {
+    const found: WorkerView[] = [];
+    for (const [invitation, workers] of this.#byInvitation) {
+      if (task.failures.some((failure) => failure.invitation === invitation)) continue;
+      for (const worker of workers) {
+        if (this.#policy.canRun(task, worker) && found.push(worker) === SHORTLIST) return found;
+      }
+    }
+    return found;
   }
 }

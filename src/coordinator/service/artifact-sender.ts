@@ -3,7 +3,7 @@
  *
  * A worker may download the files of built-in circuits and of circuits for which it holds a lease. The lease is checked
  * only when a download starts. For a file in S3, the worker receives a presigned URL instead of the content. The worker
- * verifies each file's digest. Concurrent downloads are limited in total and per worker.
+ * verifies each file's digest. Concurrent downloads are limited in total and per identity.
  */
 import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { ServerWritableStream } from '@grpc/grpc-js';
@@ -11,7 +11,7 @@ import { LRUCache } from 'lru-cache';
 import { toHex, ZkraftError } from '../../common/index.ts';
 import type { FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
 import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/index.ts';
-import { type CoordinatorState, isLive } from '../state/index.ts';
+import { type CoordinatorState, identityOf, isLive } from '../state/index.ts';
 import { checkCount, checkDigest } from './requests.ts';
 
 export type ArtifactCall = ServerWritableStream<FetchArtifactRequest, FetchArtifactResponse>;
@@ -19,6 +19,8 @@ export type ArtifactCall = ServerWritableStream<FetchArtifactRequest, FetchArtif
 const MANIFESTS_MAX = 1_024;
 const DOWNLOADS_MAX = 64;
 const DOWNLOADS_PER_WORKER_MAX = 8;
+/** Limit for all workers that share a certificate. */
+const DOWNLOADS_PER_IDENTITY_MAX = 32;
 /** Time without progress after which a download is cancelled. */
 const STALLED_MS = 30_000;
 /**
@@ -31,7 +33,7 @@ export class ArtifactSender {
   readonly #artifacts: ArtifactStore;
   /** Digests of the files that are needed for proving, by manifest digest. */
   readonly #files = new LRUCache<string, readonly string[]>({ max: MANIFESTS_MAX });
-  readonly #perWorker = new Map<string, number>();
+  readonly #perIdentity = new Map<string, number>();
   #running = 0;
 
   constructor(artifacts: ArtifactStore) {
@@ -42,23 +44,28 @@ export class ArtifactSender {
     const { workerId } = call.request;
     const digest = toHex(checkDigest(call.request.digest, 'digest'));
     const offset = checkCount(call.request.offset, 'offset');
-    const active = this.#perWorker.get(workerId) ?? 0;
-    if (this.#running >= DOWNLOADS_MAX || active >= DOWNLOADS_PER_WORKER_MAX) {
+    const identity = identityOf(state, workerId);
+    const active = this.#perIdentity.get(identity) ?? 0;
+    const max = Math.min(
+      DOWNLOADS_PER_IDENTITY_MAX,
+      DOWNLOADS_PER_WORKER_MAX * (state.identities.get(identity)?.size ?? 1),
+    );
+    if (this.#running >= DOWNLOADS_MAX || active >= max) {
       throw new ZkraftError(
         'overloaded',
-        `too many concurrent downloads (limit ${DOWNLOADS_PER_WORKER_MAX} per worker, ${DOWNLOADS_MAX} in total); retry later`,
+        `too many concurrent downloads (limit ${max} for this worker, ${DOWNLOADS_MAX} in total); retry later`,
       );
     }
     this.#running += 1;
-    this.#perWorker.set(workerId, active + 1);
+    this.#perIdentity.set(identity, active + 1);
     try {
       await this.#authorize(state, workerId, digest);
       await this.#send(call, digest, offset);
     } finally {
       this.#running -= 1;
-      const left = (this.#perWorker.get(workerId) ?? 1) - 1;
-      if (left === 0) this.#perWorker.delete(workerId);
-      else this.#perWorker.set(workerId, left);
+      const left = (this.#perIdentity.get(identity) ?? 1) - 1;
+      if (left === 0) this.#perIdentity.delete(identity);
+      else this.#perIdentity.set(identity, left);
     }
   }
 

@@ -4,9 +4,9 @@
  */
 import { timingSafeEqual } from 'node:crypto';
 import type { Metadata } from '@grpc/grpc-js';
-import { sha256, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
+import { invitationId, sha256, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
 import { WORKER_KEY, WORKER_KEY_HEADER } from '../../common/rpc/index.ts';
-import type { CoordinatorState } from '../state/index.ts';
+import type { CoordinatorState, Worker } from '../state/index.ts';
 
 /**
  * Returns a check that throws `unauthenticated` unless a call carries the worker token. If no token is configured, all
@@ -67,6 +67,34 @@ export interface Caller {
   /** The worker ID in the client certificate, if the worker CA issued that certificate. */
   readonly joinedId: string | undefined;
   readonly keyHash: string;
+  /** The name to which `CallLimits` charges the call: the identity, or without a certificate, `keyHash`. */
+  readonly account: string;
+}
+
+/** Returns the common name of the client certificate in the form of a worker ID, or '' if there is none. */
+export function certificateName({ sslPeerCertificate }: TlsAuthContext): string {
+  const name = sslPeerCertificate?.subject?.CN;
+  return typeof name === 'string' ? workerIdPrefix(name) : '';
+}
+
+/**
+ * Returns the identity and invitation of a caller that `requireWorkerId` has accepted. Without a certificate, the ID is
+ * the only name that a caller has, so all holders of the worker token count as one invitation.
+ */
+export function identify(
+  state: CoordinatorState,
+  { authContext, joinedId }: Caller,
+  workerId: string,
+): Pick<Worker, 'identity' | 'invitation'> {
+  if (joinedId !== undefined) {
+    return {
+      identity: joinedId,
+      invitation: `invitation:${invitationId(state.joined.get(joinedId)?.secretHash ?? '')}`,
+    };
+  }
+  const name = certificateName(authContext);
+  if (name === '') return { identity: workerId, invitation: 'token:shared' };
+  return { identity: name, invitation: `certificate:${name}` };
 }
 
 export const revokedError = (): ZkraftError =>
@@ -101,8 +129,7 @@ export function requireWorkerId(state: CoordinatorState, caller: Caller, workerI
  */
 export function requireCertificateName(authContext: TlsAuthContext, workerId: string | undefined): void {
   if (authContext.sslPeerCertificate === undefined || workerId === undefined) return;
-  const name = authContext.sslPeerCertificate.subject?.CN;
-  const prefix = typeof name === 'string' ? workerIdPrefix(name) : '';
+  const prefix = certificateName(authContext);
   if (prefix === '') {
     throw new ZkraftError(
       'forbidden',

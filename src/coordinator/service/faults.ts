@@ -2,7 +2,7 @@
  * Decides what a worker's failure report means for the task and for its circuit.
  *
  * The leader cannot check an input or circuit fault without running the circuit's witness calculator, so the leader
- * requires a second worker to confirm the fault, if another eligible worker exists.
+ * requires a second identity to confirm the fault, if another eligible identity exists.
  */
 import { LRUCache } from 'lru-cache';
 import { ERROR_TABLE, type ErrorCode, type Logger } from '../../common/index.ts';
@@ -13,19 +13,24 @@ import { claimsUnprovable } from '../state/index.ts';
 
 /**
  * The leader's decision on a reported fault. With `retry`, another worker attempts the task. The task fails with
- * `confirmed` (two workers agree) and with `unconfirmed` (no other worker is left to confirm the fault).
+ * `confirmed` (two identities agree) and with `unconfirmed` (no other identity is left to confirm the fault).
  */
 export type FaultVerdict = 'retry' | 'confirmed' | 'unconfirmed';
 
+type Reporter = Pick<Failure, 'identity' | 'invitation'>;
+
 /**
- * Decides whether a reported input or circuit fault fails the task. `able` lists the IDs of the workers that could run
- * the task.
+ * Decides whether a reported input or circuit fault fails the task. `able` lists the workers that could run the task.
+ * Two identities of one invitation confirm a fault only if no worker of another invitation is left to try the task.
  */
-export function evaluateClaim(report: Failure, earlier: readonly Failure[], able: readonly string[]): FaultVerdict {
-  const claims = earlier.filter((failure) => claimsUnprovable(failure) && failure.workerId !== report.workerId);
-  if (claims.some(({ fault }) => fault === report.fault)) return 'confirmed';
-  const claimants = new Set([report, ...claims].map(({ workerId }) => workerId));
-  return able.every((id) => claimants.has(id)) ? 'unconfirmed' : 'retry';
+export function evaluateClaim(report: Failure, earlier: readonly Failure[], able: readonly Reporter[]): FaultVerdict {
+  const claims = earlier.filter((failure) => claimsUnprovable(failure) && failure.identity !== report.identity);
+  const agreeing = claims.filter(({ fault }) => fault === report.fault);
+  const claimants = new Set([report, ...claims].map(({ identity }) => identity));
+  const untried = able.filter(({ identity }) => !claimants.has(identity));
+  const isUnrelated = ({ invitation }: Reporter): boolean => invitation !== report.invitation;
+  if (agreeing.some(isUnrelated) || (agreeing.length > 0 && !untried.some(isUnrelated))) return 'confirmed';
+  return untried.length === 0 ? 'unconfirmed' : 'retry';
 }
 
 const CRASH_CODES: ReadonlySet<string> = new Set<ErrorCode>([

@@ -8,8 +8,8 @@ import { Server, ServerCredentials, type ServerInterceptor } from '@grpc/grpc-js
 import { HealthImplementation } from 'grpc-health-check';
 import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
 import { type CoordinatorServiceServer, type JoinServiceServer, JoinServiceService } from '../../common/rpc/index.ts';
+import type { Connections } from './connections.ts';
 import { WorkerServiceDefinition } from './report-streams.ts';
-import type { UnauthenticatedConnections } from './unauthenticated-connections.ts';
 
 /** PEM-encoded TLS credentials. If `clientCa` is set, clients must present a certificate signed by that CA. */
 export interface GrpcTls {
@@ -31,7 +31,7 @@ export interface GrpcServerOptions {
     | {
         readonly service: JoinServiceServer;
         readonly interceptor: ServerInterceptor;
-        readonly unauthenticated: UnauthenticatedConnections;
+        readonly connections: Connections;
       }
     | undefined;
   readonly reflection: boolean;
@@ -71,7 +71,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   health.addToServer(server);
   if (options.reflection) await addReflection(server);
   const credentials = credentialsOf(options);
-  const listener = joining && new ConnectionListener(server, credentials, joining.unauthenticated);
+  const listener = joining && new ConnectionListener(server, credentials, joining.connections);
   const address = `${options.host.includes(':') ? `[${options.host}]` : options.host}:${options.port}`;
   const port = await (listener?.listen(options) ?? bind(server, address, credentials)).catch((error) => {
     throw listenError(error, address);
@@ -86,7 +86,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     close: (graceMs) =>
       new Promise((resolve) => {
         listener?.close();
-        joining?.unauthenticated.closeAll();
+        joining?.connections.closeUnauthenticated();
         const timer = setTimeout(() => {
           server.forceShutdown();
           resolve();
@@ -126,12 +126,12 @@ class ConnectionListener {
   readonly #listeners: Listener[] = [];
   readonly #accept: (socket: Socket) => void;
 
-  constructor(server: Server, credentials: ServerCredentials, unauthenticated: UnauthenticatedConnections) {
+  constructor(server: Server, credentials: ServerCredentials, connections: Connections) {
     const injector = server.createConnectionInjector(credentials);
     this.#accept = (socket) => {
       // The TLS socket that wraps this socket reports the errors.
       socket.on('error', () => {});
-      unauthenticated.add(socket);
+      connections.add(socket);
       injector.injectConnection(socket);
     };
   }

@@ -1,6 +1,7 @@
 /** The coordinator's gRPC and HTTP services. */
 export * from './artifact-sender.ts';
 export * from './auth.ts';
+export * from './call-limits.ts';
 export { CircuitSuspender, mayBeCircuitCrash } from './faults.ts';
 export * from './grpc-server.ts';
 export * from './http.ts';

@@ -30,9 +30,10 @@ import {
   joinRejection,
   type StateEvent,
 } from '../state/index.ts';
-import { bearerToken, revokedError, type TlsAuthContext } from './auth.ts';
+import { bearerToken, certificateName, revokedError, type TlsAuthContext } from './auth.ts';
+import type { CallLimits } from './call-limits.ts';
+import { Connections } from './connections.ts';
 import { notLeaderError } from './requests.ts';
-import { UnauthenticatedConnections } from './unauthenticated-connections.ts';
 import type { JoinedIdentity, WorkerCa } from './worker-ca.ts';
 
 export interface JoiningOptions {
@@ -45,6 +46,7 @@ export interface JoiningOptions {
   readonly replica: () => Replica | undefined;
   /** Returns whether this node serves as leader, and has therefore applied all entries of earlier leaders. */
   readonly isServing: () => boolean;
+  readonly limits: CallLimits;
   readonly logger: Logger;
 }
 
@@ -54,9 +56,9 @@ const NAME_CHARS_MAX = 48;
 const RENEWAL_FRACTION = 1 / 3;
 
 export class Joining {
-  readonly unauthenticated = new UnauthenticatedConnections();
+  readonly connections = new Connections();
   readonly #options: JoiningOptions;
-  /** The calls in progress of each joined worker. */
+  /** The calls in progress of each identity that has a certificate. */
   readonly #calls = new Map<string, Set<ServerInterceptingCallInterface>>();
   #confirmation: Promise<unknown> | undefined;
 
@@ -71,21 +73,26 @@ export class Joining {
 
   readonly interceptor: ServerInterceptor = ({ path }, call) => {
     let untrack = (): void => {};
-    const authenticated = (): void => this.unauthenticated.authenticated(call.getConnectionInfo());
+    const { limits } = this.#options;
+    const authenticated = (name: string, max = limits.max('connections', name)): void =>
+      this.connections.authenticated(call.getConnectionInfo(), name, max);
     const admit = async (metadata: Metadata): Promise<void> => {
       if (path === JoinServiceService.join.path) return await this.#checkSecret(metadata);
       const context = call.getAuthContext() as TlsAuthContext;
       if (context.sslPeerCertificate === undefined && this.#options.requiresCertificate) throw noCertificateError();
       const identity = this.#options.ca.identify(context);
       if (identity === undefined) {
-        // The service checks the token of this call. Here, the token only determines whether the connection is limited.
-        if (context.sslPeerCertificate !== undefined || this.#hasWorkerToken(metadata)) authenticated();
+        // The service checks the token of this call. Here, the token only determines which limits apply.
+        if (context.sslPeerCertificate !== undefined) {
+          untrack = this.#track(certificateName(context), call);
+          authenticated(certificateName(context));
+        } else if (this.#hasWorkerToken(metadata)) authenticated('', Number.POSITIVE_INFINITY);
         return;
       }
       // Track the call first, so that no revocation can fall between the check and the tracking.
       untrack = this.#track(identity.workerId, call);
       await this.#requireInState((state) => isJoined(state, identity), revokedError);
-      authenticated();
+      authenticated(identity.workerId);
     };
     return new ServerInterceptingCall(call, {
       start: (next) =>
@@ -162,6 +169,7 @@ export class Joining {
     // Check before proposing, so that a spent token cannot cause writes to the log.
     const reason = joinRejection(replica.state, command, nowMs);
     if (reason !== undefined) throw rejectionError(reason);
+    this.#options.limits.spend('Raft entries', fingerprint);
     const [event] = (await replica.propose(command)).events;
     if (event?.kind !== 'certificate_granted') {
       throw rejectionError(event?.kind === 'join_rejected' ? event.reason : 'unknown');
@@ -180,6 +188,7 @@ export class Joining {
     const { workerId, publicKey } = identity;
     const replica = this.#requireLeader();
     const expiresAtMs = ca.expiryFrom(nowOf(replica.state));
+    this.#options.limits.spend('Raft entries', workerId);
     // Commit first, so that the log orders the renewal and a concurrent revocation.
     const { events } = await replica.propose({ kind: 'certificate_renewed', workerId, expiresAtMs });
     if (events.length === 0) throw revokedError();
@@ -195,6 +204,7 @@ export class Joining {
 
   #track(workerId: string, call: ServerInterceptingCallInterface): () => void {
     const calls = this.#calls.get(workerId) ?? new Set();
+    this.#options.limits.check('open calls', workerId, calls.size);
     this.#calls.set(workerId, calls.add(call));
     return () => {
       if (calls.delete(call) && calls.size === 0) this.#calls.delete(workerId);

@@ -106,8 +106,10 @@ export class Reports {
     const task = await this.#liveTask(lease);
     const code: ErrorCode = isErrorCode(request.code) ? request.code : 'internal';
     const fault = kindOf(task.spec.payload).faultOf(code);
-    const failure = { workerId: lease.workerId, fault, code };
+    const { identity = '', invitation = '' } = replica.state.workers.get(lease.workerId) ?? {};
+    const failure = { workerId: lease.workerId, identity, invitation, fault, code };
     const verdict = claimsUnprovable(failure) ? await this.#evaluate(task, failure) : 'retry';
+    const isDisputed = task.failures?.recent.some((earlier) => earlier.fault === 'input') === true;
     const message = claimsUnprovable(failure)
       ? describeClaim(code, request.location ?? {})
       : `${ERROR_TABLE[code].text} See the log of worker ${lease.workerId} for details.`;
@@ -123,8 +125,8 @@ export class Reports {
       badProof: false,
     });
     if (decision.events[0]?.kind === 'stale') await this.#rejectStale(lease);
-    // An unconfirmed fault counts towards suspending the circuit only if no other worker is registered.
-    if (fault === 'circuit' && (verdict === 'confirmed' || replica.state.workers.size === 1)) {
+    // An unconfirmed fault counts towards suspending the circuit, unless another identity reported a different class.
+    if (fault === 'circuit' && (verdict === 'confirmed' || (verdict === 'unconfirmed' && !isDisputed))) {
       await this.#suspender.recordFault(task.spec.circuitDigest, code);
     }
     return willRetry(decision);

@@ -3,7 +3,7 @@ import { type ErrorCode, toHex, ZkraftError } from '../../common/index.ts';
 import { type Lease, type RegisterWorkerRequest, RemoteError } from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import { WORKER_CIRCUITS_MAX } from '../scheduler/index.ts';
-import type { CommandBody, LeaseRef } from '../state/index.ts';
+import type { CommandBody, LeaseRef, Worker } from '../state/index.ts';
 
 /** The IDs `.` and `..` are excluded, because an administrator could not name them in a URL. */
 const WORKER_ID = /^(?!\.\.?$)[A-Za-z0-9._-]{1,128}$/;
@@ -66,7 +66,7 @@ export function checkLeases(leases: readonly Lease[], workerId: string): LeaseRe
 
 export function checkRegistration(
   request: RegisterWorkerRequest,
-  keyHash: string,
+  credentials: Pick<Worker, 'keyHash' | 'identity' | 'invitation'>,
 ): Extract<CommandBody, { kind: 'worker_added' }> {
   const id = checkWorkerId(request.workerId);
   const { slots } = request;
@@ -94,7 +94,7 @@ export function checkRegistration(
         toHex(checkDigest(circuit.manifestDigest, `cached_circuits[${i}].manifest_digest`)),
       ),
       host: checkText(request.host, 'host'),
-      keyHash,
+      ...credentials,
       chunkMax: Math.max(1, request.chunkMax),
       taskKinds: request.taskKinds.map((kind, i) => checkText(kind, `task_kinds[${i}]`)),
     },

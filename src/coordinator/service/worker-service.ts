@@ -26,9 +26,10 @@ import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler, SchedulingPolicy } from '../scheduler/index.ts';
-import { isQuarantined, type LeaseRef, mayAct, taskUnder, type Worker } from '../state/index.ts';
+import { isDrained, isQuarantined, type LeaseRef, mayAct, taskUnder, type Worker } from '../state/index.ts';
 import type { ArtifactCall, ArtifactSender } from './artifact-sender.ts';
-import { type Caller, requireWorkerId, type TlsAuthContext, workerKeyHash } from './auth.ts';
+import { type Caller, certificateName, identify, requireWorkerId, type TlsAuthContext, workerKeyHash } from './auth.ts';
+import type { CallLimits } from './call-limits.ts';
 import { createReportStreams, type Handler, type ReportHandlers } from './report-streams.ts';
 import type { Reports } from './reports.ts';
 import { asRetryable } from './reports.ts';
@@ -80,6 +81,8 @@ export interface WorkerServiceOptions {
   readonly authenticate: (metadata: Metadata) => void;
   /** Returns the worker ID in a certificate from the worker CA. Such a certificate replaces the worker token. */
   readonly joinedIdOf: (authContext: TlsAuthContext) => string | undefined;
+  readonly limits: CallLimits;
+  readonly identityWorkersMax: number;
   readonly heartbeatIntervalMs: number;
   readonly metrics: CoordinatorMetrics;
   readonly logger: Logger;
@@ -99,7 +102,7 @@ export const WATCH_MS_MAX = 90_000;
 const toWire = (lease: LeaseRef): Lease => ({ ...lease, epoch: BigInt(lease.epoch) });
 
 export function createWorkerService(options: WorkerServiceOptions): CoordinatorServiceServer {
-  const { streams, artifacts, metrics, logger, now } = options;
+  const { streams, artifacts, limits, metrics, logger, now } = options;
 
   function requireLeading(): LeaderContext {
     if (options.isClosing())
@@ -121,7 +124,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
         `worker ${workerId} is not registered with this session ID; register again`,
       );
     }
-    requireNotQuarantined(replica, workerId);
+    requireNotQuarantined(replica, workerId, worker.identity);
     return worker;
   }
 
@@ -130,11 +133,12 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     throw workerIdTaken(worker.id);
   }
 
-  function requireNotQuarantined(replica: Replica, workerId: string): void {
-    if (!isQuarantined(replica.state, workerId)) return;
+  function requireNotQuarantined(replica: Replica, workerId: string, identity: string): void {
+    if (!isQuarantined(replica.state, workerId, identity)) return;
+    const name = isQuarantined(replica.state, identity, identity) ? identity : workerId;
     throw new ZkraftError(
       'worker_quarantined',
-      `worker ${workerId} is quarantined; an operator must release it with zkraft admin workers release ${workerId}`,
+      `worker ${workerId} is quarantined; an operator must release it with zkraft admin workers release ${name}`,
     );
   }
 
@@ -154,24 +158,45 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
   function handler<Request, Response>(
     method: string,
     workerIdOf: (request: Request) => string | undefined,
-    handle: (leader: LeaderContext, request: Request, keyHash: string) => Promise<Response>,
+    handle: (leader: LeaderContext, request: Request, caller: Caller) => Promise<Response>,
   ): Handler<Request, Response> {
     const respond = async (caller: Caller, request: Request): Promise<Response> => {
       const leader = requireLeading();
       requireWorkerId(leader.replica.state, caller, workerIdOf(request));
-      const response = await handle(leader, request, caller.keyHash);
+      const response = await handle(leader, request, caller);
       metrics.add('coordinator_rpc_total', { method, code: 'ok' });
       return response;
     };
     return { method, respond };
   }
 
-  /** Returns the caller's credentials. Throws if the token or the worker key is missing or invalid. */
+  /** Wraps the handler of a report. A stale report counts as a call, because rejecting it needs a quorum. */
+  function reportHandler<Request extends { lease: Lease | undefined }, Response>(
+    method: string,
+    handle: (reports: Reports, request: Request, keyHash: string) => Promise<Response>,
+  ): Handler<Request, Response> {
+    return handler(
+      method,
+      (request) => request.lease?.workerId,
+      ({ replica, reports }, request, { keyHash, account }) => {
+        if (taskUnder(replica.state, checkLease(request.lease)) === undefined) limits.spend('calls', account);
+        return handle(reports, request, keyHash);
+      },
+    );
+  }
+
+  /**
+   * Returns the caller's credentials, and counts the call. Throws if the token or the worker key is missing or invalid,
+   * or if the caller has made too many calls.
+   */
   function callerOf(call: Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getAuthContext'>): Caller {
     const authContext = call.getAuthContext() as TlsAuthContext;
     const joinedId = options.joinedIdOf(authContext);
     if (joinedId === undefined) options.authenticate(call.metadata);
-    return { authContext, joinedId, keyHash: workerKeyHash(call.metadata) };
+    const keyHash = workerKeyHash(call.metadata);
+    const account = joinedId ?? (certificateName(authContext) || keyHash);
+    limits.spend('calls', account);
+    return { authContext, joinedId, keyHash, account };
   }
 
   function unary<Request, Response>({
@@ -190,16 +215,25 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
   async function register(
     leader: LeaderContext,
     request: RegisterWorkerRequest,
-    keyHash: string,
+    caller: Caller,
   ): Promise<RegisterWorkerResponse> {
     const { replica } = leader;
-    const command = checkRegistration(request, keyHash);
-    const { id } = command.worker;
-    requireNotQuarantined(replica, id);
+    const { keyHash } = caller;
+    const command = checkRegistration(request, { keyHash, ...identify(replica.state, caller, request.workerId) });
+    const { id, identity } = command.worker;
+    requireNotQuarantined(replica, id, identity);
     requireKey(replica.state.workers.get(id), keyHash);
     if (replica.state.workers.size >= WORKERS_MAX && !replica.state.workers.has(id)) {
       throw new ZkraftError('overloaded', `the limit of ${WORKERS_MAX} registered workers is reached; retry later`);
     }
+    const siblings = replica.state.identities.get(identity);
+    if (siblings !== undefined && siblings.size >= options.identityWorkersMax && !siblings.has(id)) {
+      throw new ZkraftError(
+        'overloaded',
+        `the limit of ${options.identityWorkersMax} registered workers with the certificate ${identity} is reached; issue another certificate`,
+      );
+    }
+    limits.spend('Raft entries', caller.account);
     const { index, events } = await replica.propose(command);
     const [event] = events;
     // A concurrent registration with a different key was committed first.
@@ -225,13 +259,13 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
   function noticeFor({ replica, policy }: LeaderContext, worker: { id: string; softwareVersion: string }): string {
     const versionProblem = policy.versionProblem(worker.softwareVersion);
     if (versionProblem !== undefined) return versionProblem;
-    return replica.state.standings.get(worker.id)?.drained === true ? 'drained by an operator' : '';
+    return isDrained(replica.state, worker.id) ? 'drained by an operator' : '';
   }
 
   async function heartbeat(
     leader: LeaderContext,
     request: SendHeartbeatRequest,
-    keyHash: string,
+    { keyHash, account }: Caller,
   ): Promise<SendHeartbeatResponse> {
     const { replica } = leader;
     const worker = requireSession(leader, request.workerId, request.sessionId, keyHash);
@@ -245,6 +279,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     }
     if (request.draining !== worker.draining) {
       const to = request.draining ? 'draining' : 'active';
+      limits.spend('Raft entries', account);
       await replica.propose({ kind: 'worker_state', workerId: worker.id, to });
       leader.scheduler.wake();
     }
@@ -307,6 +342,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
           `worker ${call.request.workerId} is not registered; a worker must register before it downloads circuit files`,
         );
       }
+      requireNotQuarantined(replica, worker.id, worker.identity);
       await artifacts.send(call, replica.state);
       metrics.add('coordinator_rpc_total', { method: 'FetchArtifact', code: 'ok' });
     };
@@ -314,26 +350,21 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
   }
 
   const requestWorkerId = (request: { readonly workerId: string }): string => request.workerId;
-  const leaseWorkerId = (request: { lease: Lease | undefined }): string | undefined => request.lease?.workerId;
   const reports: ReportHandlers = {
-    acknowledgement: handler('AcknowledgeTask', leaseWorkerId, async (leader, request, keyHash) => {
-      await leader.reports.acknowledge(checkLease(request.lease), keyHash);
+    acknowledgement: reportHandler('AcknowledgeTask', async (reports, request, keyHash) => {
+      await reports.acknowledge(checkLease(request.lease), keyHash);
       return {};
     }),
-    start: handler('StartTask', leaseWorkerId, async (leader, request, keyHash) => {
-      await leader.reports.start(checkLease(request.lease), keyHash);
+    start: reportHandler('StartTask', async (reports, request, keyHash) => {
+      await reports.start(checkLease(request.lease), keyHash);
       return {};
     }),
-    completion: handler(
-      'ReportCompletion',
-      leaseWorkerId,
-      async (leader, request: ReportCompletionRequest, keyHash) => {
-        await leader.reports.complete(request, keyHash);
-        return {};
-      },
-    ),
-    failure: handler('ReportFailure', leaseWorkerId, async (leader, request: ReportFailureRequest, keyHash) => ({
-      willRetry: await leader.reports.fail(request, keyHash),
+    completion: reportHandler('ReportCompletion', async (reports, request: ReportCompletionRequest, keyHash) => {
+      await reports.complete(request, keyHash);
+      return {};
+    }),
+    failure: reportHandler('ReportFailure', async (reports, request: ReportFailureRequest, keyHash) => ({
+      willRetry: await reports.fail(request, keyHash),
     })),
   };
   const registration = handler('RegisterWorker', requestWorkerId, register);

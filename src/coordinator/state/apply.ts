@@ -14,10 +14,12 @@ import { createInvitation, extendCertificate, joinWorker, limitWorker, revokeWor
 import {
   type CoordinatorState,
   claimsUnprovable,
+  identityOf,
   isDraining,
   isLive,
   isQuarantined,
   type LeaseRef,
+  type LiveTask,
   liveLease,
   loadOf,
   mayAct,
@@ -26,12 +28,14 @@ import {
   type RetryRule,
   type StateEvent,
   sameLease,
+  setWorker,
   type Task,
   tasksOf,
   tasksSharingEpoch,
   taskUnder,
-  type WorkerStanding,
+  type Worker,
 } from './model.ts';
+import { addDoubt, creditProof, dropDoubts, ensureStanding, refuteDoubts, release } from './trust.ts';
 import { checkStateVersion, STATE_VERSIONS, type StateVersions, unreadableError } from './versions.ts';
 
 /**
@@ -39,11 +43,6 @@ import { checkStateVersion, STATE_VERSIONS, type StateVersions, unreadableError 
  * occasional hardware errors.
  */
 export const BAD_PROOFS_MAX = 3;
-/**
- * Limit on `WorkerStanding` records. At the limit, adding a record evicts the oldest record whose worker is neither
- * quarantined nor drained.
- */
-export const STANDINGS_MAX = 10_000;
 const MESSAGE_CHARS_MAX = 500;
 /** Limit on `FailureHistory.excused`, so that a permanent infrastructure fault eventually fails the task. */
 export const EXCUSED_ATTEMPTS_MAX = 20;
@@ -153,7 +152,7 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && before?.slots !== worker.slots;
   const held = isResized ? [] : command.held;
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
-  state.workers.set(worker.id, { ...worker, sessionId: index, draining: false });
+  setWorker(state, worker.id, { ...worker, sessionId: index, draining: false });
   const kept: LeaseRef[] = [];
   const epochs = new Set<number>();
   const events: StateEvent[] = [];
@@ -165,9 +164,7 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
       epochs.add(lease.epoch);
     } else {
       const message = 'the worker registered again and either did not list this lease or had no slot for it';
-      events.push(
-        ...endLease(state, task, { code: 'lease_expired', message, fault: 'worker', retryable: true }, index),
-      );
+      events.push(...endLease(state, task, lostLease(message, index), index));
     }
   }
   const replacedSessionId = before?.sessionId;
@@ -180,7 +177,7 @@ function removeWorker(state: CoordinatorState, command: CommandOf<'worker_remove
   // A removal proposed for an old session must not affect a worker that has since registered again.
   if (worker === undefined || worker.sessionId !== sessionId) return [];
   const events = endAllLeases(state, workerId, `the worker was removed: ${reason}`, index);
-  state.workers.delete(workerId);
+  setWorker(state, workerId);
   return [{ kind: 'worker_removed', workerId, sessionId, reason }, ...events];
 }
 
@@ -191,20 +188,30 @@ function changeWorker(
 ): StateEvent[] {
   const worker = state.workers.get(workerId);
   if (to === 'released') {
-    state.standings.delete(workerId);
+    release(state, workerId);
     return [{ kind: 'worker_changed', workerId, to }];
   }
-  if (to === 'quarantined') {
-    standingOf(state, workerId).quarantined = true;
-    return [{ kind: 'worker_changed', workerId, to }, ...endAllLeases(state, workerId, 'worker quarantined', index)];
-  }
+  if (to === 'quarantined') return quarantine(state, workerId, 'worker quarantined', index);
   if (to === 'drained') {
-    standingOf(state, workerId).drained = true;
+    ensureStanding(state, workerId).drained = true;
     return [{ kind: 'worker_changed', workerId, to }];
   }
   if (worker === undefined) return [];
   worker.draining = to === 'draining';
   return [{ kind: 'worker_changed', workerId, to }];
+}
+
+/** Quarantines a worker's identity, and ends the leases of all its workers. */
+function quarantine(state: CoordinatorState, named: string, message: string, index: number): StateEvent[] {
+  const identity = identityOf(state, named);
+  Object.assign(ensureStanding(state, identity), { quarantined: true, trust: 0 });
+  // Sort the IDs, because their order in the index differs after a snapshot is loaded.
+  return [...(state.identities.get(identity) ?? [named])]
+    .sort()
+    .flatMap((workerId) => [
+      { kind: 'worker_changed', workerId, to: 'quarantined' } as const,
+      ...endAllLeases(state, workerId, message, index),
+    ]);
 }
 
 /**
@@ -289,7 +296,10 @@ function complete(state: CoordinatorState, command: CommandOf<'task_completed'>,
   if (provingMs !== undefined) task.provingMs = provingMs;
   task.error = null;
   touch(state, lease.taskId, index);
-  return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }];
+  const identity = identityOf(state, lease.workerId);
+  creditProof(state, identity);
+  const refuted = task.failures === undefined ? [] : refuteDoubts(state, task.spec, identity);
+  return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }, ...refuted];
 }
 
 function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index: number): StateEvent[] {
@@ -298,14 +308,12 @@ function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index:
   if (task === undefined) return [stale(state, lease.taskId)];
   const events = endLease(state, task, { code, message, fault, retryable }, index, true);
   if (!badProof) return events;
-  const standing = standingOf(state, lease.workerId);
+  const standing = ensureStanding(state, identityOf(state, lease.workerId));
   standing.badProofs += 1;
   events.push({ kind: 'bad_proof', workerId: lease.workerId, badProofs: standing.badProofs });
   if (standing.badProofs >= BAD_PROOFS_MAX && !standing.quarantined) {
-    standing.quarantined = true;
-    events.push({ kind: 'worker_changed', workerId: lease.workerId, to: 'quarantined' });
     events.push(
-      ...endAllLeases(state, lease.workerId, 'the worker was quarantined for submitting invalid proofs', index),
+      ...quarantine(state, lease.workerId, 'the worker was quarantined for submitting invalid proofs', index),
     );
   }
   return events;
@@ -343,6 +351,7 @@ function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, i
     events.push({ kind: 'lease_ended', lease, code: 'task_cancelled', reported: false });
   }
   const task = held ?? newTask({ id: taskId, requestId }, NO_RETRY, attempt);
+  dropDoubts(state, taskId);
   task.phase = 'cancelled';
   task.workerId = null;
   task.epoch = null;
@@ -392,15 +401,26 @@ function endLease(state: CoordinatorState, task: Task, cause: Cause, index: numb
   if (lease === undefined) return [];
   dropLease(state, task);
   const message = plainText(cause.message);
-  const outcome = settleFailure(task, { ...cause, message }, state.nowMs);
+  const worker = state.workers.get(lease.workerId);
+  if (worker !== undefined && cause !== WITHDRAWN)
+    addDoubt(state, worker, task as LiveTask, lease.epoch, cause.incident ?? lease.epoch);
+  const outcome = settleFailure(task, { ...cause, message }, state.nowMs, worker);
+  if (outcome.kind === 'failed') dropDoubts(state, lease.taskId);
   touch(state, lease.taskId, index);
   return [{ kind: 'lease_ended', lease, code: cause.code, fault: cause.fault, reported }, outcome];
 }
 
 function endAllLeases(state: CoordinatorState, workerId: string, message: string, index: number): StateEvent[] {
-  const cause: Cause = { code: 'lease_expired', message, fault: 'worker', retryable: true };
-  return tasksOf(state, workerId).flatMap((task) => endLease(state, task, cause, index));
+  return tasksOf(state, workerId).flatMap((task) => endLease(state, task, lostLease(message, index), index));
 }
+
+const lostLease = (message: string, incident: number): Cause => ({
+  code: 'lease_expired',
+  message,
+  fault: 'worker',
+  retryable: true,
+  incident,
+});
 
 /**
  * Truncates text and replaces control characters with spaces. PostgreSQL rejects text that contains NUL, so one such
@@ -475,21 +495,6 @@ function dropLease(state: CoordinatorState, task: Task): void {
   if (held?.size === 0) state.leases.delete(task.workerId);
 }
 
-function standingOf(state: CoordinatorState, workerId: string): WorkerStanding {
-  const existing = state.standings.get(workerId);
-  if (existing !== undefined) return existing;
-  if (state.standings.size >= STANDINGS_MAX) {
-    for (const [id, standing] of state.standings) {
-      if (standing.quarantined || standing.drained) continue;
-      state.standings.delete(id);
-      break;
-    }
-  }
-  const standing: WorkerStanding = { badProofs: 0, quarantined: false, drained: false };
-  state.standings.set(workerId, standing);
-  return standing;
-}
-
 interface Cause {
   readonly code: string;
   readonly message: string;
@@ -499,6 +504,8 @@ interface Cause {
    * different releases could classify the same code differently.
    */
   readonly retryable: boolean;
+  /** Index of the entry that ended several of a worker's assignments at once. Default: the lease's epoch. */
+  readonly incident?: number;
 }
 
 /**
@@ -514,10 +521,10 @@ export function retryDelayMs(rule: RetryRule, attempt: number): number {
  * here, whether the worker reported a failure, the worker was removed, or the lease expired or was orphaned. The caller
  * must already have dropped the lease.
  */
-function settleFailure(task: Task, cause: Cause, nowMs: number): StateEvent {
+function settleFailure(task: Task, cause: Cause, nowMs: number, worker?: Worker): StateEvent {
   const taskId = task.spec.id;
   const { attempt } = task;
-  const excused = recordFailure(task, cause);
+  const excused = recordFailure(task, cause, worker);
   task.epoch = null;
   task.assignedAtMs = null;
   if (cause.retryable && attempt - excused < task.retry.attemptsMax) {
@@ -544,10 +551,11 @@ function settleFailure(task: Task, cause: Cause, nowMs: number): StateEvent {
  * Adds a failure to the task's history. Returns the number of excused attempts, which do not count towards the attempt
  * limit.
  */
-function recordFailure(task: Task, { fault, code }: Cause): number {
+function recordFailure(task: Task, { fault, code }: Cause, worker: Worker | undefined): number {
   const { workerId, failures = { excused: 0, recent: [] } } = task;
   const excused = Math.min(EXCUSED_ATTEMPTS_MAX, failures.excused + Number(fault !== 'worker'));
   const others = failures.recent.filter((failure) => failure.workerId !== workerId);
-  task.failures = { excused, recent: [...others, { workerId, fault, code }].slice(-RECENT_FAILURES_MAX) };
+  const holder = worker && { identity: worker.identity, invitation: worker.invitation };
+  task.failures = { excused, recent: [...others, { workerId, ...holder, fault, code }].slice(-RECENT_FAILURES_MAX) };
   return excused;
 }

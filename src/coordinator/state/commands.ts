@@ -31,8 +31,8 @@ export type CommandBody =
       readonly workerId: string;
       /**
        * The worker's new state. Workers set `active` and `draining` themselves. The states `drained` and `quarantined`
-       * persist even if the worker registers again. The value `released` clears `drained` and `quarantined` and resets
-       * the worker's count of invalid proofs.
+       * persist even if the worker registers again, and `quarantined` applies to its whole identity. The value
+       * `released` clears both, ends a pause and resets the counts of invalid proofs and strikes.
        */
       readonly to: 'active' | 'draining' | 'drained' | 'quarantined' | 'released';
     }
@@ -185,6 +185,8 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   worker_added: ({ worker, held }) =>
     isRecord(worker) &&
     isString(worker.id) &&
+    isString(worker.identity) &&
+    isString(worker.invitation) &&
     isCount(worker.slots) &&
     isCount(worker.memoryBytes) &&
     isString(worker.softwareVersion) &&

@@ -4,4 +4,15 @@ export * from './commands.ts';
 export { INVITATIONS_MAX, JOINED_WORKERS_MAX, joinRejection } from './joining.ts';
 export * from './model.ts';
 export * from './snapshot.ts';
+export {
+  DOUBTS_MAX,
+  FIRST_PAUSE_MS,
+  isPaused,
+  isRecent,
+  pauseMs,
+  STANDINGS_MAX,
+  STRIKES_MAX,
+  standingOf,
+  TRUST_MAX,
+} from './trust.ts';
 export * from './versions.ts';

@@ -93,6 +93,10 @@ export interface LiveTask extends Task {
 
 export interface Worker {
   readonly id: string;
+  /** The name in the worker's certificate, or without mutual TLS, the worker's ID. It is the key of the standing. */
+  readonly identity: string;
+  /** What admitted the worker: `invitation:ID`, `certificate:NAME` for the operator's CA, or `token:shared`. */
+  readonly invitation: string;
   /** Log index of the worker's latest registration. */
   readonly sessionId: number;
   readonly slots: number;
@@ -115,14 +119,39 @@ export interface Worker {
 }
 
 /**
- * Penalties and restrictions on a worker ID. They are stored separately from the `Worker` record, so registering again
- * does not clear them.
+ * The trust, penalties and restrictions of an identity (trust.ts). They are stored separately from the `Worker` record,
+ * so registering again does not clear them. An operator can also restrict a single worker ID.
  */
 export interface WorkerStanding {
   badProofs: number;
   quarantined: boolean;
   /** Whether an operator drained the worker. `Worker.draining`, in contrast, is set by the worker itself. */
   drained: boolean;
+  /** From 0, for an unproven identity, to `TRUST_MAX`. An accepted proof adds 1, and a strike leaves a quarter. */
+  trust: number;
+  /** Strikes and pauses are cleared when the identity is fully trusted and owes no proofs. */
+  strikes: number;
+  pauses: number;
+  /** Refuted failures minus later proofs. */
+  proofsOwed: number;
+  /** Log index of the last strike while the identity was proven. Failures of earlier leases add no further strike. */
+  struckIndex: number;
+  /** Start of the last pause. */
+  pausedAtMs: number;
+  /** The owner of the task that began the last pause, if that owner has dedicated workers. */
+  dedicatedOwner?: string | undefined;
+}
+
+/** Tasks that a worker failed in one assignment or lost at one time. See trust.ts. */
+export interface Doubt extends Pick<Worker, 'identity' | 'invitation'> {
+  /** Epoch of the first failed lease. */
+  readonly epoch: number;
+  /** Time of the last failure, or of the strike. */
+  atMs: number;
+  /** The tasks that have not ended, by ID. */
+  readonly open: Record<string, Pick<TaskSpec, 'owner' | 'circuitDigest'>>;
+  /** Number of tasks that another identity has proved. */
+  refuted: number;
 }
 
 /** The limits of an invitation. A worker keeps them for as long as it is joined. */
@@ -178,7 +207,11 @@ export interface CoordinatorState {
   /** Log index up to which all changes are in the database. */
   projectedIndex: number;
   readonly workers: Map<string, Worker>;
+  /** The IDs of the registered workers by identity, derived from `workers`. */
+  readonly identities: Map<string, Set<string>>;
   readonly standings: Map<string, WorkerStanding>;
+  /** Doubts by the log index of their incident, oldest first. */
+  readonly doubts: Map<number, Doubt>;
   /** Invitations by the hex SHA-256 of their secret. */
   readonly invitations: Map<string, Invitation>;
   /** Workers that joined with a token, by worker ID, whether or not they are registered. */
@@ -208,7 +241,9 @@ export function createState(): CoordinatorState {
     nowMs: 0,
     projectedIndex: 0,
     workers: new Map(),
+    identities: new Map(),
     standings: new Map(),
+    doubts: new Map(),
     invitations: new Map(),
     joined: new Map(),
     tasks: new Map(),
@@ -238,8 +273,30 @@ export function loadOf(state: CoordinatorState, workerId: string): number {
   return load;
 }
 
-export const isQuarantined = (state: CoordinatorState, workerId: string): boolean =>
-  state.standings.get(workerId)?.quarantined === true;
+/** Adds, replaces or, without `worker`, removes a registration. */
+export function setWorker(state: CoordinatorState, workerId: string, worker?: Worker): void {
+  const before = identityOf(state, workerId);
+  const siblings = state.identities.get(before);
+  if (siblings?.delete(workerId) && siblings.size === 0) state.identities.delete(before);
+  if (worker === undefined) return void state.workers.delete(workerId);
+  state.workers.set(workerId, worker);
+  state.identities.set(worker.identity, (state.identities.get(worker.identity) ?? new Set<string>()).add(workerId));
+}
+
+/** Returns the identity of a registered worker. Any other name is taken to be an identity. */
+export const identityOf = (state: CoordinatorState, workerId: string): string =>
+  state.workers.get(workerId)?.identity ?? workerId;
+
+export const isQuarantined = (
+  state: CoordinatorState,
+  workerId: string,
+  identity = identityOf(state, workerId),
+): boolean =>
+  state.standings.get(identity)?.quarantined === true || state.standings.get(workerId)?.quarantined === true;
+
+/** Returns whether an operator drained the worker or its whole identity. */
+export const isDrained = (state: CoordinatorState, workerId: string): boolean =>
+  state.standings.get(workerId)?.drained === true || state.standings.get(identityOf(state, workerId))?.drained === true;
 
 /** Returns whether a caller with this key hash may act as the registered worker. */
 export const mayAct = (worker: Worker, keyHash: string): boolean => worker.keyHash === keyHash;
@@ -252,7 +309,7 @@ export const mayServe = (
 
 /** Returns whether a worker takes no new tasks, because it is shutting down or an operator drained it. */
 export const isDraining = (state: CoordinatorState, worker: Worker): boolean =>
-  worker.draining || state.standings.get(worker.id)?.drained === true;
+  worker.draining || isDrained(state, worker.id);
 
 /** Returns the live lease of a task, if it has one. */
 export function liveLease(task: Task | undefined): LeaseRef | undefined {
@@ -324,6 +381,8 @@ export type StateEvent =
   | { readonly kind: 'certificate_granted'; readonly workerId: string }
   | { readonly kind: 'worker_revoked'; readonly workerId: string }
   | { readonly kind: 'bad_proof'; readonly workerId: string; readonly badProofs: number }
+  /** Other identities proved tasks that this identity had failed. `paused` is set if this began a pause. */
+  | { readonly kind: 'failure_refuted'; readonly identity: string; readonly paused: boolean }
   | { readonly kind: 'assigned'; readonly lease: LeaseRef }
   | { readonly kind: 'rejected'; readonly taskId: string; readonly reason: RejectReason }
   | { readonly kind: 'started'; readonly lease: LeaseRef }

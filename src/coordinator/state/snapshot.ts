@@ -1,7 +1,7 @@
 /**
  * Snapshot encoding. A snapshot is JSON with maps stored as ordered lists, so equal states produce equal bytes.
  *
- * `state.leases` is omitted and rebuilt from the tasks on load. A node writes the cluster's current state version even
+ * The derived indexes are omitted and rebuilt on load. A node writes the cluster's current state version even
  * if the node supports a newer version, so all nodes write identical snapshots during a rolling upgrade.
  */
 
@@ -10,10 +10,12 @@ import { holdLease } from './apply.ts';
 import {
   type CoordinatorState,
   createState,
+  type Doubt,
   type HistoryRecord,
   type Invitation,
   isLive,
   type JoinedWorker,
+  setWorker,
   type Task,
   type Worker,
   type WorkerStanding,
@@ -27,6 +29,7 @@ interface SnapshotJson {
   readonly projectedIndex: number;
   readonly workers: readonly Worker[];
   readonly standings: readonly (readonly [string, WorkerStanding])[];
+  readonly doubts: readonly (readonly [number, Doubt])[];
   readonly invitations: readonly (readonly [string, Invitation])[];
   readonly joined: readonly (readonly [string, JoinedWorker])[];
   readonly tasks: readonly Task[];
@@ -42,6 +45,7 @@ export function encodeState(state: CoordinatorState): Uint8Array {
     projectedIndex: state.projectedIndex,
     workers: [...state.workers.values()],
     standings: [...state.standings],
+    doubts: [...state.doubts],
     invitations: [...state.invitations],
     joined: [...state.joined],
     tasks: [...state.tasks.values()],
@@ -65,9 +69,16 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   if (json?.version !== undefined) checkStateVersion(json.version, supported);
   if (
     json?.version === undefined ||
-    ![json.workers, json.standings, json.invitations, json.joined, json.tasks, json.outbox, json.history].every(
-      Array.isArray,
-    )
+    ![
+      json.workers,
+      json.standings,
+      json.doubts,
+      json.invitations,
+      json.joined,
+      json.tasks,
+      json.outbox,
+      json.history,
+    ].every(Array.isArray)
   ) {
     throw unreadableError('the Raft snapshot has a format');
   }
@@ -79,8 +90,9 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   state.index = json.index;
   state.nowMs = json.nowMs;
   state.projectedIndex = json.projectedIndex;
-  for (const worker of json.workers) state.workers.set(worker.id, worker);
+  for (const worker of json.workers) setWorker(state, worker.id, worker);
   for (const [id, standing] of json.standings) state.standings.set(id, standing);
+  for (const [incident, doubt] of json.doubts) state.doubts.set(incident, doubt);
   for (const [hash, invitation] of json.invitations) state.invitations.set(hash, invitation);
   for (const [id, worker] of json.joined) state.joined.set(id, worker);
   for (const task of json.tasks) {

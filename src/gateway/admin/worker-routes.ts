@@ -27,7 +27,8 @@ const COMMITTED =
 const CHANGES = {
   drain: 'Stop assigning tasks to a worker, even if it registers again, and let its current tasks finish',
   quarantine: "Revoke a worker's leases and block its ID, which need not be registered",
-  release: 'Return a drained or quarantined worker to service, and reset its count of invalid proofs',
+  release:
+    'Return a drained, paused or quarantined worker to service, and reset its counts of invalid proofs and strikes',
 } as const;
 
 const errors = (...codes: ErrorCode[]) =>

@@ -30,7 +30,8 @@ export interface MemberStatus {
 /** A worker, as the API describes it. */
 export interface WorkerStatus {
   readonly worker_id: string;
-  readonly state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'drained' | 'quarantined';
+  readonly identity: string;
+  readonly state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'drained' | 'quarantined';
   readonly liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
   readonly host: string;
   readonly software_version: string;
@@ -39,6 +40,7 @@ export interface WorkerStatus {
   readonly owners: string[] | null;
   readonly slots_max: number | null;
   readonly used: number;
+  readonly allowance: number | null;
   readonly proofs_last_minute: number;
   readonly speed: { readonly circuit_id: string; readonly ms_per_proof: number } | null;
   readonly drained: boolean;

@@ -180,9 +180,11 @@ function linesOf(worker: WorkerDetails): string[] {
   return [
     ...table(undefined, [
       ['worker', worker.worker_id],
+      ['identity', worker.identity],
       ['state', state],
       ...(liveness === state ? [] : [['liveness', liveness]]),
       ['load', `${worker.used} of ${worker.slots}`],
+      ['allowance', worker.allowance === null ? 'unlimited' : `${worker.allowance} tasks`],
       ['version', worker.software_version],
       ['backends', worker.backends.join(', ')],
       ['host', worker.host],
@@ -213,13 +215,13 @@ const drain = workerCommand(
 const quarantine = workerCommand(
   'quarantine',
   'quarantineWorker',
-  "Revoke a worker's current tasks and assign it no new ones",
+  "Revoke the tasks of all workers with this worker's certificate, and assign them no new ones",
   'Block a worker that is no longer trusted',
 );
 const release = workerCommand(
   'release',
   'releaseWorker',
-  'Return a drained or quarantined worker to service',
+  'Return a drained, paused or quarantined worker to service',
   'Allow worker-1 to receive tasks again',
 );
 

@@ -1,6 +1,6 @@
 /**
- * Limits the number and lifetime of connections on which no call has been authenticated. A port with a worker CA needs
- * these limits, because it completes the TLS handshake with any client.
+ * Limits the connections of a port with a worker CA: the number of each identity's connections, and the number and
+ * lifetime of those on which no call has been authenticated, because the port completes the TLS handshake with any client.
  */
 import type { Socket } from 'node:net';
 
@@ -14,8 +14,10 @@ type Endpoints = Partial<Pick<Socket, 'localAddress' | 'remoteAddress' | 'remote
 const keyOf = ({ localAddress, remoteAddress, remotePort }: Endpoints): string =>
   `${localAddress} ${remoteAddress} ${remotePort}`;
 
-export class UnauthenticatedConnections {
-  /** The connections, oldest first. */
+export class Connections {
+  /** Each identity's connections, oldest first. */
+  readonly #byIdentity = new Map<string, Set<Socket>>();
+  /** The unauthenticated connections, oldest first. */
   readonly #connections = new Map<string, { readonly socket: Socket; readonly timer: NodeJS.Timeout }>();
 
   /**
@@ -33,12 +35,22 @@ export class UnauthenticatedConnections {
     });
   }
 
-  /** Exempts a connection from the limits. */
-  authenticated(connection: Endpoints): void {
-    this.#remove(keyOf(connection));
+  /** Moves a connection to an identity. Closes the identity's oldest connection if it then has more than `max`. */
+  authenticated(connection: Endpoints, identity: string, max: number): void {
+    const key = keyOf(connection);
+    const socket = this.#connections.get(key)?.socket;
+    if (socket === undefined) return;
+    this.#remove(key);
+    const sockets = this.#byIdentity.get(identity) ?? new Set();
+    this.#byIdentity.set(identity, sockets.add(socket));
+    socket.once('close', () => {
+      if (sockets.delete(socket) && sockets.size === 0) this.#byIdentity.delete(identity);
+    });
+    const [oldest = socket] = sockets;
+    if (sockets.size > max && sockets.delete(oldest)) oldest.destroy();
   }
 
-  closeAll(): void {
+  closeUnauthenticated(): void {
     for (const key of this.#connections.keys()) this.#close(key);
   }
 

@@ -1,0 +1,165 @@
+/**
+ * Limits the tasks, and so the private inputs, that a worker may hold, according to its identity's trust
+ * (state/trust.ts). All inputs come from the replicated state, so a new leader computes the same limits.
+ *
+ * An identity has an account, and so do the unproven identities of an invitation together. A worker needs room in each
+ * account that applies to it.
+ */
+import type { CircuitCatalog } from '../circuits.ts';
+import type { Replica } from '../replica.ts';
+import { FIRST_PAUSE_MS, isPaused, isRecent, standingOf, TRUST_MAX, type Worker } from '../state/index.ts';
+
+export interface AllowancesOptions {
+  readonly replica: Pick<Replica, 'state'>;
+  readonly catalog: Pick<CircuitCatalog, 'cached'>;
+  /** Number of tasks that a new identity may hold. */
+  readonly initialAllowance: number;
+  readonly wallNow: () => number;
+}
+
+/** Accepted proofs that double an allowance. */
+const PROOFS_PER_DOUBLING = 3;
+/** Limit on the failed tasks that await another identity's result, even for a fully trusted identity. */
+const DOUBTED_TASKS_MAX = 128;
+
+type Member = Pick<Worker, 'identity' | 'invitation'>;
+
+/** What one worker adds to its accounts. */
+interface Share extends Member {
+  readonly isProven: boolean;
+  readonly leased: number;
+}
+
+/** Accounts are keyed by identity or by invitation. An invitation contains a colon, and an identity cannot. */
+type Counts = Map<string, number>;
+
+function add(counts: Counts, key: string, change: number): void {
+  const count = (counts.get(key) ?? 0) + change;
+  if (count === 0) counts.delete(key);
+  else counts.set(key, count);
+}
+
+export class Allowances {
+  readonly #options: AllowancesOptions;
+  readonly #shares = new Map<string, Share>();
+  /** Leased and planned tasks, by account. */
+  readonly #leased: Counts = new Map();
+  /** Registered proven workers, by invitation. */
+  readonly #proven: Counts = new Map();
+  /** Recent refuted failures of unproven identities, by invitation. */
+  readonly #refuted: Counts = new Map();
+  /** Recently failed tasks that have not ended, by account and owner. */
+  readonly #doubted = new Map<string, Counts>();
+
+  constructor(options: AllowancesOptions) {
+    this.#options = options;
+  }
+
+  /** Reads a worker's leases and trust from the replicated state. */
+  update(workerId: string): void {
+    const { state } = this.#options.replica;
+    const worker = state.workers.get(workerId);
+    const leased = state.leases.get(workerId)?.size ?? 0;
+    const { identity = '', invitation = '' } = worker ?? {};
+    this.#setShare(workerId, worker && { identity, invitation, leased, isProven: this.#isProven(worker) });
+  }
+
+  /** Counts tasks that are planned for a worker, until the next `update`. */
+  plan(workerId: string, tasks: number): void {
+    const share = this.#shares.get(workerId);
+    if (share !== undefined) this.#setShare(workerId, { ...share, leased: share.leased + tasks });
+  }
+
+  /** Reads the doubts from the replicated state. A doubt limits a worker for at most the length of a first pause. */
+  countDoubts(): void {
+    const { replica, catalog, wallNow } = this.#options;
+    const nowMs = wallNow();
+    this.#refuted.clear();
+    this.#doubted.clear();
+    for (const doubt of replica.state.doubts.values()) {
+      if (!isRecent(doubt.atMs, FIRST_PAUSE_MS, nowMs)) continue;
+      const isProven = this.#isProven(doubt);
+      if (!isProven) add(this.#refuted, doubt.invitation, doubt.refuted);
+      for (const account of isProven ? [doubt.identity] : [doubt.identity, doubt.invitation]) {
+        const byOwner: Counts = this.#doubted.get(account) ?? new Map();
+        for (const { owner, circuitDigest } of Object.values(doubt.open)) {
+          // No worker will prove or fail a task of a suspended circuit.
+          if (catalog.cached(circuitDigest)?.isSuspended !== true) add(byOwner, owner, 1);
+        }
+        if (byOwner.size > 0) this.#doubted.set(account, byOwner);
+      }
+    }
+  }
+
+  /** Returns the number of tasks that an identity may hold, which is infinite if it is fully trusted. */
+  of({ identity }: Pick<Member, 'identity'>): number {
+    const { replica, initialAllowance } = this.#options;
+    const { trust, strikes } = standingOf(replica.state, identity);
+    if (trust === 0) return Math.max(1, initialAllowance - strikes);
+    if (trust === TRUST_MAX) return Number.POSITIVE_INFINITY;
+    return Math.round(initialAllowance * 2 ** (trust / PROOFS_PER_DOUBLING));
+  }
+
+  /** Returns the number of further tasks that a worker may be leased now. */
+  room(worker: Member): number {
+    const own = this.of(worker) - (this.#leased.get(worker.identity) ?? 0);
+    if (this.#isProven(worker)) return Math.max(0, own);
+    return Math.max(0, Math.min(own, this.#shared(worker) - (this.#leased.get(worker.invitation) ?? 0)));
+  }
+
+  /**
+   * Returns whether a worker may receive the first attempt of an owner's task. A failed task keeps its place in the
+   * allowance until it ends; otherwise a worker could read the whole queue before its first failure is refuted.
+   * Retries are exempt, because they settle the doubts.
+   */
+  admits(worker: Member, owner: string): boolean {
+    if (!this.#admits(worker.identity, this.of(worker), owner)) return false;
+    return this.#isProven(worker) || this.#admits(worker.invitation, this.#shared(worker), owner);
+  }
+
+  /** Returns whether a worker's identity is paused, or the unproven workers of its invitation are. */
+  pauseOf(worker: Member): 'identity' | 'invitation' | undefined {
+    const { replica, wallNow } = this.#options;
+    const standing = standingOf(replica.state, worker.identity);
+    if (standing.pauses > 0 && isPaused(standing, wallNow())) return 'identity';
+    return standing.trust === 0 && this.#unspent(worker) < 0 ? 'invitation' : undefined;
+  }
+
+  /** One owner's failed tasks take at most half of an allowance, so bad inputs do not keep out other owners' tasks. */
+  #admits(account: string, allowance: number, owner: string): boolean {
+    const byOwner = this.#doubted.get(account);
+    if (byOwner === undefined) return true;
+    const limit = Math.min(allowance, DOUBTED_TASKS_MAX);
+    let used = allowance > limit ? 0 : (this.#leased.get(account) ?? 0);
+    for (const tasks of byOwner.values()) used += Math.min(tasks, limit / 2);
+    return used < limit && (byOwner.get(owner) ?? 0) < limit / 2;
+  }
+
+  /** Each proven worker adds one task to its invitation's allowance, so an honest fleet doubles with each proof time. */
+  #unspent({ invitation }: Member): number {
+    return this.#options.initialAllowance + (this.#proven.get(invitation) ?? 0) - (this.#refuted.get(invitation) ?? 0);
+  }
+
+  /** Returns the allowance that an invitation's unproven workers share. One task is left after a single crash. */
+  #shared(worker: Member): number {
+    return Math.max(1, this.#unspent(worker));
+  }
+
+  #isProven({ identity }: Member): boolean {
+    return standingOf(this.#options.replica.state, identity).trust > 0;
+  }
+
+  #setShare(workerId: string, share: Share | undefined): void {
+    this.#count(this.#shares.get(workerId), -1);
+    this.#count(share, 1);
+    if (share === undefined) this.#shares.delete(workerId);
+    else this.#shares.set(workerId, share);
+  }
+
+  #count(share: Share | undefined, sign: number): void {
+    if (share === undefined) return;
+    add(this.#leased, share.identity, sign * share.leased);
+    if (share.isProven) add(this.#proven, share.invitation, sign);
+    else add(this.#leased, share.invitation, sign * share.leased);
+  }
+}
