@@ -3,7 +3,14 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { COMPONENT_NAMES, COORDINATORS } from '../support/network/components.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
-import { auditRecords, auditWorkers, type EventRecord, type Expectation, type TaskRecord } from './audit.ts';
+import {
+  auditPauses,
+  auditRecords,
+  auditWorkers,
+  type EventRecord,
+  type Expectation,
+  type TaskRecord,
+} from './audit.ts';
 import { coverageGaps } from './chaos-report.ts';
 import { FAULT_CYCLE_LENGTH, planFaults } from './fault-plan.ts';
 import { auditNotifications, type Received } from './notification-audit.ts';
@@ -115,6 +122,26 @@ describe('scenario audit', () => {
     assert.equal(audit({ unschedulable_reason: 'paused' }), 'worker-2 receives no tasks: paused');
     assert.equal(audit({ bad_proofs: 1 }), 'worker-2 is blamed for 1 invalid proofs');
     assert.equal(audit({ worker_id: 'other' }), 'worker-2 is unknown');
+  });
+
+  it('the worker audit detects a pause after fewer than three refuted failures of that worker since its release', () => {
+    const audit = (...failures: [string, number][]): string[] => [
+      ...auditPauses(
+        [{ workerId: 'a', sinceMs: 10, atMs: 20 }],
+        failures.map(([id, ms]) => ({ worker_id: id, at: new Date(ms) })),
+      ),
+    ];
+    assert.deepEqual(audit(['a', 11], ['a', 12], ['a', 13]), []);
+    assert.deepEqual(audit(['a', 9], ['a', 11], ['b', 12], ['a', 13], ['a', 21]), [
+      'a was paused after only 2 refuted failures',
+    ]);
+  });
+
+  it('the scenario audit does not count a preempted attempt', () => {
+    assert.equal(
+      violationsWith({ history: [event('task-0', 'assigned'), event('task-0', 'preempted'), ...history] }),
+      '',
+    );
   });
 
   it('a chaos run is inconclusive if it injected every fault but an attack never happened, or if workers were idle', () => {

@@ -11,6 +11,8 @@ import type { Network } from '../support/network/network.ts';
 import { loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import type { Submission } from './task-load.ts';
 
+const FAILURES_PER_PAUSE = 3;
+
 /** What a client expects of one request, or of one item of a batch. */
 export interface Expectation {
   /** All task IDs that the gateway returned for the request. */
@@ -87,7 +89,8 @@ export async function auditTasks(
   );
   const retries: Record<string, number> = {};
   for (const { kind, code } of events) {
-    if (kind === 'retry_scheduled') retries[code ?? 'none'] = (retries[code ?? 'none'] ?? 0) + 1;
+    if (kind === 'retry_scheduled' || kind === 'preempted')
+      retries[code ?? 'none'] = (retries[code ?? 'none'] ?? 0) + 1;
   }
   const count = (status: string): number => tasks.filter((task) => task.status === status).length;
   return {
@@ -142,8 +145,9 @@ function* auditTask(task: TaskRecord, history: readonly EventRecord[], outcomes:
   const endings = count('completed', 'failed', 'cancelled');
   if (endings !== 1) yield `task ${id} ended ${endings} times`;
   if (history.at(-1)?.kind !== status) yield `task ${id} is ${status}, but its last event is ${history.at(-1)?.kind}`;
-  if (count('assigned') !== attempt)
-    yield `task ${id} counts ${attempt} attempts, but its event history has ${count('assigned')}`;
+  // A preempted attempt does not count.
+  const attempts = count('assigned') - count('preempted');
+  if (attempts !== attempt) yield `task ${id} counts ${attempt} attempts, but its event history has ${attempts}`;
   const retries = count('retry_scheduled');
   // A task can be cancelled while it is in the queue.
   if (retries !== attempt - 1 && !(status === 'cancelled' && retries === attempt))
@@ -159,6 +163,27 @@ export function* auditWorkers(
     if (worker?.state !== 'active') yield `${id} is ${worker?.state ?? 'unknown'}`;
     else if (worker.unschedulable_reason !== null) yield `${id} receives no tasks: ${worker.unschedulable_reason}`;
     if (worker?.bad_proofs) yield `${id} is blamed for ${worker.bad_proofs} invalid proofs`;
+  }
+}
+
+/** A worker was found paused at `atMs`, and had last been released at `sinceMs`. Both are Unix times. */
+export interface Pause {
+  readonly workerId: string;
+  readonly sinceMs: number;
+  readonly atMs: number;
+}
+
+/**
+ * Yields a message for each pause that the worker did not earn. `refuted` lists the failed attempts, without
+ * preemptions, at tasks that another worker then proved.
+ */
+export function* auditPauses(
+  pauses: readonly Pause[],
+  refuted: readonly { readonly worker_id: string; readonly at: Date }[],
+): Generator<string> {
+  for (const { workerId, sinceMs, atMs } of pauses) {
+    const { length } = refuted.filter(({ worker_id: id, at }) => id === workerId && +at >= sinceMs && +at <= atMs);
+    if (length < FAILURES_PER_PAUSE) yield `${workerId} was paused after only ${length} refuted failures`;
   }
 }
 

@@ -150,8 +150,6 @@ const SESSION_MS = 10_000;
 const POLL_MS = 100;
 const HEARTBEAT_MS = 500;
 const FALSE_FAULTS = ['unsatisfied_constraint', 'public_signals_mismatch', 'witness_timeout'];
-/** The states in which a worker needs no release. */
-const UNBLOCKED_STATES: readonly string[] = ['active', 'suspect', 'dead', 'unregistered'];
 
 /**
  * A worker with a valid certificate that proves nothing. It rejects tasks, keeps them, reports false faults and sends
@@ -220,10 +218,8 @@ export async function hostileWorker(
 
   const session = async (): Promise<void> => {
     const known = await admin.getWorker(HOSTILE_WORKER).catch(ignoring('worker_not_found'));
-    if (known !== undefined && !UNBLOCKED_STATES.includes(known.state)) {
-      await admin.releaseWorker(HOSTILE_WORKER);
-      counts.releases += 1;
-    }
+    if (known?.state === 'paused' || known?.state === 'quarantined') counts.releases += 1;
+    if (known !== undefined) await admin.releaseWorker(HOSTILE_WORKER);
     const leader = COORDINATORS[(await network.health()).findIndex((node) => node?.raft.is_leader)];
     if (leader === undefined) return;
     const port = Number(network.grpcAddress(leader).split(':')[1]);

@@ -7,10 +7,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { BatchResult, Client, LeafUpdate, Tree } from '../../src/client/index.ts';
 import { type ErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { BENIGN_INPUT, type hostileCircuit } from '../support/hostile-calculators.ts';
-import { DEPTH } from '../support/network/network.ts';
+import { WORKERS } from '../support/network/components.ts';
+import { DEPTH, type Network } from '../support/network/network.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
-import { type Audit, type Expectation, expectationsOf } from './audit.ts';
+import { type Audit, auditPauses, type Expectation, expectationsOf, type Pause } from './audit.ts';
 import type { Clients, Owner } from './chaos-clients.ts';
 import { pick } from './fault-plan.ts';
 import type { Submission } from './task-load.ts';
@@ -296,6 +297,33 @@ export function revocationWorkload(clients: Clients, admin: Client, random: Seed
     return { counts };
   };
   return { name: 'API keys', pauseMs: KEY_CACHE_MS + 500, step, audit };
+}
+
+/**
+ * Releases an honest worker that is paused, as an operator would. Frequent faults can pause a worker for minutes with
+ * good reason, so the audit checks that reason.
+ */
+export function operatorWorkload(network: Network, admin: Client): Workload {
+  const pauses: Pause[] = [];
+  const releasedMs = new Map<string, number>();
+  const release = async (): Promise<void> => {
+    for (const { worker_id: workerId, state } of (await admin.workers()).workers) {
+      if (state !== 'paused' || !WORKERS.some((name) => name === workerId)) continue;
+      const atMs = Date.now();
+      pauses.push({ workerId, sinceMs: releasedMs.get(workerId) ?? 0, atMs });
+      await admin.releaseWorker(workerId);
+      releasedMs.set(workerId, atMs);
+    }
+  };
+  const audit = async (): Promise<WorkloadAudit> => {
+    const refuted = await network.query<{ worker_id: string; at: Date }>(
+      `SELECT task_events.worker_id, at FROM task_events JOIN tasks ON id = task_id
+       WHERE kind = 'retry_scheduled' AND status = 'completed' AND tasks.worker_id <> task_events.worker_id`,
+    );
+    return { counts: {}, remarks: { pauses: pauses.length }, violations: [...auditPauses(pauses, refuted)] };
+  };
+  // The calls fail while there is no leader or no database.
+  return { name: 'honest workers', pauseMs: 3_000, step: () => release().catch(() => {}), audit };
 }
 
 /**

@@ -16,6 +16,7 @@ import { Clients, GATEWAY_FLAGS, type Owner } from './chaos-clients.ts';
 import {
   cancellationWorkload,
   circuitWorkloads,
+  operatorWorkload,
   rereadWorkload,
   revocationWorkload,
   TRANSITION_CIRCUITS,
@@ -155,6 +156,7 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
       own: [...(await treeWorkloads(bob.client, random())), transitionWorkload(bob.client, random())],
     },
   ];
+  const operator = operatorWorkload(network, admin);
   const others = [
     await hostileOwner(clients, admin, random(), circuits.endless),
     await hostileWorker(network, admin, random(), falseFaults),
@@ -165,10 +167,12 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
 
   const startedMs = performance.now();
   const stopWorkloads = runWorkloads(workloads, abort);
+  const stopOperator = runWorkloads([operator], abort);
   const { injections, load } = await injectUnderLoad(network, alice, options, abort);
   await stopWorkloads();
   await waitForAllTasks(network, report, signal);
   const workerViolations = await settledWorkers(admin);
+  await stopOperator();
 
   report('waiting for the events, and verifying the trees and proofs');
   const audits = new Map<string, WorkloadAudit>();
@@ -184,7 +188,7 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
     expectations.push(...expected.map((expectation) => allowFalseFaults(expectation, falseFaults)));
   }
   report('reading all results again');
-  for (const { name, audit } of others) audits.set(name, await audit());
+  for (const { name, audit } of [operator, ...others]) audits.set(name, await audit());
   const tasks = await auditTasks(network, expectations, HOSTILE_OWNERS);
   const durationMs = Math.round(performance.now() - startedMs);
   report('stopping all components');
