@@ -5,9 +5,10 @@
  * Every route under /api/v1 is covered without code of its own: a request is counted once it is authenticated, reserves
  * memory as its JSON body arrives, runs its handler in a slot, and reserves memory for a large response.
  */
-import type { Socket } from 'node:net';
+import type { Server, Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyRequest } from 'fastify';
-import { bodyTooLarge, DEFAULT_JSON_LIMITS, type HttpServer, parseJsonRequest } from '../common/http/index.ts';
+import { bodyTooLarge, type HttpServer, parseJsonRequest } from '../common/http/index.ts';
 import { type Grant, type ResourceOptions, SharedResource, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import { TREE_WRITERS_MAX } from '../store/index.ts';
@@ -32,6 +33,8 @@ const SMALL_BYTES = 16 * 1024;
 const DOWNLOAD_BYTES = MIB;
 /** Parsing that blocks the event loop for longer than this is followed by a pause of the same length. */
 const LONG_PARSE_MS = 10;
+/** Maximum number of connections that are accepted in a row while admitted work waits. */
+const ACCEPTS_MAX = 256;
 
 interface AdmissionLimits extends Pick<Settings, 'server.body_limit_bytes' | 'database.max_open_conns'> {
   readonly requestsMax: number;
@@ -85,28 +88,55 @@ export function createResources(limits: AdmissionLimits, onRejected: (name: stri
 export const isDeletion = ({ method, routeOptions }: FastifyRequest): boolean =>
   method === 'DELETE' || routeOptions.config.scope === 'cancel';
 
+/**
+ * Returns a function whose result resolves once no connection is waiting to be accepted.
+ *
+ * Node.js accepts one connection in each turn of the event loop. If one owner's work made every turn long, a new client
+ * would wait one such turn for each connection ahead of it. Delaying new work keeps the turns short until the queue of
+ * connections is empty.
+ */
+function watchAccepts(server: Server): () => Promise<void> | undefined {
+  let accepting: Promise<void> | undefined;
+  let accepted = 0;
+  const untilQuiet = async (): Promise<void> => {
+    for (let turns = 0; turns <= Math.min(accepted, ACCEPTS_MAX); turns++) await nextTurn();
+    accepting = undefined;
+    accepted = 0;
+  };
+  server.on('connection', () => {
+    accepted += 1;
+    accepting ??= untilQuiet();
+  });
+  return () => accepting;
+}
+
+/** What all requests of a gateway share. */
+interface AdmissionContext {
+  readonly resources: Resources;
+  readonly waitMs: number;
+  readonly untilAccepted: () => Promise<void> | undefined;
+}
+
 /** The grants of one request. Every method that takes a resource can fail with `rate_limited`. */
 export class RequestAdmission {
-  readonly #resources: Resources;
+  readonly #context: AdmissionContext;
   readonly #client: string;
-  readonly #waitMs: number;
   readonly #memory: Grant;
   readonly #held: Grant[];
   #slot: Grant | undefined;
   #isAnswered = false;
   #isClosed = false;
 
-  constructor(resources: Resources, client: string, waitMs: number) {
-    this.#resources = resources;
+  constructor(context: AdmissionContext, client: string) {
+    this.#context = context;
     this.#client = client;
-    this.#waitMs = waitMs;
-    this.#memory = resources.memory.acquire(client, 0);
+    this.#memory = context.resources.memory.acquire(client, 0);
     this.#held = [this.#memory];
   }
 
   /** Takes one unit of a resource until the request ends. */
   hold(name: ResourceName): void {
-    this.#held.push(this.#resources[name].acquire(this.#client));
+    this.#held.push(this.#context.resources[name].acquire(this.#client));
   }
 
   /** Reserves memory until the request ends. */
@@ -116,7 +146,7 @@ export class RequestAdmission {
 
   /** Waits for the slot in which the handler runs. The request keeps it until it responds or calls `leaveSlot`. */
   async enterSlot(name: 'handlers' | 'deletions' = 'handlers'): Promise<void> {
-    this.#slot ??= await this.#resources[name].wait(this.#client, this.#waitMs);
+    this.#slot ??= await this.#wait(name);
   }
 
   /** Gives up the handler's slot. Call this method before waiting for the client, for a task or for another slot. */
@@ -128,7 +158,7 @@ export class RequestAdmission {
   /** Runs `work` in a slot of its own, in place of the handler's slot. Calls with the same `key` run in order. */
   async inSlot<T>(name: ResourceName, work: () => Promise<T>, key?: string): Promise<T> {
     this.leaveSlot();
-    const slot = await this.#resources[name].wait(this.#client, this.#waitMs, key);
+    const slot = await this.#wait(name, key);
     try {
       return await work();
     } finally {
@@ -138,7 +168,7 @@ export class RequestAdmission {
 
   /** Runs synchronous parsing in the client's turn, so that one client cannot keep the event loop busy. */
   async parse<T>(work: () => T): Promise<T> {
-    const turn = await this.#resources.parsing.wait(this.#client, this.#waitMs);
+    const turn = await this.#wait('parsing');
     const startMs = performance.now();
     try {
       return work();
@@ -171,10 +201,18 @@ export class RequestAdmission {
     if (event === 'answered') this.leaveSlot();
     if (this.#isAnswered && this.#isClosed) for (const grant of this.#held.splice(0)) grant.release();
   }
+
+  async #wait(name: ResourceName, key?: string): Promise<Grant> {
+    const { resources, waitMs, untilAccepted } = this.#context;
+    const grant = await resources[name].wait(this.#client, waitMs, key);
+    await untilAccepted();
+    return grant;
+  }
 }
 
 /** Applies admission to every route of `api`. Call this function after `addAccessControl`, which identifies the client. */
 export function addAdmission(api: HttpServer, resources: Resources, waitMs: number): void {
+  const context = { resources, waitMs, untilAccepted: watchAccepts(api.server) };
   const bySocket = new WeakMap<Socket, Set<RequestAdmission>>();
   /** A response that waits behind a pipelined one is not closed with its socket, so the socket is watched too. */
   const requestsOf = (socket: Socket): Set<RequestAdmission> => {
@@ -190,7 +228,7 @@ export function addAdmission(api: HttpServer, resources: Resources, waitMs: numb
 
   api.decorateRequest('admission');
   api.addHook('onRequest', async (request, reply) => {
-    const admission = new RequestAdmission(resources, request.client, waitMs);
+    const admission = new RequestAdmission(context, request.client);
     request.admission = admission;
     const { socket } = request.raw;
     const open = requestsOf(socket).add(admission);
@@ -226,7 +264,7 @@ export async function* bodyOf({ raw }: FastifyRequest): AsyncGenerator<Buffer> {
 
 async function readJson(request: FastifyRequest): Promise<unknown> {
   const { admission, headers } = request;
-  const { bodyLimit, config } = request.routeOptions;
+  const { bodyLimit } = request.routeOptions;
   if (Number(headers['content-length']) > bodyLimit) throw bodyTooLarge(bodyLimit);
   const chunks: Buffer[] = [];
   let bytes = 0;
@@ -236,8 +274,7 @@ async function readJson(request: FastifyRequest): Promise<unknown> {
     admission.reserve(JSON_COPIES * chunk.length + CHUNK_OVERHEAD_BYTES);
     chunks.push(chunk);
   }
-  const { valuesMax } = config.jsonLimits ?? DEFAULT_JSON_LIMITS;
-  admission.reserve(JSON_VALUE_BYTES * Math.min(valuesMax, Math.ceil(bytes / 2)));
-  const parse = () => parseJsonRequest(request, Buffer.concat(chunks));
+  const parse = () =>
+    parseJsonRequest(request, Buffer.concat(chunks), (values) => admission.reserve(JSON_VALUE_BYTES * values));
   return bytes > SMALL_BYTES ? await admission.parse(parse) : parse();
 }

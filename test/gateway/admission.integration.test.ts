@@ -1,5 +1,6 @@
 /** One owner, eve, exhausts a resource of a gateway. She must get 429, and bob must still be served. */
 import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text as readText } from 'node:stream/consumers';
@@ -217,6 +218,21 @@ test("one owner's large bodies are parsed in separate turns of the event loop [m
   for (const socket of sockets) socket.write('}');
   await Promise.all(sockets.map(readText));
   assert.deepEqual(turns, [0, 1, 2, 3]);
+});
+
+test('waiting connections are accepted before a handler starts [mutant:gateway-accept-first]', async (t) => {
+  const { eve, store } = await setUp(t);
+  let accepted = 0;
+  const onAccept = () => accepted++;
+  subscribe('net.server.socket', onAccept);
+  t.after(() => unsubscribe('net.server.socket', onAccept));
+  const seen: number[] = [];
+  store.tasks.list = async () => {
+    seen.push(accepted);
+    return [];
+  };
+  await Promise.all(Array.from({ length: 30 }, () => once(eve.start('GET /tasks'), 'data')));
+  assert.equal(seen[0], 30);
 });
 
 test("an owner's slow queries take at most half of the database pool [mutant:gateway-handler-slots]", async (t) => {

@@ -116,6 +116,11 @@ const GATEWAY: readonly Mutant[] = [
     ],
   },
   {
+    id: 'gateway-accept-first',
+    description: "A new connection waits for one turn of an owner's work for each connection ahead of it.",
+    edits: [{ file: 'src/gateway/admission.ts', find: 'const ACCEPTS_MAX = 256;', replace: 'const ACCEPTS_MAX = 0;' }],
+  },
+  {
     id: 'gateway-handler-slots',
     description: 'One owner can use every database connection.',
     edits: [

@@ -1,6 +1,6 @@
 /** The HTTP server shared by the gateway, coordinator and worker. See ../README.md. */
 export { bodyTooLarge, errorResponse, extendReadTimeout } from './error-response.ts';
-export { DEFAULT_JSON_LIMITS, type JsonLimits } from './json-body.ts';
+export type { JsonLimits } from './json-body.ts';
 export {
   addLiveRoute,
   addMetricsRoute,

@@ -18,13 +18,18 @@ export interface JsonLimits {
   readonly valuesMax: number;
 }
 
-export const DEFAULT_JSON_LIMITS: JsonLimits = { keysMax: 256, valuesMax: 50_000 };
+const DEFAULT_LIMITS: JsonLimits = { keysMax: 256, valuesMax: 50_000 };
 
 /**
  * Parses a request body. Throws `invalid_json` for bad encoding or syntax, and `invalid_request` for a duplicate key, a
- * forbidden key or an exceeded limit.
+ * forbidden key or an exceeded limit. `onCounted` receives the number of values before they are built, and may throw.
  */
-export function parseJsonBody(bytes: Uint8Array, depthMax: number, limits = DEFAULT_JSON_LIMITS): unknown {
+export function parseJsonBody(
+  bytes: Uint8Array,
+  depthMax: number,
+  limits = DEFAULT_LIMITS,
+  onCounted?: (values: number) => void,
+): unknown {
   if (bytes.length === 0) throw new ZkraftError('invalid_json', 'the request body is empty; send a JSON object');
   let text: string;
   try {
@@ -32,7 +37,8 @@ export function parseJsonBody(bytes: Uint8Array, depthMax: number, limits = DEFA
   } catch {
     throw new ZkraftError('invalid_json', 'the request body is not valid UTF-8');
   }
-  scan(text, depthMax, limits);
+  const values = scan(text, depthMax, limits);
+  onCounted?.(values);
   try {
     return JSON.parse(text);
   } catch (thrown) {
@@ -40,7 +46,8 @@ export function parseJsonBody(bytes: Uint8Array, depthMax: number, limits = DEFA
   }
 }
 
-function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits): void {
+/** Returns the approximate number of values. */
+function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits): number {
   // One entry per open bracket: the keys seen so far for an object, undefined for an array.
   const open: (Set<string> | undefined)[] = [];
   let keyNext = false;
@@ -80,7 +87,7 @@ function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits
       case 0x22: {
         // "
         const end = stringEnd(text, at);
-        if (end < 0) return;
+        if (end < 0) return values;
         if (keyNext) checkKey(text.slice(at, end + 1), open.at(-1), keysMax);
         keyNext = false;
         at = end;
@@ -88,6 +95,7 @@ function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits
       }
     }
   }
+  return values;
 }
 
 /** Returns the index of the first unescaped quote after `start`, or -1 if the string is unterminated. */

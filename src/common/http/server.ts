@@ -262,8 +262,12 @@ function addJsonParser(app: HttpServer): void {
   );
 }
 
-/** Parses the complete body of a request whose type is application/json. Throws a `ZkraftError` if it is invalid. */
-export function parseJsonRequest({ headers, routeOptions }: FastifyRequest, body: Uint8Array): unknown {
+/** Checks the encoding of a request whose type is application/json, and passes its complete body to `parseJsonBody`. */
+export function parseJsonRequest(
+  { headers, routeOptions }: FastifyRequest,
+  body: Uint8Array,
+  onCounted?: (values: number) => void,
+): unknown {
   // Accept an empty body on a route that expects none, because some clients send Content-Type with every POST.
   if (body.length === 0 && routeOptions.schema?.body === undefined) return undefined;
   const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(headers['content-type'] ?? '')?.[1];
@@ -273,7 +277,7 @@ export function parseJsonRequest({ headers, routeOptions }: FastifyRequest, body
       'unsupported charset or Content-Encoding; send the body as uncompressed application/json in UTF-8',
     );
   }
-  return parseJsonBody(body, JSON_DEPTH_MAX, routeOptions.config.jsonLimits);
+  return parseJsonBody(body, JSON_DEPTH_MAX, routeOptions.config.jsonLimits, onCounted);
 }
 
 function setHeaders(reply: { header(name: string, value: string): unknown }, requestId: string): void {
