@@ -282,7 +282,7 @@ describe('task status', () => {
   test('a client at its long-poll limit gets 429 until its open polls return [mutant:gateway-long-polls]', async () => {
     const waiting = [longPoll(), longPoll()];
     await untilWaiters(2);
-    const rejected = await longPoll();
+    const rejected = await longPoll('1s');
     assert.deepEqual([rejected.status, rejected.json.code], [429, 'rate_limited']);
     assert.ok(rejected.headers.get('retry-after'));
     await fixture.finish(id, completed);
