@@ -33,7 +33,9 @@ const totalsFields = {
   proofs: Type.Integer({ description: 'accepted proofs; each item of a batch counts' }),
   failed: Type.Integer({ description: 'failed tasks' }),
   cancelled: Type.Integer({ description: 'cancelled tasks' }),
-  proving_seconds: Type.Number({ description: 'time for which the accepted proofs occupied worker slots' }),
+  proving_seconds: Type.Number({
+    description: 'time for which the tasks occupied worker slots, including attempts without a proof',
+  }),
 };
 
 const usageFields = {

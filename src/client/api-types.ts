@@ -674,7 +674,7 @@ export interface OwnerUsage {
   failed: number;
   /** Cancelled tasks. */
   cancelled: number;
-  /** Time for which the accepted proofs occupied worker slots. */
+  /** Time for which the tasks occupied worker slots, including attempts without a proof. */
   proving_seconds: number;
   /** Current size of the stored trees, with their retained versions. */
   tree_bytes: number;
@@ -740,7 +740,7 @@ export interface Usage {
   failed: number;
   /** Cancelled tasks. */
   cancelled: number;
-  /** Time for which the accepted proofs occupied worker slots. */
+  /** Time for which the tasks occupied worker slots, including attempts without a proof. */
   proving_seconds: number;
   /** Current size of the stored trees, with their retained versions. */
   tree_bytes: number;
@@ -761,7 +761,7 @@ export interface Usage {
     failed: number;
     /** Cancelled tasks. */
     cancelled: number;
-    /** Time for which the accepted proofs occupied worker slots. */
+    /** Time for which the tasks occupied worker slots, including attempts without a proof. */
     proving_seconds: number;
   }[];
   /** Request ID, also in the X-Request-ID header and the server log. */

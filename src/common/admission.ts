@@ -62,6 +62,11 @@ export class SharedResource {
     return this.#grant(owner, amount, undefined);
   }
 
+  /** Counts `amount` permanently, whatever the owner's share. For a caller that counts afresh instead of releasing. */
+  count(owner: string, amount: number): void {
+    this.#add(owner, amount);
+  }
+
   /**
    * Grants one unit as soon as the owner's share allows it, or rejects with `rate_limited` after `timeoutMs`. Owners
    * take turns. Callers with the same `key` are served in order and one at a time, and hold nothing while they wait.

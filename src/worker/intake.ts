@@ -47,7 +47,7 @@ export class AssignmentIntake {
   }
 
   /** Stops the task of a revoked lease. A proof that is already waiting to be reported is still sent. */
-  revoke(lease: Lease, outcome: 'cancelled' | 'dropped', reason = ''): void {
+  revoke(lease: Lease, outcome: 'cancelled' | 'preempted' | 'dropped', reason = ''): void {
     const { workerId, tasks, logger } = this.#options;
     const key = leaseKey(lease);
     if (lease.workerId === workerId && tasks.revoke(key, outcome)) {

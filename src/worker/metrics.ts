@@ -12,11 +12,20 @@ import { builtInCircuit } from '../prover/index.ts';
  *
  * - `completed`: the coordinator accepted the proof.
  * - `failed`, `timeout`: the worker reported a failure.
- * - `cancelled`, `dropped`: the coordinator revoked the lease.
+ * - `cancelled`, `preempted`, `dropped`: the coordinator revoked the lease.
  * - `released`: the worker returned the task while draining.
  * - `stale`, `refused`: the coordinator rejected the proof, for a stale lease or for another reason.
  */
-export type Outcome = 'completed' | 'failed' | 'timeout' | 'cancelled' | 'dropped' | 'released' | 'stale' | 'refused';
+export type Outcome =
+  | 'completed'
+  | 'failed'
+  | 'timeout'
+  | 'cancelled'
+  | 'preempted'
+  | 'dropped'
+  | 'released'
+  | 'stale'
+  | 'refused';
 
 export type Stage = 'fetch' | 'queue' | 'witness' | 'prove' | 'verify' | 'report';
 
@@ -32,7 +41,7 @@ export const WORKER_METRICS = {
     name: 'worker_tasks_total',
     type: 'counter',
     labels: ['circuit', 'backend', 'outcome'],
-    help: 'Tasks finished on this worker, by circuit, backend and outcome: completed, failed, timeout, cancelled or dropped (the coordinator revoked the lease), released (returned during shutdown), stale (the proof arrived after the lease ended) or refused (the proof was rejected for another reason).',
+    help: 'Tasks finished on this worker, by circuit, backend and outcome: completed, failed, timeout, cancelled, preempted or dropped (the coordinator revoked the lease), released (returned during shutdown), stale (the proof arrived after the lease ended) or refused (the proof was rejected for another reason).',
   },
   stages: {
     name: 'worker_stage_duration_seconds',

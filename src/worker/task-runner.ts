@@ -147,7 +147,7 @@ export class TaskRunner {
   }
 
   /** Stops a task whose lease the coordinator revoked. Returns false if the task is not queued or running. */
-  revoke(key: string, outcome: 'cancelled' | 'dropped'): boolean {
+  revoke(key: string, outcome: 'cancelled' | 'preempted' | 'dropped'): boolean {
     return this.#abortTask(key, { kind: 'revoked', outcome });
   }
 
@@ -182,7 +182,8 @@ export class TaskRunner {
     if (chunk.running && chunk.unfinished.size === 1) chunk.abort.abort(new RunAborted(result));
     else {
       this.#finish(chunk, key, result);
-      chunk.restartSoon?.();
+      // Preemption spares at most a chunk's first task, which must not lose its progress.
+      if (result.kind !== 'revoked' || result.outcome !== 'preempted') chunk.restartSoon?.();
     }
     return true;
   }

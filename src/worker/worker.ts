@@ -143,7 +143,7 @@ class RunningWorker implements Worker {
         loadedCircuits: () => (prover.loadedCircuits ?? []).slice(-LOADED_CIRCUITS_MAX).map(fromHex),
         onAssignment: (assignment, connection) => this.#intake.receive(assignment, connection),
         onCancellation: ({ lease, reason }) => {
-          if (lease !== undefined) this.#intake.revoke(lease, 'cancelled', reason);
+          if (lease !== undefined) this.#intake.revoke(lease, reason === 'preempted' ? reason : 'cancelled', reason);
         },
         onDrop: (leases) => {
           for (const lease of leases) this.#intake.revoke(lease, 'dropped');

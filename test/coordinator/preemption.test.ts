@@ -12,7 +12,6 @@ import {
 } from '../../src/coordinator/scheduler/preemption-policy.ts';
 import { ReadyReader } from '../../src/coordinator/scheduler/ready-reader.ts';
 import { OWNER_RESERVATIONS_MAX, Reservations } from '../../src/coordinator/scheduler/reservations.ts';
-import { SharedBudget } from '../../src/coordinator/scheduler/shared-budget.ts';
 import { type ReadyTask, readyFromStart } from '../../src/store/index.ts';
 
 interface Running {
@@ -102,6 +101,12 @@ describe('preemption', () => {
     assert.equal(victimsOf({ w: 2 }, [{ owner: 'eve', bytes: 90 }, { owner: 'carol' }]), undefined);
   });
 
+  test('a worker that runs more assignments than it now has slots must be brought below its slots', () => {
+    const contention = fleetOf({ w: 4 }, eve(4));
+    const workers = contention.workers.map((worker) => ({ ...worker, slots: 3 }));
+    assert.equal(choosePreemption(BOB, { ...contention, workers })?.victims.length, 2);
+  });
+
   test('a waiting task overtakes a reservation, unless that is all its owner has', () => {
     const reservations = [{ owner: 'eve', workerId: 'w' }];
     assert.deepEqual(victimsOf({ w: 4 }, eve(1), { reservations }), []);
@@ -127,19 +132,6 @@ test('a running task is charged its time so far, and the charge is settled once'
   queue.settle('slow', 6_000);
   queue.settle('lost', undefined);
   assert.equal(account.tag, 6_100);
-});
-
-test('owners share a budget equally, and leave some of it for a newcomer', () => {
-  const budget = new SharedBudget(120);
-  const take = (...owners: string[]) => {
-    while (owners.some((owner) => budget.allows(owner)))
-      for (const owner of owners) if (budget.allows(owner)) budget.add(owner, 1);
-    return budget.used;
-  };
-  assert.deepEqual([take('a'), take('b')], [60, 90]);
-  budget.clear();
-  assert.equal(take('a', 'b', 'c'), 90);
-  assert.ok(budget.allows('d'));
 });
 
 test('an owner reserves few workers, and none that runs its overdue task [mutant:reservations-unshared]', () => {

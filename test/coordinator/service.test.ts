@@ -94,6 +94,28 @@ describe('ArtifactSender', () => {
     for (const reader of [...readers, next]) reader.hangUp();
     await Promise.all(sending);
   });
+
+  it("one owner's tasks take at most half of the downloads [mutant:downloads-unshared]", async () => {
+    const blobs = { size: async () => CHUNK, read: () => [new Uint8Array(CHUNK)] };
+    const sender = new ArtifactSender({ blobs } as unknown as ArtifactStore);
+    const state = createState();
+    const readers: Reader[] = [];
+    const download = (owner: string): Promise<string> => {
+      const reader = new Reader();
+      const workerId = `w${readers.push(reader)}`;
+      Object.assign(reader.request, { workerId });
+      state.leases.set(workerId, new Map([[workerId, 1]]));
+      state.tasks.set(workerId, { phase: 'assigned', spec: { owner, circuitDigest: '00'.repeat(32) } } as never);
+      return sender.send(reader as unknown as ArtifactCall, state).then(
+        () => 'sent',
+        ({ code }) => code,
+      );
+    };
+    const outcomes = Promise.all([...new Array(33).fill('eve'), 'bob'].map(download));
+    await sleep(20);
+    for (const reader of readers) reader.hangUp();
+    assert.deepEqual((await outcomes).slice(31), ['sent', 'overloaded', 'sent']);
+  });
 });
 
 const certificateWith = (CN?: string | string[]) => ({

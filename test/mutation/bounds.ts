@@ -383,7 +383,97 @@ const POSTGRESQL: readonly Mutant[] = [
 ];
 
 // What one owner can use of the coordinators and the fleet.
-const COORDINATOR_PER_OWNER: readonly Mutant[] = [];
+const COORDINATOR_PER_OWNER: readonly Mutant[] = [
+  {
+    id: 'never-preempted',
+    description: 'No task is preempted.',
+    edits: [{ file: 'src/coordinator/leader.ts', find: 'void this.#preemptor.run()', replace: 'void 0' }],
+  },
+  {
+    id: 'memory-share-ignored',
+    description: "An owner's share counts only slots.",
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/preemption-policy.ts',
+        find: '(used.bytes + bytes) / total.bytes',
+        replace: '0',
+      },
+    ],
+  },
+  {
+    id: 'cancelled-time-free',
+    description: 'Attempts without a proof add nothing to the usage.',
+    edits: [
+      { file: 'src/coordinator/projection/projector.ts', find: 'this.#chargedMs.set(taskId, provingMs);', replace: '' },
+    ],
+  },
+  {
+    id: 'preemptions-kept',
+    description: "Every preemption adds rows to a task's history.",
+    edits: [
+      {
+        file: 'src/store/migrations/sql/0001_initial_schema.up.sql',
+        find: "WHEN (NEW.kind = 'preempted')",
+        replace: 'WHEN (false)',
+      },
+    ],
+  },
+  {
+    id: 'reservations-unshared',
+    description: 'One owner can make all reservations.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/reservations.ts',
+        find: 'own.length >= OWNER_RESERVATIONS_MAX',
+        replace: 'false',
+      },
+    ],
+  },
+  {
+    id: 'results-unshared',
+    description: "One owner's public signals are not limited.",
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/scheduler.ts',
+        find: '!this.results.hasRoom(account.owner)',
+        replace: 'false',
+      },
+    ],
+  },
+  {
+    id: 'cancellations-fill-outbox',
+    description: 'Cancellations can fill the outbox.',
+    edits: [
+      { file: 'src/coordinator/scheduler/cancellations.ts', find: 'outboxMax * OUTBOX_SHARE', replace: 'outboxMax' },
+    ],
+  },
+  {
+    id: 'inputs-unshared',
+    description: 'Inputs are read whatever their size.',
+    edits: [{ file: 'src/coordinator/scheduler/deliveries.ts', find: 'sum + spec.inputBytes', replace: 'sum' }],
+  },
+  {
+    id: 'skipped-unbounded',
+    description: "A pass reads all of an owner's waiting tasks.",
+    edits: [{ file: 'src/coordinator/scheduler/scheduler.ts', find: 'scan.skipped < SKIPPED_MAX', replace: 'true' }],
+  },
+  {
+    id: 'scan-time-free',
+    description: 'A slow queue query costs its owner nothing.',
+    edits: [{ file: 'src/coordinator/scheduler/ready-reader.ts', find: 'elapsedMs * this.#slots()', replace: '0' }],
+  },
+  {
+    id: 'downloads-unshared',
+    description: "One owner's tasks can take every download.",
+    edits: [
+      {
+        file: 'src/coordinator/service/artifact-sender.ts',
+        find: 'total: DOWNLOADS_MAX,',
+        replace: 'total: 4 * DOWNLOADS_MAX,',
+      },
+    ],
+  },
+];
 
 // What one worker can use of the coordinators and the queue.
 const COORDINATOR_PER_WORKER: readonly Mutant[] = [

@@ -65,6 +65,34 @@ describe('task cancellation, resubmission and history', () => {
     assert.deepEqual(owners, ['alice', 'alice', 'bob']);
   });
 
+  test('every pending task says why it waits', async () => {
+    const id = await insert('waiting');
+    await execute(
+      connectionString,
+      `SET session_replication_role = replica; -- The version needs no files.
+       INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, cost)
+       SELECT circuit_digest, '', 'c', '{"circuitId":"c"}', '{"keyBytes":1,"proofBytes":1}' FROM tasks`,
+    );
+    const reason = async () => (await store.tasks.find('alice', id))?.waitingReason ?? '';
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, {});
+    assert.match(await reason(), /no coordinator/);
+    const status = { leader: 'c1', term: 1, members: [], workers: [], worker_count: 0 };
+    await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, status);
+    assert.match(await reason(), /no worker/);
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 40 });
+    assert.match(await reason(), /queued for a free slot/);
+    await project(pending(id, 1, { errorCode: 'prover_crashed', notBeforeMs: Date.now() + 60_000 }));
+    assert.match(await reason(), /prover_crashed; the task is retried after a delay/);
+    await project(pending(id, 2, { errorCode: 'invalid_input', notBeforeMs: 1 }));
+    assert.match(await reason(), /invalid_input; the retry is queued/);
+    await project(pending(id, 3, { errorCode: 'preempted', notBeforeMs: 1 }));
+    assert.match(await reason(), /preempted/);
+    await execute(connectionString, "UPDATE cluster_status SET updated_at = now() - interval '1 minute'");
+    assert.match(await reason(), /no coordinator/);
+    await project(assigned(id, 4));
+    assert.equal(await reason(), '');
+  });
+
   test('repeated preemption adds to the usage, but not to the history [mutant:preemptions-kept]', async () => {
     const taskId = await insert('preempted');
     const common = { taskId, atMs: 0, attempt: 1, workerId: 'w1', code: null, message: null, requestId: 'r' };

@@ -162,6 +162,25 @@ describe('chunks', () => {
     assert.equal(leader.of('reportFailure').length, 0);
   });
 
+  it("preempting the rest of a chunk does not restart the chunk's first task", async () => {
+    const { leader, prover, allow } = await setUp();
+    const { onProve } = prover;
+    let starts = 0;
+    prover.onProve = (...args) => {
+      starts += 1;
+      return onProve(...args);
+    };
+    const { assignment, leases } = chunkOf(2);
+    leader.assign(assignment);
+    await leader.until(() => starts === 1, 'proving has started');
+    leader.send({ $case: 'cancellation', value: { lease: nth(leases, 1), reason: 'preempted' } });
+    // Outlast the delay after which a cancellation restarts a chunk.
+    await new Promise((resolve) => setTimeout(resolve, 800));
+    assert.equal(starts, 1);
+    allow(0);
+    await leader.until(() => leader.completions.length === 1, 'the first proof is reported');
+  });
+
   it('cancelling an endless task lets the rest of its chunk finish [mutant:cancelled-task-keeps-thread]', async () => {
     const { leader, allow } = await setUp();
     const { assignment, leases } = chunkOf(3);

@@ -5,7 +5,7 @@
  * lease expires. Inputs are private, so the leader reads them for each send and does not cache them.
  */
 import type { Logger } from '../../common/index.ts';
-import { fromHex, ZkraftError } from '../../common/index.ts';
+import { fromHex, SharedResource, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, ReceiveTasksResponse } from '../../common/rpc/index.ts';
 import type { SchedulingStore } from '../../store/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -14,7 +14,6 @@ import { type LeaseRef, liveLease, tasksSharingEpoch, taskUnder } from '../state
 import { circuitLimits, type Deadlines } from './circuit-limits.ts';
 import { type EncryptionKeyCheck, isEncryptionKeyError } from './encryption-key.ts';
 import type { LeaseTable } from './lease-table.ts';
-import { SharedBudget } from './shared-budget.ts';
 
 /** The task streams to all workers. */
 export interface TaskChannel {
@@ -51,7 +50,7 @@ export class Deliveries {
   /** Queued assignments, by owner and lease epoch. */
   readonly #waiting = new Map<string, Map<number, LeaseRef>>();
   readonly #inFlight = new Set<number>();
-  readonly #budget = new SharedBudget(INPUT_BYTES_MAX);
+  readonly #budget = new SharedResource({ total: INPUT_BYTES_MAX, unit: 'bytes of inputs' });
 
   constructor(options: DeliveriesOptions) {
     this.#options = options;
@@ -78,29 +77,31 @@ export class Deliveries {
   #next(): void {
     for (const [owner, queued] of this.#waiting) {
       for (const [epoch, lease] of queued) {
-        if (!this.#budget.allows(owner)) break;
+        if (!this.#start(owner, lease)) break;
         queued.delete(epoch);
-        this.#start(owner, lease);
       }
       if (queued.size === 0) this.#waiting.delete(owner);
     }
   }
 
-  #start(owner: string, lease: LeaseRef): void {
+  /** Starts a delivery, or returns false if its inputs exceed the owner's share. */
+  #start(owner: string, lease: LeaseRef): boolean {
     const tasks = tasksSharingEpoch(this.#options.replica.state, lease);
     const bytes = Math.max(
       DELIVERY_BYTES_MIN,
       tasks.reduce((sum, { spec }) => sum + spec.inputBytes, 0),
     );
+    if (!this.#budget.hasRoom(owner, bytes)) return false;
+    const grant = this.#budget.acquire(owner, bytes);
     this.#inFlight.add(lease.epoch);
-    this.#budget.add(owner, bytes);
     this.#deliver(lease)
       .catch((thrown: unknown) => this.#onFailure(lease, ZkraftError.from(thrown)))
       .finally(() => {
-        this.#budget.add(owner, -bytes);
+        grant.release();
         this.#inFlight.delete(lease.epoch);
         this.#next();
       });
+    return true;
   }
 
   /**

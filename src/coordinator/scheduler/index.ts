@@ -17,5 +17,4 @@ export * from './policy.ts';
 export * from './preemptor.ts';
 export * from './ready-scan.ts';
 export * from './scheduler.ts';
-export * from './shared-budget.ts';
 export * from './speeds.ts';

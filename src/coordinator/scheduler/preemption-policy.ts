@@ -67,7 +67,8 @@ export function choosePreemption(task: TaskView, contention: Contention): Preemp
     const fits = (): boolean => {
       const kept = held.filter((holding) => !victims.includes(holding));
       const view = viewWith(worker, kept);
-      return worker.freeSlots + victims.length > 0 && bytesToAdd(view, task, 1) <= view.freeBytes;
+      const freeSlots = Math.min(worker.freeSlots + victims.length, worker.slots - kept.length);
+      return freeSlots > 0 && bytesToAdd(view, task, 1) <= view.freeBytes;
     };
     if (fits() && !isReserved(worker.id)) return undefined;
     if (fits() && (hasSlot || isKept(worker.id))) continue;

@@ -87,12 +87,13 @@ export class Preemptor {
   /** Makes room for one of an owner's next tasks, if the owner is entitled to it. Returns whether it did. */
   async #serve(owner: string, weightOf: (owner: string) => number): Promise<boolean> {
     const { scheduler, policy, fleet } = this.#options;
-    if (!scheduler.results.allows(owner)) return false;
+    if (!scheduler.results.hasRoom(owner)) return false;
     const window = this.#options.evicted.open();
     try {
       const rows = await this.#nextTasks(owner);
       const all = { holdings: this.#holdings(), reservations: scheduler.reservations.list(), weightOf };
-      const workers = fleet.workers();
+      // The leases of a busy worker may be all that keeps it from admitting the task.
+      const workers = fleet.workers().map((view) => (view.freeSlots > 0 ? view : { ...view, admits: () => true }));
       let tails: (readonly LeaseRef[])[] = [];
       for (const { row, task } of rows) {
         if (this.#options.replica.state.tasks.has(row.id) || window.has(row.id)) continue;

@@ -16,7 +16,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
-import { ZkraftError } from '../../common/index.ts';
+import { SharedResource, ZkraftError } from '../../common/index.ts';
 import { type ReadyTask, readyFromStart, type ScheduledVersion, type SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -32,7 +32,6 @@ import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from 
 import { ReadyReader } from './ready-reader.ts';
 import { PAGE_ROWS_MAX, scanReady } from './ready-scan.ts';
 import { Reservations } from './reservations.ts';
-import { SharedBudget } from './shared-budget.ts';
 import type { WorkerSpeeds } from './speeds.ts';
 
 export interface SchedulerOptions {
@@ -161,7 +160,7 @@ export class Scheduler {
   /** The tasks that have reserved a worker. A reservation outlasts the turn of the task's owner. */
   readonly reservations = new Reservations();
   /** An upper bound on each owner's public signals. It is counted again only when it is large, which is rare. */
-  readonly results = new SharedBudget(RESULT_BYTES_MAX);
+  results: SharedResource;
   readonly #options: SchedulerOptions;
   /** Digests of circuits that have pending tasks, but are unknown, suspended or too large for every worker. */
   readonly #blocked = new LRUCache<string, true>(BLOCKED_LIMITS);
@@ -187,7 +186,7 @@ export class Scheduler {
   constructor(options: SchedulerOptions) {
     this.#options = options;
     this.#reader = new ReadyReader({ ...options, fair: this.fair });
-    this.#countResults();
+    this.results = this.#countResults();
   }
 
   start(): void {
@@ -299,7 +298,7 @@ export class Scheduler {
     const { replica, fleet, encryptionKey, evicted, outboxMax, ownsDatabase } = this.#options;
     if (!ownsDatabase() || replica.state.outbox.size >= outboxMax || !(await encryptionKey.isUsable())) return 0;
     this.#unusableSlots = Math.max(0, this.#unusableSlots - fleet.refresh());
-    if (this.results.used > RESULT_BYTES_MAX / 4) this.#countResults();
+    if (this.results.used > RESULT_BYTES_MAX / 4) this.results = this.#countResults();
     if (fleet.index.freeSlots === 0) return 0;
     this.counts.pollCycles += 1;
     const excluded = await this.#stillBlocked();
@@ -356,7 +355,7 @@ export class Scheduler {
       if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row.circuitDigest, pass);
       if (!this.#mayContinue()) return;
       // The task may have been cancelled during the lookup.
-      if (!this.reservations.delete(row.id) || !this.results.allows(row.owner)) continue;
+      if (!this.reservations.delete(row.id) || !this.results.hasRoom(row.owner)) continue;
       pass.reserved.set(row.id, workerId);
       this.#mustWait(row, this.fair.activate(row.owner), pass);
     }
@@ -467,7 +466,7 @@ export class Scheduler {
     const { account, head: row } = scan;
     // An owner that was activated after its scan ended waits for the next pass.
     if (row === undefined) return this.fair.setAside(account);
-    if (!this.results.allows(account.owner)) {
+    if (!this.results.hasRoom(account.owner)) {
       this.isThrottled = true;
       scan.head = undefined;
       return this.fair.setAside(account);
@@ -521,17 +520,15 @@ export class Scheduler {
   }
 
   /** Counts the public signals that the replicated state will hold if all leased tasks complete. */
-  #countResults(): void {
+  #countResults(): SharedResource {
     const { replica, catalog } = this.#options;
-    this.results.clear();
+    const results = new SharedResource({ total: RESULT_BYTES_MAX, unit: 'bytes of public signals' });
     for (const task of replica.state.tasks.values()) {
       if (!('owner' in task.spec)) continue;
       const circuit = isLive(task) ? catalog.cached(task.spec.circuitDigest) : undefined;
-      this.results.add(
-        task.spec.owner,
-        circuit === undefined ? (task.publicSignals?.length ?? 0) : resultBytes(circuit),
-      );
+      results.count(task.spec.owner, circuit === undefined ? (task.publicSignals?.length ?? 0) : resultBytes(circuit));
     }
+    return results;
   }
 
   /**
@@ -574,7 +571,7 @@ export class Scheduler {
     const circuit = pass.circuits.get(row.circuitDigest);
     if (circuit === undefined) return false;
     if (this.#isSupported(row) && this.#place(row, circuit, account, pass)) {
-      this.results.add(row.owner, resultBytes(circuit));
+      this.results.count(row.owner, resultBytes(circuit));
       return false;
     }
     if (pass.plan.tasks > 0) this.#lookahead.skipped();

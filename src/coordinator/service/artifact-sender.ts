@@ -3,12 +3,12 @@
  *
  * A worker may download the files of built-in circuits and of circuits for which it holds a lease. The lease is checked
  * only when a download starts. For a file in S3, the worker receives a presigned URL instead of the content. The worker
- * verifies each file's digest. Concurrent downloads are limited in total and per identity.
+ * verifies each file's digest. Concurrent downloads are limited in total, per identity and per owner.
  */
 import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { LRUCache } from 'lru-cache';
-import { toHex, ZkraftError } from '../../common/index.ts';
+import { type Grant, SharedResource, toHex, ZkraftError } from '../../common/index.ts';
 import type { FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
 import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/index.ts';
 import { type CoordinatorState, identityOf, isLive } from '../state/index.ts';
@@ -34,6 +34,7 @@ export class ArtifactSender {
   /** Digests of the files that are needed for proving, by manifest digest. */
   readonly #files = new LRUCache<string, readonly string[]>({ max: MANIFESTS_MAX });
   readonly #perIdentity = new Map<string, number>();
+  readonly #perOwner = new SharedResource({ total: DOWNLOADS_MAX, unit: 'downloads' });
   #running = 0;
 
   constructor(artifacts: ArtifactStore) {
@@ -58,10 +59,15 @@ export class ArtifactSender {
     }
     this.#running += 1;
     this.#perIdentity.set(identity, active + 1);
+    let grant: Grant | undefined;
     try {
-      await this.#authorize(state, workerId, digest);
+      const owner = await this.#authorize(state, workerId, digest);
+      if (owner !== undefined && !this.#perOwner.hasRoom(owner))
+        throw new ZkraftError('overloaded', "too many concurrent downloads for one owner's tasks; retry later");
+      if (owner !== undefined) grant = this.#perOwner.acquire(owner);
       await this.#send(call, digest, offset);
     } finally {
+      grant?.release();
       this.#running -= 1;
       const left = (this.#perIdentity.get(identity) ?? 1) - 1;
       if (left === 0) this.#perIdentity.delete(identity);
@@ -69,13 +75,14 @@ export class ArtifactSender {
     }
   }
 
-  async #authorize(state: CoordinatorState, workerId: string, digest: string): Promise<void> {
+  /** Returns the owner whose task needs the file, or undefined for a built-in circuit that no task needs yet. */
+  async #authorize(state: CoordinatorState, workerId: string, digest: string): Promise<string | undefined> {
     const tasks = [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((id) => state.tasks.get(id) ?? []);
-    for (const version of new Set(tasks.filter(isLive).map(({ spec }) => spec.circuitDigest))) {
-      if (await this.#belongsTo(version, digest)) return;
+    for (const [version, owner] of new Map(tasks.filter(isLive).map(({ spec }) => [spec.circuitDigest, spec.owner]))) {
+      if (await this.#belongsTo(version, digest)) return owner;
     }
     for (const builtIn of await this.#artifacts.circuits.list()) {
-      if (await this.#belongsTo(builtIn.digest, digest)) return;
+      if (await this.#belongsTo(builtIn.digest, digest)) return undefined;
     }
     throw new ZkraftError('forbidden', `worker ${workerId} holds no lease for a circuit that needs file ${digest}`, {
       field: 'digest',
