@@ -36,6 +36,8 @@ const DRIVER_GRACE_MS = 1_000;
  */
 const POOLED_LIFETIME_SECONDS = 1;
 
+const AWAIT_STANDBY = 'SELECT zkraft_await_standby()';
+
 export type Row = QueryResultRow;
 /** Executes a statement. If `name` is given, the statement is prepared once per connection under that name. */
 export type Run = (text: string, values?: readonly unknown[], name?: string) => Promise<Row[]>;
@@ -99,7 +101,19 @@ export class Database {
     return (text, values, name) => this.query(operation, text, values, name);
   }
 
-  /** Runs `work` in a transaction. Commits if `work` resolves, and rolls back if `work` rejects. */
+  /**
+   * Waits until the synchronous standby, if there is one, has everything that this process has read. Call it before
+   * acknowledging a request that changed nothing because an earlier request had the same effect. The earlier commit is
+   * visible but not replicated if its wait for the standby was interrupted, for example by a restart of the primary.
+   */
+  async awaitStandby(): Promise<void> {
+    await this.query('waiting for the synchronous standby', AWAIT_STANDBY);
+  }
+
+  /**
+   * Runs `work` in a transaction. Commits if `work` resolves, and rolls back if `work` rejects. Unless the transaction
+   * is declared read-only, its commit includes `awaitStandby`.
+   */
   async transaction<T>(operation: string, work: (run: Run) => Promise<T>): Promise<T> {
     this.#assertQueue();
     let client: PoolClient;
@@ -114,7 +128,7 @@ export class Database {
       const result = await work(
         async (text, values, name) => (await client.query(queryOf(text, values, name))).rows as Row[],
       );
-      await client.query('COMMIT');
+      await client.query(`${AWAIT_STANDBY}; COMMIT`);
       return result;
     } catch (error) {
       await client.query('ROLLBACK').catch(() => {

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { chmodSync } from 'node:fs';
 import { after, before, describe, type TestContext, test } from 'node:test';
-import { migrate, type Store, withConnection } from '../../src/store/index.ts';
+import { migrate, newApiKey, type Store, withConnection } from '../../src/store/index.ts';
 import { ReplicatedPostgres } from '../support/network/replicated-postgres.ts';
 import { until } from '../support/polling.ts';
 import { execute } from '../support/postgres.ts';
-import { sampleTask } from '../support/store-samples.ts';
+import { sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, openTestStore } from './support.ts';
 
@@ -99,6 +99,41 @@ describe('a primary with a synchronous standby', () => {
       await Promise.race([commitWaits(), rejected]);
       await onPrimary(`SELECT pg_cancel_backend(pid) ${WAITING_FOR_STANDBY}`);
       await rejected;
+    }
+  });
+
+  test('a repeated request is not acknowledged before the standby has the original', async (t) => {
+    const store = await open(t);
+    const by = { actor: 'test', requestId: 'test' };
+    const key = await store.keys.create({ name: 'alice', hash: newApiKey().hash, scopes: ['read'] }, by);
+    const { task } = await store.tasks.insert(sampleTask('to cancel'));
+    const { batch } = await store.batches.insertBatch(sampleBatch('to cancel', [0]));
+    const keyed = sampleTask('keyed', { idempotencyKey: 'repeated' });
+    const requests: Record<string, () => Promise<unknown>> = {
+      task: () => store.tasks.insert(sampleTask('repeated')),
+      'task over quota': () => store.tasks.findSameTask(sampleTask('repeated')),
+      'keyed task': () => store.tasks.insert(keyed),
+      'keyed task over quota': () => store.tasks.findByIdempotencyKey('alice', 'repeated', keyed.contentHash),
+      batch: () => store.batches.insertBatch(sampleBatch('repeated', [0])),
+      'batch over quota': () => store.batches.findSameBatch(sampleBatch('repeated', [0])),
+      cancellation: () => store.tasks.requestCancel('alice', task.id, 'test'),
+      'batch cancellation': () => store.batches.cancelBatch('alice', batch.id, 'test'),
+      revocation: () => store.keys.revoke(key.id, by),
+      "the leader's cursor": () => store.scheduling.claimCluster('cluster'),
+    };
+    for (const [name, request] of Object.entries(requests)) {
+      await request();
+      // The store cannot tell whether the original was replicated, so it must wait in either case.
+      const resume = await postgres.holdReplication();
+      let isAcknowledged = false;
+      const repeated = request().then(() => {
+        isAcknowledged = true;
+      });
+      await until(async () => isAcknowledged || (await onPrimary(`SELECT ${WAITING_FOR_STANDBY}`)).length > 0);
+      const wasAcknowledged = isAcknowledged;
+      resume();
+      assert.equal(wasAcknowledged, false, name);
+      await repeated;
     }
   });
 });

@@ -152,7 +152,9 @@ export class ApiKeyStore {
     );
     if (row) return apiKeyRowOf(row);
     // The key is already revoked. If the first query preceded the revocation, query again to get the revocation time.
-    return only.revokedAt ? only : this.revoke(only.id, by);
+    if (!only.revokedAt) return this.revoke(only.id, by);
+    await this.#database.awaitStandby();
+    return only;
   }
 
   /** Returns the key with this hash, or undefined if the key is unknown, expired or revoked. */

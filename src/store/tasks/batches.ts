@@ -225,6 +225,7 @@ export class BatchStore {
             if (storedId !== id) await rebindKey(claim, storedId, runInTransaction);
             return storedId;
           });
+    if (key === undefined && foundId !== id) await this.#database.awaitStandby();
     const found = await this.findBatch(owner, foundId);
     if (!found) throw new ZkraftError('database_unavailable', 'the batch was deleted concurrently; retry the request');
     return { batch: found, created: foundId === id };
@@ -236,7 +237,9 @@ export class BatchStore {
     if (fresh) return undefined;
     const contentHash = keyedContentHash(await this.#keyring.tasks(), batch);
     const [same] = await this.#database.query('looking for a duplicate batch', FIND_SAME, [owner, contentHash]);
-    return same && same.is_cancelling !== true ? this.findBatch(owner, same.id as string) : undefined;
+    if (!same || same.is_cancelling === true) return undefined;
+    await this.#database.awaitStandby();
+    return this.findBatch(owner, same.id as string);
   }
 
   findBatch(owner: string, id: string): Promise<BatchRow | undefined> {
@@ -342,6 +345,7 @@ export class BatchStore {
     }
     const batch = (await this.#find(owner, id)) ?? before;
     if (requested) return { batch, outcome: 'requested' };
+    await this.#database.awaitStandby();
     return { batch, outcome: batch.cancelRequestedAt === undefined ? 'finished' : 'already_requested' };
   }
 }

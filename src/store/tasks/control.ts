@@ -179,7 +179,9 @@ export class TaskControl {
       const task = taskRowOf(row);
       if (row.requested === true) return { task, outcome: 'requested' };
       if (isTerminal(task.status)) return { task, outcome: 'finished' };
-      if (task.cancelRequestedAt !== undefined) return { task, outcome: 'already_requested' };
+      if (task.cancelRequestedAt === undefined) continue;
+      await this.#database.awaitStandby();
+      return { task, outcome: 'already_requested' };
     }
     throw concurrentChangeError();
   }
@@ -198,11 +200,15 @@ export class TaskControl {
       if (earlier.status !== 'failed' && earlier.status !== 'cancelled') {
         if (earlier.id === id.toLowerCase()) return { task: earlier, outcome: 'rejected' };
         if (earlier.cancelRequestedAt && earlier.status !== 'completed') throw cancellationPending('task');
+        await this.#database.awaitStandby();
         return { task: earlier, outcome: 'duplicate' };
       }
       const [existing] = await this.#database.query(operation, FIND_RESUBMISSION, [earlier.id]);
       if (existing?.is_cancelling === true) throw cancellationPending('task');
-      if (existing) return { task: taskRowOf(existing), outcome: 'duplicate' };
+      if (existing) {
+        await this.#database.awaitStandby();
+        return { task: taskRowOf(existing), outcome: 'duplicate' };
+      }
       const newId = randomUUID();
       const { ciphertext, remainder } = await this.#copyInput(row, newId);
       await requireReady(this.#database.runner(operation), earlier.circuitDigest);

@@ -430,6 +430,9 @@ export class PgSchedulingStore {
     }
     const claimed = await this.#cluster();
     if (claimed?.clusterId !== clusterId) throw foreignCluster(claimed, clusterId);
+    // The leader drops the outcomes up to this cursor from its outbox. The commit that set the cursor may have been
+    // waiting for the standby when its connection was terminated above.
+    await this.#projection.awaitStandby();
     return claimed;
   }
 

@@ -128,7 +128,13 @@ export class TaskStore {
     const { owner, idempotencyKey: key } = task;
     const operation = 'inserting a task';
     if (key === undefined) {
-      return insertOnce(encrypted, () => this.#batcher.insert(encrypted), this.#database.runner(operation));
+      const outcome = await insertOnce(
+        encrypted,
+        () => this.#batcher.insert(encrypted),
+        this.#database.runner(operation),
+      );
+      if (!outcome.created) await this.#database.awaitStandby();
+      return outcome;
     }
     const requestHash = keyedRequestHash(dataKey, owner, task.requestHash ?? task.contentHash);
     const claim: KeyClaim = { owner, key, requestHash, id, column: 'task_id' };
@@ -166,7 +172,9 @@ export class TaskStore {
   async findByIdempotencyKey(owner: string, key: string, hash: Uint8Array): Promise<string | undefined> {
     const requestHash = keyedRequestHash(await this.#keyring.tasks(), owner, hash);
     const run = this.#database.runner('looking up an idempotency key');
-    return findKey({ owner, key, requestHash }, run);
+    const id = await findKey({ owner, key, requestHash }, run);
+    if (id !== undefined) await this.#database.awaitStandby();
+    return id;
   }
 
   /** Returns the existing task that `task` duplicates by content, unless that task is being cancelled. */
@@ -174,7 +182,9 @@ export class TaskStore {
     if (task.fresh) return undefined;
     const contentHash = keyedContentHash(await this.#keyring.tasks(), task);
     const [same] = await this.#database.query('looking for a duplicate task', FIND_SAME, [task.owner, contentHash]);
-    return same && same.is_cancelling !== true ? duplicateOutcome(same).task : undefined;
+    if (!same || same.is_cancelling === true) return undefined;
+    await this.#database.awaitStandby();
+    return duplicateOutcome(same).task;
   }
 
   /** Counts the owner's pending tasks, stopping at `atMost`. */

@@ -33,6 +33,7 @@ DROP TABLE data_keys;
 DROP FUNCTION zkraft_count_storage();
 DROP FUNCTION zkraft_add_storage(text, boolean, bigint);
 DROP FUNCTION zkraft_end_inputs();
+DROP FUNCTION zkraft_await_standby();
 DROP FUNCTION zkraft_complete_chain();
 DROP FUNCTION zkraft_reject_audit_update();
 DROP FUNCTION zkraft_add_events();

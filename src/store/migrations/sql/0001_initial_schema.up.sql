@@ -824,3 +824,13 @@ END $$;
 -- Only an input's size can change.
 CREATE TRIGGER task_inputs_count_updated AFTER UPDATE ON task_inputs REFERENCING OLD TABLE AS removed NEW TABLE AS added
   FOR EACH STATEMENT EXECUTE FUNCTION zkraft_count_storage('task');
+
+-- Makes the current transaction's commit wait until a synchronous standby has all earlier commits. Only a transaction
+-- that writes WAL waits, so one that has written nothing locks a row.
+CREATE FUNCTION zkraft_await_standby() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF current_setting('synchronous_standby_names') <> '' AND pg_current_xact_id_if_assigned() IS NULL
+    AND current_setting('transaction_read_only') = 'off' THEN
+    PERFORM FROM schema_migrations WHERE version = 1 FOR KEY SHARE;
+  END IF;
+END $$;
