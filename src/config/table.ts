@@ -205,7 +205,7 @@ export const SETTINGS = {
   'database.url': setting(
     text(2048),
     '',
-    'PostgreSQL connection string. Overrides database.host, port, database, user, password and ssl_mode.',
+    'PostgreSQL connection string, which may list a primary and its standbys as HOST:PORT,HOST:PORT. Overrides database.host, port, database, user, password and ssl_mode.',
     { secret: true },
   ),
   'database.host': setting(text(1024), 'localhost', 'PostgreSQL host name or Unix socket directory.'),

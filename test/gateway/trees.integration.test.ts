@@ -317,7 +317,7 @@ describe('stored trees', () => {
     assert.equal(await read('/t/leaves'), lines(range(4)));
   });
 
-  test('a change with expected_root applies only to a tree that has this root', async () => {
+  test('a change with expected_root applies only to a tree that has this root [mutant:expected-root-ignored]', async () => {
     await createTree(2);
     const changes = [
       (root: string) => call('POST', `/t/leaves?expected_root=${root}`, '7'),

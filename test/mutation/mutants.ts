@@ -480,6 +480,38 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'cancelled-wait-acknowledged',
+    description: 'A commit succeeds although its wait for the synchronous standby was cancelled.',
+    edits: [
+      {
+        file: 'src/store/connection.ts',
+        find: "if (routine !== 'SyncRepWaitForLSN') return;",
+        replace: "if (routine !== 'none') return;",
+      },
+    ],
+  },
+  {
+    id: 'repeat-not-replicated',
+    description: 'A repeated request is acknowledged without waiting for the synchronous standby.',
+    edits: [{ file: 'src/store/database.ts', find: "'SELECT zkraft_await_standby()'", replace: "'SELECT 1'" }],
+  },
+  {
+    id: 'former-primary-chosen',
+    description: 'A new process uses a former primary that still accepts writes.',
+    edits: [{ file: 'src/store/connection.ts', find: 'b.timeline - a.timeline || ', replace: '' }],
+  },
+  {
+    id: 'expected-root-ignored',
+    description: 'A tree change applies whatever its expected_root is.',
+    edits: [
+      {
+        file: 'src/store/trees/index.ts',
+        find: 'change.expectedRoot !== tree.root',
+        replace: 'change.expectedRoot < 0n',
+      },
+    ],
+  },
+  {
     id: 'cursor-moves-back',
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [

@@ -77,7 +77,7 @@ describe('database failover', () => {
       await network.replicated.holdReplication();
       const lost = await client.appendLeaves('tree', ['2']);
       const lostTask = await submit('5');
-      await client.revokeKey(leaked.key_id);
+      await client.revokeKey(leaked.id);
       assert.equal(await statusWith(network, leaked.key), 401);
       await network.replicated.failOver();
 
@@ -145,7 +145,7 @@ class Load {
         // The client does not retry the creation of a key, which is not idempotent.
         const key = await client.createKey({ name: `owner-${i}` }).catch(() => undefined);
         if (key === undefined) return;
-        await client.revokeKey(key.key_id);
+        await client.revokeKey(key.id);
         load.revokedKeys.push(key.key);
       }),
     ]);

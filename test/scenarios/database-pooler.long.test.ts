@@ -26,13 +26,19 @@ it('behind PgBouncer with its defaults, more clients than server connections all
     );
     await untilLeader(network);
     const client = createClient({ url: network.gatewayUrl, retry: { retriesMax: 0 } });
+    const startMs = performance.now();
+    let submittedMs = 0;
     const run = async (i: number): Promise<string> => {
       const { tree_id } = await client.createTree({ depth: DEPTH });
       for (const leaf of ['1', '2', '3']) await client.appendLeaves(tree_id, [leaf]);
       const { task_id } = await client.submitMerkleTask({ leaves: [`${i + 1}`], leaf_index: 0, depth: DEPTH });
+      submittedMs = performance.now() - startMs;
       return (await client.waitForTask(task_id, { timeoutMs: 180_000 })).status;
     };
     const statuses = await Promise.all(Array.from({ length: CLIENTS }, (_, i) => run(i)));
+    report(
+      `submitted after ${Math.round(submittedMs)} ms, and proved after ${Math.round(performance.now() - startMs)} ms`,
+    );
     assert.deepEqual(new Set(statuses), new Set(['completed']));
     return {};
   });

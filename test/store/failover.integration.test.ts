@@ -1,7 +1,9 @@
 /** The store on a real primary with a standby, through a multi-host URL. */
 import assert from 'node:assert/strict';
 import { chmodSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, before, describe, type TestContext, test } from 'node:test';
+import { dumpDatabase, restoreDatabase } from '../../src/backup/database.ts';
 import { migrate, newApiKey, type Store, withConnection } from '../../src/store/index.ts';
 import { ReplicatedPostgres } from '../support/network/replicated-postgres.ts';
 import { until } from '../support/polling.ts';
@@ -38,7 +40,7 @@ describe('a primary with a synchronous standby', () => {
   const onPrimary = (sql: string) => execute(postgres.connectionString, sql);
   const commitWaits = () => until(async () => (await onPrimary(`SELECT ${WAITING_FOR_STANDBY}`)).length > 0);
 
-  test('queries, notifications and maintenance move to the promoted standby, and the error until then explains each host', async (t) => {
+  test('queries, notifications, migrations, dumps and restores move to the promoted standby, and the error until then explains each host', async (t) => {
     const store = await open(t);
     const notified: string[] = [];
     store.scheduling.onInserted((owners) => notified.push(...(owners ?? [])));
@@ -59,9 +61,18 @@ describe('a primary with a synchronous standby', () => {
     });
     // The first host is now a standby, on which this would fail.
     await migrate(postgres.url, 'up');
+    const file = join(temporaryDirectory('failover-dump'), 'dump');
+    const options = { database: { connectionString: postgres.url }, file, env: process.env };
+    const dump = await dumpDatabase(options);
+    const restored = await restoreDatabase({
+      ...options,
+      pgDumpMajor: Number.parseInt(dump.pgDumpVersion, 10),
+      replace: true,
+    });
+    assert.deepEqual(restored.tasks, dump.tasks);
   });
 
-  test('a frozen primary is abandoned, and is not used again when it resumes and still accepts writes', async (t) => {
+  test('a frozen primary is abandoned, and is not used again when it resumes and still accepts writes [mutant:former-primary-chosen]', async (t) => {
     const store = await open(t);
     await store.ping();
     const frozen = postgres.primary;
@@ -86,7 +97,7 @@ describe('a primary with a synchronous standby', () => {
     await postgres.rebuildStandby();
   });
 
-  test('a commit waits for the standby even if the default is local, and fails if the wait is cancelled', async (t) => {
+  test('a commit waits for the standby even if the default is local, and fails if the wait is cancelled [mutant:cancelled-wait-acknowledged]', async (t) => {
     await onPrimary('ALTER ROLE zkraft SET synchronous_commit = local');
     const store = await open(t);
     await store.tasks.insert(sampleTask('first'));
@@ -102,7 +113,7 @@ describe('a primary with a synchronous standby', () => {
     }
   });
 
-  test('a repeated request is not acknowledged before the standby has the original', async (t) => {
+  test('a repeated request is not acknowledged before the standby has the original [mutant:repeat-not-replicated]', async (t) => {
     const store = await open(t);
     const by = { actor: 'test', requestId: 'test' };
     const key = await store.keys.create({ name: 'alice', hash: newApiKey().hash, scopes: ['read'] }, by);
