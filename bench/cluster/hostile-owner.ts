@@ -33,7 +33,7 @@ export interface AttackTarget {
   readonly files: Readonly<Record<'zkey' | 'wasm', string>>;
   /** Depth of a published Merkle circuit. */
   readonly depth: number;
-  /** Time after which the owner starts to fill its storage quota. Until then, its writes are not rejected for storage. */
+  /** Time after which the owner starts to fill its quotas. A full quota makes its writes cheap to reject. */
   readonly fillAfterMs: number;
 }
 
@@ -172,13 +172,21 @@ export async function attack(target: AttackTarget, outcomes: AttackOutcomes, sto
     await new Promise((resolve) => socket.on('error', () => {}).on('close', resolve));
     count('idle connections', signal.aborted ? 'held' : 'closed');
   });
-  await pause(target.fillAfterMs);
   const unused = range(32_000).fill(0);
   repeat('large cancelled inputs', 2, async (ask) => {
     const inputs = range(6).map(() => ({ ...endless(), unused }));
     const { task_id } = await ask('tasks/prove', { body: { circuit_id, inputs } });
     if (task_id !== undefined) await ask(`tasks/${task_id}/cancel`, { method: 'POST' });
   });
+  await pause(target.fillAfterMs);
+  repeat('filling the queue', 1, (ask) =>
+    ask('tasks/prove', { body: { circuit_id, inputs: range(100).map(endless) } }),
+  );
+  await pause(target.fillAfterMs / 4);
+  // An upload counts with its declared size.
+  repeat('filling the storage', 4, (ask, i) =>
+    ask('uploads', { body: { digest: randomBytes(32).toString('hex'), bytes: 2 ** (25 - 4 * i) } }),
+  );
 
   await Promise.all(running);
   agent.destroy();

@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../src/client/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
+import { DEFAULT_SETTINGS } from '../../src/config/index.ts';
 import { compileCircuit, singlePartySetup } from '../../src/prover/index.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { Child } from '../harness/child.ts';
@@ -25,10 +26,16 @@ const SLOW_SAMPLE = 20_000_000;
 const SETTLE_MS = 10_000;
 const OPERATION_MS_MAX = 60_000;
 const WORKER_MEMORY_MB = 1_024;
-/** A quota that the hostile owner can reach during the run. */
-const STORAGE_BYTES_MAX = 256 * 2 ** 20;
-/** The limits that docs/guides/capacity.md states, in MiB. */
-const DOCUMENTED_MB = { gateway: 1_024, validator: 1_024, coordinator: 1_024, worker: WORKER_MEMORY_MB + 384 };
+/** Quotas that the hostile owner can reach during the run. */
+const QUOTAS = { storage_bytes_max: 256 * 2 ** 20, pending_tasks_max: 2_000 };
+
+/** Returns the memory limits that docs/guides/capacity.md states, in MiB. */
+const documentedMb = (slots: number) => ({
+  gateway: 1_024,
+  validator: DEFAULT_SETTINGS['circuits.validation_memory_bytes_max'] / 2 ** 20,
+  coordinator: 1_024,
+  worker: WORKER_MEMORY_MB + 320 + 64 * slots,
+});
 
 export async function isolation(options: Options<'cluster'>, context: BenchContext): Promise<Findings> {
   const { runs = DEFAULTS.runs, seconds = DEFAULTS.seconds } = options;
@@ -40,14 +47,14 @@ export async function isolation(options: Options<'cluster'>, context: BenchConte
   const settings = {
     gateway: {
       auth: { mode: 'keys' },
-      server: { storage_bytes_max: STORAGE_BYTES_MAX },
+      server: QUOTAS,
       webhooks: { allowed_private_addresses: ['127.0.0.1'] },
     },
     worker: { worker: { memory_mb: WORKER_MEMORY_MB } },
   };
 
   return await withCluster({ workerThreads: slots, depths: [DEPTH], settings }, context, async (cluster) => {
-    using memory = watchMemory(cluster);
+    using memory = watchMemory(cluster, documentedMb(slots));
     const [hostile, { client }] = [await addOwner(cluster, 'hostile'), await addOwner(cluster, 'other')];
     await client.createTree({ name: TREE, depth: 20 }, { signal });
     const operations = Object.entries(operationsOf(client, { zkey, wasm }));
@@ -148,16 +155,16 @@ function operationsOf(
 }
 
 /** Records the peak memory of the services and of the validators, which are the gateway's child processes. */
-function watchMemory({ processes, pidOf }: BenchCluster) {
+function watchMemory({ processes, pidOf }: BenchCluster, limits: ReturnType<typeof documentedMb>) {
   const pids = processes.map(({ name }) => pidOf(name) ?? 0);
   let validatorMb = 0;
   const timer = setInterval(() => {
     for (const pid of childrenOf(pidOf('gateway') ?? -1))
       validatorMb = Math.max(validatorMb, usageOf(pid)?.peakRssMb || 0);
   }, 250);
-  const rowOf = (name: string, kind: keyof typeof DOCUMENTED_MB, peakMb: number | undefined): Row => ({
+  const rowOf = (name: string, kind: keyof typeof limits, peakMb: number | undefined): Row => ({
     name,
-    figures: { peak_rss_mb: peakMb ? significant(peakMb) : undefined, documented_mb: DOCUMENTED_MB[kind] },
+    figures: { peak_rss_mb: peakMb ? significant(peakMb) : undefined, documented_mb: limits[kind] },
   });
   return {
     rows: (): Row[] => [
