@@ -549,8 +549,9 @@ describe('webhooks', () => {
     await db.project(...tasks.map((id) => (index: number) => completed(id, index)));
     await until(() => silent.requests.length >= 2);
     await db.finish('bob');
-    await settled(bob, webhookId);
+    await until(() => receiver.requests.length > 0 || silent.requests.length > 2);
     assert.equal(silent.requests.length, 2);
+    await settled(bob, webhookId);
   });
 
   test('another gateway repeats an attempt that a shutdown interrupted, without waiting for its lease', async (t) => {
