@@ -150,6 +150,16 @@ groups:
           summary: 'The p99 event loop lag of {{ $labels.job }} {{ $labels.instance }} exceeds 500 ms'
           description: The process may be short of CPU time or swapping.
 
+  - name: zkraft-clocks
+    rules:
+      - alert: ZkraftClockSkew
+        expr: abs(coordinator_clock_skew_seconds) > 60 or abs(gateway_clock_skew_seconds) > 60
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the database's by {{ $value | humanizeDuration }}"
+          description: Correct the wrong clock. Beyond 5 minutes, cleanup stops, and workers can neither join nor renew their certificates.
+
   - name: zkraft-certificates
     rules:
       - alert: ZkraftCertificateExpiring

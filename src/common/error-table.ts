@@ -395,6 +395,13 @@ export const ERROR_TABLE = {
     4,
     'This coordinator is not the leader. The error detail identifies the leader, if known.',
   ),
+  clock_skew: row(
+    503,
+    'UNAVAILABLE',
+    true,
+    4,
+    "The clock of a zkraft process differs from the database's clock by more than 5 minutes. Correct the wrong clock, then retry.",
+  ),
   no_leader: row(
     503,
     'UNAVAILABLE',
@@ -496,7 +503,7 @@ export const ERROR_TABLE = {
     'PERMISSION_DENIED',
     false,
     2,
-    "The worker's certificate was revoked or has expired. Join again with a new token from zkraft admin workers invite.",
+    "The worker's certificate was revoked. Join again with a new token from zkraft admin workers invite.",
   ),
   join_token_rejected: row(
     401,

@@ -12,6 +12,7 @@ import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import { RemoteError } from '../common/rpc/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { LogStatus, ReplicatedLog } from '../raft/index.ts';
+import { DatabaseClock } from '../store/index.ts';
 import { CircuitCatalog } from './circuits.ts';
 import { Leader } from './leader.ts';
 import { type CoordinatorMetrics, createMetrics, LEADER_GAUGES } from './metrics.ts';
@@ -101,6 +102,7 @@ class CoordinatorNode implements Coordinator {
   readonly #streams = new TaskStreams();
   readonly #catalog: CircuitCatalog;
   #log: ReplicatedLog<readonly StateEvent[]> | undefined;
+  readonly #clock = new DatabaseClock(() => this.#options.store.time());
   #replica: Replica | undefined;
   #leader: Leader | undefined;
   #leaderContext: LeaderContext | undefined;
@@ -154,7 +156,7 @@ class CoordinatorNode implements Coordinator {
       registry: this.#metrics.registry,
       logger,
     });
-    const replica = new Replica({ log: this.#log, now: Date.now, versions, logger });
+    const replica = new Replica({ log: this.#log, now: () => this.#clock.wallNow(), versions, logger });
     this.#replica = replica;
     replica.subscribe((event) => this.#joining?.onEvent(event));
     // Followers also cache the verification keys of leased tasks, because a follower may become leader during a
@@ -316,7 +318,7 @@ class CoordinatorNode implements Coordinator {
       metrics: this.#metrics,
       logger: this.#logger,
       now,
-      wallNow: Date.now,
+      clock: this.#clock,
       random: Math.random,
     });
     this.#leader = leader;
@@ -414,6 +416,7 @@ class CoordinatorNode implements Coordinator {
         requiresCertificate: grpcTls?.clientCa !== undefined,
         authenticate,
         limits,
+        clock: this.#clock,
         replica: () => this.#replica,
         isServing: () => this.#leaderContext !== undefined && !this.#isClosed,
         logger: this.#logger,

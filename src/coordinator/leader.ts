@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
-import { capacityKey, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
+import { capacityKey, type DatabaseClock, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { CoordinatorMetrics, LeaderGauges } from './metrics.ts';
@@ -60,7 +60,7 @@ export interface LeaderOptions {
   readonly logger: Logger;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
-  readonly wallNow: () => number;
+  readonly clock: DatabaseClock;
   readonly random: () => number;
 }
 
@@ -101,7 +101,8 @@ export class Leader {
   #publishedCapacity: string | undefined;
 
   constructor(options: LeaderOptions) {
-    const { replica, store, streams, catalog, limits, metrics, logger, now, wallNow } = options;
+    const { replica, store, streams, catalog, limits, metrics, logger, now, clock } = options;
+    const wallNow = () => clock.wallNow();
     this.#options = options;
     this.suspender = new CircuitSuspender(catalog, logger);
     this.heartbeats = new HeartbeatTable(limits['coordinator.heartbeat_timeout']);
@@ -201,6 +202,7 @@ export class Leader {
       ownsDatabase,
       logger,
       now,
+      clock,
     });
     this.#admin = new WorkerAdmin({
       replica,
@@ -210,7 +212,7 @@ export class Leader {
       ownsDatabase,
       logger,
       now,
-      wallNow,
+      clock,
     });
     this.#monitor = new LivenessMonitor({
       replica,
@@ -609,6 +611,7 @@ export class Leader {
       coordinator_queue_depth: this.#queueDepth,
       coordinator_queue_seconds: this.#queuedWork.reduce((sum, { tasks, proofMs }) => sum + tasks * proofMs, 0) / 1_000,
       coordinator_workers_wanted: this.workersWanted(),
+      coordinator_clock_skew_seconds: this.#options.clock.skewMs / 1_000,
       coordinator_outbox_size: state.outbox.size,
       coordinator_database_ready: Number(this.#database.isOwned && this.#database.projector.isHealthy),
     };

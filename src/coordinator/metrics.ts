@@ -50,11 +50,11 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_queue_seconds: {
     type: 'gauge',
-    help: 'Estimated time that one slot would need to prove all pending tasks, except those of circuits that are suspended or too large for every worker. Always 0 on a non-leader.',
+    help: 'Estimated time that one slot would need to prove all pending tasks, except those of owners with dedicated workers and of circuits that are suspended or too large for every shared worker. Always 0 on a non-leader.',
   },
   coordinator_workers_wanted: {
     type: 'gauge',
-    help: 'Estimated workers needed to run the assigned tasks and clear coordinator_queue_seconds within one minute. Always 0 on a non-leader.',
+    help: 'Estimated shared workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute. Workers that are limited to owners do not count. Always 0 on a non-leader.',
   },
   coordinator_state_version: {
     type: 'gauge',
@@ -63,6 +63,10 @@ export const COORDINATOR_METRICS = {
   coordinator_database_ready: {
     type: 'gauge',
     help: '1 if this node is the leader, owns the database and can write to it; otherwise 0.',
+  },
+  coordinator_clock_skew_seconds: {
+    type: 'gauge',
+    help: "Time by which the leader's clock is ahead of the database's; negative if it is behind. Beyond 300 s, the leader issues no invitations or certificates. Always 0 on a non-leader.",
   },
   coordinator_outbox_size: {
     type: 'gauge',
@@ -151,6 +155,7 @@ export const LEADER_GAUGES = [
   'coordinator_queue_seconds',
   'coordinator_workers_wanted',
   'coordinator_outbox_size',
+  'coordinator_clock_skew_seconds',
   'coordinator_database_ready',
 ] as const;
 export type LeaderGauges = Readonly<Record<(typeof LEADER_GAUGES)[number], number>>;

@@ -91,7 +91,7 @@ export class Replica {
   async propose(body: CommandBody, options?: ProposalOptions): Promise<Decision> {
     const since = this.#versions.since(body.kind);
     if (since > this.#state.version) throw upgradePendingError(body.kind, since, this.#state.version);
-    const nowMs = Math.max(this.#state.nowMs, Math.floor(this.#now()));
+    const nowMs = Math.max(0, Math.floor(this.#now()));
     const data = encodeCommand(body, nowMs);
     // Validate the entry first, because committing a malformed entry would stop every coordinator.
     if (decodeCommand(data) === undefined) {

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from '../common/index.ts';
-import type { PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
+import type { DatabaseClock, PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { Replica } from './replica.ts';
 import type { Allowances, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
@@ -30,6 +30,7 @@ export interface StatusPublisherOptions {
   readonly logger: Logger;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
+  readonly clock: Pick<DatabaseClock, 'refresh' | 'wallNow'>;
 }
 
 const INTERVAL_MS = 1_000;
@@ -62,7 +63,8 @@ export class StatusPublisher {
   }
 
   start(): void {
-    const { replica, store } = this.#options;
+    const { replica, store, clock } = this.#options;
+    void this.#repeat(0, () => clock.refresh());
     void this.#repeat(0, () => this.publish());
     void this.#repeat(SAMPLE_PAUSE_FACTOR, () => store.sampleQueue(replica.status().clusterId));
   }
@@ -95,7 +97,9 @@ export class StatusPublisher {
     while (!signal.aborted) {
       const startMs = now();
       if (ownsDatabase()) {
-        await step().catch((error: unknown) => logger.debug({ err: error }, 'could not sample the queue; will retry'));
+        await step().catch((error: unknown) =>
+          logger.debug({ err: error }, 'could not sample the queue or the clock; will retry'),
+        );
       }
       const pauseMs = Math.max(INTERVAL_MS, pauseFactor * (now() - startMs));
       await sleep(pauseMs, undefined, { signal, ref: false }).catch(() => {});
@@ -124,7 +128,7 @@ export class StatusPublisher {
     const { replica } = this.#options;
     const peers = await replica.log.peers();
     const { nodeId, term } = replica.status();
-    const ids = knownWorkerIds(replica.state);
+    const ids = knownWorkerIds(replica.state, this.#options.clock.wallNow());
     return {
       leader: nodeId,
       term,
@@ -194,11 +198,12 @@ export class StatusPublisher {
 }
 
 /**
- * Returns, in order, the IDs of the workers that are registered or have joined with a token, and the names that are
- * drained, are quarantined or have sent invalid proofs but have no registered worker.
+ * Returns, in order, the IDs of the workers that are registered or have an unexpired certificate from a join, and the
+ * names that are drained, are quarantined or have sent invalid proofs but have no registered worker.
  */
-export function knownWorkerIds({ workers, identities, standings, joined }: CoordinatorState): string[] {
-  const ids = new Set([...workers.keys(), ...joined.keys()]);
+export function knownWorkerIds({ workers, identities, standings, joined }: CoordinatorState, nowMs: number): string[] {
+  const ids = new Set(workers.keys());
+  for (const [id, { expiresAtMs }] of joined) if (expiresAtMs > nowMs) ids.add(id);
   for (const [name, { drained, quarantined, badProofs }] of standings) {
     if ((drained || quarantined || badProofs > 0) && !identities.has(name)) ids.add(name);
   }

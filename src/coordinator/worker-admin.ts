@@ -13,6 +13,7 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import {
+  type DatabaseClock,
   type InvitationStatus,
   noLeaderError,
   outcomeUnknownError,
@@ -45,7 +46,7 @@ export interface WorkerAdminOptions {
   readonly logger: Logger;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
-  readonly wallNow: () => number;
+  readonly clock: Pick<DatabaseClock, 'wallNow' | 'requireAgreement'>;
 }
 
 /** Interval at which the leader looks for requests, in case a notification was lost. */
@@ -117,7 +118,7 @@ export class WorkerAdmin {
 
   readonly #actions: WorkerActions = {
     list: async ({ after, limit }) =>
-      knownWorkerIds(this.#options.replica.state)
+      knownWorkerIds(this.#options.replica.state, this.#options.clock.wallNow())
         .filter((id) => id > after)
         .slice(0, limit)
         .map((id) => this.#options.status.describeWorker(id)),
@@ -130,7 +131,7 @@ export class WorkerAdmin {
     invite: (args) => this.#invite(args),
     invitations: async () =>
       [...this.#options.replica.state.invitations]
-        .filter(([, { expiresAtMs }]) => expiresAtMs > this.#options.wallNow())
+        .filter(([, { expiresAtMs }]) => expiresAtMs > this.#options.clock.wallNow())
         .map(([secretHash, invitation]) => describeInvitation(secretHash, invitation)),
     uninvite: ({ invitationId: id }) => this.#uninvite(id),
   };
@@ -204,7 +205,7 @@ export class WorkerAdmin {
   }
 
   async #invite(args: WorkerArguments<'invite'>): ReturnType<WorkerActions['invite']> {
-    const { replica, caFingerprint, logger } = this.#options;
+    const { replica, caFingerprint, clock, logger } = this.#options;
     const { secretHash, uses, ttlMs, limits } = args;
     if (caFingerprint === undefined) {
       throw new ZkraftError(
@@ -223,7 +224,8 @@ export class WorkerAdmin {
     }
     const hosts = addresses.map(hostOf);
     const serverNames = [...new Set(advertised.map(hostOf))].filter((name) => !hosts.includes(name));
-    const expiresAtMs = Math.max(replica.state.nowMs, this.#options.wallNow()) + ttlMs;
+    await clock.requireAgreement();
+    const expiresAtMs = clock.wallNow() + ttlMs;
     const events = await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs, limits });
     if (events.length === 0) {
       throw new ZkraftError(

@@ -8,7 +8,7 @@ import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import type { Settings } from '../config/index.ts';
-import { AUDIT_BYTES } from '../store/index.ts';
+import { AUDIT_BYTES, DatabaseClock } from '../store/index.ts';
 import { addAccessControl } from './access.ts';
 import { addKeyRoutes } from './admin/key-routes.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
@@ -158,6 +158,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     options.logger.info({ url }, 'gateway listening');
     validators.start();
     dispatcher?.start();
+    const clock = new DatabaseClock(() => options.health.time());
     void runMaintenance(
       {
         erase_inputs: () => options.tasks.eraseInputs(options['server.task_input_retention']),
@@ -168,13 +169,14 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
         prune_versions: () => options.trees.prune(options.treeLimits),
         release_circuit_files: () => options.artifacts.circuits.releaseFiles(RETIRED_FILES_GRACE_MS),
         prune_registrations: () => options.artifacts.registrations.prune(REGISTRATION_RETENTION_MS),
+        reset_future_times: () => options.health.resetFutureTimes(),
         purge_trees: () => options.trees.purge(),
         ...(notifications && {
           prune_events: () => notifications.events.prune(notificationLimits.eventRetentionMs),
           prune_deliveries: () => notifications.webhooks.prune(notificationLimits.logRetentionMs),
         }),
       },
-      { intervalMs: options.maintenanceIntervalMs, signal: app.closing, logger: options.logger, metrics },
+      { intervalMs: options.maintenanceIntervalMs, clock, signal: app.closing, logger: options.logger, metrics },
     );
     return { port, url, close, [Symbol.asyncDispose]: close };
   } catch (thrown) {

@@ -55,9 +55,14 @@ export function createGatewayMetrics(registry: Registry, resources: Partial<Reso
       labelNames: ['outcome'],
       registers,
     }),
+    clockSkew: new Gauge({
+      name: 'gateway_clock_skew_seconds',
+      help: "Time by which this gateway's clock is ahead of the database's; negative if it is behind. Beyond 300 s, this gateway stops its cleanup.",
+      registers,
+    }),
     maintenanceFailures: new Counter({
       name: 'gateway_maintenance_failures_total',
-      help: 'Failed database cleanup steps, by operation: erase_inputs, prune_registrations, release_circuit_files, prune_versions, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
+      help: 'Failed database cleanup steps, by operation: erase_inputs, prune_registrations, release_circuit_files, prune_versions, reset_future_times, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
       labelNames: ['operation'],
       registers,
     }),

@@ -11,6 +11,7 @@ import type {
   NetworkArtifacts,
   NotificationStore,
   OwnerStore,
+  StoreClock,
   StoreHealth,
   TaskStore,
   TreeQuota,
@@ -25,7 +26,7 @@ import type { AuthenticationOptions } from './authentication.ts';
 export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS> {
   readonly tasks: TaskStore;
   readonly batches: BatchStore;
-  readonly health: StoreHealth;
+  readonly health: StoreHealth & StoreClock;
   readonly monitoring: MonitoringStore;
   readonly keys: ApiKeyStore;
   readonly workerRequests: WorkerRequestStore;

@@ -33,6 +33,7 @@ export {
   statusError,
   type VersionSummary,
 } from './circuits/versions.ts';
+export { CLOCK_SETTLE_MS, DatabaseClock } from './clock.ts';
 export { MAINTENANCE_CONNECTION, withConnection } from './connection.ts';
 export { type DatabaseOptions, type Host, parseDatabaseOptions } from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
@@ -52,6 +53,7 @@ export {
   type NotificationStore,
   openStore,
   type Store,
+  type StoreClock,
   type StoreHealth,
   type StoreOptions,
 } from './store.ts';

@@ -12,6 +12,7 @@ import { WorkerRequestStore } from './admin/worker-requests.ts';
 import { Objects, PgBlobStore, S3Bucket, type S3Options, UploadStore } from './circuits/blobs/index.ts';
 import { RegistrationStore } from './circuits/registrations.ts';
 import { CircuitStore } from './circuits/versions.ts';
+import { databaseTime, resetFutureTimes } from './clock.ts';
 import { Connector } from './connection.ts';
 import type { DatabaseOptions } from './connection-options.ts';
 import { Database, type PoolLimits } from './database.ts';
@@ -92,6 +93,10 @@ export interface Store {
   readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
   /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
   ping(): Promise<void>;
+  /** Returns the database's time, in milliseconds since the Unix epoch. */
+  time(): Promise<number>;
+  /** Brings back some deadlines that a fast database clock put far in the future. Returns whether more may remain. */
+  resetFutureTimes(): Promise<boolean>;
   /**
    * Rejects with `encryption_key_missing` or `encryption_key_wrong` if the database uses a master key that this process
    * does not have. A successful result is cached for up to 2 s.
@@ -102,6 +107,7 @@ export interface Store {
 }
 
 export type StoreHealth = Pick<Store, 'ping' | 'checkEncryptionKey'>;
+export type StoreClock = Pick<Store, 'time' | 'resetFutureTimes'>;
 
 const CONNECT_RETRY_MS = 250;
 
@@ -184,6 +190,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     checkEncryptionKey: () => keyring.check(),
     encryption: keyring,
     ping: () => database.ping(),
+    time: () => databaseTime(database.runner("reading the database's clock")),
+    resetFutureTimes: () => resetFutureTimes(database.runner('resetting times in the future')),
     artifacts: { blobs, circuits, registrations: new RegistrationStore(database, keyring) },
     trees: new TreeStore(database, treeWriter, keyring),
     keys: new ApiKeyStore(database),

@@ -107,14 +107,10 @@ export class JoinedIdentity {
         options.logger.info({ worker_id: stored.workerId }, 'joined the cluster');
       }
       await rm(join(dir, PENDING_KEY_FILE), { force: true });
-      if (stored === undefined || Date.parse(new X509Certificate(stored.certificate).validTo) < Date.now()) {
-        throw new ZkraftError(
-          'config_invalid',
-          `the certificate in ${file} has expired; join again with a new token from zkraft admin workers invite`,
-          { field: 'worker.token' },
-        );
-      }
-      return new JoinedIdentity(options, lock, stored);
+      // The coordinator judges whether the certificate has expired, because this host's clock may be wrong.
+      if (stored !== undefined) return new JoinedIdentity(options, lock, stored);
+      lock.release();
+      return undefined;
     } catch (error) {
       lock.release();
       throw error;
@@ -173,10 +169,12 @@ export class JoinedIdentity {
     const { logger } = this.#options;
     const { signal } = this.#stop;
     for (let failures = 0; !signal.aborted; ) {
+      let isRenewed = false;
       try {
         if (failures > 0 || this.#stored.renewAtMs <= Date.now()) {
           await this.renew();
           failures = 0;
+          isRenewed = true;
           logger.info('renewed the worker certificate');
           onRenewed(this.#stored.certificate);
         }
@@ -185,7 +183,9 @@ export class JoinedIdentity {
         const { code, message } = ZkraftError.from(thrown);
         if (!signal.aborted) logger.warn({ code }, `could not renew the worker certificate: ${message}`);
       }
-      const dueMs = Math.min(CLOCK_CHECK_MS, this.#stored.renewAtMs - Date.now());
+      const leftMs = this.#stored.renewAtMs - Date.now();
+      // If a new certificate is already due, this host's clock is ahead, and renewing again at once would not help.
+      const dueMs = isRenewed && leftMs < 0 ? CLOCK_CHECK_MS : Math.min(CLOCK_CHECK_MS, leftMs);
       const waitMs = failures > 0 ? backoffMs(failures, RENEWAL_BACKOFF, Math.random()) : dueMs;
       await sleep(Math.max(RENEWAL_BACKOFF.initialMs, waitMs), undefined, { signal }).catch(() => {});
     }
@@ -337,7 +337,11 @@ function request(
 const storedFields = ({ workerId, pem, renewAfterMs }: WorkerCertificate) => ({
   workerId,
   certificate: pem,
-  renewAtMs: Date.now() + Number(renewAfterMs),
+  // The second time does not depend on this host's clock, which may be ahead now and correct later.
+  renewAtMs: Math.min(
+    Date.now() + Number(renewAfterMs),
+    Date.parse(new X509Certificate(pem).validTo) - Number(renewAfterMs),
+  ),
 });
 
 async function pendingKey(file: string): Promise<string> {

@@ -96,6 +96,7 @@ export class FakeStore implements SchedulingStore {
   /** When set, `checkEncryptionKey` and `inputs` fail with this code. */
   keyError: 'encryption_key_missing' | 'encryption_key_wrong' | undefined;
   inputReads = 0;
+  clockAheadMs = 0;
   /** When true, `project` fails as if the database's disk were full. */
   readOnly = false;
   /** When true, the next `project` call commits its changes and then throws, as if its response had been lost. */
@@ -355,6 +356,12 @@ export class FakeStore implements SchedulingStore {
       counts.set(circuitDigest, { tasks: tasks + 1, dedicated: dedicated + Number(this.dedicated.has(owner)) });
     }
     return counts;
+  }
+
+  /** The database's clock, which a test that shifts `Date.now` does not affect. */
+  async time(): Promise<number> {
+    await this.#roundTrip();
+    return performance.timeOrigin + performance.now() + this.clockAheadMs;
   }
 
   async ping(): Promise<void> {

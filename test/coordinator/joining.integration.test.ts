@@ -19,6 +19,7 @@ import {
   fromServiceError,
   JoinServiceClient,
   JoinServiceService,
+  type Lease,
   WORKER_KEY_HEADER,
 } from '../../src/common/rpc/index.ts';
 import { type CertificatePair, createCa, issueCertificate, keyFingerprint } from '../../src/common/x509/index.ts';
@@ -57,9 +58,15 @@ const admin: typeof cluster.store.workerRequests.send = (action, args) =>
 const listWorkers = () => admin('list', { after: '', limit: 1_000 });
 
 /** Creates an invitation and its token, as a gateway does. */
-async function invite({ uses = 1, ttlMs = HOUR_MS, addresses = [] as string[] } = {}) {
+async function invite({ uses = 1, ttlMs = HOUR_MS, addresses = [] as string[], limits = {} } = {}) {
   const secret = randomBytes(32).toString('base64url');
-  const { invitation, ...endpoints } = await admin('invite', { secretHash: sha256Hex(secret), uses, ttlMs, addresses });
+  const { invitation, ...endpoints } = await admin('invite', {
+    secretHash: sha256Hex(secret),
+    uses,
+    ttlMs,
+    addresses,
+    limits,
+  });
   const token = encodeJoinToken({ secret, ...endpoints });
   return { token, id: invitation.id, expiresAtMs: Date.parse(invitation.expires_at) };
 }
@@ -81,7 +88,7 @@ const registerAs = (id: string, credentials: ChannelCredentials | undefined, tok
   whenServing(async () => {
     const worker = new FakeWorker((await cluster.leader()).coordinator.grpcPort, id, token, undefined, credentials);
     cluster.workers.push(worker);
-    return await worker.join(1);
+    return await worker.join(1, undefined, undefined, ['merkle', 'circuit']);
   });
 
 const bearer = (secret: string): Metadata => Metadata.fromHttp2Headers({ authorization: `Bearer ${secret}` });
@@ -390,6 +397,133 @@ it('a port with a worker CA listens on every local address of its host name', as
     await once(socket, 'connect');
     socket.destroy();
   }
+});
+
+describe('limited invitations and dedicated workers', () => {
+  const rowsOf = (owner: string) => [...cluster.store.rows.values()].filter((row) => row.owner === owner);
+  const ownersSeenBy = ({ assignments }: FakeWorker) => [
+    ...new Set(assignments.flatMap(({ items }) => items.map(({ taskId }) => cluster.store.row(taskId).owner))),
+  ];
+  const prove = (worker: FakeWorker, lease: Lease) => worker.complete(lease, proofs.proof, proofs.signals);
+  /** Only the tasks of registered circuits can have input faults. */
+  const submitCircuitTask = (owner: string) =>
+    cluster.submit({ owner, payload: { kind: 'circuit', bound: '0', digest: sha256Hex('') } });
+  const registerShared = (id: string) => registerAs(id, ssl(operator), WORKER_TOKEN);
+  const registerJoined = (identity: JoinedIdentity) => registerAs(identity.workerId, identity.access().credentials);
+  /** Drains the workers of earlier tests, which would otherwise be eligible until their heartbeats time out. */
+  async function drainAll(): Promise<void> {
+    for (const { worker_id: workerId, session_id: session, drained } of await listWorkers())
+      if (session !== null && !drained) await admin('drain', { workerId });
+  }
+
+  it('retries and fault confirmations of a dedicated owner stay on its workers, also after a renewal and an election [mutant:invitation-limits-ignored]', async () => {
+    await drainAll();
+    const { token, id } = await invite({ uses: 2, limits: { owners: ['team'], slots: 1 } });
+    const [first, second] = [await open(token), await open(token)];
+    await admin('uninvite', { invitationId: id });
+    await first.renew();
+    await cluster.handOver(await cluster.leader());
+    const listed = (await listWorkers()).find(({ worker_id: workerId }) => workerId === first.workerId);
+    assert.deepEqual([listed?.owners, listed?.slots_max], [['team'], 1]);
+
+    cluster.store.dedicated.add('team');
+    const shared = await registerShared('operator-shared');
+    const retried = submitCircuitTask('team');
+    // The task has no worker yet, and does not hold up a later task of the same circuit.
+    cluster.submit({ owner: 'other' });
+    const sharedLease = (await shared.assignment()).lease;
+    const a = await registerJoined(first);
+    cluster.submit({ owner: 'other' });
+    await a.fail((await a.assignment(0)).lease, 'overloaded');
+    const { lease } = await a.assignment(1);
+    assert.equal(lease.taskId, retried.id);
+    await prove(shared, sharedLease);
+    await prove(shared, (await shared.assignment(1)).lease);
+    assert.deepEqual(await a.fail(lease, 'invalid_input'), { willRetry: false }, 'no other worker may confirm');
+
+    submitCircuitTask('team');
+    const claimed = (await a.assignment(2)).lease;
+    const b = await registerJoined(second);
+    await b.heartbeat();
+    assert.deepEqual(await a.fail(claimed, 'invalid_input'), { willRetry: true });
+    assert.deepEqual(await b.fail((await b.assignment()).lease, 'invalid_input'), { willRetry: false });
+    await eventually(() => rowsOf('team').every(({ status }) => status === 'failed'));
+    assert.deepEqual([a, b, shared].map(ownersSeenBy), [['team'], ['team'], ['other']]);
+  });
+
+  it('a task that was leased just before its owner was given dedicated workers is not sent [mutant:dedicated-input-sent]', async (t) => {
+    await drainAll();
+    const shared = await registerShared('operator-late');
+    const { store } = cluster;
+    const inputs = store.inputs.bind(store);
+    t.mock.method(store, 'inputs', (...args: Parameters<typeof inputs>) => {
+      store.dedicated.add('late');
+      return inputs(...args);
+    });
+    const row = cluster.submit({ owner: 'late' });
+    await eventually(() => shared.assignments.length > 0 || row.errorCode !== null);
+    assert.deepEqual(shared.assignments, []);
+    const own = await registerJoined(await open((await invite({ limits: { owners: ['late'] } })).token));
+    await prove(own, (await own.assignment()).lease);
+    assert.deepEqual([own, shared].map(ownersSeenBy), [['late'], []]);
+  });
+});
+
+describe('wrong clocks', () => {
+  const JUMP_MS = 100 * 24 * HOUR_MS;
+
+  for (const [title, jumpMs] of [
+    ['forward', JUMP_MS],
+    ['backward', -JUMP_MS],
+  ] as const) {
+    it(`during a ${title} jump, the leader issues nothing, keeps its workers and dates results by the database's clock`, async (t) => {
+      const identity = await open((await invite({ limits: { owners: [title] } })).token);
+      const worker = await registerAs(identity.workerId, identity.access().credentials);
+      const { token, id } = await invite();
+      const row = cluster.submit({ owner: title });
+      const { lease } = await worker.assignment();
+      const { now } = Date;
+      const clock = t.mock.method(Date, 'now', () => now() + jumpMs);
+      await assert.rejects(invite(), { code: 'clock_skew' });
+      await assert.rejects(rawJoin(token), { code: 'clock_skew', retryable: true });
+      await assert.rejects(identity.renew(), { code: 'coordinator_unavailable', message: /database's clock/ });
+      await worker.complete(lease, proofs.proof, proofs.signals);
+      clock.mock.restore();
+      await eventually(() => row.status === 'completed');
+      assert.ok(Math.abs((row.startedAtMs ?? 0) - Date.now()) < HOUR_MS);
+      assert.ok(Math.abs((cluster.store.eventsOf(row.id).at(-1)?.atMs ?? 0) - Date.now()) < HOUR_MS);
+      assert.equal(await usesLeft(id), 1);
+      await identity.renew();
+    });
+  }
+
+  it("a jump of the leader's and the database's clocks together neither removes a worker nor prolongs later invitations [mutant:replicated-time-never-decreases]", async (t) => {
+    const identity = await open((await invite()).token);
+    const { now } = Date;
+    // The worker's certificate expires after `LIFETIME_MS`, and the CA later.
+    cluster.store.clockAheadMs = 2 * LIFETIME_MS;
+    const clock = t.mock.method(Date, 'now', () => now() + cluster.store.clockAheadMs);
+    const postdated = await open((await invite()).token);
+    await assert.rejects(registerAs(identity.workerId, identity.access().credentials), { code: 'unauthenticated' });
+    cluster.store.clockAheadMs = 0;
+    clock.mock.restore();
+    const { token, expiresAtMs } = await invite();
+    assert.ok(expiresAtMs <= Date.now() + HOUR_MS);
+    await open(token);
+    for (const joined of [identity, postdated])
+      (await registerAs(joined.workerId, joined.access().credentials)).disconnect();
+  });
+
+  it('a certificate that a worker receives while its clock is ahead is still renewed before it expires', async (t) => {
+    const dir = newDir();
+    const identity = await open((await invite()).token, dir);
+    const { now } = Date;
+    // The coordinators run in this process, so shift the clock only for the worker's code.
+    t.mock.method(Date, 'now', () => now() + (new Error().stack?.includes('storedFields') ? JUMP_MS : 0));
+    await identity.renew();
+    const { renewAtMs } = JSON.parse(readFileSync(join(dir, 'identity.json'), 'utf8'));
+    assert.ok(renewAtMs > now() + LIFETIME_MS / 2 && renewAtMs < now() + LIFETIME_MS);
+  });
 });
 
 describe('renewal and revocation', () => {

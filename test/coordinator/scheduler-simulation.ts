@@ -12,7 +12,13 @@ import {
   Scheduler,
   WorkerSpeeds,
 } from '../../src/coordinator/scheduler/index.ts';
-import { apply, type CommandBody, createState, type LeaseRef } from '../../src/coordinator/state/index.ts';
+import {
+  apply,
+  type CommandBody,
+  createState,
+  type LeaseRef,
+  type WorkerLimits,
+} from '../../src/coordinator/state/index.ts';
 import type { ReadyKey, ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
 
 export interface SimulatedOwner {
@@ -24,6 +30,7 @@ export interface SimulatedOwner {
   readonly claimedMs: number;
   /** Memory for one proof. By default, each worker offers `WORKER_BYTES`. */
   readonly proofBytes: number;
+  readonly isDedicated?: boolean;
 }
 
 export interface SimulatedWorkers {
@@ -32,6 +39,8 @@ export interface SimulatedWorkers {
   readonly chunkMax: number;
   /** The memory of the first workers. */
   readonly memoryBytes?: readonly number[];
+  /** Returns the limits of the invitation with which a worker joined, if it did. */
+  readonly limits?: (worker: number) => WorkerLimits | undefined;
 }
 
 interface Queue extends SimulatedOwner {
@@ -59,6 +68,7 @@ export class Simulation {
   queries = 0;
   readonly #state = createState();
   readonly #queues = new Map<string, Queue>();
+  readonly #workersOf = new Map<string, Set<string>>();
   readonly #running = new Heap<Running>((a, b) => a.startedMs < b.startedMs);
   readonly #speeds = new WorkerSpeeds();
   readonly #fleet: Fleet;
@@ -82,6 +92,9 @@ export class Simulation {
       const offer = { slots, chunkMax, memoryBytes, backends: ['wasm'], taskKinds: [PAYLOAD.kind] };
       const cachedCircuits = [0, 1, 2].flatMap((n) => owners[(i + n) % owners.length]?.name ?? []);
       const worker = { ...offer, id: `worker-${i}`, softwareVersion: VERSION, cachedCircuits, host: '', keyHash: '' };
+      const limits = workers.limits?.(i);
+      if (limits)
+        this.#state.joined.set(worker.id, { keyFingerprint: '', secretHash: worker.id, expiresAtMs: 0, limits });
       this.#apply({
         kind: 'worker_added',
         worker: { ...worker, identity: worker.id, invitation: 'token:shared' },
@@ -136,6 +149,11 @@ export class Simulation {
     return { leased, provingMs };
   }
 
+  /** Returns, in order, the IDs of the workers that have received an owner's tasks. */
+  workersOf(owner: string): string[] {
+    return [...(this.#workersOf.get(owner) ?? [])].sort();
+  }
+
   submit(owner: string, tasks: number): void {
     this.#queueOf(owner).submitted += tasks;
     this.#scheduler.inserted(owner);
@@ -181,6 +199,7 @@ export class Simulation {
     return Array.from({ length: Math.max(0, Math.min(limit, queue.submitted - first)) }, (_, i) => ({
       id: `${owner}/${first + i}`,
       owner,
+      isDedicated: queue.isDedicated === true,
       circuitId: owner,
       circuitDigest: owner,
       payload: PAYLOAD,
@@ -198,6 +217,7 @@ export class Simulation {
     const leases = events.flatMap((event) => (event.kind === 'assigned' ? [event.lease] : []));
     if (command.kind !== 'chunk_assigned' || leases[0] === undefined) throw new Error('an assignment was rejected');
     const queue = this.#queueOf(command.circuitDigest);
+    this.#workersOf.set(queue.name, (this.#workersOf.get(queue.name) ?? new Set<string>()).add(command.workerId));
     queue.leased += leases.length;
     this.#speeds.leased(leases[0], this.nowMs);
     const endsMs = this.nowMs + leases.length * queue.proofMs;

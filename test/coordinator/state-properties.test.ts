@@ -118,19 +118,6 @@ test('a terminal task never changes or completes again while it is in the state'
   );
 });
 
-test('replicated time never decreases', () => {
-  fc.assert(
-    fc.property(steps, (list) => {
-      let before = 0;
-      play(list, (state) => {
-        assert.ok(state.nowMs >= before);
-        before = state.nowMs;
-      });
-    }),
-    RUNS,
-  );
-});
-
 test("a stale or rejected command changes only the state's time and index", () => {
   fc.assert(
     fc.property(steps, (list) => {

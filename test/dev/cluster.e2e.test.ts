@@ -8,6 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import { createClient, type Task } from '../../src/client/index.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { ClusterUnderTest } from '../support/network/cluster-up.ts';
+import { until } from '../support/polling.ts';
 import { killPostgres } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 
@@ -79,7 +80,7 @@ describe('zkraft cluster', () => {
     assert.equal((await waitForTask(taskId)).status, 'completed');
   });
 
-  it('a worker joins with the token from zkraft admin workers invite, and exits when it is revoked', async () => {
+  it('a worker joins with the token from zkraft admin workers invite, proves the task that waited for a dedicated worker, and exits when it is revoked', async () => {
     await cluster.healthy();
     const workers = async (...args: string[]) => {
       // Retry during an election. An earlier attempt at revocation may then have succeeded.
@@ -90,7 +91,22 @@ describe('zkraft cluster', () => {
       }
     };
     const tokenFile = join(cluster.dir, 'join-token');
-    const { invitation } = (await workers('invite', '--out', tokenFile)) as { invitation: Record<string, string> };
+    const client = createClient({ url: cluster.gatewayUrl });
+    const { owner } = await client.usage();
+    const setOwner = async (flag: string) =>
+      assert.equal((await zkraft(['admin', 'owners', 'set', owner, flag, '--dir', cluster.dir])).code, 0);
+    await setOwner('--dedicated-workers');
+    const { task_id: taskId } = await submit(6);
+    await until(async () => /dedicated workers/.test((await client.getTask(taskId)).waiting_reason ?? ''));
+    const { invitation } = (await workers(
+      'invite',
+      '--out',
+      tokenFile,
+      '--owners',
+      `${owner},other`,
+      '--slots',
+      '3',
+    )) as { invitation: Record<string, string> };
     const minutesLeft = (Date.parse(invitation.expires_at ?? '') - Date.now()) / 60_000;
     assert.ok(minutesLeft > 30 && minutesLeft <= 60);
     assert.deepEqual([invitation.uses_left, statSync(tokenFile).mode & 0o777], [1, 0o600]);
@@ -113,11 +129,16 @@ describe('zkraft cluster', () => {
       );
       writeFileSync(join(cluster.dir, 'certs/worker/joined.key'), key);
       writeFileSync(join(cluster.dir, 'certs/worker/joined.crt'), certificate);
+      const task = await waitForTask(taskId);
+      assert.deepEqual([task.status, task.worker_id], ['completed', workerId]);
+      const { owners, slots_max: slotsMax } = await client.getWorker(workerId);
+      assert.deepEqual([owners, slotsMax], [[owner, 'other'], 3]);
       await workers('revoke', workerId);
       assert.equal((await exited)[0], 2, log);
       assert.match(log, /"level":"fatal".*"code":"worker_revoked"/);
     } finally {
       worker.kill('SIGKILL');
+      await setOwner('--no-dedicated-workers');
     }
   });
 

@@ -90,7 +90,14 @@ describe('malformed requests', () => {
 describe('a stalled database or client', { concurrency: true }, () => {
   test('/health returns 503 if the database never responds', () =>
     withGateway(
-      { health: { ping: () => new Promise(() => {}), checkEncryptionKey: async () => {} } },
+      {
+        health: {
+          time: async () => Date.now(),
+          resetFutureTimes: async () => false,
+          ping: () => new Promise(() => {}),
+          checkEncryptionKey: async () => {},
+        },
+      },
       async ({ gateway }) => {
         assert.equal((await get(gateway.url, '/health')).status, 503);
       },

@@ -254,6 +254,23 @@ describe('the event stream', () => {
     assert.deepEqual(await db.sql('SELECT seq::int FROM events ORDER BY seq'), [{ seq: 3 }, { seq: 4 }]);
   });
 
+  test("a delivery and an input that were dated while the database's clock was ahead do not wait for that date", async (t) => {
+    const db = await setUp(t);
+    const { alice } = await db.gateway({ retryDelayMs: HOUR_MS });
+    const receiver = await db.receiver((response, _request, index) =>
+      response.writeHead(index === 0 ? 500 : 200).end(),
+    );
+    const { webhook_id: webhookId } = await alice.createWebhook({ url: receiver.url });
+    const taskId = await db.submit();
+    await db.project((index) => failed(taskId, index));
+    await until(async () => (await db.sql('SELECT FROM webhook_deliveries WHERE attempt_count = 1')).length > 0);
+    await db.sql(`UPDATE webhook_deliveries SET next_attempt_at = now() + interval '100 days'`);
+    await db.sql(`UPDATE task_inputs SET ended_at = now() + interval '100 days'`);
+    while (await db.store.resetFutureTimes());
+    assert.equal((await settled(alice, webhookId))[0]?.status, 'succeeded');
+    assert.equal((await db.sql('SELECT FROM task_inputs WHERE ended_at <= now()')).length, 1);
+  });
+
   test('an open stream ends when its API key is revoked', async (t) => {
     const db = await setUp(t);
     const { url } = await db.gateway();

@@ -147,3 +147,28 @@ test('only an administrator changes settings, omitted settings are kept, and the
   const { owners, weights } = await store.scheduling.readyOwners();
   assert.deepEqual([owners.filter((name) => name >= 'erin'), [...weights]], [['erin'], [['erin', 3]]]);
 });
+
+test('only the access scope changes dedicated_workers, which applies at once to reading tasks and inputs', async () => {
+  const [team, access] = [await addOwner('team'), await addOwner('keeper', ['access'])];
+  const { task_id: taskId } = await team.submitMerkleTask({ leaves: LEAVES, leaf_index: 0 });
+  await submit(team, 2);
+  for (const [client, changes] of [
+    [team, { dedicated_workers: true }],
+    [admin, { dedicated_workers: true }],
+    [admin, { dedicated_workers: false, weight: 2 }],
+    [access, { dedicated_workers: true, weight: 2 }],
+    [access, {}],
+  ] as const) {
+    await assert.rejects(client.updateOwner('team', changes), { code: 'forbidden' });
+  }
+  const { scheduling } = store;
+  const isDedicated = async () => (await scheduling.readyTasks(readyFromStart('team'), 1))[0]?.isDedicated === true;
+  assert.deepEqual([await isDedicated(), (await scheduling.inputs([taskId], { isShared: true })).size], [false, 1]);
+
+  await access.updateOwner('team', { dedicated_workers: true });
+  await admin.updateOwner('team', { weight: 2 });
+  assert.deepEqual([await isDedicated(), (await team.usage()).dedicated_workers], [true, true]);
+  await assert.rejects(scheduling.inputs([taskId], { isShared: true }), { code: 'forbidden' });
+  assert.equal((await scheduling.inputs([taskId])).size, 1);
+  assert.equal([...(await scheduling.countPendingByCircuit()).values()][0]?.dedicated, 3);
+});

@@ -13,6 +13,47 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/coordinator/state/joining.ts', find: 'invitation.usesLeft -= 1;', replace: '' }],
   },
   {
+    id: 'dedicated-task-on-shared-worker',
+    description: 'A shared worker counts as eligible for the tasks of an owner with dedicated workers.',
+    edits: [{ file: 'src/coordinator/state/model.ts', find: '?? !isDedicated', replace: '?? true' }],
+  },
+  {
+    id: 'dedicated-input-sent',
+    description: 'An input is read for a shared worker after its owner was given dedicated workers.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/deliveries.ts',
+        find: '?.owners === undefined;',
+        replace: '?.owners === null;',
+      },
+    ],
+  },
+  {
+    id: 'invitation-limits-ignored',
+    description: 'A worker is registered without the limits of its invitation.',
+    edits: [
+      { file: 'src/coordinator/state/apply.ts', find: 'limitWorker(state, command.worker)', replace: 'command.worker' },
+    ],
+  },
+  {
+    id: 'cleanup-trusts-clock',
+    description: 'Gateways delete old rows while a clock is wrong.',
+    edits: [
+      { file: 'src/gateway/maintenance.ts', find: 'await clock.requireSettled();', replace: 'await clock.refresh();' },
+    ],
+  },
+  {
+    id: 'replicated-time-never-decreases',
+    description: 'The replicated state keeps the time of a leader whose clock was ahead.',
+    edits: [
+      {
+        file: 'src/coordinator/state/apply.ts',
+        find: 'state.nowMs = command.nowMs;',
+        replace: 'state.nowMs = Math.max(state.nowMs, command.nowMs);',
+      },
+    ],
+  },
+  {
     id: 'anonymous-peer-admitted',
     description: 'A port with a worker CA serves callers that have no client certificate.',
     edits: [

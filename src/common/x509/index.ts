@@ -71,7 +71,8 @@ export async function issueCertificate(
 
 /**
  * Issues a PEM certificate for an existing P-256 key. The certificate is valid only for TLS clients, lists no hosts,
- * and expires at `notAfter` or with the CA. Rejects with `config_invalid` for an unusable CA.
+ * and expires at `notAfter` or with the CA. It is valid from the start of the CA's validity, so that a fast clock cannot
+ * postdate it. Rejects with `config_invalid` for an unusable CA.
  */
 export async function issueClientCertificate(
   ca: CertificatePair,
@@ -83,7 +84,10 @@ export async function issueClientCertificate(
   const spki = key.export({ type: 'spki', format: 'der' });
   const publicKey = await webcrypto.subtle.importKey('spki', spki, ALGORITHM, true, ['verify']);
   const subject = { name, publicKey, altNames: [], usages: ['clientAuth'] } as const;
-  const dates = { notBefore: wholeSeconds(now.getTime() - CLOCK_SKEW_MS), notAfter: wholeSeconds(notAfter.getTime()) };
+  const dates = {
+    notBefore: new Date(new X509Certificate(ca.cert).validFrom),
+    notAfter: wholeSeconds(notAfter.getTime()),
+  };
   const der = await signCertificate(ca, await importCaKey(ca, now), subject, dates);
   return new X509Certificate(new Uint8Array(der)).toString();
 }

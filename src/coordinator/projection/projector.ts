@@ -242,40 +242,26 @@ export class Projector {
   #collect(): { rows: TaskProjection[]; history: TaskEvent[]; upto: number } {
     const { state } = this.#options.replica;
     const rows: TaskProjection[] = [];
-    const nowMs = Date.now();
-    const aheadMs = Math.max(0, state.nowMs - nowMs);
     let upto = 0;
     let bytes = 0;
     for (const [id, index] of state.outbox) {
       if ((rows.length >= BATCH_ROWS || bytes >= BATCH_BYTES) && index > upto) break;
       const task = state.tasks.get(id);
       if (task !== undefined)
-        rows.push({ ...rowOf(task, index, nowMs, aheadMs), provingMs: task.provingMs ?? this.#chargedMs.get(id) });
+        rows.push({ ...rowOf(task, index), provingMs: task.provingMs ?? this.#chargedMs.get(id) });
       bytes += task?.publicSignals?.length ?? 0;
       upto = index;
     }
     const firstLater = state.history.findIndex((record) => record.index > upto);
-    const history = (firstLater === -1 ? state.history : state.history.slice(0, firstLater)).map((record) =>
-      eventOf(record, nowMs),
-    );
+    const history = (firstLater === -1 ? state.history : state.history.slice(0, firstLater)).map(eventOf);
     return { rows, history, upto };
   }
 }
 
 const bytesOf = (text: string | null): Uint8Array | null => (text === null ? null : Buffer.from(text, 'base64'));
 
-/**
- * Converts a task to its database row.
- *
- * - `fenceIndex`: index of the log entry that last changed the task.
- * - `nowMs`: this node's wall-clock time.
- * - `aheadMs`: amount by which the time in the replicated state is ahead of `nowMs`.
- *
- * The replicated time never decreases, so a previous leader with a fast clock can leave that time ahead of `nowMs`.
- * This function corrects the row's timestamps for the difference; otherwise retries would be delayed and results would
- * be dated in the future.
- */
-function rowOf(task: Task, fenceIndex: number, nowMs: number, aheadMs: number): TaskProjection {
+/** Converts a task to its database row. `fenceIndex` is the index of the log entry that last changed the task. */
+function rowOf(task: Task, fenceIndex: number): TaskProjection {
   return {
     taskId: task.spec.id,
     fenceIndex,
@@ -283,9 +269,9 @@ function rowOf(task: Task, fenceIndex: number, nowMs: number, aheadMs: number): 
     attempt: task.attempt,
     workerId: task.workerId,
     leaseEpoch: task.phase === 'assigned' || task.phase === 'in_progress' ? task.epoch : null,
-    notBeforeMs: task.notBeforeMs === null ? null : task.notBeforeMs - aheadMs,
-    startedAtMs: task.startedAtMs === null ? null : Math.min(task.startedAtMs, nowMs),
-    completedAtMs: task.completedAtMs === null ? null : Math.min(task.completedAtMs, nowMs),
+    notBeforeMs: task.notBeforeMs,
+    startedAtMs: task.startedAtMs,
+    completedAtMs: task.completedAtMs,
     proof: bytesOf(task.proof),
     publicSignals: bytesOf(task.publicSignals),
     errorCode: task.error?.code ?? null,
@@ -294,8 +280,4 @@ function rowOf(task: Task, fenceIndex: number, nowMs: number, aheadMs: number): 
   };
 }
 
-const eventOf = ({ index, atMs, ...record }: HistoryRecord, nowMs: number): TaskEvent => ({
-  ...record,
-  atMs: Math.min(atMs, nowMs),
-  logIndex: index,
-});
+const eventOf = ({ index, ...record }: HistoryRecord): TaskEvent => ({ ...record, logIndex: index });

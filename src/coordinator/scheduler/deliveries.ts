@@ -148,9 +148,7 @@ export class Deliveries {
       .catch(async (thrown: unknown) => {
         if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
         // The owner was given dedicated workers after the scheduler had read these tasks.
-        await Promise.all(
-          this.#chunkOf(lease).map((live) => replica.propose({ kind: 'lease_withdrawn', lease: live })),
-        );
+        await replica.propose({ kind: 'tasks_preempted', leases: this.#chunkOf(lease), isWithdrawn: true });
       });
     if (inputs === undefined) return;
     await this.#failLostInputs(this.#chunkOf(lease).filter(({ taskId }) => !inputs.has(taskId)));

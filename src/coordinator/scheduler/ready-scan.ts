@@ -174,6 +174,8 @@ export class ReadyMarks {
   /** Makes the next pass start at the head of the queue. A pass in progress saves no further queue positions. */
   clear(): void {
     this.#marks.clear();
+    // A task from a time when the database's clock was ahead must not stay the newest task seen.
+    this.#newestMs = 0;
     this.#isFrozen = true;
   }
 }

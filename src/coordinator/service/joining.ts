@@ -22,6 +22,7 @@ import {
   type WorkerCertificate,
 } from '../../common/rpc/index.ts';
 import { keyFingerprint } from '../../common/x509/index.ts';
+import type { DatabaseClock } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
 import {
   type CoordinatorState,
@@ -47,6 +48,7 @@ export interface JoiningOptions {
   /** Returns whether this node serves as leader, and has therefore applied all entries of earlier leaders. */
   readonly isServing: () => boolean;
   readonly limits: CallLimits;
+  readonly clock: Pick<DatabaseClock, 'wallNow' | 'requireAgreement'>;
   readonly logger: Logger;
 }
 
@@ -92,6 +94,7 @@ export class Joining {
       // Track the call first, so that no revocation can fall between the check and the tracking.
       untrack = this.#track(identity.workerId, call);
       await this.#requireInState((state) => isJoined(state, identity), revokedError);
+      this.#requireUnexpired(identity);
       authenticated(identity.workerId);
     };
     return new ServerInterceptingCall(call, {
@@ -146,6 +149,16 @@ export class Joining {
     if (!condition(replica.state)) throw error();
   }
 
+  /**
+   * TLS checks expiry only in the handshake, and a connection can last longer. Only the leader has a second clock with
+   * which to judge. A running worker retries after this error, because even both clocks may be wrong.
+   */
+  #requireUnexpired({ workerId }: JoinedIdentity): void {
+    const { replica, isServing, clock } = this.#options;
+    const expiresAtMs = replica()?.state.joined.get(workerId)?.expiresAtMs ?? 0;
+    if (isServing() && expiresAtMs <= Math.min(Date.now(), clock.wallNow())) throw noCertificateError();
+  }
+
   #requireLeader(): Replica {
     const replica = this.#options.replica();
     if (replica === undefined || !this.#options.isServing()) throw notLeaderError(replica?.status());
@@ -157,7 +170,7 @@ export class Joining {
     const publicKey = checkKey(request, secret);
     const fingerprint = keyFingerprint(publicKey);
     const name = workerIdPrefix(request.name).slice(0, NAME_CHARS_MAX) || 'worker';
-    const nowMs = nowOf(replica.state);
+    const nowMs = await this.#checkedNow();
     const command = {
       kind: 'worker_joined',
       // The suffix keeps a worker from choosing the ID of another worker, including one that is offline.
@@ -176,7 +189,7 @@ export class Joining {
     }
     const invitation = invitationId(command.secretHash);
     this.#options.logger.warn({ worker_id: event.workerId, invitation, peer }, 'worker joined with a token');
-    return await this.#issue(event.workerId, publicKey, command.expiresAtMs);
+    return await this.#issue(event.workerId, publicKey, command.expiresAtMs, command.expiresAtMs - nowMs);
   }
 
   async #renew(context: TlsAuthContext): Promise<WorkerCertificate> {
@@ -187,18 +200,32 @@ export class Joining {
     }
     const { workerId, publicKey } = identity;
     const replica = this.#requireLeader();
-    const expiresAtMs = ca.expiryFrom(nowOf(replica.state));
     this.#options.limits.spend('Raft entries', workerId);
+    const nowMs = await this.#checkedNow();
+    const validMs = ca.expiryFrom(nowMs) - nowMs;
+    // The worker discards its old certificate, so the new one must not expire sooner.
+    const expiresAtMs = Math.max(nowMs + validMs, replica.state.joined.get(workerId)?.expiresAtMs ?? 0);
     // Commit first, so that the log orders the renewal and a concurrent revocation.
     const { events } = await replica.propose({ kind: 'certificate_renewed', workerId, expiresAtMs });
     if (events.length === 0) throw revokedError();
     logger.info({ worker_id: workerId }, 'worker certificate renewed');
-    return await this.#issue(workerId, publicKey, expiresAtMs);
+    return await this.#issue(workerId, publicKey, expiresAtMs, validMs);
   }
 
-  async #issue(workerId: string, publicKey: KeyObject, expiresAtMs: number): Promise<WorkerCertificate> {
+  /** Returns the time from which to date a certificate. Rejects with a retryable error unless the database confirms it. */
+  async #checkedNow(): Promise<number> {
+    await this.#options.clock.requireAgreement();
+    return this.#options.clock.wallNow();
+  }
+
+  async #issue(
+    workerId: string,
+    publicKey: KeyObject,
+    expiresAtMs: number,
+    validMs: number,
+  ): Promise<WorkerCertificate> {
     const pem = await this.#options.ca.issue(workerId, publicKey, expiresAtMs);
-    const renewAfterMs = Math.max(0, Math.floor((expiresAtMs - Date.now()) * RENEWAL_FRACTION));
+    const renewAfterMs = Math.floor(validMs * RENEWAL_FRACTION);
     return { workerId, pem, renewAfterMs: BigInt(renewAfterMs) };
   }
 
@@ -230,12 +257,8 @@ export class Joining {
   }
 }
 
-const nowOf = (state: CoordinatorState): number => Math.max(state.nowMs, Date.now());
-
-/** Checks a certificate against the state. TLS checks expiry only in the handshake, and a connection can last longer. */
 function isJoined(state: CoordinatorState, { workerId, keyFingerprint }: JoinedIdentity): boolean {
-  const worker = state.joined.get(workerId);
-  return worker?.keyFingerprint === keyFingerprint && worker.expiresAtMs > Date.now();
+  return state.joined.get(workerId)?.keyFingerprint === keyFingerprint;
 }
 
 /** Returns the public key of a request. Throws `invalid_request` unless it is a P-256 key that signed the secret. */

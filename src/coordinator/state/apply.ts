@@ -3,7 +3,7 @@
  *
  * The function is deterministic and uses no clock, randomness or I/O. It throws only for a malformed or unsupported
  * entry (see versions.ts). A valid command whose preconditions do not hold, such as a report on a stale lease, changes
- * no task or worker. `state.nowMs` is the highest timestamp of any applied command, so that field never decreases.
+ * no task or worker. `state.nowMs` is the timestamp of the last applied command, so a wrong clock leaves no trace in it.
  */
 
 import { backoffMs } from '../../common/core.ts';
@@ -78,7 +78,7 @@ export function apply(state: CoordinatorState, command: Command, index: number):
 
 function decide(state: CoordinatorState, command: Command, index: number): StateEvent[] {
   state.index = index;
-  state.nowMs = Math.max(state.nowMs, command.nowMs);
+  state.nowMs = command.nowMs;
   switch (command.kind) {
     case 'worker_added':
       return addWorker(state, command, index);
@@ -111,11 +111,9 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return complete(state, command, index);
     case 'task_failed':
       return fail(state, command, index);
-    case 'input_lost':
-    case 'lease_withdrawn': {
+    case 'input_lost': {
       const task = taskUnder(state, command.lease);
-      const cause = command.kind === 'input_lost' ? INPUT_LOST : WITHDRAWN;
-      return task === undefined ? [stale(state, command.lease.taskId)] : endLease(state, task, cause, index);
+      return task === undefined ? [stale(state, command.lease.taskId)] : endLease(state, task, INPUT_LOST, index);
     }
     case 'lease_expired': {
       const { lease, code, message } = command;
@@ -125,7 +123,9 @@ function decide(state: CoordinatorState, command: Command, index: number): State
         : endLease(state, task, { code, message, fault: 'worker', retryable: true }, index);
     }
     case 'tasks_preempted':
-      return command.leases.flatMap((lease) => preempt(state, lease, index));
+      return command.leases.flatMap((lease) =>
+        preempt(state, lease, command.isWithdrawn ? WITHDRAWN : PREEMPTED, index),
+      );
     case 'task_cancelled':
       return cancel(state, command, index);
     case 'task_orphaned':
@@ -320,7 +320,7 @@ function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index:
 }
 
 /** Returns a task to the queue as it was before the lease. Its next lease has the same attempt number. */
-function preempt(state: CoordinatorState, lease: LeaseRef, index: number): StateEvent[] {
+function preempt(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMPTED, index: number): StateEvent[] {
   const { taskId } = lease;
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, taskId)];
@@ -332,10 +332,10 @@ function preempt(state: CoordinatorState, lease: LeaseRef, index: number): State
   task.assignedAtMs = null;
   task.startedAtMs = null;
   task.notBeforeMs = state.nowMs;
-  task.error = PREEMPTED;
+  task.error = reason;
   touch(state, taskId, index);
   return [
-    { kind: 'lease_ended', lease, code: PREEMPTED.code, reported: false },
+    { kind: 'lease_ended', lease, code: reason.code, reported: false },
     { kind: 'preempted', taskId },
   ];
 }
@@ -442,11 +442,9 @@ const INPUT_LOST: Cause = {
   retryable: false,
 };
 
-const WITHDRAWN: Cause = {
+const WITHDRAWN = {
   code: 'lease_expired',
   message: 'the task was not sent to the worker, because its owner now has dedicated workers',
-  fault: 'infrastructure',
-  retryable: true,
 };
 
 function newTask(spec: Task['spec'], retry: Task['retry'], attempt: number): Task {

@@ -88,11 +88,12 @@ export type CommandBody =
     }
   /** Final failure of a leased task whose private input is corrupt or is missing from the database. */
   | { readonly kind: 'input_lost'; readonly lease: LeaseRef }
-  /** End of a lease whose task must not be sent, because its owner has just been given dedicated workers. */
-  | { readonly kind: 'lease_withdrawn'; readonly lease: LeaseRef }
   | { readonly kind: 'lease_expired'; readonly lease: LeaseRef; readonly code: string; readonly message: string }
-  /** Return of leased tasks to the queue, to free their slot for another owner. Uses no attempt. */
-  | { readonly kind: 'tasks_preempted'; readonly leases: readonly LeaseRef[] }
+  /**
+   * Return of leased tasks to the queue, which uses no attempt. It frees their slot for another owner or, with
+   * `isWithdrawn`, keeps them from a shared worker because their owner has just been given dedicated workers.
+   */
+  | { readonly kind: 'tasks_preempted'; readonly leases: readonly LeaseRef[]; readonly isWithdrawn?: boolean }
   | {
       readonly kind: 'task_cancelled';
       readonly taskId: string;
@@ -229,7 +230,6 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     typeof retryable === 'boolean' &&
     typeof badProof === 'boolean',
   input_lost: ({ lease }) => isLease(lease),
-  lease_withdrawn: ({ lease }) => isLease(lease),
   lease_expired: ({ lease, code, message }) => isLease(lease) && isString(code) && isString(message),
   tasks_preempted: ({ leases }) => Array.isArray(leases) && leases.every(isLease),
   task_cancelled: ({ taskId, requestId, attempt, reason }) =>

@@ -37,13 +37,14 @@ export function joinRejection(state: CoordinatorState, join: Join, nowMs: number
 }
 
 export function joinWorker(state: CoordinatorState, join: Join): StateEvent[] {
-  removeExpired(state.joined, state.nowMs);
   const reason = joinRejection(state, join, state.nowMs);
   const invitation = state.invitations.get(join.secretHash);
   if (reason !== undefined || invitation === undefined) return [{ kind: 'join_rejected', reason: reason ?? 'unknown' }];
   const { secretHash, keyFingerprint, expiresAtMs } = join;
   const earlierId = earlierJoin(state, join);
   if (earlierId !== undefined) return extendCertificate(state, earlierId, expiresAtMs);
+  // A deleted worker needs a new token, so delete none by the clock until the room is needed.
+  if (state.joined.size >= JOINED_WORKERS_MAX) removeExpired(state.joined, state.nowMs);
   if (state.joined.size >= JOINED_WORKERS_MAX) return [{ kind: 'join_rejected', reason: 'full' }];
   invitation.usesLeft -= 1;
   const { limits } = invitation;

@@ -4,7 +4,7 @@
  * The state is deliberately small. A task enters the state when the task is leased or cancelled, or when the leader
  * finds that the task is leased only in the database. The task is evicted once it has no live lease and its last change
  * is in PostgreSQL. Binary fields are base64 strings, so commands and snapshots are plain JSON. Times are milliseconds
- * since the Unix epoch on the leader's clock, and never decrease.
+ * since the Unix epoch on the leader's clock, which can step backwards.
  */
 import type { Failure, FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 
@@ -202,7 +202,7 @@ export interface CoordinatorState {
   version: number;
   /** Index of the last applied entry. */
   index: number;
-  /** Highest timestamp of any applied command, in milliseconds since the Unix epoch. */
+  /** Timestamp of the last applied command, in milliseconds since the Unix epoch. */
   nowMs: number;
   /** Log index up to which all changes are in the database. */
   projectedIndex: number;

@@ -49,8 +49,9 @@ export async function writeCa(name: string, { dir, force, ...validity }: WriteOp
 export async function needsCertificate(name: string, dir: string, now: Date): Promise<boolean> {
   const { certFile, keyFile } = filesOf(dir, name);
   if (!existsSync(certFile) || !existsSync(keyFile)) return true;
-  const { validTo } = new X509Certificate(await readFile(certFile));
-  return Date.parse(validTo) - now.getTime() < RENEWAL_MS;
+  const { validFrom, validTo } = new X509Certificate(await readFile(certFile));
+  // A certificate that is not valid yet was issued while the clock was ahead.
+  return Date.parse(validFrom) > now.getTime() || Date.parse(validTo) - now.getTime() < RENEWAL_MS;
 }
 
 /** Issues a node certificate from the CA in `dir`. Rejects with `usage`, `file_exists` or `config_invalid`. */

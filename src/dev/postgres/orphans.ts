@@ -112,9 +112,9 @@ function signalAll(pids: readonly number[], signal: NodeJS.Signals): void {
 }
 
 async function exitedWithin(data: string, limitMs: number): Promise<boolean> {
-  const end = Date.now() + limitMs;
+  const end = performance.now() + limitMs;
   while (serverProcesses(data).length > 0) {
-    if (Date.now() >= end) return false;
+    if (performance.now() >= end) return false;
     await sleep(POLL_MS);
   }
   return true;

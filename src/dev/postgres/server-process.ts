@@ -267,9 +267,9 @@ function startWatchdog(options: ServerOptions, pid: number): { dismiss(): void }
 }
 
 async function waitReady(options: ServerOptions, ended: () => string | undefined): Promise<void> {
-  const end = Date.now() + READY_MS;
+  const end = performance.now() + READY_MS;
   let last = 'its socket was not created';
-  while (Date.now() < end) {
+  while (performance.now() < end) {
     if (options.signal?.aborted) throw new ZkraftError('cancelled', 'PostgreSQL startup was cancelled');
     const reason = ended();
     if (reason !== undefined) throw failure(options, reason);

@@ -139,7 +139,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
         tags,
         querystring: noQuery,
         body: schemas.inviteBody,
-        response: { 201: schemas.inviteResponse, ...errors('joining_disabled', ...BODY_ERRORS) },
+        response: { 201: schemas.inviteResponse, ...errors('joining_disabled', 'clock_skew', ...BODY_ERRORS) },
       },
     },
     async (request, reply) => {

@@ -173,7 +173,7 @@ export class ApiKeyStore {
     await this.#database.query(
       'recording the use of an API key',
       `UPDATE api_keys SET last_used_at = now()
-       WHERE id = $1 AND (last_used_at IS NULL OR last_used_at <= now() - interval '1 minute')`,
+       WHERE id = $1 AND (last_used_at IS NULL OR last_used_at NOT BETWEEN now() - interval '1 minute' AND now() + interval '1 minute')`,
       [id],
     );
   }

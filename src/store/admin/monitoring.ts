@@ -119,8 +119,9 @@ export const countOutcomes = (changed: string): string => `
 
 const IS_OWN_DATABASE = 'EXISTS (SELECT FROM cluster WHERE cluster_id = $1)';
 
+/** Deletes the rows that are old by both the database's clock and the leader's ($2). */
 const expire = (table: string): string => `DELETE FROM ${table} WHERE ${IS_OWN_DATABASE} AND ctid = ANY(ARRAY(
-  SELECT ctid FROM ${table} WHERE bucket < now() - interval '25 hours' LIMIT 5000))`;
+  SELECT ctid FROM ${table} WHERE bucket < least(now(), $2::timestamptz) - interval '25 hours' LIMIT 5000))`;
 
 /**
  * Samples the queue. The network's row is written even if the queue is empty, so a missing row of an owner means zero
@@ -160,7 +161,7 @@ ORDER BY at`;
 
 const QUEUE = `
 SELECT coalesce(own.pending, 0) AS pending, coalesce(own.running, 0) AS running
-FROM (SELECT bucket, sampled_at FROM queue_samples WHERE owner = '${NETWORK}' AND bucket > now() - interval '1 minute'
+FROM (SELECT bucket, sampled_at FROM queue_samples WHERE owner = '${NETWORK}' AND bucket BETWEEN now() - interval '1 minute' AND now()
       ORDER BY bucket DESC LIMIT 1) AS latest
 LEFT JOIN queue_samples AS own ON (own.owner, own.bucket, own.sampled_at) = ($1, latest.bucket, latest.sampled_at)`;
 
@@ -232,7 +233,7 @@ export class MonitoringStore {
    * cluster owns the database.
    */
   async sampleQueue(clusterId: string): Promise<void> {
-    await this.#database.query('sampling the queue', SAMPLE_QUEUE, [clusterId]);
+    await this.#database.query('sampling the queue', SAMPLE_QUEUE, [clusterId, new Date()]);
   }
 
   /** Returns `steps` rows, oldest first. The last row covers the present. `stepSeconds` must be a multiple of 10. */

@@ -7,6 +7,7 @@
 
 import { ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
+import { DatabaseClock, databaseTime } from '../clock.ts';
 import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import type { Run } from '../database.ts';
@@ -99,8 +100,9 @@ export const pruneHistory = async (run: Run, retentionMs: number): Promise<boole
   (await run(HISTORY, [retentionMs, STEP_ROWS])).length >= STEP_ROWS;
 
 /**
- * Deletes old records and returns the counts. Rejects with `already_running` if another prune is running. Also rejects
- * on a database error or when `signal` is aborted. Deletions made before a rejection remain committed.
+ * Deletes old records and returns the counts. Rejects with `already_running` if another prune is running, and with
+ * `clock_skew` if this host's clock differs from the database's. Also rejects on a database error or when `signal` is
+ * aborted. Deletions made before a rejection remain committed.
  */
 export function prune(target: DatabaseOptions, options: PruneOptions): Promise<Pruned> {
   return withConnection(target, 'pruning old tasks', async (client) => {
@@ -110,6 +112,7 @@ export function prune(target: DatabaseOptions, options: PruneOptions): Promise<P
     if (!rows[0]?.acquired)
       throw new ZkraftError('already_running', 'another prune is already running; wait for it to finish');
     const run: Run = async (text, values = []) => (await client.query(text, [...values])).rows;
+    await new DatabaseClock(() => databaseTime(run)).requireAgreement();
     let done = NOTHING;
     try {
       for (let step = await pruneStep(run, before); step !== undefined; step = await pruneStep(run, before)) {

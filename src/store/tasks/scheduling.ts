@@ -12,6 +12,7 @@ import type { FailureHistory } from '../../tasks/index.ts';
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
 import type { CircuitStore, ScheduledVersion } from '../circuits/versions.ts';
+import { databaseTime } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
@@ -269,6 +270,11 @@ export class PgSchedulingStore {
   /** See `Store.ping`. */
   ping(): Promise<void> {
     return this.#database.ping();
+  }
+
+  /** See `Store.time`. */
+  time(): Promise<number> {
+    return databaseTime(this.#database.runner("reading the database's clock"));
   }
 
   /** See `Store.checkEncryptionKey`. */
