@@ -30,12 +30,17 @@ export interface CancellationsOptions {
  * Raft log entries share a disk write.
  */
 const PAGE_ROWS = 64;
-/** The part of the outbox that cancellations may fill. They cost an owner no worker time, so they can arrive in bulk. */
-const OUTBOX_SHARE = 0.25;
+/**
+ * The part of the outbox that cancellations may fill. They cost an owner no worker time, so they can arrive in bulk, and
+ * other owners' results are written after them.
+ */
+const OUTBOX_SHARE = 0.05;
 const OUTBOX_CHECK_MS = 20;
 
 export class Cancellations {
   readonly #options: CancellationsOptions;
+  /** IDs of the cancelled tasks that may still be in the outbox. */
+  #unwritten: string[] = [];
   #woken = false;
   #running: Promise<void> | undefined;
   #poll: NodeJS.Timeout | undefined;
@@ -85,13 +90,15 @@ export class Cancellations {
     const window = evicted.open();
     try {
       for (let after: Record<string, string> = {}; !this.#closed && ownsDatabase(); ) {
-        if (replica.state.outbox.size >= outboxMax * OUTBOX_SHARE) {
+        this.#unwritten = this.#unwritten.filter((taskId) => replica.state.outbox.has(taskId));
+        if (this.#unwritten.length >= outboxMax * OUTBOX_SHARE) {
           await sleep(OUTBOX_CHECK_MS);
           continue;
         }
         const requests = await store.cancelRequests(after, PAGE_ROWS);
         const open = requests.filter(({ taskId }) => !window.has(taskId) && this.#isOpen(taskId));
         await Promise.all(open.map((request) => this.#propose(request)));
+        for (const { taskId } of open) this.#unwritten.push(taskId);
         // The last row of a full page has the same owner as the row `PAGE_ROWS - 1` places before it.
         const lastRows = requests.filter(({ owner }, i) => requests[i + 1 - PAGE_ROWS]?.owner === owner);
         if (lastRows.length === 0) return;
