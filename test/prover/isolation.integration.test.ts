@@ -17,7 +17,10 @@ const [honest, endless] = [
 const limitedTo = (mib: number) => ({ witnessLimits: { memoryBytes: mib * MIB, timeoutMs: 600_000 } });
 
 async function proveHonestly(prover: Prover, mib: number): Promise<void> {
-  const { publicSignals } = await prover.prove(honest, BENIGN_INPUT, { ...limitedTo(mib), timeoutMs: 20_000 });
+  const { publicSignals } = await prover.prove(honest, BENIGN_INPUT, {
+    ...limitedTo(mib),
+    signal: AbortSignal.timeout(20_000),
+  });
   assert.deepEqual(publicSignals, ['42', '6']);
 }
 
