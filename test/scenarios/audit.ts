@@ -146,7 +146,8 @@ function* auditTask(task: TaskRecord, history: readonly EventRecord[], outcomes:
   if (endings !== 1) yield `task ${id} ended ${endings} times`;
   if (history.at(-1)?.kind !== status) yield `task ${id} is ${status}, but its last event is ${history.at(-1)?.kind}`;
   // A preempted attempt does not count.
-  const attempts = count('assigned') - count('preempted');
+  const steps = history.filter(({ kind }) => kind !== 'started');
+  const attempts = steps.filter(({ kind }, i) => kind === 'assigned' && steps[i + 1]?.kind !== 'preempted').length;
   if (attempts !== attempt) yield `task ${id} counts ${attempt} attempts, but its event history has ${attempts}`;
   const retries = count('retry_scheduled');
   // A task can be cancelled while it is in the queue.

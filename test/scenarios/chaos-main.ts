@@ -18,6 +18,8 @@ const FAULTS_PER_MINUTE_MIN = 3;
 /** Default number of tasks per planned fault. */
 const TASKS_PER_FAULT = 5;
 const START_AND_END_MS = 10 * 60_000;
+/** Time per minute of faults. The final checks take longer after a longer run. */
+const TIMEOUT_MS_PER_MINUTE = 90_000;
 
 const values = yargs(process.argv.slice(2))
   .scriptName('npm run chaos --')
@@ -73,7 +75,7 @@ report(isByFaults ? `${faults} faults, ${tasks} tasks, seed ${seed}` : `${minute
 try {
   await ensurePostgres();
   const injectForMs = isByFaults ? undefined : minutes * 60_000;
-  const timeoutMs = (isByFaults ? faults / FAULTS_PER_MINUTE_MIN : minutes) * 60_000 + START_AND_END_MS;
+  const timeoutMs = (isByFaults ? faults / FAULTS_PER_MINUTE_MIN : minutes) * TIMEOUT_MS_PER_MINUTE + START_AND_END_MS;
   const { signal } = interrupt;
   const result = await runChaos({ tasks, faults, injectForMs, seed, report, timeoutMs, keep: values.keep, signal });
   process.stdout.write(`\n${reportLines(result).join('\n')}\n`);

@@ -49,6 +49,8 @@ export const TRANSITION_CIRCUITS = ['merkle-append-4-4', 'merkle-update-4-2'];
 /** A transition tree is soon full, so the workload starts a new one after this many changes. */
 const CHANGES_PER_TREE = 24;
 
+/** Higher than that of the Merkle tasks, whose backlog would otherwise leave few steps for a workload that waits. */
+const PRIORITY = 5;
 const POLL_MS = 100;
 const RACE_DELAY_MS_MAX = 15_000;
 /** Time for which a gateway may still accept a revoked key from its cache. */
@@ -159,12 +161,15 @@ export async function circuitWorkloads(
   { zkey, wasm }: Awaited<ReturnType<typeof hostileCircuit>>,
 ): Promise<Workload[]> {
   const circuitIds: string[] = [];
+  let abandoned = 0;
   const register = async (): Promise<void> => {
     if (circuitIds.length === REGISTRATIONS_MAX) return;
     // With a long timeout, the pause of a worker cannot look like a circuit fault.
     const circuit = { circuit_id: `product-${circuitIds.length}`, sample_input: BENIGN_INPUT, timeout: '5m' };
-    await client.addCircuit({ ...circuit, zkey, wasm });
-    circuitIds.push(circuit.circuit_id);
+    // A registration fails by design if faults interrupt three validations in a row.
+    const added = await client.addCircuit({ ...circuit, zkey, wasm }).catch(ignoring('validation_failed'));
+    if (added === undefined) abandoned += 1;
+    else circuitIds.push(circuit.circuit_id);
   };
   await register();
 
@@ -181,11 +186,12 @@ export async function circuitWorkloads(
       return { outcome, input: { a, b }, expected: [output, null] };
     });
     const [single] = items.length === 1 ? items : [];
+    const shared = { circuit_id: circuitId, priority: PRIORITY };
     const { task_id: taskId } = await client.submitProof(
       single
-        ? { circuit_id: circuitId, input: single.input, expected_public_signals: single.expected }
+        ? { ...shared, input: single.input, expected_public_signals: single.expected }
         : {
-            circuit_id: circuitId,
+            ...shared,
             inputs: items.map(({ input }) => input),
             expected_public_signals: items.map(({ expected }) => expected),
           },
@@ -202,7 +208,7 @@ export async function circuitWorkloads(
       const { length } = (await client.getCircuit(circuitId)).versions;
       if (length !== 1) violations.push(`circuit ${circuitId} has ${length} versions`);
     }
-    return { counts: { circuits: circuitIds.length }, violations };
+    return { counts: { circuits: circuitIds.length }, remarks: { abandoned }, violations };
   };
   const auditProofs = async (): Promise<WorkloadAudit> => {
     const count = (outcome: string): number => expectations.filter((task) => task.outcomes?.includes(outcome)).length;
@@ -236,7 +242,7 @@ export function cancellationWorkload(client: Client, random: SeededRandom): Work
     }));
     const isImmediate = random.below(4) === 0;
     const [single] = items.length === 1 ? items : [];
-    const tree = { leaves, depth: DEPTH };
+    const tree = { leaves, depth: DEPTH, priority: PRIORITY };
     const { task_id: taskId } = await (single
       ? client.submitMerkleTask({ ...tree, ...single })
       : client.submitMerkleBatch({ ...tree, items }));
