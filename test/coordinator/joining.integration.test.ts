@@ -480,6 +480,7 @@ describe('wrong clocks', () => {
       const identity = await open((await invite({ limits: { owners: [title] } })).token);
       const worker = await registerAs(identity.workerId, identity.access().credentials);
       const { token, id } = await invite();
+      cluster.store.dedicated.add(title);
       const row = cluster.submit({ owner: title });
       const { lease } = await worker.assignment();
       const { now } = Date;
