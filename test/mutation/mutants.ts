@@ -340,7 +340,7 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/scheduler/scheduler.ts',
-        find: 'this.#reserve(task, row, pass);',
+        find: 'this.#reserve(task, row, account, pass);',
         replace: 'undefined;',
       },
     ],
