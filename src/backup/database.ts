@@ -3,7 +3,13 @@
 import { open } from 'node:fs/promises';
 import type { Client } from 'pg';
 import { diskFailure, ZkraftError } from '../common/index.ts';
-import { type DatabaseOptions, MAINTENANCE_CONNECTION, readSchemaVersion, withConnection } from '../store/index.ts';
+import {
+  type DatabaseOptions,
+  MAINTENANCE_CONNECTION,
+  PROBE_CONNECTION,
+  readSchemaVersion,
+  withConnection,
+} from '../store/index.ts';
 import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
 import { listS3Keys } from './s3-objects.ts';
 
@@ -181,13 +187,13 @@ WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S', 'f') AND n.nspname <> 'information_
 
 const CONNECTIONS = `
 SELECT count(*) AS connections FROM pg_stat_activity
-WHERE datname = current_database() AND application_name LIKE 'zkraft%' AND application_name <> $1`;
+WHERE datname = current_database() AND application_name LIKE 'zkraft%' AND application_name <> ALL($1)`;
 
 /** Inspects the target database of a restore. Rejects with `database_unavailable` if the database cannot be reached. */
 export async function inspectTarget(database: DatabaseOptions): Promise<TargetSummary> {
   return await withConnection(database, 'inspecting the target database', async (client) => {
     const relations = await client.query(RELATIONS);
-    const connections = await client.query(CONNECTIONS, [MAINTENANCE_CONNECTION]);
+    const connections = await client.query(CONNECTIONS, [[MAINTENANCE_CONNECTION, PROBE_CONNECTION]]);
     return {
       ...(await readSummary(client)),
       isEmpty: Number(relations.rows[0]?.relations) === 0,

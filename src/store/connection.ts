@@ -40,6 +40,9 @@ SELECT ${STATE}, set_config('client_min_messages', 'warning', false),
 /** A WAL file's name starts with the timeline, in eight hexadecimal digits. Each promotion increases the timeline. */
 const TIMELINE = 'SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline';
 
+/** The `application_name` of the short connections that look for the primary. */
+export const PROBE_CONNECTION = 'zkraft-probe';
+
 const READ_ONLY = 'the server is a standby or is read-only';
 
 export interface Connection extends Client {
@@ -204,7 +207,7 @@ export class Connector {
     const clients: Client[] = [];
     const open = async (): Promise<Client> => {
       if (signal.aborted) throw new ConnectionFailure('the server did not respond in time');
-      const client = new Client(this.#config('zkraft-probe')).on('error', () => {});
+      const client = new Client(this.#config(PROBE_CONNECTION)).on('error', () => {});
       clients.push(client);
       await connectTo(client, host);
       return client;

@@ -34,7 +34,7 @@ export {
   type VersionSummary,
 } from './circuits/versions.ts';
 export { CLOCK_SETTLE_MS, DatabaseClock } from './clock.ts';
-export { MAINTENANCE_CONNECTION, withConnection } from './connection.ts';
+export { MAINTENANCE_CONNECTION, PROBE_CONNECTION, withConnection } from './connection.ts';
 export { type DatabaseOptions, type Host, parseDatabaseOptions } from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
 export { migrate, readSchemaVersion } from './migrations/index.ts';
