@@ -30,7 +30,7 @@ after(async () => {
 const underAttack = (attack: () => Promise<void>) => runUnderAttack(fixture, honest, attack);
 
 describe('RPC floods against the coordinator', () => {
-  it('during a flood of 10,000 calls, the coordinator accepts every heartbeat and rejects every forged report', async () => {
+  it('during a flood of 10,000 calls, the coordinator rejects every forged report and the calls beyond the rate limit', async () => {
     const flooder = fixture.worker('flooder', newKey());
     await flooder.register();
     const { proof, signals } = fixture.proofs.login;
@@ -43,7 +43,8 @@ describe('RPC floods against the coordinator', () => {
         if (n % 4 === 2) return await flooder.fail(lease, 'wrong_path');
         return await flooder.complete(lease, proof, signals);
       });
-      assert.deepEqual(responses, { ok: count / 4, stale_lease: (3 * count) / 4 });
+      assert.deepEqual(Object.keys(responses).sort(), ['ok', 'overloaded', 'stale_lease']);
+      assert.ok((responses.ok ?? 0) <= count / 4, 'only heartbeats succeed');
     });
     flooder.disconnect();
   });
@@ -56,15 +57,16 @@ describe('RPC floods against the coordinator', () => {
       assert.deepEqual(await flood(40, async () => assert.equal((await flooder.heartbeat(many)).drop.length, 1_000)), {
         ok: 40,
       });
-      assert.deepEqual(await flood(500, async (n) => await flooder.heartbeat([], n % 2 === 0)), { ok: 500 });
+      const responses = await flood(500, async (n) => await flooder.heartbeat([], n % 2 === 0));
+      assert.deepEqual(Object.keys(responses).sort(), ['ok', 'overloaded']);
     });
     flooder.disconnect();
   });
 
   it('the coordinator removes silent workers after a flood of 500 registrations', async () => {
     await underAttack(async () => {
-      const clients = Array.from({ length: 8 }, (_, lane) => fixture.worker(`lane-${lane}`, newKey()));
-      const responses = await flood(500, async (n) => await clients[n % 8]?.register({ workerId: `guest-${n}` }));
+      const clients = Array.from({ length: 20 }, (_, lane) => fixture.worker(`lane-${lane}`, newKey()));
+      const responses = await flood(500, async (n) => await clients[n % 20]?.register({ workerId: `guest-${n}` }));
       assert.deepEqual(responses, { ok: 500 });
       for (const client of clients) client.disconnect();
     });

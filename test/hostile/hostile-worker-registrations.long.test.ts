@@ -26,10 +26,11 @@ after(async () => {
 
 describe('a registration flood', () => {
   it('the coordinator rejects new registrations with "overloaded" once about 10,000 workers are registered', async () => {
-    const client = fixture.worker('guest', newKey());
+    // Each key stays within its limit on Raft entries.
+    const clients = Array.from({ length: 420 }, () => fixture.worker('guest', newKey()));
     const { total } = (JSON.parse((await fixture.http('/health')).text) as { workers: { total: number } }).workers;
     await underAttack(fixture, honest, async () => {
-      const responses = await flood(10_500, async (n) => await client.register({ workerId: `guest-${n}` }));
+      const responses = await flood(10_500, async (n) => await clients[n % 420]?.register({ workerId: `guest-${n}` }));
       // The limit can be exceeded slightly, because concurrent registrations all pass the check before any is
       // committed.
       const over = (responses.ok ?? 0) - (WORKERS_MAX - total);
@@ -39,6 +40,6 @@ describe('a registration flood', () => {
       );
       assert.deepEqual(Object.keys(responses).sort(), ['ok', 'overloaded']);
     });
-    client.disconnect();
+    for (const client of clients) client.disconnect();
   });
 });

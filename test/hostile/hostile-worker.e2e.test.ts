@@ -84,7 +84,11 @@ describe('proofs from a hostile worker', () => {
     const names = await Promise.all(
       Array.from({ length: 6 }, (_, n) => fixture.worker(`-many-${n}`, newKey()).join(4)),
     );
+    // The scheduler would otherwise prefer the honest worker, which is known to have the key.
+    await honest.setDraining(true);
     const tasks = await Promise.all(Array.from({ length: 6 }, () => fixture.submit()));
+    await names[0]?.until(() => names.flatMap(({ assignments }) => assignments).length === tasks.length);
+    await honest.setDraining(false);
     let submitted = 0;
     const timer = setInterval(() => {
       for (const worker of names) {
@@ -235,10 +239,8 @@ describe('task sabotage by a hostile worker', () => {
 
   /** Leases a task to a hostile worker, then starts an honest worker. */
   async function hostileFirst(id: string, slots = 1): Promise<{ task: SubmittedTask; lease: Lease }> {
-    // The hostile worker has the lowest ID and claims to have the circuit cached, so the scheduler prefers this worker.
     hostile = fixture.worker(`-${id}`, newKey());
-    const cachedCircuits = [{ circuitId: 'merkle-4', manifestDigest: Buffer.from(fixture.circuitDigest, 'hex') }];
-    await hostile.register({ slots, cachedCircuits });
+    await hostile.register({ slots });
     hostile.receive();
     const task = await fixture.submit();
     const { lease } = await hostile.assignment();
