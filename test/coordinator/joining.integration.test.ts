@@ -416,7 +416,7 @@ describe('limited invitations and dedicated workers', () => {
       if (session !== null && !drained) await admin('drain', { workerId });
   }
 
-  it('retries and fault confirmations of a dedicated owner stay on its workers, also after a renewal and an election [mutant:invitation-limits-ignored]', async () => {
+  it('retries and fault confirmations of a dedicated owner stay on its workers, also after a renewal and an election', async () => {
     await drainAll();
     const { token, id } = await invite({ uses: 2, limits: { owners: ['team'], slots: 1 } });
     const [first, second] = [await open(token), await open(token)];

@@ -205,7 +205,7 @@ describe('requests to the leader', () => {
 
   test("the leader receives only the hash of an invitation's secret", async () => {
     const inviting = operator.createInvitation({ uses: 2, ttl: '2h' });
-    const invitation = { id: 'id', uses_left: 2, expires_at: new Date().toISOString() };
+    const invitation = { id: 'id', uses_left: 2, owners: null, slots: null, expires_at: new Date().toISOString() };
     const endpoints = { caFingerprint: 'f'.repeat(64), addresses: ['c1:9090'], serverNames: [] };
     const { args } = await respond({ result: { invitation, ...endpoints } });
     const { secret, ...rest } = parseJoinToken((await inviting).token);
