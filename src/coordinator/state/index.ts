@@ -11,7 +11,6 @@ export {
   isRecent,
   pauseMs,
   STANDINGS_MAX,
-  STRIKES_MAX,
   standingOf,
   TRUST_MAX,
 } from './trust.ts';

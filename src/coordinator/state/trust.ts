@@ -10,7 +10,7 @@ import type { CoordinatorState, Doubt, LiveTask, StateEvent, TaskSpec, Worker, W
 /** Accepted proofs after which a new identity is fully trusted. */
 export const TRUST_MAX = 16;
 /** Strikes at which an identity is paused. */
-export const STRIKES_MAX = 3;
+const STRIKES_MAX = 3;
 /** Length of an identity's first pause. Each further pause is four times as long, up to 320 minutes. */
 export const FIRST_PAUSE_MS = 300_000;
 const PAUSE_DOUBLINGS_MAX = 6;
