@@ -161,7 +161,7 @@ export class StatusPublisher {
       quarantined && 'quarantined',
       drained && 'drained',
       pause === 'identity' &&
-        `paused after repeated failures, until ${new Date(standing.pausedAtMs + pauseMs(standing)).toISOString()}`,
+        `paused after repeated failures${standing.soleOwner === undefined ? '' : `, for owner ${standing.soleOwner} only`}, until ${new Date(standing.pausedAtMs + pauseMs(standing)).toISOString()}`,
       pause === 'invitation' && 'paused after repeated failures of unproven workers with the same invitation',
       worker?.draining && 'stopping',
       worker && policy.versionProblem(worker.softwareVersion),

@@ -137,6 +137,18 @@ describe('honest workers', () => {
     assert.ok(rounds <= 8);
   });
 
+  test("one owner's failing and endless tasks do not keep another owner off new workers", async (t) => {
+    const fixture = await start(t);
+    const workers = await Promise.all(['a', 'b'].map((id) => fixture.client(id).join(4, 500)));
+    const rows = [1, 2].map(() => fixture.submit({ owner: 'eve' }));
+    await fixture.until(() => inputsOf(workers).size === 2);
+    const held = workers.flatMap((worker) => worker.assignments.flatMap(leasesOf).map((lease) => ({ worker, lease })));
+    for (const { worker, lease } of held) await worker.fail(lease, 'prover_timeout');
+    await fixture.until(() => rows.every(({ attempt }) => attempt === 2), 10_000);
+    const other = fixture.submit({ owner: 'bob' });
+    await fixture.until(() => other.status === 'assigned', 10_000);
+  });
+
   test('tasks that every worker fails neither pause nor block new workers', async (t) => {
     const fixture = await start(t, { maxAttempts: 2 });
     for (const id of ['a', 'b']) {

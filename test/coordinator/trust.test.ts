@@ -1,7 +1,7 @@
 /** The rules of trust in the state machine, and the allowances that follow from them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Allowances } from '../../src/coordinator/scheduler/index.ts';
+import { Allowances, createPolicy, Fleet } from '../../src/coordinator/scheduler/index.ts';
 import {
   apply,
   type CommandBody,
@@ -16,6 +16,7 @@ import {
   TRUST_MAX,
   type Worker,
 } from '../../src/coordinator/state/index.ts';
+import type { TaskPayload } from '../../src/tasks/index.ts';
 import { chunkOf } from './commands-arbitrary.ts';
 
 const RETRY = { attemptsMax: 5, backoffBaseMs: 0, backoffCapMs: 0 };
@@ -25,6 +26,8 @@ class Cluster {
   readonly state = createState();
   nowMs = 1e12;
   isSuspended = false;
+  /** Replaces the payload of the tasks that are leased. */
+  payload: TaskPayload | undefined;
   #tasks = 0;
 
   constructor() {
@@ -54,14 +57,15 @@ class Cluster {
     const chunk = chunkOf(
       isNew ? Array.from({ length: tasks }, () => `t${this.#tasks++}`) : tasks.map((l) => l.taskId),
     );
-    const items = chunk.items.map((item) => (isNew ? item : { ...item, failures: { excused: 0, recent: [] } }));
+    const failures = isNew ? undefined : { excused: 0, recent: [] };
+    const items = chunk.items.map((item) => ({ ...item, payload: this.payload ?? item.payload, failures }));
     const { sessionId } = this.worker(workerId);
     const events = this.do({ ...chunk, items, owner, retry: RETRY, workerId, sessionId });
     return events.map((event) => (event.kind === 'assigned' ? event.lease : assert.fail(event.kind)));
   }
 
-  prove(workerId: string, tasks: number | readonly LeaseRef[] = 1): void {
-    for (const lease of this.lease(workerId, tasks))
+  prove(workerId: string, tasks: number | readonly LeaseRef[] = 1, owner = 'alice'): void {
+    for (const lease of this.lease(workerId, tasks, owner))
       this.do({ kind: 'task_completed', lease, proof: '', publicSignals: '' });
   }
 
@@ -72,8 +76,8 @@ class Cluster {
   }
 
   /** Lets a worker fail a chunk that `b` then proves. */
-  refute(workerId: string, tasks = 1): void {
-    this.prove('b', this.fail(this.lease(workerId, tasks)));
+  refute(workerId: string, owner = 'alice'): void {
+    this.prove('b', this.fail(this.lease(workerId, 1, owner)), owner);
   }
 
   /** Returns the allowances as a new leader would compute them from a snapshot. */
@@ -87,6 +91,23 @@ class Cluster {
     for (const id of this.state.workers.keys()) allowances.update(id);
     allowances.countDoubts();
     return allowances;
+  }
+
+  /** Returns the scheduler's view of a worker, if the worker is eligible. */
+  viewOf(id: string) {
+    const fleet = new Fleet({
+      replica: { state: this.state },
+      catalog: { cached: () => undefined },
+      policy: createPolicy({ ageingMs: 1, softwareVersion: '' }),
+      channel: { isOpen: () => true },
+      heartbeats: { liveness: () => 'active' },
+      reconnectMs: 1,
+      initialAllowance: 4,
+      wallNow: () => this.nowMs,
+      now: () => 0,
+    });
+    fleet.refresh();
+    return fleet.index.get(id);
   }
 
   /** Returns a worker's allowance, or the kind of its pause. */
@@ -103,6 +124,23 @@ test('a trusted worker that starts to fail loses most of its allowance with each
     c.refute('a');
     assert.equal(c.limitOf('a'), expected);
   }
+});
+
+test("one owner's calculator cannot cost a proven worker its trust or the tasks of other owners", () => {
+  const c = new Cluster();
+  c.prove('a', TRUST_MAX);
+  c.payload = { kind: 'circuit' } as TaskPayload;
+  const served = () => ['eve', 'bob'].filter((owner) => c.viewOf('a')?.admits(owner));
+  for (let i = 0; i < 3; i++) c.refute('a', 'eve');
+  assert.deepEqual([c.limitOf('a'), c.viewOf('a')?.isTrusted, served()], ['identity', true, ['bob']]);
+  c.refute('a', 'bob');
+  assert.deepEqual(
+    [c.limitOf('a'), served()],
+    [10, ['eve', 'bob']],
+    "a second owner's strike is the first general one",
+  );
+  for (let i = 0; i < 2; i++) c.refute('a', 'eve');
+  assert.deepEqual([c.limitOf('a'), served()], ['identity', []]);
 });
 
 test('a pause expires, leaves an allowance of one task, and is four times as long after the next strike', () => {
@@ -157,6 +195,16 @@ test("failed tasks that await another result keep out their owner's new tasks, b
   assert.deepEqual(admitted(), []);
   c.isSuspended = true;
   assert.equal(admitted().length, 3, 'the tasks of a suspended circuit cannot end');
+});
+
+test("one owner's failed and running tasks together leave half of an allowance to another owner", () => {
+  const c = new Cluster();
+  c.register('sibling', 'invitation:a');
+  c.lease('sibling', c.fail(c.lease('a', 2, 'eve')), 'eve');
+  assert.equal(c.allowances.admits(c.worker('a'), 'bob'), true);
+  c.fail(c.lease('a', 1, 'bob'));
+  c.lease('a', 1, 'bob');
+  assert.equal(c.allowances.admits(c.worker('a'), 'bob'), false);
 });
 
 test('a fully trusted worker can fail only 64 tasks of an owner before the first is refuted', () => {

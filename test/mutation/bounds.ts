@@ -509,9 +509,7 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
   {
     id: 'never-paused',
     description: 'Refuted failures never pause a worker.',
-    edits: [
-      { file: 'src/coordinator/state/trust.ts', find: 'isNew && standing.strikes === STRIKES_MAX', replace: 'false' },
-    ],
+    edits: [{ file: 'src/coordinator/state/trust.ts', find: 'standing.strikes === STRIKES_MAX', replace: 'false' }],
   },
   {
     id: 'stall-unbounded',

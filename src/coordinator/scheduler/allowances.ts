@@ -7,7 +7,16 @@
  */
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { FIRST_PAUSE_MS, isPaused, isRecent, standingOf, TRUST_MAX, type Worker } from '../state/index.ts';
+import {
+  FIRST_PAUSE_MS,
+  isLive,
+  isPaused,
+  isRecent,
+  standingOf,
+  TRUST_MAX,
+  tasksOf,
+  type Worker,
+} from '../state/index.ts';
 
 export interface AllowancesOptions {
   readonly replica: Pick<Replica, 'state'>;
@@ -27,11 +36,13 @@ type Member = Pick<Worker, 'identity' | 'invitation'>;
 /** What one worker adds to its accounts. */
 interface Share extends Member {
   readonly isProven: boolean;
-  readonly leased: number;
+  /** Leased and planned tasks, by owner. */
+  readonly leased: Counts;
 }
 
-/** Accounts are keyed by identity or by invitation. An invitation contains a colon, and an identity cannot. */
 type Counts = Map<string, number>;
+/** Tasks by account and owner. An account is an identity or an invitation, and only an invitation contains a colon. */
+type Accounts = Map<string, Counts>;
 
 function add(counts: Counts, key: string, change: number): void {
   const count = (counts.get(key) ?? 0) + change;
@@ -39,17 +50,27 @@ function add(counts: Counts, key: string, change: number): void {
   else counts.set(key, count);
 }
 
+function addTasks(accounts: Accounts, account: string, owner: string, change: number): void {
+  const byOwner: Counts = accounts.get(account) ?? new Map();
+  add(byOwner, owner, change);
+  if (byOwner.size === 0) accounts.delete(account);
+  else accounts.set(account, byOwner);
+}
+
+const accountsOf = ({ identity, invitation }: Member, isProven: boolean): string[] =>
+  isProven ? [identity] : [identity, invitation];
+
 export class Allowances {
   readonly #options: AllowancesOptions;
   readonly #shares = new Map<string, Share>();
-  /** Leased and planned tasks, by account. */
-  readonly #leased: Counts = new Map();
+  /** Leased and planned tasks, except those of identities whose allowance is unlimited. */
+  readonly #leased: Accounts = new Map();
   /** Registered proven workers, by invitation. */
   readonly #proven: Counts = new Map();
   /** Recent refuted failures of unproven identities, by invitation. */
   readonly #refuted: Counts = new Map();
-  /** Recently failed tasks that have not ended, by account and owner. */
-  readonly #doubted = new Map<string, Counts>();
+  /** Recently failed tasks that have not ended. */
+  readonly #doubted: Accounts = new Map();
 
   constructor(options: AllowancesOptions) {
     this.#options = options;
@@ -59,15 +80,18 @@ export class Allowances {
   update(workerId: string): void {
     const { state } = this.#options.replica;
     const worker = state.workers.get(workerId);
-    const leased = state.leases.get(workerId)?.size ?? 0;
     const { identity = '', invitation = '' } = worker ?? {};
-    this.#setShare(workerId, worker && { identity, invitation, leased, isProven: this.#isProven(worker) });
+    this.#setShare(workerId, worker && { identity, invitation, leased: new Map(), isProven: this.#isProven(worker) });
+    if (this.of({ identity }) === Number.POSITIVE_INFINITY) return;
+    for (const { spec } of tasksOf(state, workerId).filter(isLive)) this.plan(workerId, spec.owner, 1);
   }
 
-  /** Counts tasks that are planned for a worker, until the next `update`. */
-  plan(workerId: string, tasks: number): void {
+  /** Counts an owner's tasks that are planned for a worker, until the next `update`. */
+  plan(workerId: string, owner: string, tasks: number): void {
     const share = this.#shares.get(workerId);
-    if (share !== undefined) this.#setShare(workerId, { ...share, leased: share.leased + tasks });
+    if (share === undefined || this.of(share) === Number.POSITIVE_INFINITY) return;
+    add(share.leased, owner, tasks);
+    for (const account of accountsOf(share, share.isProven)) addTasks(this.#leased, account, owner, tasks);
   }
 
   /** Reads the doubts from the replicated state. A doubt limits a worker for at most the length of a first pause. */
@@ -80,13 +104,10 @@ export class Allowances {
       if (!isRecent(doubt.atMs, FIRST_PAUSE_MS, nowMs)) continue;
       const isProven = this.#isProven(doubt);
       if (!isProven) add(this.#refuted, doubt.invitation, doubt.refuted);
-      for (const account of isProven ? [doubt.identity] : [doubt.identity, doubt.invitation]) {
-        const byOwner: Counts = this.#doubted.get(account) ?? new Map();
-        for (const { owner, circuitDigest } of Object.values(doubt.open)) {
-          // No worker will prove or fail a task of a suspended circuit.
-          if (catalog.cached(circuitDigest)?.isSuspended !== true) add(byOwner, owner, 1);
-        }
-        if (byOwner.size > 0) this.#doubted.set(account, byOwner);
+      for (const { owner, circuitDigest } of Object.values(doubt.open)) {
+        // No worker will prove or fail a task of a suspended circuit.
+        if (catalog.cached(circuitDigest)?.isSuspended === true) continue;
+        for (const account of accountsOf(doubt, isProven)) addTasks(this.#doubted, account, owner, 1);
       }
     }
   }
@@ -102,9 +123,9 @@ export class Allowances {
 
   /** Returns the number of further tasks that a worker may be leased now. */
   room(worker: Member): number {
-    const own = this.of(worker) - (this.#leased.get(worker.identity) ?? 0);
+    const own = this.of(worker) - this.#leasedBy(worker.identity);
     if (this.#isProven(worker)) return Math.max(0, own);
-    return Math.max(0, Math.min(own, this.#shared(worker) - (this.#leased.get(worker.invitation) ?? 0)));
+    return Math.max(0, Math.min(own, this.#shared(worker) - this.#leasedBy(worker.invitation)));
   }
 
   /**
@@ -125,14 +146,22 @@ export class Allowances {
     return standing.trust === 0 && this.#unspent(worker) < 0 ? 'invitation' : undefined;
   }
 
-  /** One owner's failed tasks take at most half of an allowance, so bad inputs do not keep out other owners' tasks. */
+  /** Another owner's failed and leased tasks count for at most half of an allowance, so they cannot keep `owner` out. */
   #admits(account: string, allowance: number, owner: string): boolean {
     const byOwner = this.#doubted.get(account);
     if (byOwner === undefined) return true;
     const limit = Math.min(allowance, DOUBTED_TASKS_MAX);
-    let used = allowance > limit ? 0 : (this.#leased.get(account) ?? 0);
-    for (const tasks of byOwner.values()) used += Math.min(tasks, limit / 2);
+    const tasks = new Map(byOwner);
+    for (const [holder, count] of this.#leased.get(account) ?? []) add(tasks, holder, count);
+    let used = 0;
+    for (const [holder, count] of tasks) used += holder === owner ? count : Math.min(count, limit / 2);
     return used < limit && (byOwner.get(owner) ?? 0) < limit / 2;
+  }
+
+  #leasedBy(account: string): number {
+    let tasks = 0;
+    for (const count of this.#leased.get(account)?.values() ?? []) tasks += count;
+    return tasks;
   }
 
   /** Each proven worker adds one task to its invitation's allowance, so an honest fleet doubles with each proof time. */
@@ -158,8 +187,9 @@ export class Allowances {
 
   #count(share: Share | undefined, sign: number): void {
     if (share === undefined) return;
-    add(this.#leased, share.identity, sign * share.leased);
     if (share.isProven) add(this.#proven, share.invitation, sign);
-    else add(this.#leased, share.invitation, sign * share.leased);
+    for (const [owner, tasks] of share.leased) {
+      for (const account of accountsOf(share, share.isProven)) addTasks(this.#leased, account, owner, sign * tasks);
+    }
   }
 }

@@ -122,8 +122,8 @@ export class Fleet {
   }
 
   /** Takes a free slot, and part of the worker's allowance, for a planned chunk of at most `tasks` tasks. */
-  takeSlot(view: WorkerView, tasks: number): void {
-    this.allowances.plan(view.id, tasks);
+  takeSlot(view: WorkerView, owner: string, tasks: number): void {
+    this.allowances.plan(view.id, owner, tasks);
     view.freeSlots = this.allowances.room(view) === 0 ? 0 : view.freeSlots - 1;
     this.update(view);
   }
@@ -189,7 +189,12 @@ export class Fleet {
   }
 
   #isEligible(worker: Worker): boolean {
-    return this.#isAvailable(worker) && (this.allowances.pauseOf(worker) === undefined || !this.#hasSubstitute(worker));
+    const { soleOwner } = standingOf(this.#options.replica.state, worker.identity);
+    return this.#isAvailable(worker) && (soleOwner !== undefined || !this.#isPauseEnforced(worker));
+  }
+
+  #isPauseEnforced(worker: Worker): boolean {
+    return this.allowances.pauseOf(worker) !== undefined && this.#hasSubstitute(worker);
   }
 
   /** Returns whether an unpaused worker serves a paused worker's owners. If not, the pause would stop their tasks. */
@@ -239,7 +244,9 @@ export class Fleet {
     const room = this.allowances.room(worker);
     const slots = Math.min(worker.slots, allowance);
     const isTrusted = allowance === Number.POSITIVE_INFINITY;
-    const isProven = standingOf(replica.state, identity).trust > 0;
+    const { trust, soleOwner } = standingOf(replica.state, identity);
+    const isProven = trust > 0;
+    const barredOwner = soleOwner !== undefined && this.#isPauseEnforced(worker) ? soleOwner : undefined;
     // Unproven workers get single tasks, so that the allowance which they share lets as many as possible earn trust.
     const chunkShare = isProven || isTrusted ? Math.floor(allowance / slots) : 1;
     const isConnected = this.#isConnected(id);
@@ -264,7 +271,7 @@ export class Fleet {
       running: new Map(),
       isProven,
       isTrusted,
-      admits: (owner) => this.allowances.admits(worker, owner),
+      admits: (owner) => owner !== barredOwner && this.allowances.admits(worker, owner),
     };
     // The free memory matters only if the worker has a free slot.
     if (view.freeSlots === 0) return view;

@@ -92,8 +92,7 @@ export class Preemptor {
     try {
       const rows = await this.#nextTasks(owner);
       const all = { holdings: this.#holdings(), reservations: scheduler.reservations.list(), weightOf };
-      // The leases of a busy worker may be all that keeps it from admitting the task.
-      const workers = fleet.workers().map((view) => (view.freeSlots > 0 ? view : { ...view, admits: () => true }));
+      const workers = fleet.workers();
       let tails: (readonly LeaseRef[])[] = [];
       for (const { row, task } of rows) {
         if (this.#options.replica.state.tasks.has(row.id) || window.has(row.id)) continue;

@@ -589,7 +589,7 @@ export class Scheduler {
       pass.plan.start(row, worker, size);
       pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
-      fleet.takeSlot(worker, size);
+      fleet.takeSlot(worker, row.owner, size);
       if (worker.owners !== undefined) this.fair.serveLimited(account);
       else this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
       this.#lookahead.refill(now());

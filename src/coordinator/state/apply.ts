@@ -402,8 +402,7 @@ function endLease(state: CoordinatorState, task: Task, cause: Cause, index: numb
   dropLease(state, task);
   const message = plainText(cause.message);
   const worker = state.workers.get(lease.workerId);
-  if (worker !== undefined && cause !== WITHDRAWN)
-    addDoubt(state, worker, task as LiveTask, lease.epoch, cause.incident ?? lease.epoch);
+  if (worker !== undefined) addDoubt(state, worker, task as LiveTask, lease.epoch, cause.incident ?? lease.epoch);
   const outcome = settleFailure(task, { ...cause, message }, state.nowMs, worker);
   if (outcome.kind === 'failed') dropDoubts(state, lease.taskId);
   touch(state, lease.taskId, index);

@@ -140,6 +140,8 @@ export interface WorkerStanding {
   pausedAtMs: number;
   /** The owner of the task that began the last pause, if that owner has dedicated workers. */
   dedicatedOwner?: string | undefined;
+  /** The owner whose circuits caused all strikes. Such strikes cost no trust, and a pause applies only to that owner. */
+  soleOwner?: string | undefined;
 }
 
 /** Tasks that a worker failed in one assignment or lost at one time. See trust.ts. */

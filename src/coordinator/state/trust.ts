@@ -100,9 +100,13 @@ export function creditProof(state: CoordinatorState, identity: string): void {
   const standing = ensureStanding(state, identity);
   standing.trust = Math.min(TRUST_MAX, standing.trust + 1);
   standing.proofsOwed = Math.max(0, standing.proofsOwed - 1);
-  if (standing.trust < TRUST_MAX || standing.proofsOwed > 0) return;
+  if (standing.trust === TRUST_MAX && standing.proofsOwed === 0) clearStrikes(standing);
+}
+
+function clearStrikes(standing: WorkerStanding): void {
   standing.strikes = 0;
   standing.pauses = 0;
+  if (standing.soleOwner !== undefined) delete standing.soleOwner;
 }
 
 /** Settles the doubts about a task that the identity `prover` has proved. */
@@ -125,19 +129,23 @@ export function refuteDoubts(state: CoordinatorState, task: TaskSpec, prover: st
 /**
  * Counts a refuted doubt. As in TCP's congestion control, a proven identity gets one strike for all leases that it held
  * at the time, so a crash or a restart is one strike.
+ *
+ * An owner can write a circuit that fails on one honest worker and not on another, for example by running close to its
+ * timeout. While all of a proven identity's strikes come from one owner's circuits, they concern only that owner.
  */
 function strike(state: CoordinatorState, { identity, epoch, refuted }: Doubt, task: TaskSpec): StateEvent {
   const standing = ensureStanding(state, identity);
   standing.proofsOwed = Math.min(PROOFS_OWED_MAX, standing.proofsOwed + refuted);
-  const isNew = epoch > standing.struckIndex && !isPaused(standing, state.nowMs);
-  if (isNew) {
-    if (standing.trust > 0) standing.struckIndex = state.index;
-    standing.trust = Math.floor(standing.trust / 4);
-    standing.strikes = Math.min(STRIKES_MAX, standing.strikes + 1);
-  }
-  const paused = isNew && standing.strikes === STRIKES_MAX;
+  if (epoch <= standing.struckIndex) return { kind: 'failure_refuted', identity, paused: false };
+  const author = task.payload.kind === 'circuit' && standing.trust > 0 ? task.owner : undefined;
+  if (standing.soleOwner !== undefined && standing.soleOwner !== author) clearStrikes(standing);
+  else if (standing.strikes === 0 && author !== undefined) standing.soleOwner = author;
+  if (isPaused(standing, state.nowMs)) return { kind: 'failure_refuted', identity, paused: false };
+  if (standing.trust > 0) standing.struckIndex = state.index;
+  standing.strikes = Math.min(STRIKES_MAX, standing.strikes + 1);
+  const paused = standing.strikes === STRIKES_MAX;
+  if (standing.soleOwner === undefined) standing.trust = paused ? 0 : Math.floor(standing.trust / 4);
   if (paused) {
-    standing.trust = 0;
     standing.pauses += 1;
     standing.pausedAtMs = state.nowMs;
     if (task.isDedicated) standing.dedicatedOwner = task.owner;
