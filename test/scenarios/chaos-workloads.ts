@@ -49,8 +49,8 @@ export const TRANSITION_CIRCUITS = ['merkle-append-4-4', 'merkle-update-4-2'];
 /** A transition tree is soon full, so the workload starts a new one after this many changes. */
 const CHANGES_PER_TREE = 24;
 
-/** Higher than that of the Merkle tasks, whose backlog would otherwise leave few steps for a workload that waits. */
-const PRIORITY = 5;
+/** The highest priority of the Merkle tasks, whose backlog would otherwise leave few steps for a workload that waits. */
+const PRIORITY = 2;
 const POLL_MS = 100;
 const RACE_DELAY_MS_MAX = 15_000;
 /** Time for which a gateway may still accept a revoked key from its cache. */

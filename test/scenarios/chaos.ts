@@ -168,8 +168,8 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
   const startedMs = performance.now();
   const stopWorkloads = runWorkloads(workloads, abort);
   const stopOperator = runWorkloads([operator], abort);
-  const { injections, load } = await injectUnderLoad(network, alice, options, abort);
-  await stopWorkloads();
+  const { injections, load, submitting } = await injectUnderLoad(network, alice, options, abort);
+  await Promise.all([stopWorkloads(), submitting]);
   await waitForAllTasks(network, report, signal);
   const workerViolations = await settledWorkers(admin);
   await stopOperator();
@@ -292,8 +292,7 @@ async function injectUnderLoad(network: Network, owner: Owner, options: ChaosOpt
   if (injections.length === faults) load.releaseUpTo(tasks);
   else load.end();
   report('recovered from the last fault; waiting for all tasks to finish');
-  await submitting;
-  return { injections, load };
+  return { injections, load, submitting };
 }
 
 async function waitForAllTasks(network: Network, report: (line: string) => void, signal: AbortSignal): Promise<void> {

@@ -50,13 +50,21 @@ async function swap(network: Network, report: (line: string) => void) {
   const random = new SeededRandom(3);
   const requests = makeRequests(random, TASKS, [DEPTH]);
   const signal = AbortSignal.timeout(LOAD_LIMIT_MS);
-  const load = new TaskLoad({ requests, random, url: network.gatewayUrl, signal });
+  let isSwapped = false;
+  // The foreign database has neither the keys nor the tasks, so make the client retry until ours is back.
+  const fetchUnlessSwapped: typeof fetch = async (input, init) => {
+    const response = isSwapped ? undefined : await fetch(input, init);
+    if (response === undefined || isSwapped) throw new Error('the database is swapped');
+    return response;
+  };
+  const load = new TaskLoad({ requests, random, url: network.gatewayUrl, signal, fetch: fetchUnlessSwapped });
   const submitting = load.run();
   submitting.catch(() => {});
   load.releaseUpTo(TASKS / 4);
   await workersWarm(network);
   load.releaseUpTo(TASKS / 2);
   await holdProofs(network);
+  isSwapped = true;
   await network.postgres.stop();
   renameSync(data, ours);
   renameSync(theirs, data);
@@ -72,6 +80,7 @@ async function swap(network: Network, report: (line: string) => void) {
   renameSync(data, theirs);
   renameSync(ours, data);
   await network.postgres.start();
+  isSwapped = false;
   const backMs = performance.now();
   load.releaseUpTo(TASKS);
   await submitting;
