@@ -32,7 +32,7 @@ function fleetOf(slotsById: Record<string, number>, running: readonly Running[],
   );
   const workers = Object.entries(slotsById).map(([id, slots]) => {
     const freeSlots = slots - holdings.filter(({ workerId }) => workerId === id).length;
-    return { id, slots, freeSlots, memoryBytes: 100, isConnected: true } as WorkerView;
+    return { id, slots, freeSlots, memoryBytes: 100, isConnected: true, isProven: id !== 'new' } as WorkerView;
   });
   return { workers, holdings, reservations: [], weightOf: () => 1, ...rest };
 }
@@ -86,6 +86,11 @@ describe('preemption', () => {
     assert.deepEqual(victimsOf({ w: 4 }, [...eve(3), { owner: 'bob' }]), [2]);
     assert.equal(victimsOf({ w: 4 }, [...eve(3, { ageMs: OVERDUE_MS - 1 }), { owner: 'bob' }]), undefined);
     assert.equal(victimsOf({ w: 3 }, [...eve(2), { owner: 'bob' }]), undefined);
+  });
+
+  test('an unproven worker, which may be stalling to receive more inputs, is freed only for an owner with no slot', () => {
+    assert.deepEqual(victimsOf({ new: 4 }, eve(4, { on: 'new' })), [3]);
+    assert.equal(victimsOf({ new: 4, w: 1 }, [...eve(4, { on: 'new' }), { owner: 'bob' }]), undefined);
   });
 
   test('nothing is preempted for a task that fits', () => {
