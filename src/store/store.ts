@@ -48,8 +48,6 @@ export interface StoreOptions extends DatabaseOptions {
   readonly statementTimeoutMs?: number;
   /** Maximum queries waiting for a connection. Further queries reject with `overloaded`. Default 1,000. */
   readonly queueMax?: number;
-  /** Maximum concurrent waits for tasks and batches. Further waits reject with `overloaded`. Default 10,000. */
-  readonly waitersMax?: number;
   /** Interval at which the store polls for finished tasks and batches, in case a notification was lost. Default 2 s. */
   readonly waitPollMs?: number;
   /** The bucket for uploaded files. If no bucket is set, new uploads are stored in PostgreSQL. */
@@ -145,7 +143,6 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     listener,
     idsToWake: (ids) => idsToWake(database, ids),
     pollMs: options.waitPollMs ?? 2_000,
-    waitersMax: options.waitersMax ?? 10_000,
     logger,
   });
   const control = new TaskControl(database, keyring);

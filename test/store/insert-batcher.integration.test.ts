@@ -116,13 +116,11 @@ describe('concurrent task inserts', () => {
     }
   });
 
-  it('InsertBatcher rejects further inserts with "overloaded" once 1,000 are queued', async (t) => {
+  it('InsertBatcher accepts a task from each request that a gateway can have in progress', async (t) => {
     t.mock.method(performance, 'now', () => 0);
     const batcher = new InsertBatcher({ query: async () => [] } as unknown as Database);
     const task = sampleTask('queued');
-    const inserts = Array.from({ length: 1_200 }, async (_, i) => batcher.insert({ id: `${i}`, task, ...encrypted }));
-    const outcomes = await Promise.allSettled(inserts);
-    const codes = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.code] : []));
-    assert.deepEqual(codes, Array(200).fill('overloaded'));
+    const inserts = Array.from({ length: 2_048 }, async (_, i) => batcher.insert({ id: `${i}`, task, ...encrypted }));
+    await assert.doesNotReject(Promise.all(inserts));
   });
 });

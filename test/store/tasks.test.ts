@@ -17,7 +17,7 @@ describe('TaskStore', () => {
   before(async () => {
     postgres = await startTestPostgres();
     url = await postgres.createDatabase();
-    store = await openTestStore({ connectionString: url, waitersMax: 5, waitPollMs: HOUR_MS });
+    store = await openTestStore({ connectionString: url, waitPollMs: HOUR_MS });
     await store.scheduling.claimCluster(CLUSTER);
   });
   after(async () => {
@@ -158,11 +158,10 @@ describe('TaskStore', () => {
     assert.equal(await store.tasks.waitTerminal('alice', 'no uuid', HOUR_MS), undefined);
   });
 
-  test('waitTerminal fails with "overloaded" while waitersMax calls are waiting, and works again once they are aborted', async () => {
+  test('waitTerminal rejects with "cancelled" when its signal aborts', async () => {
     const { task } = await store.tasks.insert(sampleTask('crowd'));
     const controllers = Array.from({ length: 5 }, () => new AbortController());
     const waits = controllers.map(({ signal }) => store.tasks.waitTerminal('alice', task.id, HOUR_MS, signal));
-    await assert.rejects(store.tasks.waitTerminal('alice', task.id, HOUR_MS), { code: 'overloaded' });
     for (const controller of controllers) controller.abort();
     for (const wait of waits) await assert.rejects(wait, { code: 'cancelled' });
     assert.equal((await store.tasks.waitTerminal('alice', task.id, 10))?.status, 'pending');

@@ -47,8 +47,6 @@ export function codedError(thrown: unknown, bodyLimitBytes: number): ZkraftError
   switch (framework.code) {
     case 'FST_ERR_CTP_BODY_TOO_LARGE':
       return bodyTooLarge(bodyLimitBytes);
-    case 'FST_ERR_CTP_EMPTY_JSON_BODY':
-      return new ZkraftError('invalid_json', 'the request body is empty; send a JSON object');
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
     case 'FST_ERR_CTP_EMPTY_TYPE':
       return new ZkraftError(
@@ -61,8 +59,6 @@ export function codedError(thrown: unknown, bodyLimitBytes: number): ZkraftError
       return new ZkraftError('invalid_request', 'the URL path is not valid percent-encoded UTF-8');
     case 'FST_ERR_MAX_PARAM_LENGTH':
       return new ZkraftError('invalid_request', 'a URL path segment exceeds the limit of 256 characters');
-    case 'FST_ERR_HANDLER_TIMEOUT':
-      return new ZkraftError('overloaded', 'the server took too long to process the request; retry later');
   }
   if (thrown instanceof ZkraftError || (typeof framework.code === 'string' && isErrorCode(framework.code))) {
     const coded = ZkraftError.from(thrown);

@@ -25,7 +25,6 @@ const INTERVAL_MS = 8;
 const ROWS_MAX = 64;
 /** Maximum total size of the encrypted inputs in one statement. A task with a larger input is inserted alone. */
 const BYTES_MAX = 1024 * 1024;
-const WAITING_MAX = 1_000;
 /**
  * Maximum time that a task may wait to be written. Without this limit, a task could stay queued while one statement
  * after another times out on an unresponsive database.
@@ -110,16 +109,10 @@ export class InsertBatcher {
   }
 
   /**
-   * Resolves with true if the task was inserted, or false if it is a duplicate. Throws `overloaded` if the queue is
-   * full. Rejects if the insert fails or the task stays queued for longer than `WAIT_MS_MAX`.
+   * Resolves with true if the task was inserted, or false if it is a duplicate. Rejects if the insert fails or the
+   * task stays queued for longer than `WAIT_MS_MAX`. The gateway's admission bounds the queue for each owner.
    */
   insert(task: EncryptedTask): Promise<boolean> {
-    if (this.#waiting.length >= WAITING_MAX) {
-      throw new ZkraftError(
-        'overloaded',
-        `${WAITING_MAX} tasks are already waiting to be written to the database; retry later`,
-      );
-    }
     return new Promise((resolve) => {
       this.#waiting.push({ ...task, settle: resolve, sinceMs: performance.now() });
       if (!this.#running) void this.#run();

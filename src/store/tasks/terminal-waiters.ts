@@ -1,5 +1,5 @@
 /**
- * Lets a limited number of callers wait for tasks or batches to finish, using one shared LISTEN connection.
+ * Lets callers wait for tasks or batches to finish, using one shared LISTEN connection.
  *
  * Each notification carries a task or batch ID. Notifications can be lost, so one periodic query also checks all
  * awaited IDs.
@@ -14,7 +14,6 @@ export interface WaiterOptions {
   /** Returns the subset of `ids` whose waiters should be woken. */
   readonly idsToWake: (ids: readonly string[]) => Promise<readonly string[]>;
   readonly pollMs: number;
-  readonly waitersMax: number;
   readonly logger: Logger;
 }
 
@@ -26,7 +25,6 @@ interface Waiter {
 export class TerminalWaiters {
   readonly #options: WaiterOptions;
   readonly #byTask = new Map<string, Set<Waiter>>();
-  #count = 0;
   #unsubscribe: (() => void) | undefined;
   #timer: NodeJS.Timeout | undefined;
   #polling = false;
@@ -78,12 +76,6 @@ export class TerminalWaiters {
 
   #register(taskId: string) {
     if (this.#closed) throw new ZkraftError('shutting_down', 'the database client is closed');
-    if (this.#count >= this.#options.waitersMax) {
-      throw new ZkraftError(
-        'overloaded',
-        `too many requests are waiting for task or batch results (limit ${this.#count}); retry later, or retry without waiting`,
-      );
-    }
     this.#unsubscribe ??= this.#options.listener.subscribe(DONE_CHANNEL, {
       notified: (id) => this.#wake(id),
       resync: () => void this.#poll(),
@@ -100,7 +92,6 @@ export class TerminalWaiters {
     const waiters = this.#byTask.get(taskId) ?? new Set();
     waiters.add(waiter);
     this.#byTask.set(taskId, waiters);
-    this.#count += 1;
     this.#pollLater();
     return {
       ended,
@@ -118,8 +109,7 @@ export class TerminalWaiters {
         clearTimeout(timer);
         waiters.delete(waiter);
         if (waiters.size === 0 && this.#byTask.get(taskId) === waiters) this.#byTask.delete(taskId);
-        this.#count -= 1;
-        if (this.#count === 0) {
+        if (this.#byTask.size === 0) {
           clearTimeout(this.#timer);
           this.#timer = undefined;
         }
@@ -136,14 +126,14 @@ export class TerminalWaiters {
     this.#timer = setTimeout(() => {
       this.#timer = undefined;
       void this.#poll().finally(() => {
-        if (this.#count > 0) this.#pollLater();
+        if (this.#byTask.size > 0) this.#pollLater();
       });
     }, this.#options.pollMs);
     this.#timer.unref();
   }
 
   async #poll(): Promise<void> {
-    if (this.#polling || this.#count === 0) return;
+    if (this.#polling || this.#byTask.size === 0) return;
     this.#polling = true;
     try {
       for (const id of await this.#options.idsToWake([...this.#byTask.keys()])) this.#wake(id);
