@@ -4,7 +4,7 @@
  * The original errors can contain column values, entire rows and network addresses. The converted errors keep only the
  * SQLSTATE or system error code, the names of tables and constraints and, for unexpected errors, the stack frames.
  */
-import { ZkraftError } from '../common/index.ts';
+import { systemCodeOf, ZkraftError } from '../common/index.ts';
 
 interface PgErrorLike {
   readonly code?: unknown;
@@ -107,6 +107,9 @@ const STATES: readonly Cause[] = [
   [/^3D000$/, 'the database does not exist: create it, or check database.database', 'database.database'],
   [/^58/, 'the server encountered a system error: check the PostgreSQL log'],
 ];
+
+/** Returns whether an unconverted error reports that `lock_timeout` or `statement_timeout` has expired. */
+export const isTimeout = (thrown: unknown): boolean => ['55P03', '57014'].includes(systemCodeOf(thrown) as string);
 
 /** Describes an error that makes the database unavailable. Returns undefined for any other error. */
 function failureOf(thrown: unknown): ConnectionFailure | undefined {

@@ -7,6 +7,7 @@
  */
 import { ZkraftError } from '../common/index.ts';
 import type { Row, Run } from './database.ts';
+import { isTimeout } from './pg-errors.ts';
 import type { NewBatchItem, Submission } from './tasks/submission-types.ts';
 
 /** The bytes that count against an owner's quota. */
@@ -76,9 +77,19 @@ export async function storedBytes(run: Run, owner: string): Promise<number> {
   return Object.values(storageOf(row as Row)).reduce((sum, bytes) => sum + bytes);
 }
 
-/** Serializes an owner's exact quota checks until the transaction ends. Take this lock after any tree lock. */
-export const lockStorage = (run: Run, owner: string) =>
-  run(`SELECT pg_advisory_xact_lock(hashtext('zkraft storage quota'), hashtext($1))`, [owner]);
+/**
+ * Serializes an owner's exact quota checks until the transaction ends. Take this lock after any tree lock. Rejects with
+ * `rate_limited` if the wait times out, because only the owner's own requests hold the lock.
+ */
+export async function lockStorage(run: Run, owner: string): Promise<void> {
+  await run(`SELECT pg_advisory_xact_lock(hashtext('zkraft storage quota'), hashtext($1))`, [owner]).catch((error) => {
+    if (!isTimeout(error)) throw error;
+    throw new ZkraftError(
+      'rate_limited',
+      'your other requests are being checked against your storage quota; retry shortly',
+    );
+  });
+}
 
 /** Creates the error for a request after which an owner would store `bytes` bytes. */
 export const storageQuotaExceeded = (bytes: number, bytesMax: number): ZkraftError =>

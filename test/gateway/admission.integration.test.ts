@@ -9,6 +9,9 @@ import { Client } from 'pg';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { MerkleTree } from '../../src/prover/index.ts';
+import type { Run } from '../../src/store/database.ts';
+import type { StoreOptions } from '../../src/store/index.ts';
+import { lockStorage } from '../../src/store/storage.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { gatewayOn, type JsonResponse, parseRaw } from './support.ts';
@@ -31,8 +34,8 @@ before(async () => {
 after(() => postgres?.stop());
 
 /** Starts a gateway with two new owners, each of which has a tree named `t`. */
-async function setUp(t: TestContext, options: Partial<GatewayOptions> = {}) {
-  const store = await openTestStore({ connectionString });
+async function setUp(t: TestContext, options: Partial<GatewayOptions> = {}, storeOptions: StoreOptions = {}) {
+  const store = await openTestStore({ connectionString, ...storeOptions });
   const suffix = gateways++;
   const gateway = await gatewayOn(store, {
     authentication: {
@@ -101,8 +104,19 @@ async function setUp(t: TestContext, options: Partial<GatewayOptions> = {}) {
     Object.assign(target, { [method]: replacement });
     return stalled;
   };
-  return { store, eve, bob, metric, untilUsed, stall, cleanups };
+  /** Takes locks for eve in a transaction that stays open, as a stopped or overloaded gateway would. */
+  const freeze = async (lock: (run: Run, owner: string) => Promise<unknown>): Promise<Client> => {
+    const frozen = new Client({ connectionString });
+    await frozen.connect();
+    cleanups.push(() => frozen.end());
+    await frozen.query('BEGIN');
+    await lock(async (text, values = []) => (await frozen.query(text, [...values])).rows, `eve${suffix}`);
+    return frozen;
+  };
+  return { store, eve, bob, freeze, metric, untilUsed, stall, cleanups };
 }
+
+const lockTrees = (run: Run, owner: string) => run('SELECT FROM trees WHERE owner = $1 FOR UPDATE', [owner]);
 
 function assertRejected({ status, headers, json }: JsonResponse, message: RegExp, code = 'rate_limited'): void {
   assert.deepEqual([status, json?.code, headers.get('retry-after')], [429, code, '1']);
@@ -275,12 +289,8 @@ test('an owner changes at most four trees at once, and can delete another meanwh
 });
 
 test('a write to a tree that another process has locked gives up its slot, and fails with tree_busy [mutant:gateway-tree-lock]', async (t) => {
-  const { eve, bob, cleanups } = await setUp(t, { admissionWaitMs: 600 });
-  const frozen = new Client({ connectionString });
-  await frozen.connect();
-  cleanups.push(() => frozen.end());
-  const { tree_id: id } = (await eve.call('GET', '/trees/t')).json;
-  await frozen.query(`BEGIN; SELECT FROM trees WHERE id = '${id}' FOR UPDATE`);
+  const { eve, bob, freeze } = await setUp(t, { admissionWaitMs: 600 });
+  const frozen = await freeze(lockTrees);
   let response: JsonResponse | undefined;
   void eve.call('POST', '/trees/t/leaves', LEAF).then((value) => {
     response = value;
@@ -290,6 +300,38 @@ test('a write to a tree that another process has locked gives up its slot, and f
   assert.equal(await statusOf(bob.call('POST', '/trees/t/leaves', LEAF)), 200);
   await frozen.query('ROLLBACK');
   assert.equal((await eve.call('POST', '/trees/t/leaves', LEAF)).json.version, 1);
+});
+
+test("a locked tree does not hold up the pruning of another owner's tree", async (t) => {
+  const { eve, bob, store, freeze } = await setUp(t);
+  for (const { call } of [eve, bob]) await call('POST', '/trees/t/leaves', LEAF);
+  const oldestVersions = () =>
+    Promise.all([eve, bob].map(async ({ call }) => (await call('GET', '/trees/t')).json.oldest_version));
+  const prune = async (): Promise<void> => {
+    while (await store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
+  };
+  const frozen = await freeze(lockTrees);
+  let isDone = false;
+  void prune().then(() => {
+    isDone = true;
+  });
+  await eventually(() => assert.ok(isDone));
+  assert.deepEqual(await oldestVersions(), [0, 1]);
+  await frozen.query('ROLLBACK');
+  await prune();
+  assert.deepEqual(await oldestVersions(), [1, 1]);
+});
+
+test("a request that waits too long for its owner's quota check gets 429, and deletions do not wait", async (t) => {
+  const { eve, bob, freeze } = await setUp(t, {}, { statementTimeoutMs: 2_000 });
+  const frozen = await freeze(lockStorage);
+  const upload = { digest: sha256Hex('file'), bytes: 1 };
+  const responses = await Promise.all([eve.call('POST', '/trees', {}), eve.call('POST', '/uploads', upload)]);
+  for (const response of responses) assertRejected(response, /storage quota/);
+  assert.equal(await statusOf(eve.call('DELETE', '/trees/t')), 200);
+  assert.equal(await statusOf(bob.call('POST', '/trees', {})), 201);
+  await frozen.query('ROLLBACK');
+  assert.equal(await statusOf(eve.call('POST', '/trees', {})), 201);
 });
 
 test('a burst of small appends to one tree is queued, not rejected', async (t) => {

@@ -137,9 +137,7 @@ const GATEWAY: readonly Mutant[] = [
   {
     id: 'gateway-tree-lock',
     description: 'A write keeps its slot while it waits for the lock of a tree.',
-    edits: [
-      { file: 'src/store/trees/index.ts', find: 'const LOCK_WAIT_MS = 250;', replace: 'const LOCK_WAIT_MS = 0;' },
-    ],
+    edits: [{ file: 'src/store/trees/lock.ts', find: 'const LOCK_WAIT_MS = 250;', replace: 'const LOCK_WAIT_MS = 0;' }],
   },
   {
     id: 'gateway-deletions',

@@ -1,5 +1,7 @@
 /** Removes expired tree versions and the rows of deleted trees, in steps of bounded size. */
+import { ZkraftError } from '../../common/index.ts';
 import type { Database, Run } from '../database.ts';
+import { lockTree } from './lock.ts';
 import type { TreeRetention } from './types.ts';
 
 /** Bytes that each version row counts against the quota, in addition to the size of the row's encrypted updates. */
@@ -22,7 +24,7 @@ const HAS_EXPIRED_PREDECESSOR = `created_at <= now() - $2 * interval '1 millisec
 
 /** Owners take turns, so that one owner's trees cannot fill every step. */
 const SELECT_PRUNABLE = `
-SELECT id FROM trees t
+SELECT id, owner FROM trees t
 WHERE deleted_at IS NULL AND version - oldest_version >= $1 AND oldest_version < ${OLDEST_MAX}
   AND (SELECT ${HAS_EXPIRED_PREDECESSOR} FROM tree_versions WHERE tree_id = t.id AND version = t.oldest_version + 1)
 ORDER BY row_number() OVER (PARTITION BY owner), random() LIMIT ${STEP_TREES_MAX}`;
@@ -31,7 +33,7 @@ const SELECT_DELETED = `
 SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL
 ORDER BY md5(owner || now()), deleted_at LIMIT 1 FOR UPDATE SKIP LOCKED`;
 const SELECT_SUCCESSORS = `
-SELECT v.* FROM trees t, LATERAL (
+SELECT t.oldest_version, v.* FROM trees t, LATERAL (
   SELECT version, cardinality(replaced_pages) AS pages, ${HAS_EXPIRED_PREDECESSOR} AS is_due FROM tree_versions
   WHERE tree_id = t.id AND version > t.oldest_version AND version <= ${OLDEST_MAX}
   ORDER BY version LIMIT ${STEP_VERSIONS_MAX}
@@ -82,25 +84,33 @@ export async function pruneVersions(database: Database, retention: TreeRetention
   const operation = 'pruning tree versions';
   const limits = [retention.versionsKept, retention.versionRetentionMs];
   const trees = await database.query(operation, SELECT_PRUNABLE, limits);
-  for (const { id } of trees) await database.transaction(operation, (run) => pruneTree(run, id, limits));
+  let hasPruned = false;
+  for (const { id, owner } of trees) {
+    try {
+      await database.transaction(operation, (run) => pruneTree(run, owner, id, limits));
+      hasPruned = true;
+    } catch (error) {
+      if (!['tree_busy', 'tree_not_found'].includes(ZkraftError.from(error).code)) throw error;
+    }
+  }
   const records = await database.query(
     operation,
     deleteSome('tree_versions', `pruned_at < now() - interval '24 hours'`),
   );
-  return trees.length > 0 || records.length === STEP_ROWS_MAX;
+  return hasPruned || records.length === STEP_ROWS_MAX;
 }
 
-async function pruneTree(run: Run, id: string, limits: readonly number[]): Promise<void> {
-  const [tree] = await run('SELECT oldest_version FROM trees WHERE id = $1 AND deleted_at IS NULL FOR UPDATE', [id]);
-  if (tree === undefined) return;
+async function pruneTree(run: Run, owner: string, id: string, limits: readonly number[]): Promise<void> {
+  await lockTree(run, owner, id);
+  const successors = await run(SELECT_SUCCESSORS, [...limits, id]);
   let oldest: string | undefined;
   let pages = 0;
-  for (const successor of await run(SELECT_SUCCESSORS, [...limits, id])) {
+  for (const successor of successors) {
     if (!successor.is_due || pages >= STEP_ROWS_MAX) break;
     oldest = successor.version;
     pages += successor.pages;
   }
-  if (oldest !== undefined) await run(PRUNE, [id, tree.oldest_version, oldest]);
+  if (oldest !== undefined) await run(PRUNE, [id, successors[0]?.oldest_version, oldest]);
 }
 
 /**

@@ -7,7 +7,6 @@ import {
   fromBytesBE,
   invariant,
   packElements,
-  systemCodeOf,
   toBytesBE,
   unpackElements,
   ZkraftError,
@@ -34,6 +33,7 @@ import { AUDIT_BYTES, lockStorage, storageQuotaExceeded, storedBytes, submission
 import { insertBatchWith } from '../tasks/batches.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
+import { lockTree, treeNotFound } from './lock.ts';
 import { ENTRY_BYTES, LookupIndex } from './lookup-index.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
 import type {
@@ -55,8 +55,6 @@ import type {
 
 /** Number of changes that a process should run at once. The pool has two more connections, for deletion and cleanup. */
 export const TREE_WRITERS_MAX = 8;
-/** Time for which a write waits for the lock of its tree. It is short, because the wait occupies a connection. */
-const LOCK_WAIT_MS = 250;
 
 /**
  * Limits of the connection pool for tree changes and cleanup. A change holds its transaction open while threads hash
@@ -73,7 +71,6 @@ export const TREE_POOL_LIMITS = {
 /** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */
 const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
-const LOCK_NOT_AVAILABLE = '55P03';
 /** The reserve beyond the storage quota for removing leaves: a share of the quota, and a minimum for small quotas. */
 const RESERVE = { share: 1 / 16, bytesMin: 2 ** 20 };
 
@@ -565,28 +562,8 @@ async function findTree(run: Run, owner: string, reference: string, version?: nu
   return row;
 }
 
-async function lockTree(run: Run, owner: string, id: string): Promise<void> {
-  const lock = 'SELECT FROM trees WHERE id = $1 AND owner = $2 AND deleted_at IS NULL FOR UPDATE';
-  if ((await run(`${lock} SKIP LOCKED`, [id, owner])).length > 0) return;
-  await run(`SET LOCAL lock_timeout = ${LOCK_WAIT_MS}`);
-  const rows = await run(lock, [id, owner]).catch((error) => {
-    if (systemCodeOf(error) !== LOCK_NOT_AVAILABLE) throw error;
-    throw new ZkraftError('tree_busy', 'another change to the tree is still in progress; retry later');
-  });
-  if (rows.length === 0) throw treeNotFound();
-  // A later timeout would discard the hashing.
-  await run(`SET LOCAL lock_timeout = ${TREE_POOL_LIMITS.statementTimeoutMs}`);
-}
-
 const audit = (run: Run, caller: TreeCaller, action: string, id: string, detail: object) =>
   writeAudit(run, { ...caller, actor: caller.owner }, action, id, detail);
-
-const treeNotFound = (): ZkraftError =>
-  new ZkraftError(
-    'tree_not_found',
-    'tree not found; use the tree_id or name of one of your trees, which GET /api/v1/trees lists',
-    { field: 'tree_id' },
-  );
 
 const idempotencyConflict = (): ZkraftError =>
   new ZkraftError(
