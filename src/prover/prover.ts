@@ -173,8 +173,8 @@ export class PooledProver implements Prover {
 
   async warm(circuit: CircuitArtifacts, options: WarmOptions & { readonly precompute?: boolean } = {}): Promise<void> {
     throwIfAborted(options.signal);
-    using work = await this.#admit(circuit, options);
-    await this.#backend.warm(work.shared, options);
+    const { shared, release } = await this.#admit(circuit, options);
+    await this.#backend.warm(shared, options).finally(release);
   }
 
   async warmVerifier(verificationKey: VerificationKey): Promise<void> {
@@ -264,22 +264,21 @@ export class PooledProver implements Prover {
     };
   }
 
-  /** Makes a circuit available to the threads, and reserves memory for its calculator until the result is disposed of. */
+  /** Makes a circuit available to the threads, and reserves memory for its calculator until `release` is called. */
   async #admit(
     circuit: CircuitArtifacts,
     { witnessLimits, signal }: BatchOptions,
-  ): Promise<Disposable & { shared: SharedCircuit }> {
+  ): Promise<{ shared: SharedCircuit; release: (() => void) | undefined }> {
     const shared = { ...(await this.#circuits.get(circuit)), witnessLimits };
     const bytes = witnessLimits ? withCodeBytes(witnessLimits.memoryBytes, circuit.wasm?.length ?? 0) : 0;
-    const release = await this.#budget?.admit(bytes, signal);
-    return { shared, [Symbol.dispose]: () => release?.() };
+    return { shared, release: await this.#budget?.admit(bytes, signal) };
   }
 
   async #prove(circuit: CircuitArtifacts, input: ProofInput, options: ProveOptions): Promise<ProveResult> {
     throwIfAborted(options.signal);
     const { timeoutMs = PROVE_TIMEOUT_MS } = options;
-    using work = await this.#admit(circuit, options);
-    const result = await this.#backend.prove(work.shared, input, { ...options, timeoutMs });
+    const { shared, release } = await this.#admit(circuit, options);
+    const result = await this.#backend.prove(shared, input, { ...options, timeoutMs }).finally(release);
     return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
   }
 
@@ -290,11 +289,11 @@ export class PooledProver implements Prover {
     options: BatchOptions,
   ): AsyncGenerator<BatchItem, void> {
     throwIfAborted(options.signal);
-    using work = await this.#admit(circuit, options);
     const backend = this.#backend;
     invariant(backend.proveBatch !== undefined, 'the backend must support batches');
+    const { shared, release } = await this.#admit(circuit, options);
     try {
-      for await (const item of backend.proveBatch(work.shared, inputs, options)) {
+      for await (const item of backend.proveBatch(shared, inputs, options)) {
         if (backend.verifiesProofs || 'error' in item) {
           yield item;
           continue;
@@ -308,6 +307,7 @@ export class PooledProver implements Prover {
         );
       }
     } finally {
+      release?.();
       inputs.return();
     }
   }
