@@ -78,15 +78,15 @@ export async function storedBytes(run: Run, owner: string): Promise<number> {
 }
 
 /**
- * Serializes an owner's exact quota checks until the transaction ends. Take this lock after any tree lock. Rejects with
- * `rate_limited` if the wait times out, because only the owner's own requests hold the lock.
+ * Serializes an owner's changes to one of its quotas until the transaction ends. Take this lock after any tree lock.
+ * Rejects with `rate_limited` if the wait times out, because only the owner's own requests hold the lock.
  */
-export async function lockStorage(run: Run, owner: string): Promise<void> {
-  await run(`SELECT pg_advisory_xact_lock(hashtext('zkraft storage quota'), hashtext($1))`, [owner]).catch((error) => {
+export async function lockQuota(run: Run, owner: string, quota: 'storage' | 'circuits' | 'webhooks'): Promise<void> {
+  await run('SELECT pg_advisory_xact_lock(hashtext($1), hashtext($2))', [`zkraft ${quota}`, owner]).catch((error) => {
     if (!isTimeout(error)) throw error;
     throw new ZkraftError(
       'rate_limited',
-      'your other requests are being checked against your storage quota; retry shortly',
+      `your other requests are being checked against your ${quota} quota; retry shortly`,
     );
   });
 }

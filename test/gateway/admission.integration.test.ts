@@ -11,7 +11,7 @@ import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { MerkleTree } from '../../src/prover/index.ts';
 import type { Run } from '../../src/store/database.ts';
 import type { StoreOptions } from '../../src/store/index.ts';
-import { lockStorage } from '../../src/store/storage.ts';
+import { lockQuota } from '../../src/store/storage.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { gatewayOn, type JsonResponse, parseRaw } from './support.ts';
@@ -324,7 +324,7 @@ test("a locked tree does not hold up the pruning of another owner's tree", async
 
 test("a request that waits too long for its owner's quota check gets 429, and deletions do not wait", async (t) => {
   const { eve, bob, freeze } = await setUp(t, {}, { statementTimeoutMs: 2_000 });
-  const frozen = await freeze(lockStorage);
+  const frozen = await freeze((run, owner) => lockQuota(run, owner, 'storage'));
   const upload = { digest: sha256Hex('file'), bytes: 1 };
   const responses = await Promise.all([eve.call('POST', '/trees', {}), eve.call('POST', '/uploads', upload)]);
   for (const response of responses) assertRejected(response, /storage quota/);

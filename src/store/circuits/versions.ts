@@ -2,6 +2,7 @@
  * Stores circuit versions. A circuit exists while one of its versions is the default. Version rows are never deleted,
  * so that the verification key of every proof stays available. An advisory lock serializes each owner's changes.
  */
+
 import { randomUUID } from 'node:crypto';
 import { fromHex, invariant, toHex, ZkraftError } from '../../common/index.ts';
 import {
@@ -15,6 +16,7 @@ import {
 } from '../../prover/index.ts';
 import { type AuditContext, writeAudit } from '../audit.ts';
 import type { Database, Row, Run } from '../database.ts';
+import { lockQuota } from '../storage.ts';
 
 /** A circuit's identity. A built-in circuit has no owner. */
 export interface CircuitName {
@@ -275,8 +277,7 @@ export const keyOf = ({ owner = BUILT_IN, circuitId }: CircuitName): [string, st
 /** Truncates text and replaces NUL characters, which PostgreSQL rejects. */
 export const storableText = (text: string, max: number): string => text.slice(0, max).replaceAll('\0', ' ');
 
-export const lockOwner = (run: Run, { owner = BUILT_IN }: CircuitName) =>
-  run(`SELECT pg_advisory_xact_lock(hashtext('zkraft circuits'), hashtext($1))`, [owner]);
+export const lockOwner = (run: Run, { owner = BUILT_IN }: CircuitName) => lockQuota(run, owner, 'circuits');
 
 /** Writes an audit row whose target is `OWNER/ID`, or the ID alone for a built-in circuit. */
 export const audit = (run: Run, circuit: CircuitName, verb: string, by: AuditContext, detail: object) =>

@@ -10,6 +10,7 @@ import { sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { lockQuota } from '../storage.ts';
 import { type EventType, readEvents, seqOf } from './events.ts';
 import { announceDeliveries, type DeliveryAttempt } from './queue.ts';
 
@@ -67,8 +68,6 @@ const PENDING_DELIVERIES_MAX = 10_000;
 const FAN_OUT_EVENTS_MAX = 500;
 const FAN_OUT_WEBHOOKS_MAX = 100;
 const PRUNE_ROWS_MAX = 2_000;
-/** First half of the advisory lock key for an owner's webhooks. The value is arbitrary. */
-const OWNER_LOCK = 721_880_415;
 
 const SELECT = 'SELECT * FROM webhooks WHERE owner = $1 AND id = $2';
 /** Creates or replaces a webhook. A new or re-enabled webhook starts after the owner's newest event. */
@@ -146,7 +145,7 @@ export class WebhookStore {
     const id = randomUUID();
     const keyHash = idempotencyKey === undefined ? undefined : key.mac('webhook', owner, idempotencyKey);
     return await this.#database.transaction('creating a webhook', async (run) => {
-      await run('SELECT pg_advisory_xact_lock($1, hashtext($2))', [OWNER_LOCK, owner]);
+      await lockQuota(run, owner, 'webhooks');
       const rows = await run('SELECT * FROM webhooks WHERE owner = $1', [owner]);
       const repeated = keyHash && rows.find((row) => row.creation_key_hash?.equals(keyHash));
       if (repeated !== undefined) {

@@ -29,7 +29,7 @@ import {
 import { writeAudit } from '../audit.ts';
 import type { Database, PoolLimits, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
-import { AUDIT_BYTES, lockStorage, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
+import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
@@ -140,7 +140,7 @@ export class TreeStore {
     const taskKey = await this.#keyring.tasks();
     const keyHash = idempotencyKey === undefined ? null : taskKey.mac('tree creation', owner, idempotencyKey);
     return this.#database.transaction('creating a tree', async (run) => {
-      await lockStorage(run, owner);
+      await lockQuota(run, owner, 'storage');
       const [earlier] = await run(`${SELECT_TREES} AND creation_key_hash = $3`, [owner, null, keyHash]);
       if (earlier !== undefined) {
         const tree = treeOf(earlier, await this.#keyring.get(earlier.id, run));
@@ -242,7 +242,7 @@ export class TreeStore {
         otherBytes += submissionBytes(chain.items, chain);
       }
       await audit(run, caller, `tree.${change.type}`, id, { version, count });
-      await lockStorage(run, owner);
+      await lockQuota(run, owner, 'storage');
       // The stored bytes already include the chain and the audit row.
       const totalBytes = (await storedBytes(run, owner)) + addedBytes;
       const isOverQuota = totalBytes > quota.ownerBytesMax;

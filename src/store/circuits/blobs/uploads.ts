@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/index.ts';
 import type { Database, Run } from '../../database.ts';
-import { lockStorage, storageQuotaExceeded, storedBytes } from '../../storage.ts';
+import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
 
 /** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */
@@ -74,7 +74,7 @@ export class UploadStore {
 
   async #findOrCreate(run: Run, owner: string, file: ManifestFile, ownerBytesMax: number): Promise<StoredObject> {
     const digest = fromHex(file.digest);
-    await lockStorage(run, owner);
+    await lockQuota(run, owner, 'storage');
     const existing = await touch(run, owner, 'digest', digest);
     if (existing) return existing;
     const [usage] = await run(COUNT, [owner]);
