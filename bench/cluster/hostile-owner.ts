@@ -33,7 +33,7 @@ export interface AttackTarget {
   readonly files: Readonly<Record<'zkey' | 'wasm', string>>;
   /** Depth of a published Merkle circuit. */
   readonly depth: number;
-  /** Time after which the owner starts to fill its quotas. A full quota makes its writes cheap to reject. */
+  /** Time after which the owner fills its memory share and its quotas, which makes its writes cheap to reject. */
   readonly fillAfterMs: number;
 }
 
@@ -122,7 +122,7 @@ export async function attack(target: AttackTarget, outcomes: AttackOutcomes, sto
 
   // These requests come first, because the attacks would cause them to be rejected.
   const setUp: Ask = (...args) => send('preparation', ...args);
-  const lines = range(2 ** 18).join('\n');
+  const lines = range(2 ** 16).join('\n');
   await setUp('trees', { body: { name: 'large', depth: 20 } });
   await setUp('trees/large/leaves', {
     body: range(2 ** 16)
@@ -151,13 +151,6 @@ export async function attack(target: AttackTarget, outcomes: AttackOutcomes, sto
     const leaves = range(1_000).map(() => `0x${randomBytes(31).toString('hex')}`);
     return ask('tasks/merkle', { body: { leaves, leaf_indices: range(100), depth } });
   });
-  const spaces = { body: Buffer.alloc(BODY_BYTES - 1, ' '), headers: { 'content-length': BODY_BYTES }, stalls: true };
-  repeat('unfinished bodies', 150, (ask, i) => {
-    if (i % 5 === 3) return ask('trees/large/leaves', { body: '1\n', headers: TEXT, stalls: true });
-    if (i % 5 < 3) return ask(['tasks/merkle', 'trees', 'webhooks'][i % 5] as string, spaces);
-    const headers = { ...spaces.headers, 'content-type': 'application/octet-stream' };
-    return ask(`uploads/${upload}/parts/0`, { ...spaces, method: 'PUT', headers });
-  });
   const objects = `{"leaves":[${'{},'.repeat(BODY_BYTES / 3 - 10)}{}]}`;
   repeat('bodies of many objects', 2, (ask) => ask('tasks/merkle', { body: objects }));
   repeat('unread responses', 60, (ask) => ask('trees/large/leaves', { holds: true }));
@@ -179,6 +172,14 @@ export async function attack(target: AttackTarget, outcomes: AttackOutcomes, sto
     if (task_id !== undefined) await ask(`tasks/${task_id}/cancel`, { method: 'POST' });
   });
   await pause(target.fillAfterMs);
+  // Unfinished bodies take the owner's share of the memory, after which its large requests are rejected.
+  const spaces = { body: Buffer.alloc(BODY_BYTES - 1, ' '), headers: { 'content-length': BODY_BYTES }, stalls: true };
+  repeat('unfinished bodies', 150, (ask, i) => {
+    if (i % 5 === 3) return ask('trees/large/leaves', { body: '1\n', headers: TEXT, stalls: true });
+    if (i % 5 < 3) return ask(['tasks/merkle', 'trees', 'webhooks'][i % 5] as string, spaces);
+    const headers = { ...spaces.headers, 'content-type': 'application/octet-stream' };
+    return ask(`uploads/${upload}/parts/0`, { ...spaces, method: 'PUT', headers });
+  });
   repeat('filling the queue', 1, (ask) =>
     ask('tasks/prove', { body: { circuit_id, inputs: range(100).map(endless) } }),
   );
