@@ -180,6 +180,12 @@ export class HonestWorker {
     await this.client.heartbeat([], draining);
   }
 
+  /** Drains the worker and disconnects it. */
+  async leave(): Promise<void> {
+    await this.setDraining(true);
+    this.stop();
+  }
+
   stop(): void {
     this.#stopped = true;
     this.client.disconnect();

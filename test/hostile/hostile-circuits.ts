@@ -15,7 +15,7 @@ import {
   type Client,
   createClient,
 } from '../../src/client/index.ts';
-import { fromHex, sha256Hex, toBytesBE, VERSION } from '../../src/common/index.ts';
+import { sha256Hex, toBytesBE, VERSION } from '../../src/common/index.ts';
 import { silentLogger as logger } from '../../src/common/logging/index.ts';
 import type { Lease } from '../../src/common/rpc/index.ts';
 import { type Coordinator, startCoordinator } from '../../src/coordinator/index.ts';
@@ -27,7 +27,7 @@ import {
   TreeHasher,
   validateCircuit,
 } from '../../src/prover/index.ts';
-import { openStore } from '../../src/store/index.ts';
+import { openStore, type Store } from '../../src/store/index.ts';
 import { startWorker } from '../../src/worker/index.ts';
 import { FakeWorker } from '../coordinator/fake-worker.ts';
 import { TEST_TIMINGS } from '../coordinator/fixture.ts';
@@ -44,7 +44,9 @@ import { startTestPostgres } from '../support/postgres.ts';
 import { MemoryLog } from '../support/single-node-log.ts';
 
 const HOST = '127.0.0.1';
+const HONEST_WORKERS = ['w1', 'w2'];
 const cleanUps: (() => Promise<unknown>)[] = [];
+let store: Store;
 let coordinator: Coordinator;
 let alice: Client;
 let mallory: Client;
@@ -63,7 +65,7 @@ async function startNetwork(): Promise<void> {
     () => postgres.stop(),
     () => rm(dir, { recursive: true, force: true }),
   );
-  const store = closeLater(await openStore({ encryptionKeys, connectionString: await postgres.createDatabase() }));
+  store = closeLater(await openStore({ encryptionKeys, connectionString: await postgres.createDatabase() }));
   const { artifacts, trees, uploads } = store;
   const verifier = closeLater(await createProver({ backend: 'wasm', threads: 0 }));
   const ports = { 'coordinator.grpc_port': 0, 'coordinator.http_port': 0 };
@@ -111,7 +113,7 @@ async function startNetwork(): Promise<void> {
   const url = `http://${HOST}:${gateway.port}`;
   alice = createClient({ url, apiKey: 'alice' });
   mallory = createClient({ url, apiKey: 'mallory' });
-  for (const id of ['w1', 'w2']) {
+  for (const id of HONEST_WORKERS) {
     const worker = await startWorker({
       id,
       coordinatorAddresses: [`${HOST}:${coordinator.grpcPort}`],
@@ -154,18 +156,19 @@ async function attack(circuitId: string, inputs: readonly (typeof BENIGN_INPUT)[
 
 /**
  * Runs one task as Alice for each callback in `reports`. A scripted worker receives each task first, and the callback
- * sends that worker's false report.
+ * sends that worker's false report. The worker holds all leases before its first report, since its lies will pause it.
  */
 async function runWithLiar(reports: readonly ((liar: FakeWorker, lease: Lease) => Promise<unknown>)[]): Promise<void> {
   const liar = new FakeWorker(coordinator.grpcPort, 'liar');
   cleanUps.push(async () => liar.disconnect());
-  await liar.register({ taskKinds: ['circuit'] });
-  liar.receive();
-  liar.loadedCircuits = [fromHex((await alice.getCircuit('honest')).circuit_version)];
-  await liar.heartbeat();
-  for (const [i, report] of reports.entries()) {
-    await Promise.all([proveHonestTask(), liar.assignment(i).then(({ lease }) => report(liar, lease))]);
-  }
+  for (const workerId of HONEST_WORKERS) await store.workerRequests.send('drain', { workerId });
+  await liar.join(reports.length, 1_000, 0, ['circuit']);
+  const lie = async (): Promise<void> => {
+    await liar.assignment(reports.length - 1);
+    for (const workerId of HONEST_WORKERS) await store.workerRequests.send('release', { workerId });
+    for (const [i, report] of reports.entries()) await report(liar, (await liar.assignment(i)).lease);
+  };
+  await Promise.all([lie(), ...reports.map(proveHonestTask)]);
   await liar.drain();
 }
 

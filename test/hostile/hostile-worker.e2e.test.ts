@@ -50,16 +50,15 @@ describe('proofs from a hostile worker', () => {
   let honest: HonestWorker;
   before(async () => {
     honest = await fixture.honest('honest-after-lies');
+    // An accepted proof makes the worker proven, and so the first choice for a retry.
+    await fixture.ended(await fixture.submit());
+    await honest.setDraining(true);
   });
-  after(async () => {
-    await honest?.setDraining(true);
-    honest?.stop();
-  });
+  after(() => honest?.leave());
 
   for (const [n, { name, make }] of BAD_PROOFS.entries()) {
-    it(`submitting ${name} returns proof_invalid, and another worker completes the task`, async () => {
+    it(`submitting ${name} returns proof_invalid, and another worker completes the task`, async (t) => {
       const { login: own, vote: other } = fixture.proofs;
-      await honest.setDraining(true);
       const attacker = await fixture.worker(`liar-${n}`, newKey()).join(1);
       const task = await fixture.submit();
       const { lease } = await attacker.assignment();
@@ -73,9 +72,11 @@ describe('proofs from a hostile worker', () => {
       attacker.disconnect();
       const row = await fixture.row(task);
       assert.deepEqual([row.completedAt, row.proof], [undefined, undefined]);
-      await honest.setDraining(false);
+      // One worker that drained and resumed for every case would reach its limit on Raft entries.
+      const successor = await fixture.honest(`honest-after-liar-${n}`);
+      t.after(() => successor.leave());
       const ended = await fixture.ended(task);
-      assert.deepEqual([ended.status, ended.workerId, ended.attempt], ['completed', 'honest-after-lies', 2]);
+      assert.deepEqual([ended.status, ended.workerId, ended.attempt], ['completed', successor.client.id, 2]);
       assert.deepEqual(Buffer.from(ended.proof ?? []), Buffer.from(own.proof));
     });
   }
@@ -84,8 +85,7 @@ describe('proofs from a hostile worker', () => {
     const names = await Promise.all(
       Array.from({ length: 6 }, (_, n) => fixture.worker(`-many-${n}`, newKey()).join(4)),
     );
-    // The scheduler would otherwise prefer the honest worker, which is known to have the key.
-    await honest.setDraining(true);
+    // The honest worker is still draining. The scheduler would otherwise prefer it, since it is known to have the key.
     const tasks = await Promise.all(Array.from({ length: 6 }, () => fixture.submit()));
     await names[0]?.until(() => names.flatMap(({ assignments }) => assignments).length === tasks.length);
     await honest.setDraining(false);
