@@ -98,7 +98,13 @@ const set = gatewayCommand(
         'usage',
         'nothing to change; pass --weight, --pending-proofs-max, --daily-proofs-max or --dedicated-workers',
       );
+    const caller = await client.identity({ signal });
     const settings = await client.updateOwner(argv.owner, changes, { signal });
+    if (caller.authentication === 'none' && caller.owner !== settings.owner) {
+      terminal.warn(
+        `this gateway ignores API keys and gives all tasks to the owner ${caller.owner}; set auth.mode to keys so that the settings of ${settings.owner} apply`,
+      );
+    }
     terminal.result(settings, [
       `${settings.owner} has ${settings.dedicated_workers ? 'dedicated workers; ' : ''}${settingsText(settings, 'default')}`,
     ]);
