@@ -7,7 +7,7 @@ import { Connector } from '../../src/store/connection.ts';
 import { Database } from '../../src/store/database.ts';
 import { DataKey, Keyring, masterKeyId } from '../../src/store/encryption.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
-import { sampleTask } from '../support/store-samples.ts';
+import { sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { eventually, HOUR_MS, openTestStore } from './support.ts';
 
 const [OLD, NEW] = [randomBytes(32), randomBytes(32)];
@@ -168,5 +168,26 @@ describe('Keyring', () => {
     const ids = [task.id];
     await eventually(async () => ids.push((await writer.tasks.insert(sampleTask('retried'))).task.id));
     assert.equal((await reader.scheduling.inputs(ids)).size, 2);
+  });
+
+  it('a stale task key does not turn a repeated request into an idempotency conflict', async (t) => {
+    const [stale, fresh] = [await openTestStore({ connectionString }), await openTestStore({ connectionString })];
+    t.after(() => Promise.all([stale.close(), fresh.close()]));
+    const task = { ...sampleTask('repeated'), idempotencyKey: 'task' };
+    const batch = sampleBatch('repeated', [1, 2], { idempotencyKey: 'batch' });
+    const nowMs = performance.now();
+    t.mock.method(performance, 'now', () => nowMs);
+    await stale.tasks.insert(sampleTask('before'));
+    await database.query('testing', 'TRUNCATE tasks, data_keys CASCADE');
+    await fresh.tasks.insert(task);
+    await fresh.batches.insertBatch(batch);
+    // The requests start together, so that each of them takes the stale key.
+    const repeat = () => [
+      stale.tasks.insert(task),
+      stale.tasks.findByIdempotencyKey(task.owner, 'task', task.contentHash),
+      stale.batches.insertBatch(batch),
+    ];
+    await Promise.all(repeat().map((request) => assert.rejects(request, { code: 'database_unavailable' })));
+    await Promise.all(repeat());
   });
 });

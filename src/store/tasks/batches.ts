@@ -16,7 +16,7 @@ import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { taskRowBytes } from '../storage.ts';
 import { type CancelOutcome, type ControlRequest, cancellationPending } from './control.ts';
-import { claimKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
+import { claimKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
   encryptInput,
   groupKeyOf,
@@ -216,15 +216,17 @@ export class BatchStore {
     const foundId =
       key === undefined
         ? await insertOnce(id, batch, dataKey, run)
-        : await this.#database.transaction(operation, async (runInTransaction) => {
-            const requestHash = keyedRequestHash(dataKey, owner, batch.requestHash ?? batch.contentHash);
-            const claim: KeyClaim = { owner, key, requestHash, id, column: 'batch_id' };
-            const earlierId = await claimKey(claim, runInTransaction);
-            if (earlierId !== undefined) return earlierId;
-            const storedId = await insertOnce(id, batch, dataKey, runInTransaction);
-            if (storedId !== id) await rebindKey(claim, storedId, runInTransaction);
-            return storedId;
-          });
+        : await this.#database
+            .transaction(operation, async (runInTransaction) => {
+              const requestHash = keyedRequestHash(dataKey, owner, batch.requestHash ?? batch.contentHash);
+              const claim: KeyClaim = { owner, key, requestHash, id, column: 'batch_id' };
+              const earlierId = await claimKey(claim, runInTransaction);
+              if (earlierId !== undefined) return earlierId;
+              const storedId = await insertOnce(id, batch, dataKey, runInTransaction);
+              if (storedId !== id) await rebindKey(claim, storedId, runInTransaction);
+              return storedId;
+            })
+            .catch((error) => rethrowConfirmed(error, this.#keyring, dataKey));
     if (key === undefined && foundId !== id) await this.#database.awaitStandby();
     const found = await this.findBatch(owner, foundId);
     if (!found) throw new ZkraftError('database_unavailable', 'the batch was deleted concurrently; retry the request');

@@ -7,6 +7,7 @@
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { Run } from '../database.ts';
+import type { DataKey, Keyring } from '../encryption.ts';
 
 export interface KeyClaim {
   readonly owner: string;
@@ -55,6 +56,15 @@ export async function findKey(
     'this Idempotency-Key was already used with a different request body; use a new key or resend the original body',
     { field: 'Idempotency-Key' },
   );
+}
+
+/**
+ * Rethrows `error`, but turns an `idempotency_conflict` into `database_unavailable` if the request was hashed with the
+ * task key of a database that has since been replaced. Call this function outside transactions.
+ */
+export async function rethrowConfirmed(error: unknown, keyring: Keyring, taskKey: DataKey): Promise<never> {
+  if (ZkraftError.from(error).code === 'idempotency_conflict') await keyring.confirm(taskKey);
+  throw error;
 }
 
 /** Binds a claimed key to `id`, the existing task or batch that the request turned out to duplicate. */

@@ -20,7 +20,7 @@ import {
   type TaskControl,
   type TaskHistory,
 } from './control.ts';
-import { claimKey, findKey, type KeyClaim, rebindKey } from './idempotency-keys.ts';
+import { claimKey, findKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
   encryptInput,
   eraseInputs,
@@ -138,7 +138,9 @@ export class TaskStore {
     }
     const requestHash = keyedRequestHash(dataKey, owner, task.requestHash ?? task.contentHash);
     const claim: KeyClaim = { owner, key, requestHash, id, column: 'task_id' };
-    return this.#database.transaction(operation, (run) => insertUnderKey(encrypted, claim, run));
+    return this.#database
+      .transaction(operation, (run) => insertUnderKey(encrypted, claim, run))
+      .catch((error) => rethrowConfirmed(error, this.#keyring, dataKey));
   }
 
   /** Lists the owner's tasks, newest first, with keyset pagination on (created_at, id). */
@@ -170,9 +172,12 @@ export class TaskStore {
    * `idempotency_conflict` if the key was used for a different request.
    */
   async findByIdempotencyKey(owner: string, key: string, hash: Uint8Array): Promise<string | undefined> {
-    const requestHash = keyedRequestHash(await this.#keyring.tasks(), owner, hash);
+    const dataKey = await this.#keyring.tasks();
+    const requestHash = keyedRequestHash(dataKey, owner, hash);
     const run = this.#database.runner('looking up an idempotency key');
-    const id = await findKey({ owner, key, requestHash }, run);
+    const id = await findKey({ owner, key, requestHash }, run).catch((error) =>
+      rethrowConfirmed(error, this.#keyring, dataKey),
+    );
     if (id !== undefined) await this.#database.awaitStandby();
     return id;
   }
