@@ -515,7 +515,7 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/scheduler/liveness.ts',
-        find: 'if (trust > 0) return;',
+        find: 'if (standing.trust > 0) return;',
         replace: 'if (trust >= 0) return;',
       },
     ],

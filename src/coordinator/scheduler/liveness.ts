@@ -4,6 +4,7 @@ import type { Replica } from '../replica.ts';
 import {
   type CommandBody,
   isLive,
+  isPaused,
   type LeaseRef,
   type LiveTask,
   liveLease,
@@ -138,12 +139,15 @@ export class LivenessMonitor {
   #recallStalled({ id, identity }: Worker, ableWorkers: Map<string, readonly WorkerView[]>, nowMs: number): void {
     const { replica, leases, ableToRun, recallMs } = this.#options;
     const { state } = replica;
-    const { trust, pauses } = standingOf(state, identity);
-    if (trust > 0) return;
+    const standing = standingOf(state, identity);
+    if (standing.trust > 0) return;
+    // A lease from just before a pause must not profit from the longer limit, so a proven worker takes it over at once.
+    const paused = isPaused(standing, state.nowMs);
     for (const task of tasksOf(state, id).filter(isLive)) {
       const lease = liveLease(task) as LeaseRef;
-      const limitMs = Math.round(recallMs(task) * 4 ** pauses);
-      if (leases.ageMs(lease, nowMs) < limitMs || isLastAttempt(task)) continue;
+      const limitMs = Math.round(recallMs(task) * 4 ** standing.pauses);
+      const isOverdue = leases.ageMs(lease, nowMs) >= limitMs;
+      if (!(isOverdue || paused) || isLastAttempt(task)) continue;
       const key = `${task.spec.circuitDigest}/${task.spec.owner}`;
       const able = ableWorkers.get(key) ?? ableToRun(task);
       ableWorkers.set(key, able);
@@ -151,9 +155,10 @@ export class LivenessMonitor {
         other.identity !== identity &&
         other.isConnected &&
         task.failures?.recent.some((failure) => failure.identity === other.identity) !== true &&
-        (other.isProven || (task.attempt === 1 && !state.leases.has(other.id)));
+        (other.isProven || (isOverdue && task.attempt === 1 && !state.leases.has(other.id)));
       if (!able.some(canTakeOver) || !leases.beginRecall(lease, nowMs)) continue;
-      const message = `worker ${id} is unproven and sent no proof within ${limitMs} ms, so the task goes to another worker`;
+      const problem = isOverdue ? `is unproven and sent no proof within ${limitMs} ms` : 'is paused';
+      const message = `worker ${id} ${problem}, so the task goes to another worker`;
       this.#execute({ kind: 'expire', lease, code: 'lease_expired', message });
     }
   }
