@@ -516,7 +516,7 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
       {
         file: 'src/coordinator/scheduler/liveness.ts',
         find: 'if (standing.trust > 0) return;',
-        replace: 'if (trust >= 0) return;',
+        replace: 'if (standing.trust >= 0) return;',
       },
     ],
   },
