@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { pino } from 'pino';
 import { fromBytesBE, fromHex, R, sha256Hex, toBytesBE } from '../../src/common/index.ts';
 import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import { RESULT_BYTES_MAX } from '../../src/coordinator/scheduler/index.ts';
@@ -18,6 +19,16 @@ import { coordinatorTest, proofs } from './fixture-tests.ts';
 const COST = { measured: true, witnessMs: 0, proveMs: 100, loadMs: 0, keyBytes: 10, proofBytes: 10, witnessBytes: 1 };
 const UNBOUND = { kind: 'circuit', bound: '0', digest: sha256Hex('') } as const;
 const MIB = 2 ** 20;
+
+/** Returns a logger, and the identities for which it has logged a strike. */
+function recordStrikes() {
+  const struck: string[] = [];
+  const write = (line: string): void => {
+    const { identity, strikes } = JSON.parse(line);
+    if (strikes > 0) struck.push(identity);
+  };
+  return { struck, logger: pino({ level: 'warn' }, { write }) };
+}
 
 /** Registers a circuit that has the key of the fixture's Merkle circuit, and therefore accepts the fixture's proof. */
 async function addCircuit(fixture: CoordinatorFixture, cost: Partial<CircuitCost> = {}) {
@@ -117,26 +128,24 @@ describe('fault attribution', () => {
 
   for (const isRefuted of [false, true]) {
     const title = isRefuted
-      ? 'a worker loses its preference for retries if another worker refutes its input fault'
+      ? 'an input fault counts against a worker once another worker refutes it'
       : 'a confirmed input fault counts against no worker';
-    coordinatorTest(title, async (fixture) => {
-      const [circuit, other] = [await addCircuit(fixture), await addCircuit(fixture)];
-      const reporter = await addWorker(fixture, 'z');
-      circuit.submit();
-      await reporter.prove();
-      const second = await addWorker(fixture, 'y');
-      circuit.submit();
-      await reporter.fail('invalid_input');
-      await (isRefuted ? second.prove() : second.fail('invalid_input'));
-      await second.client.drain();
-      await addWorker(fixture, 'a');
-      // Registering again keeps the trust, and makes `a` win a tie.
-      await addWorker(fixture, 'z');
-      const recent = [{ workerId: 'y', fault: 'worker', code: 'internal' }] as const;
-      const retry = other.submit({ attempt: 1, failures: { excused: 0, recent } });
-      await fixture.until(() => retry.workerId !== null);
-      assert.equal(retry.workerId, isRefuted ? 'a' : 'z');
-    });
+    const { struck, logger } = recordStrikes();
+    coordinatorTest(
+      title,
+      async (fixture) => {
+        const circuit = await addCircuit(fixture);
+        const reporter = await addWorker(fixture, 'z');
+        circuit.submit();
+        await reporter.prove();
+        const second = await addWorker(fixture, 'y');
+        circuit.submit();
+        await reporter.fail('invalid_input');
+        await (isRefuted ? second.prove() : second.fail('invalid_input'));
+        assert.deepEqual(struck, isRefuted ? ['z'] : []);
+      },
+      { logger },
+    );
   }
 
   coordinatorTest(
@@ -184,10 +193,11 @@ describe('fault attribution', () => {
     const title = isRefuted
       ? 'a crash in a registered circuit counts against the worker once another worker proves the task'
       : 'a registered circuit that crashes two workers counts against neither';
+    const { struck, logger } = recordStrikes();
     coordinatorTest(
       title,
       async (fixture) => {
-        const [circuit, other] = [await addCircuit(fixture), await addCircuit(fixture)];
+        const circuit = await addCircuit(fixture);
         const crashed = await addWorker(fixture, 'z');
         circuit.submit();
         await crashed.prove();
@@ -195,15 +205,9 @@ describe('fault attribution', () => {
         circuit.submit();
         await crashed.fail('prover_crashed');
         await (isRefuted ? second.prove() : second.fail('prover_crashed'));
-        await second.client.drain();
-        await addWorker(fixture, 'a');
-        await addWorker(fixture, 'z');
-        const recent = [{ workerId: 'y', fault: 'worker', code: 'internal' }] as const;
-        const retry = other.submit({ attempt: 1, failures: { excused: 0, recent } });
-        await fixture.until(() => retry.workerId !== null);
-        assert.equal(retry.workerId, isRefuted ? 'a' : 'z');
+        assert.deepEqual(struck, isRefuted ? ['z'] : []);
       },
-      { maxAttempts: 2 },
+      { maxAttempts: 2, logger },
     );
   }
 
