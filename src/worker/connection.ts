@@ -155,11 +155,11 @@ export class Connection {
   }
 
   reportCompletion(report: Omit<ReportCompletionRequest, 'sessionId'>): Promise<void> {
-    return this.#report({ $case: 'completion', value: { ...report, sessionId: this.sessionId } }, REPORT_MS);
+    return this.#report({ $case: 'completion', value: { sessionId: this.sessionId, ...report } }, REPORT_MS);
   }
 
   reportFailure(report: Omit<ReportFailureRequest, 'sessionId'>): Promise<void> {
-    return this.#report({ $case: 'failure', value: { ...report, sessionId: this.sessionId } }, REPORT_MS);
+    return this.#report({ $case: 'failure', value: { sessionId: this.sessionId, ...report } }, REPORT_MS);
   }
 
   /** Opens the task stream. The connection closes when the stream ends for any reason. */

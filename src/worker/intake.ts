@@ -121,10 +121,10 @@ export class AssignmentIntake {
     for (const { item, lease, requestId } of chunk) {
       const fields = taskLogFields({ lease, requestId });
       try {
-        accepted.push({ ...checkItem(assignment, item), lease, requestId, timeoutMs, preparationMs, witnessLimits });
+        accepted.push({ lease, ...checkItem(assignment, item), requestId, timeoutMs, preparationMs, witnessLimits });
         // Consecutive tasks of one request share a log line.
         if (requestId === accepted.at(-2)?.requestId) continue;
-        logger.info({ ...fields, circuit: circuitId, tasks: chunk.length }, 'task accepted');
+        logger.info({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
       } catch (thrown) {
         const { code, message } = ZkraftError.from(thrown);
         logger.error({ ...fields, code }, message);

@@ -103,12 +103,12 @@ export class Outbox {
       try {
         const connection = await connected(signal);
         await (report.kind === 'completion' ? sendCompletion(connection, report) : sendFailure(connection, report));
-        logger.info({ ...taskLogFields(report), report: report.kind }, 'the coordinator acknowledged the task result');
+        logger.info({ report: report.kind, ...taskLogFields(report) }, 'the coordinator acknowledged the task result');
         return 'acknowledged';
       } catch (thrown) {
         if (signal.aborted) return undefined;
         const code = thrown instanceof RemoteError ? thrown.code : 'internal';
-        const fields = { ...taskLogFields(report), report: report.kind };
+        const fields = { report: report.kind, ...taskLogFields(report) };
         if (isPermanentRejection(thrown)) {
           logger.warn(
             { ...fields, code },

@@ -87,7 +87,7 @@ export class Reporter {
     const { circuitId } = task.circuit;
     try {
       const report = completionOf(task.lease, task.requestId, circuitId, result);
-      logger.info({ ...taskLogFields(task), circuit: circuitId, backend, timings }, 'proof generated');
+      logger.info({ circuit: circuitId, ...taskLogFields(task), backend, timings }, 'proof generated');
       this.outbox.add(report);
     } catch (thrown) {
       this.#onFailed(task, ZkraftError.from(thrown), 'failed');

@@ -178,7 +178,7 @@ class RunningWorker implements Worker {
       circuit: (name, signal) => this.#circuits.get(name, signal),
       clock,
       onStart: (task) =>
-        this.#logger.info({ ...taskLogFields(task), circuit: task.circuit.circuitId }, 'generating a proof'),
+        this.#logger.info({ circuit: task.circuit.circuitId, ...taskLogFields(task) }, 'generating a proof'),
       onLongRunning: (task) => this.#reporter.reportStart(task),
       onEnd: (task, result) => this.#reporter.reportResult(task, result),
       onStageMs: (stage, ms) => this.#metrics.stage(stage, ms),

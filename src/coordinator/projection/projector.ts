@@ -248,7 +248,7 @@ export class Projector {
       if ((rows.length >= BATCH_ROWS || bytes >= BATCH_BYTES) && index > upto) break;
       const task = state.tasks.get(id);
       if (task !== undefined)
-        rows.push({ ...rowOf(task, index), provingMs: task.provingMs ?? this.#chargedMs.get(id) });
+        rows.push({ provingMs: task.provingMs ?? this.#chargedMs.get(id), ...rowOf(task, index) });
       bytes += task?.publicSignals?.length ?? 0;
       upto = index;
     }
@@ -280,4 +280,4 @@ function rowOf(task: Task, fenceIndex: number): TaskProjection {
   };
 }
 
-const eventOf = ({ index, ...record }: HistoryRecord): TaskEvent => ({ ...record, logIndex: index });
+const eventOf = ({ index, ...record }: HistoryRecord): TaskEvent => ({ logIndex: index, ...record });

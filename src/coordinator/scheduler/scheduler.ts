@@ -722,7 +722,7 @@ export class Scheduler {
         if (row.attempt === 0) metrics.time('coordinator_queue_wait_seconds', wallNow() - row.createdAt.getTime());
         // Consecutive tasks of one request share a log line.
         if (row.requestId === rows[i - 1]?.requestId) continue;
-        logger.info({ ...fieldsOf(row), attempt: row.attempt + 1, circuit: row.circuitId }, 'task leased');
+        logger.info({ circuit: row.circuitId, ...fieldsOf(row), attempt: row.attempt + 1 }, 'task leased');
       }
       return true;
     } catch (error) {

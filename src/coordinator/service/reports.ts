@@ -192,7 +192,7 @@ export class Reports {
       circuit,
       backend: isBackendName(request.backend) ? request.backend : 'other',
     });
-    logger.info({ ...fields, backend: request.backend.slice(0, 32) }, 'proof verified and accepted');
+    logger.info({ backend: request.backend.slice(0, 32), ...fields }, 'proof verified and accepted');
   }
 
   async #badProof(lease: LeaseRef, task: Task, reason: string): Promise<never> {

@@ -125,7 +125,7 @@ export class VerificationQueue {
       const nowMs = performance.now();
       const dueMs = nowMs - this.#lastMs < this.#waitMs ? nowMs + this.#waitMs : nowMs;
       this.#lastMs = nowMs;
-      this.#waiting.push({ ...proof, dueMs, resolve, reject, individual: false });
+      this.#waiting.push({ dueMs, resolve, reject, individual: false, ...proof });
       this.#waitingOf.add(proof.workerId, 1);
       this.#dispatch();
     });

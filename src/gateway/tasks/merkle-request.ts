@@ -98,7 +98,7 @@ export class MerkleRequests {
             'selects a leaf that is zero, which marks a removed or empty position and cannot be proved; select another leaf',
           );
         });
-        return { ...found, group: String((paths[0] as MerklePath).root), content: contentOf(items, isBatch) };
+        return { group: String((paths[0] as MerklePath).root), content: contentOf(items, isBatch), ...found };
       },
     };
   }

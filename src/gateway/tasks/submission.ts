@@ -117,10 +117,10 @@ async function store(
     return await existingOrThrow(error);
   }
   const { content } = resolved;
-  const submission = { ...submissionOf(resolved, options), requestHash: request.hash };
+  const submission = { requestHash: request.hash, ...submissionOf(resolved, options) };
 
   if (content.kind === 'task') {
-    const newTask = { ...submission, ...content.task };
+    const newTask = { payload: content.task.payload, input: content.task.input, ...submission };
     try {
       await admit({ tasks: 1, bytes: submissionBytes([newTask], newTask) });
     } catch (error) {
@@ -160,7 +160,7 @@ export function submissionOf(resolved: ResolvedRequest, options: SubmitOptions):
   const { circuit, content: _, ...source } = resolved;
   const { circuitId, digest: circuitDigest } = circuit;
   const resultBytes = circuit.manifest.publicSignals.length * ELEMENT_BYTES;
-  return { ...options, ...source, circuitId, circuitDigest, resultBytes, contentHash: contentHash(resolved) };
+  return { circuitId, circuitDigest, resultBytes, contentHash: contentHash(resolved), ...options, ...source };
 }
 
 /** Returns the task or batch that the request's idempotency key is bound to, if any. */

@@ -97,7 +97,7 @@ export class Raft {
    * pre-vote request or a granted pre-vote, and 0 for a forwarded proposal or read.
    */
   send(to: NodeId, body: Body, term: Term = this.term): void {
-    const message = { ...body, from: this.id, to, term } as PeerMessage;
+    const message = { from: this.id, to, term, ...body } as PeerMessage;
     if (SENT_AFTER_WRITE.has(body.type)) {
       this.afterAppend.push(message);
       return;

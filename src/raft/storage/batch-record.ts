@@ -70,13 +70,13 @@ export function nextHead(
 ): { readonly head: LogHead; readonly link: BatchLink } {
   const sequence = before.sequence + 1;
   const { hardState, baseIndex, baseTerm, baseCrc, lastIndex, lastCrc, snapshots } = change;
-  const body = { clusterId: identity.clusterId, nodeId: identity.nodeId, hardState, baseIndex, baseTerm, baseCrc };
-  const rest = { lastIndex, lastCrc, snapshots };
-  const digest = Buffer.from(sha256(`${before.digest} ${sequence} ${JSON.stringify({ ...body, ...rest })}`))
+  const { clusterId, nodeId } = identity;
+  const body = { clusterId, nodeId, hardState, baseIndex, baseTerm, baseCrc, lastIndex, lastCrc, snapshots };
+  const digest = Buffer.from(sha256(`${before.digest} ${sequence} ${JSON.stringify(body)}`))
     .toString('hex')
     .slice(0, DIGEST_HEX_DIGITS);
   return {
-    head: { sequence, digest, ...body, ...rest },
+    head: { sequence, digest, ...body },
     link: { sequence, previous: before.digest, digest },
   };
 }

@@ -120,7 +120,7 @@ export function decodeMessage(wire: raftPeer.RaftMessage): StreamMessage {
   switch (body?.$case) {
     case 'propose': {
       const entries = body.value.entries.map(({ kind, data }) => ({ type: entryType(kind), data: copyBytes(data) }));
-      return { ...head, type: 'propose', origin: id(body.value.origin, 'origin'), entries };
+      return { type: 'propose', ...head, origin: id(body.value.origin, 'origin'), entries };
     }
     case 'append': {
       const previous = entryId(body.value.previous, 'previous');
@@ -132,45 +132,45 @@ export function decodeMessage(wire: raftPeer.RaftMessage): StreamMessage {
           data: copyBytes(data),
         }),
       );
-      return { ...head, type: 'append', previous, entries, commit: number(body.value.commit, 'commit') };
+      return { type: 'append', ...head, previous, entries, commit: number(body.value.commit, 'commit') };
     }
     case 'appendResult': {
       const { index, rejected } = body.value;
       return {
-        ...head,
         type: 'append-response',
+        ...head,
         index: number(index, 'index'),
         ...(rejected !== undefined && { rejected: entryId(rejected, 'rejected') }),
       };
     }
     case 'vote': {
       const { pre, last, transfer } = body.value;
-      return { ...head, type: pre ? 'pre-vote' : 'vote', last: entryId(last, 'last'), transfer };
+      return { type: pre ? 'pre-vote' : 'vote', ...head, last: entryId(last, 'last'), transfer };
     }
     case 'voteResult':
-      return { ...head, type: body.value.pre ? 'pre-vote-response' : 'vote-response', granted: body.value.granted };
+      return { type: body.value.pre ? 'pre-vote-response' : 'vote-response', ...head, granted: body.value.granted };
     case 'heartbeat': {
       const { commit, readRound } = body.value;
       return {
-        ...head,
         type: 'heartbeat',
+        ...head,
         commit: number(commit, 'commit'),
         readRound: number(readRound, 'read_round'),
       };
     }
     case 'heartbeatResult':
-      return { ...head, type: 'heartbeat-response', readRound: number(body.value.readRound, 'read_round') };
+      return { type: 'heartbeat-response', ...head, readRound: number(body.value.readRound, 'read_round') };
     case 'timeoutNow':
-      return { ...head, type: 'timeout-now' };
+      return { type: 'timeout-now', ...head };
     case 'transferLeader':
-      return { ...head, type: 'transfer-leader', transferee: id(body.value.transferee, 'transferee') };
+      return { type: 'transfer-leader', ...head, transferee: id(body.value.transferee, 'transferee') };
     case 'readIndex': {
       const { origin, context } = body.value;
-      return { ...head, type: 'read-index', origin: id(origin, 'origin'), context: copyBytes(context) };
+      return { type: 'read-index', ...head, origin: id(origin, 'origin'), context: copyBytes(context) };
     }
     case 'readIndexResult': {
       const { index, context } = body.value;
-      return { ...head, type: 'read-index-response', index: number(index, 'index'), context: copyBytes(context) };
+      return { type: 'read-index-response', ...head, index: number(index, 'index'), context: copyBytes(context) };
     }
     case undefined:
       throw invalid('body', 'is missing or has an unknown type');

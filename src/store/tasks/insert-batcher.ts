@@ -114,7 +114,7 @@ export class InsertBatcher {
    */
   insert(task: EncryptedTask): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#waiting.push({ ...task, settle: resolve, sinceMs: performance.now() });
+      this.#waiting.push({ settle: resolve, sinceMs: performance.now(), ...task });
       if (!this.#running) void this.#run();
     });
   }

@@ -127,9 +127,9 @@ export const lastFaultOf = ({ failures }: Row): Pick<TaskRow, 'fault'> =>
   failures === null ? {} : { fault: failures.recent.at(-1).fault };
 
 export const readyTaskOf = (row: Row): ReadyTask => ({
-  ...commonFieldsOf(row),
   groupKey: toHex(row.group_key as Buffer),
   inputBytes: row.input_bytes,
+  ...commonFieldsOf(row),
   ...(row.is_dedicated && { isDedicated: true }),
   ...(row.failures !== null && { failures: row.failures }),
 });
@@ -162,9 +162,9 @@ export function taskRowOf(row: Row): TaskRow {
 
 export function taskSummaryOf(row: Row): TaskSummary {
   return {
+    status: row.status as TaskStatus,
     ...commonFieldsOf(row),
     ...treeReferenceOf(row),
-    status: row.status as TaskStatus,
     workerId: optional(row.worker_id, String),
     errorCode: optional(row.error_code, String),
     errorMessage: optional(row.error_message, String),
