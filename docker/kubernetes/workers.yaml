@@ -1,5 +1,5 @@
 # All pods share the certificate named `worker`. Worker IDs must start with that name, which the pod names do.
-# The pods are therefore one identity: quarantining one quarantines all, and one pod's fault report is final.
+# The pods are therefore one identity; see "Worker identity" in ../README.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -34,16 +34,7 @@ import {
   workersWanted,
 } from './scheduler/index.ts';
 import { CircuitSuspender, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
-import {
-  type LeaseRef,
-  loadOf,
-  pauseMs,
-  type StateEvent,
-  slotsUsed,
-  standingOf,
-  tasksSharingEpoch,
-  taskUnder,
-} from './state/index.ts';
+import { type LeaseRef, loadOf, type StateEvent, slotsUsed, tasksSharingEpoch, taskUnder } from './state/index.ts';
 import { StatusPublisher } from './status.ts';
 import { WorkerAdmin } from './worker-admin.ts';
 
@@ -223,9 +214,10 @@ export class Leader {
       heartbeatTimeoutMs: limits['coordinator.heartbeat_timeout'],
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
       reassignTimeoutMs: limits.reassignTimeoutMs,
-      recallMs: ({ spec }) => {
+      recallTimeoutMs: limits.recallTimeoutMs,
+      firstProofMs: ({ spec }) => {
         const circuit = catalog.cached(spec.circuitDigest);
-        return Math.max(limits.recallTimeoutMs, circuit ? firstProofMs(circuit, this.speeds.estimateMs(circuit)) : 0);
+        return circuit ? firstProofMs(circuit, this.speeds.estimateMs(circuit)) : 0;
       },
       ableToRun: ({ spec: { owner, isDedicated, circuitDigest, payload } }) => {
         const cost = catalog.cached(circuitDigest)?.cost;
@@ -384,7 +376,7 @@ export class Leader {
         this.scheduler.wake();
         break;
       case 'failure_refuted':
-        this.#onRefuted(event.identity, event.paused);
+        this.#onRefuted(event);
         return;
       case 'assigned':
         this.leases.grant(event.lease, now());
@@ -399,11 +391,15 @@ export class Leader {
         this.#onCompleted(event.lease, event.circuitDigest);
         break;
       case 'lease_ended':
-        this.leases.end(event.lease);
-        this.#accountForFailure(event);
-        if (!event.reported) this.deliveries.cancel(event.lease, event.code);
-        this.scheduler.wake();
+        if (event.isRecalled) this.scheduler.settle(event.lease.taskId, undefined);
+        else this.#accountForFailure(event);
+        this.#onLeaseEnded(event);
         break;
+      case 'recall_ended':
+        // A late proof may have made the whole identity proven.
+        this.fleet.touchAll();
+        this.#onLeaseEnded(event);
+        return;
       case 'retry_scheduled': {
         metrics.add('coordinator_retries_total', { code: isErrorCode(event.code) ? event.code : 'internal' });
         const delayMs = event.notBeforeMs - replica.state.nowMs;
@@ -428,7 +424,7 @@ export class Leader {
         metrics.add('coordinator_tasks_total', { outcome: 'cancelled' });
         logger.info(this.#logFields(event.taskId), 'task cancelled');
         this.fleet.touchDoubts();
-        this.scheduler.cancelled(event.taskId);
+        this.scheduler.ended(event.taskId);
         break;
       case 'projected':
         this.#evicted.record(event.evicted);
@@ -469,16 +465,26 @@ export class Leader {
       (fault === 'worker' || fault === 'infrastructure') && !mayBeCircuitCrash(event, this.#circuitOf(lease.taskId));
     this.scheduler.settle(lease.taskId, isExcused ? undefined : elapsedMs);
     if (!isExcused) this.#database.projector.charge(lease.taskId, elapsedMs ?? 0);
-    this.fleet.touchDoubts();
   }
 
-  #onRefuted(identity: string, paused: boolean): void {
-    const { replica, logger } = this.#options;
-    const standing = standingOf(replica.state, identity);
-    logger.warn({ identity, strikes: standing.strikes }, 'another worker proved tasks that this worker had failed');
-    if (paused) {
+  #onLeaseEnded({
+    lease,
+    code,
+    reported,
+    isRecalled,
+  }: Omit<Extract<StateEvent, { kind: 'lease_ended' }>, 'kind'>): void {
+    if (!isRecalled) this.leases.end(lease);
+    if (!isRecalled && !reported) this.deliveries.cancel(lease, code);
+    this.fleet.touchDoubts();
+    this.scheduler.wake();
+  }
+
+  #onRefuted({ identity, owner, strikes, pauseMs }: Extract<StateEvent, { kind: 'failure_refuted' }>): void {
+    const { logger } = this.#options;
+    logger.warn({ identity, owner, strikes }, 'another worker proved tasks that this worker had failed');
+    if (pauseMs > 0) {
       logger.error(
-        { identity, pause_ms: pauseMs(standing) },
+        { identity, owner, pause_ms: pauseMs },
         `worker paused after repeated failures; check its log, then run zkraft admin workers release ${identity}`,
       );
     }
@@ -512,6 +518,8 @@ export class Leader {
     const { provingMs, failures } = replica.state.tasks.get(lease.taskId) ?? {};
     this.scheduler.settle(lease.taskId, provingMs);
     if (failures !== undefined) {
+      // A task that was proved under a recalled lease may have been pending.
+      this.scheduler.ended(lease.taskId);
       // The proof settles doubts, so slots that no task could use may now be usable.
       this.fleet.touchDoubts();
       this.scheduler.wake();

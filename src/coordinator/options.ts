@@ -53,7 +53,7 @@ export const LIMITS = {
   /** Tasks that a new worker may hold, and so the private inputs that it can read without proving anything. */
   initialAllowance: 4,
   /**
-   * Minimum time after which an unproven worker's lease goes to another identity. With the retry delay and the wait for
+   * Time after which an unproven worker's task also goes to another identity. With the retry delay and the wait for
    * a slot, such a worker delays a task by less than 30 s.
    */
   recallTimeoutMs: 20_000,

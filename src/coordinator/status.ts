@@ -12,8 +12,10 @@ import {
   type CoordinatorState,
   identityOf,
   isDrained,
+  isPaused,
   isQuarantined,
   loadOf,
+  type Penalty,
   pauseMs,
   standingOf,
 } from './state/index.ts';
@@ -157,11 +159,14 @@ export class StatusPublisher {
     const allowance = allowances.of({ identity });
     const joined = state.joined.get(workerId);
     const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
+    const endOf = (penalty: Penalty): string => new Date(penalty.pausedAtMs + pauseMs(penalty)).toISOString();
     const reasons = [
       quarantined && 'quarantined',
       drained && 'drained',
-      pause === 'identity' &&
-        `paused after repeated failures${standing.soleOwner === undefined ? '' : `, for owner ${standing.soleOwner} only`}, until ${new Date(standing.pausedAtMs + pauseMs(standing)).toISOString()}`,
+      pause === 'identity' && `paused after repeated failures, until ${endOf(standing)}`,
+      ...(standing.authors ?? [])
+        .filter((author) => isPaused(author, this.#options.clock.wallNow()))
+        .map((author) => `paused after repeated failures, for owner ${author.owner} only, until ${endOf(author)}`),
       pause === 'invitation' && 'paused after repeated failures of unproven workers with the same invitation',
       worker?.draining && 'stopping',
       worker && policy.versionProblem(worker.softwareVersion),

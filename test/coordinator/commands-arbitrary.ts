@@ -59,9 +59,10 @@ export const stepArbitrary: fc.Arbitrary<Step> = fc.noBias(
 function leaseOf(state: CoordinatorState, step: Step): LeaseRef {
   const leased = [...state.leases.values()].flatMap((held) => [...held.keys()]);
   const taskId = (step.mutation > 4 ? leased[step.pick % leased.length] : undefined) ?? TASK_IDS[step.task] ?? '';
-  const task = state.tasks.get(taskId);
+  const recalled = step.mutation > 7 ? [...state.recalled.values()][0]?.task : undefined;
+  const task = recalled ?? state.tasks.get(taskId);
   const right = {
-    taskId,
+    taskId: recalled?.spec.id ?? taskId,
     workerId: task?.workerId ?? 'w1',
     attempt: task?.attempt ?? 1,
     epoch: task?.epoch ?? step.pick,
@@ -136,6 +137,7 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
       return { ...chunk, retry, workerId, sessionId: Math.max(0, sessionId) };
     }
     case 8:
+      if (step.pick > 2) return { kind: 'lease_expired', lease, code: 'lease_expired', message: '', isRecall: true };
       return { kind: 'task_started', lease };
     case 9:
     case 10:

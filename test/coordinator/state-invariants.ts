@@ -37,6 +37,16 @@ export function checkInvariants(state: CoordinatorState): void {
       invariant(task.phase === 'pending' || task.completedAtMs !== null, `terminal task ${id} has a completion time`);
     }
   }
+  for (const [id, { task, provedBy }] of state.recalled) {
+    const { workerId, epoch } = task;
+    invariant(isLive(task) && workerId !== null && epoch !== null, `the recalled lease of task ${id} is live`);
+    invariant(state.workers.has(workerId) && !isQuarantined(state, workerId), `the worker of task ${id} may prove it`);
+    invariant(state.leases.get(workerId)?.has(id) !== true, `task ${id} is not leased twice to one worker`);
+    const phase = state.tasks.get(id)?.phase;
+    invariant(phase !== 'failed' && phase !== 'cancelled', `the recalled lease of task ${id} ends with its task`);
+    invariant(phase !== 'completed' || provedBy !== undefined, `task ${id} cannot complete again`);
+    epochs.set(epoch, workerId);
+  }
   let counted = 0;
   for (const [workerId, held] of state.leases) {
     counted += held.size;

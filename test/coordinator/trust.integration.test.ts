@@ -27,7 +27,7 @@ async function fullPass(fixture: CoordinatorFixture): Promise<void> {
 }
 
 /** A short recall time, with a sweep that is frequent enough for it. */
-const QUICK_RECALL = { recallTimeoutMs: 0, 'coordinator.heartbeat_timeout': 5_000 };
+const QUICK_RECALL = { recallTimeoutMs: 2_000, 'coordinator.heartbeat_timeout': 5_000 };
 
 describe('a worker that proves nothing', () => {
   const cases = [
@@ -90,7 +90,45 @@ describe('a worker that proves nothing', () => {
     assert.deepEqual([slow.cancellations, row.attempt], [[], 1]);
     await addHonest(fixture, 'b');
     await fixture.until(() => row.status === 'completed', 20_000);
-    assert.equal(slow.cancellations.length, 1);
+    await slow.until(() => slow.cancellations.length === 1, 20_000);
+  });
+
+  test("a slow circuit does not postpone the recall, and the slower worker's proof still earns trust", async (t) => {
+    const fixture = await start(t, QUICK_RECALL);
+    const [version = assert.fail()] = (await fixture.store.circuitVersions([proofs.circuitDigest])).values();
+    fixture.store.versions.set(version.digest, { ...version, cost: { ...version.cost, proveMs: 3_600_000 } });
+    const slow = await addHostile(fixture, 'a', 'stalls');
+    const row = fixture.submit();
+    const { lease } = await slow.assignment();
+    await addHonest(fixture, 'b');
+    await fixture.until(() => row.status === 'completed', 20_000);
+    await slow.complete(lease, proofs.proof, proofs.signals);
+    assert.deepEqual([row.workerId, (await admin(fixture, 'show', 'a')).allowance], ['b', 5]);
+  });
+
+  test('an owner that cancels its tasks does not get the worker more than 8 inputs [mutant:unproved-unbounded]', async (t) => {
+    const fixture = await start(t);
+    const honest = await fixture.client('honest').join(1, 500);
+    fixture.submit();
+    await honest.complete((await honest.assignment()).lease, proofs.proof, proofs.signals);
+    fixture.submit();
+    await honest.assignment(1);
+    const hostile = await addHostile(fixture, 'a', 'stalls');
+    const rows = [];
+    for (let round = 0; round < 5; round++) {
+      const decoy = fixture.submit({ owner: 'eve' });
+      await fullPass(fixture);
+      rows.push(...['alice', 'bob', 'carol'].map((owner) => fixture.submit({ owner })));
+      await fullPass(fixture);
+      // The lost leases share a doubt, which the cancellation then drops.
+      hostile.held.length = 0;
+      await hostile.join(256, 500, 128);
+      fixture.store.requestCancel(decoy.id);
+      await fixture.until(() => decoy.status === 'cancelled');
+    }
+    const inputs = inputsOf([hostile]).size;
+    t.diagnostic(`beside a hostile owner, the worker received ${inputs} inputs`);
+    assert.ok(inputs > 4 && inputs <= 8, `${inputs} inputs`);
   });
 
   test("a new worker's claim to have the key does not attract tasks", async (t) => {
@@ -106,6 +144,41 @@ describe('a worker that proves nothing', () => {
 });
 
 describe('honest workers', () => {
+  test("neither a recall nor a preemption stops an owner's oldest task on a new worker [mutant:recall-stops-worker]", async (t) => {
+    const fixture = await start(t, QUICK_RECALL);
+    const first = await addHostile(fixture, 'a', 'stalls');
+    await first.join(1, 500);
+    const row = fixture.submit({ owner: 'eve' });
+    const { lease } = await first.assignment();
+    const second = await fixture.client('b').join(1, 500);
+    assert.equal((await second.assignment()).lease.taskId, row.id);
+    const waiting = fixture.submit({ owner: 'bob' });
+    await second.until(() => second.assignments.length > 1 || first.cancellations.length > 0, 20_000);
+    assert.deepEqual(first.cancellations, []);
+    await second.complete((await second.assignment(1)).lease, proofs.proof, proofs.signals);
+    const again = (await second.assignment(2)).lease;
+    await first.complete(lease, proofs.proof, proofs.signals);
+    await fixture.until(() => row.status === 'completed' && second.cancellations.length === 2);
+    assert.deepEqual(
+      [waiting.status, row.workerId, row.attempt, second.cancellations[1]],
+      ['completed', 'a', 2, again],
+    );
+  });
+
+  test('first attempts do not join the retry of a worker whose doubts keep them out', async (t) => {
+    const fixture = await start(t, { initialAllowance: 2, backoffBaseMs: 0 });
+    const worker = await fixture.client('a').join(1, 500, 128);
+    fixture.submit();
+    await worker.complete((await worker.assignment()).lease, proofs.proof, proofs.signals);
+    const failed = [0, 1].map(() => fixture.submit({ groupKey: 'g', createdAt: new Date(1) }));
+    const leases = leasesOf(await worker.assignment(1));
+    for (const lease of leases.slice(1)) await worker.fail(lease, 'overloaded');
+    for (let i = 0; i < 4; i++) fixture.submit({ groupKey: 'g' });
+    await worker.fail(leases[0] ?? assert.fail(), 'overloaded');
+    await worker.assignment(2);
+    assert.equal(inputsOf([worker]).size, 1 + failed.length);
+  });
+
   test('a new worker reaches its 256 slots within 20 proofs', async (t) => {
     const fixture = await start(t);
     const worker = await fixture.client('a').join(256, 500);

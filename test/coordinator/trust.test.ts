@@ -42,7 +42,7 @@ class Cluster {
   }
 
   register(id: string, invitation = `invitation:${id}`): void {
-    const offer = { slots: 8, chunkMax: 128, memoryBytes: 1, backends: [], cachedCircuits: [], taskKinds: [] };
+    const offer = { slots: 8, chunkMax: 128, memoryBytes: 1, backends: [], cachedCircuits: [], taskKinds: ['merkle'] };
     const worker = { ...offer, id, identity: id, invitation, softwareVersion: '', host: '', keyHash: '' };
     this.do({ kind: 'worker_added', worker, held: [] });
   }
@@ -110,6 +110,17 @@ class Cluster {
     return fleet.index.get(id);
   }
 
+  /** Returns those of `owners` whose new tasks the scheduler may give to a worker. */
+  served(id: string, owners = ['eve', 'bob']): string[] {
+    const task = { kind: 'merkle', circuitDigest: '', cost: { keyBytes: 0, proofBytes: 0 }, failures: [] };
+    return owners.filter((owner) => this.viewOf(id)?.admits({ ...task, owner }));
+  }
+
+  recall(leases: readonly LeaseRef[]): readonly LeaseRef[] {
+    for (const lease of leases) this.do({ kind: 'lease_expired', lease, code: '', message: '', isRecall: true });
+    return leases;
+  }
+
   /** Returns a worker's allowance, or the kind of its pause. */
   limitOf(id: string) {
     return this.allowances.pauseOf(this.worker(id)) ?? this.allowances.of(this.worker(id));
@@ -126,21 +137,90 @@ test('a trusted worker that starts to fail loses most of its allowance with each
   }
 });
 
-test("one owner's calculator cannot cost a proven worker its trust or the tasks of other owners", () => {
+for (const history of ['trusted', 'unproven', 'restarted']) {
+  test(`one owner's calculator cannot cost a worker that is ${history} its allowance or the tasks of other owners`, () => {
+    const c = new Cluster();
+    c.register('sibling', 'invitation:a');
+    if (history !== 'unproven') c.prove('a', TRUST_MAX);
+    if (history === 'restarted') c.refute('a');
+    const allowance = c.limitOf('a');
+    c.payload = { kind: 'circuit' } as TaskPayload;
+    for (let i = 0; i < 5; i++) c.refute('a', 'eve');
+    assert.deepEqual([c.limitOf('a'), c.allowances.of(c.worker('a')), c.served('a')], ['owner', allowance, ['bob']]);
+    assert.deepEqual(c.served('sibling'), history === 'unproven' ? ['bob'] : ['eve', 'bob']);
+  });
+}
+
+test("a crash counts only against the owner of a registered circuit, even if it cost another owner's task", () => {
   const c = new Cluster();
   c.prove('a', TRUST_MAX);
+  const innocent = c.lease('a', 1, 'bob');
   c.payload = { kind: 'circuit' } as TaskPayload;
-  const served = () => ['eve', 'bob'].filter((owner) => c.viewOf('a')?.admits(owner));
-  for (let i = 0; i < 3; i++) c.refute('a', 'eve');
-  assert.deepEqual([c.limitOf('a'), c.viewOf('a')?.isTrusted, served()], ['identity', true, ['bob']]);
-  c.refute('a', 'bob');
-  assert.deepEqual(
-    [c.limitOf('a'), served()],
-    [10, ['eve', 'bob']],
-    "a second owner's strike is the first general one",
-  );
-  for (let i = 0; i < 2; i++) c.refute('a', 'eve');
-  assert.deepEqual([c.limitOf('a'), served()], ['identity', []]);
+  const crashing = c.lease('a', 1, 'eve');
+  c.register('a');
+  c.prove('b', crashing, 'eve');
+  c.payload = undefined;
+  c.prove('b', innocent, 'bob');
+  const { trust, authors = [] } = standingOf(c.state, 'a');
+  assert.deepEqual([trust, authors.map(({ owner, strikes }) => [owner, strikes])], [TRUST_MAX, [['eve', 1]]]);
+});
+
+test('a worker that fails the circuits of more than four owners is paused for all owners', () => {
+  const c = new Cluster();
+  c.payload = { kind: 'circuit' } as TaskPayload;
+  for (let i = 0; i < 7; i++) c.refute('a', `owner-${i}`);
+  assert.equal(c.limitOf('a'), 'identity');
+});
+
+test('preempted and cancelled tasks are no strikes, but an unproven worker sees only 6 of one owner and 8 in all', () => {
+  const c = new Cluster();
+  for (const { taskId } of c.lease('a', 6, 'eve'))
+    c.do({ kind: 'task_cancelled', taskId, requestId: '', attempt: 1, reason: '' });
+  assert.deepEqual(c.served('a'), ['bob']);
+  c.do({ kind: 'tasks_preempted', leases: c.lease('a', 2, 'bob') });
+  assert.deepEqual([c.served('a'), c.limitOf('a')], [[], 4]);
+  c.do({ kind: 'worker_state', workerId: 'b', to: 'drained' });
+  assert.deepEqual(c.served('a'), ['eve', 'bob'], 'no other worker can take the tasks');
+  c.do({ kind: 'worker_state', workerId: 'b', to: 'released' });
+  c.nowMs += FIRST_PAUSE_MS;
+  assert.deepEqual(c.served('a'), ['eve', 'bob'], 'the worker is not starved');
+});
+
+test("an owner's bad inputs do not use up the inputs that an unproven worker may see", () => {
+  const c = new Cluster();
+  const bad = c.fail(c.lease('a', 6, 'eve'));
+  const failures = { excused: 0, recent: [{ workerId: 'a', identity: 'a', fault: 'input', code: '' }] } as const;
+  const confirming = c.lease('b', bad, 'eve');
+  for (const task of c.state.tasks.values()) task.failures = failures;
+  c.fail(confirming, false);
+  assert.deepEqual(c.served('a'), ['eve', 'bob']);
+});
+
+test('a proof under a recalled lease completes a task that waits in the queue, and is no strike', () => {
+  const c = new Cluster();
+  const [lease] = c.recall(c.lease('a')) as [LeaseRef];
+  assert.deepEqual([c.state.tasks.size, c.viewOf('a')?.freeSlots], [0, 3]);
+  const state = decodeState(encodeState(c.state));
+  apply(state, { kind: 'task_completed', lease, proof: 'p', publicSignals: '', nowMs: c.nowMs }, state.index + 1);
+  const { phase, proof } = state.tasks.get(lease.taskId) ?? {};
+  assert.deepEqual([phase, proof, state.recalled.size, state.doubts.size], ['completed', 'p', 0, 0]);
+});
+
+test('after another worker has proved its task, a recalled lease is a strike only if it expires', () => {
+  const ends = {
+    proof: (lease: LeaseRef) => ({ kind: 'task_completed', lease, proof: '', publicSignals: '' }) as const,
+    preemption: (lease: LeaseRef) => ({ kind: 'tasks_preempted', leases: [lease] }) as const,
+    expiry: (lease: LeaseRef) => ({ kind: 'lease_expired', lease, code: '', message: '' }) as const,
+  };
+  const outcomes = Object.values(ends).map((end) => {
+    const c = new Cluster();
+    const leases = c.recall(c.lease('a'));
+    c.prove('b', leases);
+    assert.equal(c.do(end(leases[0] as LeaseRef))[0]?.kind, 'recall_ended');
+    const { trust, strikes } = standingOf(c.state, 'a');
+    return `trust ${trust}, strikes ${strikes}`;
+  });
+  assert.deepEqual(outcomes, ['trust 1, strikes 0', 'trust 0, strikes 0', 'trust 0, strikes 1']);
 });
 
 test('a pause expires, leaves an allowance of one task, and is four times as long after the next strike', () => {

@@ -507,7 +507,23 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
   {
     id: 'never-paused',
     description: 'Refuted failures never pause a worker.',
-    edits: [{ file: 'src/coordinator/state/trust.ts', find: 'standing.strikes === STRIKES_MAX', replace: 'false' }],
+    edits: [{ file: 'src/coordinator/state/trust.ts', find: 'penalty.strikes === STRIKES_MAX', replace: 'false' }],
+  },
+  {
+    id: 'unproved-unbounded',
+    description: 'An unproven worker gets a new input for each task that is cancelled or preempted.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/allowances.ts',
+        find: 'return !maySee(seen, owner);',
+        replace: 'return false;',
+      },
+    ],
+  },
+  {
+    id: 'recall-stops-worker',
+    description: "A recall stops the worker, even if it is proving an owner's oldest task.",
+    edits: [{ file: 'src/coordinator/scheduler/liveness.ts', find: 'isRecall: !recalled', replace: 'isRecall: false' }],
   },
   {
     id: 'stall-unbounded',

@@ -329,7 +329,7 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/state/apply.ts',
-        find: "if (outcome.kind === 'failed') dropDoubts(state, lease.taskId);",
+        find: 'dropDoubts(state, lease.taskId);',
         replace: '',
       },
     ],
@@ -408,12 +408,6 @@ export const MUTANTS: readonly Mutant[] = [
         file: 'src/coordinator/state/model.ts',
         find: 'a.attempt === b.attempt && a.epoch === b.epoch;',
         replace: 'a.attempt === b.attempt;',
-      },
-      {
-        file: 'src/coordinator/state/model.ts',
-        find: 'const { workerId, attempt, epoch } = task; return workerId === lease.workerId && attempt === lease.attempt && epoch === lease.epoch ? task : undefined;',
-        replace:
-          'const { workerId, attempt } = task; return workerId === lease.workerId && attempt === lease.attempt ? task : undefined;',
       },
     ],
   },

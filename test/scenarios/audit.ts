@@ -150,8 +150,9 @@ function* auditTask(task: TaskRecord, history: readonly EventRecord[], outcomes:
   const attempts = steps.filter(({ kind }, i) => kind === 'assigned' && steps[i + 1]?.kind !== 'preempted').length;
   if (attempts !== attempt) yield `task ${id} counts ${attempt} attempts, but its event history has ${attempts}`;
   const retries = count('retry_scheduled');
-  // A task can be cancelled while it is in the queue.
-  if (retries !== attempt - 1 && !(status === 'cancelled' && retries === attempt))
+  // While a task is in the queue, it can be cancelled, or proved under a recalled lease.
+  const endedInQueue = status === 'cancelled' || history.some((event) => event.code === 'lease_expired');
+  if (retries !== attempt - 1 && !(endedInQueue && retries === attempt))
     yield `task ${id} took ${attempt} attempts, and was sent back to the queue ${retries} times`;
 }
 

@@ -220,7 +220,10 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
   };
 }
 
-/** Lets a task that must fail do so with a code that the hostile worker reported for it. */
+/**
+ * Widens the expected error codes of tasks that are meant to fail. The hostile worker's false report can become such a
+ * task's final error, so the codes in `falseFaults` (by task ID) are accepted too. A valid task must still complete.
+ */
 function allowFalseFaults(expectation: Expectation, falseFaults: ReadonlyMap<string, readonly string[]>): Expectation {
   const { taskIds, outcomes = ['completed'] } = expectation;
   if (outcomes.includes('completed') || outcomes.includes('cancelled')) return expectation;

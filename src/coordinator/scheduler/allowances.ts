@@ -12,9 +12,12 @@ import {
   isLive,
   isPaused,
   isRecent,
+  maySee,
+  recallOf,
   standingOf,
   TRUST_MAX,
   tasksOf,
+  unprovedOf,
   type Worker,
 } from '../state/index.ts';
 
@@ -60,6 +63,10 @@ function addTasks(accounts: Accounts, account: string, owner: string, change: nu
 const accountsOf = ({ identity, invitation }: Member, isProven: boolean): string[] =>
   isProven ? [identity] : [identity, invitation];
 
+/** The failures of an owner's registered circuits count against an invitation only for that owner. */
+const refutedKey = (invitation: string, author?: string): string =>
+  author === undefined ? invitation : `${invitation} ${author}`;
+
 export class Allowances {
   readonly #options: AllowancesOptions;
   readonly #shares = new Map<string, Share>();
@@ -67,7 +74,7 @@ export class Allowances {
   readonly #leased: Accounts = new Map();
   /** Registered proven workers, by invitation. */
   readonly #proven: Counts = new Map();
-  /** Recent refuted failures of unproven identities, by invitation. */
+  /** Recent refuted failures of unproven identities, by `refutedKey`. */
   readonly #refuted: Counts = new Map();
   /** Recently failed tasks that have not ended. */
   readonly #doubted: Accounts = new Map();
@@ -83,7 +90,9 @@ export class Allowances {
     const { identity = '', invitation = '' } = worker ?? {};
     this.#setShare(workerId, worker && { identity, invitation, leased: new Map(), isProven: this.#isProven(worker) });
     if (this.of({ identity }) === Number.POSITIVE_INFINITY) return;
-    for (const { spec } of tasksOf(state, workerId).filter(isLive)) this.plan(workerId, spec.owner, 1);
+    // A recalled lease counts as a doubt instead, which leaves room for its task's retry.
+    for (const task of tasksOf(state, workerId).filter(isLive))
+      if (!recallOf(state, task)) this.plan(workerId, task.spec.owner, 1);
   }
 
   /** Counts an owner's tasks that are planned for a worker, until the next `update`. */
@@ -103,7 +112,7 @@ export class Allowances {
     for (const doubt of replica.state.doubts.values()) {
       if (!isRecent(doubt.atMs, FIRST_PAUSE_MS, nowMs)) continue;
       const isProven = this.#isProven(doubt);
-      if (!isProven) add(this.#refuted, doubt.invitation, doubt.refuted);
+      if (!isProven) add(this.#refuted, refutedKey(doubt.invitation, doubt.author), doubt.refuted);
       for (const { owner, circuitDigest } of Object.values(doubt.open)) {
         // No worker will prove or fail a task of a suspended circuit.
         if (catalog.cached(circuitDigest)?.isSuspended === true) continue;
@@ -138,12 +147,29 @@ export class Allowances {
     return this.#isProven(worker) || this.#admits(worker.invitation, this.#shared(worker), owner);
   }
 
-  /** Returns whether a worker's identity is paused, or the unproven workers of its invitation are. */
-  pauseOf(worker: Member): 'identity' | 'invitation' | undefined {
+  /**
+   * Returns whether an owner's first attempts should go to other workers for some minutes: the worker is paused for
+   * that owner, or has seen too many inputs without proving any.
+   */
+  bars(worker: Member, owner: string): boolean {
+    const { replica, initialAllowance, wallNow } = this.#options;
+    const standing = standingOf(replica.state, worker.identity);
+    if (standing.authors?.some((author) => author.owner === owner && isPaused(author, wallNow()))) return true;
+    if (standing.trust > 0 || initialAllowance === Number.POSITIVE_INFINITY) return false;
+    const refuted = this.#refuted.get(refutedKey(worker.invitation, owner));
+    if (refuted !== undefined && refuted > this.#unspent(worker)) return true;
+    const seen = unprovedOf(standing, wallNow()).map((task) => task.owner);
+    for (const [holder, count] of this.#leased.get(worker.identity) ?? []) seen.push(...Array(count).fill(holder));
+    return !maySee(seen, owner);
+  }
+
+  /** Returns whether a worker's identity is paused, the unproven workers of its invitation are, or it is for an owner. */
+  pauseOf(worker: Member): 'identity' | 'invitation' | 'owner' | undefined {
     const { replica, wallNow } = this.#options;
     const standing = standingOf(replica.state, worker.identity);
     if (standing.pauses > 0 && isPaused(standing, wallNow())) return 'identity';
-    return standing.trust === 0 && this.#unspent(worker) < 0 ? 'invitation' : undefined;
+    if (standing.trust === 0 && this.#unspent(worker) < 0) return 'invitation';
+    return standing.authors?.some((author) => isPaused(author, wallNow())) ? 'owner' : undefined;
   }
 
   /** Another owner's failed and leased tasks count for at most half of an allowance, so they cannot keep `owner` out. */

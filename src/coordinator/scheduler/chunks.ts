@@ -104,6 +104,10 @@ interface Group {
 const groupOf = (row: ReadyTask): string =>
   `${row.groupKey}/${row.isDedicated}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
 
+const retryGroupOf = (row: ReadyTask): string => `${groupOf(row)}/retries`;
+
+type WorkerFilter = (workers: readonly WorkerView[]) => readonly WorkerView[];
+
 /** Number of chunks that are considered for a retried task, which not every worker may receive. */
 const RETRY_CHUNKS_MAX = 32;
 
@@ -128,9 +132,12 @@ export class ChunkPlan {
     return (this.#circuitRoom.get(circuitDigest) ?? 0) > 0;
   }
 
-  /** Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. */
-  start(row: ReadyTask, worker: WorkerView, size: number): void {
-    const key = groupOf(row);
+  /**
+   * Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. `isForRetries` keeps
+   * first attempts out of the chunk.
+   */
+  start(row: ReadyTask, worker: WorkerView, size: number, isForRetries = false): void {
+    const key = isForRetries ? retryGroupOf(row) : groupOf(row);
     const group = this.#groups.get(key) ?? { chunks: [], open: new Heap((a, b) => a.position < b.position), rows: [] };
     const chunk = { worker, size, position: group.chunks.length, rows: [] };
     group.chunks.push(chunk);
@@ -144,8 +151,13 @@ export class ChunkPlan {
    * Adds a task to the least full chunk of the task's group. Returns false if no chunk can take the task. If `allow` is
    * given, it selects the workers that may receive the task from those of the least full chunks.
    */
-  join(row: ReadyTask, allow?: (workers: readonly WorkerView[]) => readonly WorkerView[]): boolean {
-    const group = this.#groups.get(groupOf(row));
+  join(row: ReadyTask, allow?: WorkerFilter): boolean {
+    const isRetry = row.failures !== undefined;
+    return (isRetry && this.#join(row, retryGroupOf(row), allow)) || this.#join(row, groupOf(row), allow);
+  }
+
+  #join(row: ReadyTask, key: string, allow: WorkerFilter | undefined): boolean {
+    const group = this.#groups.get(key);
     if (group === undefined || runsAlone(row)) return false;
     const chunks = group.open.lowest(allow === undefined ? 1 : RETRY_CHUNKS_MAX);
     const allowed = allow?.(chunks.map(({ worker }) => worker));

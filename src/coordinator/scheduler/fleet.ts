@@ -116,7 +116,7 @@ export class Fleet {
       for (const ids of [this.#paused, this.#unpaused, this.#withheld]) ids.delete(workerId);
       const worker = workers.get(workerId);
       if (worker === undefined || !this.#isAvailable(worker)) continue;
-      (this.allowances.pauseOf(worker) === undefined ? this.#unpaused : this.#paused).add(workerId);
+      (this.#isPaused(worker) ? this.#paused : this.#unpaused).add(workerId);
       if (this.allowances.room(worker) === 0) this.#withheld.add(workerId);
     }
   }
@@ -189,12 +189,28 @@ export class Fleet {
   }
 
   #isEligible(worker: Worker): boolean {
-    const { soleOwner } = standingOf(this.#options.replica.state, worker.identity);
-    return this.#isAvailable(worker) && (soleOwner !== undefined || !this.#isPauseEnforced(worker));
+    return this.#isAvailable(worker) && !(this.#isPaused(worker) && this.#hasSubstitute(worker));
   }
 
-  #isPauseEnforced(worker: Worker): boolean {
-    return this.allowances.pauseOf(worker) !== undefined && this.#hasSubstitute(worker);
+  /** Returns whether a worker is paused for all owners. */
+  #isPaused(worker: Worker): boolean {
+    const pause = this.allowances.pauseOf(worker);
+    return pause !== undefined && pause !== 'owner';
+  }
+
+  #admits(worker: Worker, task: TaskView): boolean {
+    const { replica, policy } = this.#options;
+    if (task.failures.length > 0) return replica.state.recalled.get(task.id ?? '')?.task.workerId !== worker.id;
+    if (!this.allowances.admits(worker, task.owner)) return false;
+    if (!this.allowances.bars(worker, task.owner)) return true;
+    // A bar must not stop the owner's tasks, so it applies only while another identity can take them.
+    for (const [identity, ids] of replica.state.identities) {
+      for (const id of identity === worker.identity ? [] : ids) {
+        const other = this.index.get(id);
+        if (other !== undefined && policy.canRun(task, other) && !this.allowances.bars(other, task.owner)) return false;
+      }
+    }
+    return true;
   }
 
   /** Returns whether an unpaused worker serves a paused worker's owners. If not, the pause would stop their tasks. */
@@ -244,9 +260,7 @@ export class Fleet {
     const room = this.allowances.room(worker);
     const slots = Math.min(worker.slots, allowance);
     const isTrusted = allowance === Number.POSITIVE_INFINITY;
-    const { trust, soleOwner } = standingOf(replica.state, identity);
-    const isProven = trust > 0;
-    const barredOwner = soleOwner !== undefined && this.#isPauseEnforced(worker) ? soleOwner : undefined;
+    const isProven = standingOf(replica.state, identity).trust > 0;
     // Unproven workers get single tasks, so that the allowance which they share lets as many as possible earn trust.
     const chunkShare = isProven || isTrusted ? Math.floor(allowance / slots) : 1;
     const isConnected = this.#isConnected(id);
@@ -271,7 +285,7 @@ export class Fleet {
       running: new Map(),
       isProven,
       isTrusted,
-      admits: (owner) => owner !== barredOwner && this.allowances.admits(worker, owner),
+      admits: (task) => this.#admits(worker, task),
     };
     // The free memory matters only if the worker has a free slot.
     if (view.freeSlots === 0) return view;

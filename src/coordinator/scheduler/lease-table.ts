@@ -24,6 +24,7 @@ export type LeaseAction =
       readonly lease: LeaseRef;
       readonly code: 'delivery_failed' | 'lease_expired' | 'prover_timeout';
       readonly message: string;
+      readonly isRecall?: boolean;
     };
 
 interface Entry {
@@ -55,6 +56,9 @@ const EXPIRY_RETRY_MS = 5_000;
 const isExpiring = ({ expiryProposedMs }: Entry, nowMs: number): boolean =>
   expiryProposedMs !== undefined && nowMs - expiryProposedMs < EXPIRY_RETRY_MS;
 
+/** A task can have a recalled lease beside its live one. */
+const keyOf = ({ taskId, epoch }: LeaseRef): string => `${epoch} ${taskId}`;
+
 export class LeaseTable {
   readonly #limits: LeaseLimits;
   readonly #entries = new Map<string, Entry>();
@@ -69,7 +73,7 @@ export class LeaseTable {
 
   /** Starts tracking a lease that was just granted or was inherited from the previous leader. */
   grant(lease: LeaseRef, nowMs: number, started = false): void {
-    this.#entries.set(lease.taskId, {
+    this.#entries.set(keyOf(lease), {
       lease,
       grantedMs: nowMs,
       deliverableMs: nowMs,
@@ -140,7 +144,7 @@ export class LeaseTable {
   }
 
   end(lease: LeaseRef): void {
-    if (this.#entry(lease) !== undefined) this.#entries.delete(lease.taskId);
+    this.#entries.delete(keyOf(lease));
   }
 
   /**
@@ -227,7 +231,6 @@ export class LeaseTable {
   }
 
   #entry(lease: LeaseRef): Entry | undefined {
-    const entry = this.#entries.get(lease.taskId);
-    return entry?.lease.epoch === lease.epoch ? entry : undefined;
+    return this.#entries.get(keyOf(lease));
   }
 }

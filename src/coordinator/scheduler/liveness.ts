@@ -4,11 +4,12 @@ import type { Replica } from '../replica.ts';
 import {
   type CommandBody,
   isLive,
-  isPaused,
   type LeaseRef,
   type LiveTask,
+  leasedTasks,
   liveLease,
   loadOf,
+  recallOf,
   standingOf,
   tasksOf,
   type Worker,
@@ -65,8 +66,10 @@ export interface LivenessMonitorOptions {
   readonly reassignTimeoutMs: number;
   /** Returns the eligible workers that could run the task if they were idle. */
   readonly ableToRun: (task: LiveTask) => readonly WorkerView[];
-  /** Returns the time after which a new worker's lease on the task is recalled. */
-  readonly recallMs: (task: LiveTask) => number;
+  /** Time after which an unproven worker's lease is recalled. */
+  readonly recallTimeoutMs: number;
+  /** Returns the time in which an honest new worker can be expected to prove the task. */
+  readonly firstProofMs: (task: LiveTask) => number;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
   readonly logger: Logger;
@@ -97,10 +100,8 @@ export class LivenessMonitor {
     const nowMs = now();
     this.#lastSweepMs = nowMs;
     for (const worker of replica.state.workers.values()) heartbeats.seen(worker.id, nowMs);
-    for (const task of replica.state.tasks.values()) {
-      const lease = liveLease(task);
-      if (lease !== undefined) leases.grant(lease, nowMs, task.phase === 'in_progress');
-    }
+    for (const task of leasedTasks(replica.state))
+      leases.grant(liveLease(task) as LeaseRef, nowMs, task.phase === 'in_progress');
   }
 
   /** Extends all deadlines by the time since the previous sweep, and expires nothing. */
@@ -130,36 +131,42 @@ export class LivenessMonitor {
   }
 
   /**
-   * Takes overdue leases back from an unproven worker if another identity can run their tasks. An unproven identity
-   * qualifies only if it is idle and the task is on its first attempt, so that new workers do not pass a slow task
-   * around. Each pause quadruples the time limit, so that a slow honest worker eventually finishes a proof.
+   * Recalls an unproven worker's overdue leases if another identity can run their tasks. An unproven identity qualifies
+   * only if it is idle and the task has no recalled lease yet, so that new workers do not pass a slow task around.
    *
-   * `ableWorkers` caches the result of `ableToRun` during one sweep.
+   * A recalled lease outlives its task for a limited time, so that a slow honest worker can earn trust. Each pause
+   * quadruples that time. `ableWorkers` caches the result of `ableToRun` during one sweep.
    */
   #recallStalled({ id, identity }: Worker, ableWorkers: Map<string, readonly WorkerView[]>, nowMs: number): void {
-    const { replica, leases, ableToRun, recallMs } = this.#options;
+    const { replica, leases, ableToRun, recallTimeoutMs, firstProofMs } = this.#options;
     const { state } = replica;
     const standing = standingOf(state, identity);
     if (standing.trust > 0) return;
-    // A lease from just before a pause must not profit from the longer limit, so a proven worker takes it over at once.
-    const paused = isPaused(standing, state.nowMs);
-    for (const task of tasksOf(state, id).filter(isLive)) {
-      const lease = liveLease(task) as LeaseRef;
-      const limitMs = Math.round(recallMs(task) * 4 ** standing.pauses);
-      const isOverdue = leases.ageMs(lease, nowMs) >= limitMs;
-      if (!(isOverdue || paused) || isLastAttempt(task)) continue;
+    const pauses = Math.max(...[standing, ...(standing.authors ?? [])].map((penalty) => penalty.pauses));
+    const canTakeOver = (task: LiveTask): boolean => {
       const key = `${task.spec.circuitDigest}/${task.spec.owner}`;
       const able = ableWorkers.get(key) ?? ableToRun(task);
       ableWorkers.set(key, able);
-      const canTakeOver = (other: WorkerView): boolean =>
-        other.identity !== identity &&
-        other.isConnected &&
-        task.failures?.recent.some((failure) => failure.identity === other.identity) !== true &&
-        (other.isProven || (isOverdue && task.attempt === 1 && !state.leases.has(other.id)));
-      if (!able.some(canTakeOver) || !leases.beginRecall(lease, nowMs)) continue;
-      const problem = isOverdue ? `is unproven and sent no proof within ${limitMs} ms` : 'is paused';
-      const message = `worker ${id} ${problem}, so the task goes to another worker`;
-      this.#execute({ kind: 'expire', lease, code: 'lease_expired', message });
+      return able.some(
+        (other) =>
+          other.identity !== identity &&
+          other.isConnected &&
+          task.failures?.recent.some((failure) => failure.identity === other.identity) !== true &&
+          (other.isProven || (!state.recalled.has(task.spec.id) && loadOf(state, other.id) === 0)),
+      );
+    };
+    for (const task of tasksOf(state, id).filter(isLive)) {
+      const lease = liveLease(task) as LeaseRef;
+      const recalled = recallOf(state, task);
+      const limitMs = recalled
+        ? Math.round(Math.max(recallTimeoutMs, firstProofMs(task)) * 4 ** pauses)
+        : recallTimeoutMs;
+      if (leases.ageMs(lease, nowMs) < limitMs) continue;
+      const isDue = recalled ? recalled.provedBy !== undefined : !isLastAttempt(task) && canTakeOver(task);
+      if (!isDue || !leases.beginRecall(lease, nowMs)) continue;
+      const outcome = recalled ? 'and another worker has proved the task' : 'so another worker gets the task too';
+      const message = `worker ${id} is unproven and sent no proof within ${limitMs} ms, ${outcome}`;
+      this.#execute({ kind: 'expire', lease, code: 'lease_expired', message, isRecall: !recalled });
     }
   }
 
@@ -232,9 +239,9 @@ export class LivenessMonitor {
       deliveries.send(lease);
       return;
     }
-    const { code, message } = action;
+    const { code, message, isRecall } = action;
     logger.warn({ ...fields, code }, message);
-    void this.#propose({ kind: 'lease_expired', lease, code, message });
+    void this.#propose({ kind: 'lease_expired', lease, code, message, ...(isRecall && { isRecall }) });
   }
 
   /** Proposes a command. Never rejects: if the proposal fails, a later sweep proposes the command again. */

@@ -21,6 +21,7 @@ export interface CircuitView {
 }
 
 export interface TaskView extends CircuitView {
+  readonly id?: string;
   readonly owner: string;
   /** Whether the task may go only to workers whose invitation names its owner. */
   readonly isDedicated?: boolean | undefined;
@@ -62,8 +63,8 @@ export interface WorkerView {
   readonly isProven: boolean;
   /** Whether the worker's identity has an unlimited allowance. */
   readonly isTrusted: boolean;
-  /** Returns whether the worker may receive the first attempt of an owner's task. */
-  readonly admits: (owner: string) => boolean;
+  /** Returns whether the worker is trusted with a first attempt, or is not still proving the task of a retry. */
+  readonly admits: (task: TaskView) => boolean;
 }
 
 export interface SchedulingPolicy {
@@ -157,9 +158,9 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
 
   const candidates: SchedulingPolicy['candidates'] = (task, workers) => {
     const able = workers.filter((worker) => canRun(task, worker));
-    if (task.failures.length === 0) return able.filter((worker) => worker.admits(task.owner));
+    if (task.failures.length === 0) return able.filter((worker) => worker.admits(task));
     const best = Math.max(...able.map((worker) => retryTier(worker, task.failures)));
-    return able.filter((worker) => retryTier(worker, task.failures) === best);
+    return able.filter((worker) => retryTier(worker, task.failures) === best && worker.admits(task));
   };
 
   return {

@@ -72,7 +72,7 @@ export function choosePreemption(task: TaskView, contention: Contention): Preemp
     };
     if (fits() && !isReserved(worker.id)) return undefined;
     if (fits() && (hasSlot || isKept(worker.id))) continue;
-    // Preemption would give a stalling worker a new input, and a new time limit, before its lease is recalled.
+    // Preemption would give a stalling worker a new task, and so a new time limit, before its lease is recalled.
     if (hasSlot && !worker.isProven) continue;
     for (const holding of held.toReversed()) {
       if (fits()) break;

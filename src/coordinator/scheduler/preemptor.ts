@@ -10,7 +10,7 @@ import type { ReadyTask, SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { isLive, type LeaseRef, liveLease } from '../state/index.ts';
+import { type LeaseRef, type LiveTask, leasedTasks, liveLease, recallOf } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 import type { Fleet } from './fleet.ts';
 import type { LeaseTable } from './lease-table.ts';
@@ -141,14 +141,15 @@ export class Preemptor {
     }
   }
 
-  /** Returns the running assignments, oldest first. */
+  /** Returns the running assignments, oldest first. Those whose task another worker has proved come last. */
   #holdings(): Holding[] {
     const { replica, catalog, leases, now } = this.#options;
     const byEpoch = new Map<number, Holding & { leases: LeaseRef[] }>();
-    // Tasks are in the order of their assignment.
-    for (const task of replica.state.tasks.values()) {
-      const lease = liveLease(task);
-      if (lease === undefined || !isLive(task)) continue;
+    const { state } = replica;
+    const order = (task: LiveTask) =>
+      recallOf(state, task)?.provedBy === undefined ? (task.epoch ?? 0) : state.index + 1;
+    for (const task of leasedTasks(state).sort((a, b) => order(a) - order(b))) {
+      const lease = liveLease(task) as LeaseRef;
       const { owner, circuitDigest } = task.spec;
       const holding = byEpoch.get(lease.epoch) ?? {
         owner,

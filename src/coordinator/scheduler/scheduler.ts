@@ -144,6 +144,7 @@ interface Pass {
 }
 
 export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView => ({
+  id: row.id,
   owner: row.owner,
   isDedicated: row.isDedicated,
   circuitDigest: row.circuitDigest,
@@ -228,8 +229,8 @@ export class Scheduler {
     this.fair.settle(taskId, provingMs);
   }
 
-  /** Releases the worker that a cancelled task has reserved, if any. */
-  cancelled(taskId: string): void {
+  /** Releases the worker that a task had reserved, if any, when the task has ended while pending. */
+  ended(taskId: string): void {
     if (this.reservations.delete(taskId)) this.wake();
   }
 
@@ -586,7 +587,7 @@ export class Scheduler {
     const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
       const size = plannedSize(row, circuit, worker, speeds.of(worker.id, circuitDigest));
-      pass.plan.start(row, worker, size);
+      pass.plan.start(row, worker, size, task.failures.length > 0 && !worker.admits({ ...task, failures: [] }));
       pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
       fleet.takeSlot(worker, row.owner, size);

@@ -11,7 +11,7 @@ import { LRUCache } from 'lru-cache';
 import { type Grant, SharedResource, toHex, ZkraftError } from '../../common/index.ts';
 import type { FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
 import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/index.ts';
-import { type CoordinatorState, identityOf, isLive } from '../state/index.ts';
+import { type CoordinatorState, identityOf, isLive, tasksOf } from '../state/index.ts';
 import { checkCount, checkDigest } from './requests.ts';
 
 export type ArtifactCall = ServerWritableStream<FetchArtifactRequest, FetchArtifactResponse>;
@@ -77,7 +77,7 @@ export class ArtifactSender {
 
   /** Returns the owner whose task needs the file, or undefined for a built-in circuit that no task needs yet. */
   async #authorize(state: CoordinatorState, workerId: string, digest: string): Promise<string | undefined> {
-    const tasks = [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((id) => state.tasks.get(id) ?? []);
+    const tasks = tasksOf(state, workerId);
     for (const [version, owner] of new Map(tasks.filter(isLive).map(({ spec }) => [spec.circuitDigest, spec.owner]))) {
       if (await this.#belongsTo(version, digest)) return owner;
     }

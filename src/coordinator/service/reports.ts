@@ -178,6 +178,8 @@ export class Reports {
       publicSignals: Buffer.concat(request.publicSignals).toString('base64'),
       provingMs,
     });
+    // The proof of a recalled lease that came second has earned trust, but is not needed.
+    if (events[0]?.kind === 'recall_ended') return;
     if (events[0]?.kind !== 'completed') {
       if (this.#wasCompletedUnder(lease)) return;
       await this.#rejectStale(lease);

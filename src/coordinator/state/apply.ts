@@ -26,6 +26,7 @@ import {
   mayServe,
   type RejectReason,
   type RetryRule,
+  recallOf,
   type StateEvent,
   sameLease,
   setWorker,
@@ -35,7 +36,16 @@ import {
   taskUnder,
   type Worker,
 } from './model.ts';
-import { addDoubt, creditProof, dropDoubts, ensureStanding, refuteDoubts, release } from './trust.ts';
+import {
+  addDoubt,
+  addUnproved,
+  creditProof,
+  dropDoubts,
+  ensureStanding,
+  forgetUnproved,
+  refuteDoubts,
+  release,
+} from './trust.ts';
 import { checkStateVersion, STATE_VERSIONS, type StateVersions, unreadableError } from './versions.ts';
 
 /**
@@ -115,13 +125,8 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       const task = taskUnder(state, command.lease);
       return task === undefined ? [stale(state, command.lease.taskId)] : endLease(state, task, INPUT_LOST, index);
     }
-    case 'lease_expired': {
-      const { lease, code, message } = command;
-      const task = taskUnder(state, lease);
-      return task === undefined
-        ? [stale(state, lease.taskId)]
-        : endLease(state, task, { code, message, fault: 'worker', retryable: true }, index);
-    }
+    case 'lease_expired':
+      return expire(state, command, index);
     case 'tasks_preempted':
       return command.leases.flatMap((lease) =>
         preempt(state, lease, command.isWithdrawn ? WITHDRAWN : PREEMPTED, index),
@@ -229,7 +234,8 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
   if (items.length > chunkMax) return reject(first.id, 'chunk_too_large');
   const seen = new Set<string>();
   for (const { id, attempt } of items) {
-    if (state.tasks.has(id) || seen.has(id)) return reject(id, 'task_held');
+    const isProving = state.recalled.get(id)?.task.workerId === workerId;
+    if (state.tasks.has(id) || seen.has(id) || isProving) return reject(id, 'task_held');
     if (attempt < 1) return reject(id, 'bad_attempt');
     seen.add(id);
   }
@@ -270,6 +276,8 @@ function grant(state: CoordinatorState, task: Task, workerId: string, index: num
 function start(state: CoordinatorState, lease: LeaseRef, index: number): StateEvent[] {
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
+  if (recallOf(state, task))
+    Object.assign(task, { phase: 'in_progress', startedAtMs: task.startedAtMs ?? state.nowMs });
   if (task.phase === 'in_progress') return [{ kind: 'started', lease }];
   return tasksSharingEpoch(state, lease).map((other) => {
     other.phase = 'in_progress';
@@ -287,6 +295,14 @@ function complete(state: CoordinatorState, command: CommandOf<'task_completed'>,
   const { lease, proof, publicSignals, provingMs } = command;
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
+  const identity = identityOf(state, lease.workerId);
+  creditProof(state, identity);
+  const recalled = recallOf(state, task);
+  if (recalled?.provedBy !== undefined) {
+    recalled.provedBy = identity;
+    return endRecall(state, lease.taskId, 'task_ended', true);
+  }
+  const overtaken = recalled === undefined ? [] : reinstate(state, task);
   dropLease(state, task);
   task.phase = 'completed';
   task.startedAtMs ??= task.assignedAtMs;
@@ -296,10 +312,46 @@ function complete(state: CoordinatorState, command: CommandOf<'task_completed'>,
   if (provingMs !== undefined) task.provingMs = provingMs;
   task.error = null;
   touch(state, lease.taskId, index);
-  const identity = identityOf(state, lease.workerId);
-  creditProof(state, identity);
-  const refuted = task.failures === undefined ? [] : refuteDoubts(state, task.spec, identity);
-  return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }, ...refuted];
+  // A worker that is still proving the task may be slow but honest, so the doubts wait for the end of its lease.
+  const slower = state.recalled.get(lease.taskId);
+  if (slower !== undefined) slower.provedBy = identity;
+  const refuted = task.failures === undefined || slower !== undefined ? [] : refuteDoubts(state, task.spec, identity);
+  return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }, ...overtaken, ...refuted];
+}
+
+function expire(state: CoordinatorState, command: CommandOf<'lease_expired'>, index: number): StateEvent[] {
+  const { lease, code, message, isRecall } = command;
+  const task = taskUnder(state, lease);
+  // A repeated recall must not end the recalled lease.
+  if (task === undefined || (isRecall && recallOf(state, task))) return [stale(state, lease.taskId)];
+  const copy = { ...task };
+  const events = endLease(state, task, { code, message, fault: 'worker', retryable: true }, index);
+  if (!isRecall || task.phase !== 'pending' || state.recalled.has(lease.taskId)) return events;
+  state.recalled.set(lease.taskId, { task: copy });
+  return events.map((event) => (event.kind === 'lease_ended' ? { ...event, isRecalled: true } : event));
+}
+
+/** Puts a recalled lease's copy of a task in the place of the task, and ends the task's other lease, if any. */
+function reinstate(state: CoordinatorState, copy: Task): StateEvent[] {
+  const { id } = copy.spec;
+  const task = state.tasks.get(id);
+  const { attempt, failures } = task ?? state.recalled.get(id)?.evicted ?? copy;
+  state.recalled.delete(id);
+  state.tasks.set(id, Object.assign(copy, { attempt, failures }));
+  const lease = liveLease(task);
+  if (task === undefined || lease === undefined) return [];
+  dropLease(state, task);
+  return [{ kind: 'lease_ended', lease, code: 'task_ended', fault: 'infrastructure', reported: false }];
+}
+
+/** Ends a task's recalled lease, if it has one. The task does not change. */
+function endRecall(state: CoordinatorState, taskId: string, code: string, reported = false): StateEvent[] {
+  const { task, provedBy } = state.recalled.get(taskId) ?? {};
+  const lease = liveLease(task);
+  if (task === undefined || lease === undefined) return [];
+  state.recalled.delete(taskId);
+  const refuted = provedBy === undefined ? [] : refuteDoubts(state, task.spec, provedBy);
+  return [{ kind: 'recall_ended', lease, code, reported }, ...refuted];
 }
 
 function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index: number): StateEvent[] {
@@ -324,7 +376,13 @@ function preempt(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMP
   const { taskId } = lease;
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, taskId)];
+  if (recallOf(state, task)) {
+    // The worker has no chance left to settle the doubt from the recall, and a preemption never counts.
+    state.doubts.delete(lease.epoch);
+    return endRecall(state, taskId, reason.code);
+  }
   dropLease(state, task);
+  if (reason === PREEMPTED) addUnproved(state, lease.workerId, task.spec);
   task.phase = 'pending';
   task.attempt -= 1;
   task.workerId = null;
@@ -348,6 +406,7 @@ function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, i
   const lease = liveLease(held);
   if (held !== undefined && lease !== undefined) {
     dropLease(state, held);
+    addUnproved(state, lease.workerId, (held as LiveTask).spec);
     events.push({ kind: 'lease_ended', lease, code: 'task_cancelled', reported: false });
   }
   const task = held ?? newTask({ id: taskId, requestId }, NO_RETRY, attempt);
@@ -360,7 +419,7 @@ function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, i
   task.error = { code: 'task_cancelled', message: plainText(reason) };
   state.tasks.set(taskId, task);
   touch(state, taskId, index);
-  return [...events, { kind: 'cancelled', taskId }];
+  return [...events, { kind: 'cancelled', taskId }, ...endRecall(state, taskId, 'task_cancelled')];
 }
 
 function adoptOrphan(state: CoordinatorState, command: CommandOf<'task_orphaned'>, index: number): StateEvent[] {
@@ -370,9 +429,8 @@ function adoptOrphan(state: CoordinatorState, command: CommandOf<'task_orphaned'
   state.tasks.set(taskId, task);
   touch(state, taskId, index);
   const message = 'the lease exists in the database but not in the replicated state';
-  return [
-    settleFailure(task, { code: 'lease_expired', message, fault: 'infrastructure', retryable: true }, state.nowMs),
-  ];
+  const cause = { code: 'lease_expired', message, fault: 'infrastructure', retryable: true } as const;
+  return [settleFailure(task, cause, state.nowMs), ...endRecall(state, taskId, cause.code)];
 }
 
 /**
@@ -389,6 +447,8 @@ function prune(state: CoordinatorState, upto: number): StateEvent[] {
     if (task !== undefined && !isLive(task)) {
       state.tasks.delete(id);
       evicted.push(id);
+      const recalled = state.recalled.get(id);
+      if (recalled !== undefined) recalled.evicted = { attempt: task.attempt, failures: task.failures };
     }
   }
   pruneHistory(state, prunedIndex);
@@ -399,14 +459,21 @@ function prune(state: CoordinatorState, upto: number): StateEvent[] {
 function endLease(state: CoordinatorState, task: Task, cause: Cause, index: number, reported = false): StateEvent[] {
   const lease = liveLease(task);
   if (lease === undefined) return [];
+  if (recallOf(state, task)) return endRecall(state, lease.taskId, cause.code, reported);
   dropLease(state, task);
   const message = plainText(cause.message);
   const worker = state.workers.get(lease.workerId);
   if (worker !== undefined) addDoubt(state, worker, task as LiveTask, lease.epoch, cause.incident ?? lease.epoch);
   const outcome = settleFailure(task, { ...cause, message }, state.nowMs, worker);
-  if (outcome.kind === 'failed') dropDoubts(state, lease.taskId);
   touch(state, lease.taskId, index);
-  return [{ kind: 'lease_ended', lease, code: cause.code, fault: cause.fault, reported }, outcome];
+  const ended = { kind: 'lease_ended', lease, code: cause.code, fault: cause.fault, reported } as const;
+  if (outcome.kind !== 'failed') {
+    addUnproved(state, lease.workerId, (task as LiveTask).spec);
+    return [ended, outcome];
+  }
+  dropDoubts(state, lease.taskId);
+  forgetUnproved(state, task);
+  return [ended, outcome, ...endRecall(state, lease.taskId, 'task_ended')];
 }
 
 function endAllLeases(state: CoordinatorState, workerId: string, message: string, index: number): StateEvent[] {

@@ -88,7 +88,14 @@ export type CommandBody =
     }
   /** Final failure of a leased task whose private input is corrupt or is missing from the database. */
   | { readonly kind: 'input_lost'; readonly lease: LeaseRef }
-  | { readonly kind: 'lease_expired'; readonly lease: LeaseRef; readonly code: string; readonly message: string }
+  | {
+      readonly kind: 'lease_expired';
+      readonly lease: LeaseRef;
+      readonly code: string;
+      readonly message: string;
+      /** Whether the lease becomes a `RecalledLease`, unless the task already has one. */
+      readonly isRecall?: boolean;
+    }
   /**
    * Return of leased tasks to the queue, which uses no attempt. It frees their slot for another owner or, with
    * `isWithdrawn`, keeps them from a shared worker because their owner has just been given dedicated workers.

@@ -9,9 +9,11 @@ export {
   FIRST_PAUSE_MS,
   isPaused,
   isRecent,
+  maySee,
   pauseMs,
   STANDINGS_MAX,
   standingOf,
   TRUST_MAX,
+  unprovedOf,
 } from './trust.ts';
 export * from './versions.ts';

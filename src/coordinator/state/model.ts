@@ -12,8 +12,8 @@ import type { Failure, FailureHistory, Fault, TaskPayload } from '../../tasks/in
 export const FIRST_STATE_VERSION = 1;
 
 /**
- * A worker's exclusive right to prove one task. `epoch` is the index of the log entry that granted the lease. The tasks
- * of a chunk (tasks assigned together) share an epoch, but each task completes, fails or expires individually.
+ * A worker's right to prove one task. `epoch` is the index of the log entry that granted the lease. The tasks of a
+ * chunk (tasks assigned together) share an epoch, but each task completes, fails or expires individually.
  */
 export interface LeaseRef {
   readonly taskId: string;
@@ -91,6 +91,19 @@ export interface LiveTask extends Task {
   readonly spec: TaskSpec;
 }
 
+/**
+ * A lease whose task went back to the queue because its unproven worker was slow. The worker keeps proving, and the
+ * first valid proof completes the task, as with the backup tasks of MapReduce (Dean and Ghemawat, OSDI 2004).
+ */
+export interface RecalledLease {
+  /** A copy of the task from before the recall. */
+  readonly task: LiveTask;
+  /** The task's attempts when it was last evicted from the state. */
+  evicted?: { readonly attempt: number; readonly failures: FailureHistory | undefined };
+  /** The identity that has completed the task meanwhile. A proof under this lease then only earns trust. */
+  provedBy?: string;
+}
+
 export interface Worker {
   readonly id: string;
   /** The name in the worker's certificate, or without mutual TLS, the worker's ID. It is the key of the standing. */
@@ -118,30 +131,35 @@ export interface Worker {
   draining: boolean;
 }
 
+export interface Penalty {
+  /** Strikes and pauses are cleared when the identity is fully trusted and owes no proofs. */
+  strikes: number;
+  pauses: number;
+  /** Start of the last pause. */
+  pausedAtMs: number;
+}
+
 /**
  * The trust, penalties and restrictions of an identity (trust.ts). They are stored separately from the `Worker` record,
  * so registering again does not clear them. An operator can also restrict a single worker ID.
  */
-export interface WorkerStanding {
+export interface WorkerStanding extends Penalty {
   badProofs: number;
   quarantined: boolean;
   /** Whether an operator drained the worker. `Worker.draining`, in contrast, is set by the worker itself. */
   drained: boolean;
   /** From 0, for an unproven identity, to `TRUST_MAX`. An accepted proof adds 1, and a strike leaves a quarter. */
   trust: number;
-  /** Strikes and pauses are cleared when the identity is fully trusted and owes no proofs. */
-  strikes: number;
-  pauses: number;
   /** Refuted failures minus later proofs. */
   proofsOwed: number;
   /** Log index of the last strike while the identity was proven. Failures of earlier leases add no further strike. */
   struckIndex: number;
-  /** Start of the last pause. */
-  pausedAtMs: number;
   /** The owner of the task that began the last pause, if that owner has dedicated workers. */
   dedicatedOwner?: string | undefined;
-  /** The owner whose circuits caused all strikes. Such strikes cost no trust, and a pause applies only to that owner. */
-  soleOwner?: string | undefined;
+  /** The strikes from each owner's registered circuits. They cost no trust, and pause the identity only for that owner. */
+  authors?: (Penalty & { readonly owner: string })[];
+  /** The tasks whose inputs an unproven identity has seen and no longer holds, and the time of the last of them. */
+  unproved?: { readonly tasks: readonly Pick<TaskSpec, 'id' | 'owner'>[]; readonly atMs: number };
 }
 
 /** Tasks that a worker failed in one assignment or lost at one time. See trust.ts. */
@@ -154,6 +172,8 @@ export interface Doubt extends Pick<Worker, 'identity' | 'invitation'> {
   readonly open: Record<string, Pick<TaskSpec, 'owner' | 'circuitDigest'>>;
   /** Number of tasks that another identity has proved. */
   refuted: number;
+  /** The owner of the first task with a registered circuit, whose calculator may have caused all the failures. */
+  author?: string;
 }
 
 /** The limits of an invitation. A worker keeps them for as long as it is joined. */
@@ -212,13 +232,18 @@ export interface CoordinatorState {
   /** The IDs of the registered workers by identity, derived from `workers`. */
   readonly identities: Map<string, Set<string>>;
   readonly standings: Map<string, WorkerStanding>;
-  /** Doubts by the log index of their incident, oldest first. */
+  /**
+   * Doubts, oldest first. The key is the log index of the assignment whose tasks failed, or of the entry that ended
+   * several of a worker's assignments at once, such as the worker's removal.
+   */
   readonly doubts: Map<number, Doubt>;
   /** Invitations by the hex SHA-256 of their secret. */
   readonly invitations: Map<string, Invitation>;
   /** Workers that joined with a token, by worker ID, whether or not they are registered. */
   readonly joined: Map<string, JoinedWorker>;
   readonly tasks: Map<string, Task>;
+  /** Recalled leases by task ID. They occupy their slots, but are in neither `leases` nor the database. */
+  readonly recalled: Map<string, RecalledLease>;
   /**
    * Tasks with changes that are not yet in the database. Maps each task ID to the log index of the task's latest
    * change, in ascending index order.
@@ -249,6 +274,7 @@ export function createState(): CoordinatorState {
     invitations: new Map(),
     joined: new Map(),
     tasks: new Map(),
+    recalled: new Map(),
     outbox: new Map(),
     history: [],
     leases: new Map(),
@@ -266,6 +292,7 @@ export const isLive = (task: Task): task is LiveTask => task.phase === 'assigned
  * ends.
  */
 export function loadOf(state: CoordinatorState, workerId: string): number {
+  if (recalledFrom(state, workerId).length > 0) return new Set(tasksOf(state, workerId).map(({ epoch }) => epoch)).size;
   let load = 0;
   let last: number | undefined;
   for (const epoch of state.leases.get(workerId)?.values() ?? []) {
@@ -320,7 +347,7 @@ export function liveLease(task: Task | undefined): LeaseRef | undefined {
 }
 
 export const slotsUsed = (state: CoordinatorState): number =>
-  [...state.leases.keys()].reduce((sum, workerId) => sum + loadOf(state, workerId), 0);
+  [...state.workers.keys()].reduce((sum, workerId) => sum + loadOf(state, workerId), 0);
 
 /**
  * Returns the tasks that are still leased under the same assignment as the given lease, that is, with the same worker
@@ -335,8 +362,28 @@ export function tasksSharingEpoch(state: CoordinatorState, { workerId, epoch }: 
   return tasks;
 }
 
+/** Returns the tasks that a worker is proving, including those of its recalled leases. */
 export function tasksOf(state: CoordinatorState, workerId: string): Task[] {
-  return [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((id) => state.tasks.get(id) ?? []);
+  const leased = [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((id) => state.tasks.get(id) ?? []);
+  return leased.concat(recalledFrom(state, workerId));
+}
+
+function recalledFrom(state: CoordinatorState, workerId: string): LiveTask[] {
+  const tasks: LiveTask[] = [];
+  for (const { task } of state.recalled.values()) if (task.workerId === workerId) tasks.push(task);
+  return tasks;
+}
+
+/** Returns the tasks that all workers are proving. A task with a recalled lease can occur twice. */
+export const leasedTasks = (state: CoordinatorState): LiveTask[] => [
+  ...[...state.tasks.values()].filter(isLive),
+  ...[...state.recalled.values()].map(({ task }) => task),
+];
+
+/** Returns the recalled lease to which a result of `taskUnder` or `tasksOf` belongs, if any. */
+export function recallOf(state: CoordinatorState, task: Task): RecalledLease | undefined {
+  const recalled = state.recalled.get(task.spec.id);
+  return recalled?.task === task ? recalled : undefined;
 }
 
 export const sameLease = (a: LeaseRef | undefined, b: LeaseRef): boolean =>
@@ -346,12 +393,12 @@ export const sameLease = (a: LeaseRef | undefined, b: LeaseRef): boolean =>
   a.attempt === b.attempt &&
   a.epoch === b.epoch;
 
-/** Returns the task if `lease` is its live lease, otherwise undefined. */
+/** Returns the task if `lease` is its live lease, its earlier copy if `lease` is recalled, and otherwise undefined. */
 export function taskUnder(state: CoordinatorState, lease: LeaseRef): LiveTask | undefined {
   const task = state.tasks.get(lease.taskId);
-  if (task === undefined || !isLive(task)) return undefined;
-  const { workerId, attempt, epoch } = task;
-  return workerId === lease.workerId && attempt === lease.attempt && epoch === lease.epoch ? task : undefined;
+  if (sameLease(liveLease(task), lease)) return task as LiveTask;
+  const recalled = state.recalled.get(lease.taskId)?.task;
+  return sameLease(liveLease(recalled), lease) ? recalled : undefined;
 }
 
 export type RejectReason =
@@ -383,8 +430,17 @@ export type StateEvent =
   | { readonly kind: 'certificate_granted'; readonly workerId: string }
   | { readonly kind: 'worker_revoked'; readonly workerId: string }
   | { readonly kind: 'bad_proof'; readonly workerId: string; readonly badProofs: number }
-  /** Other identities proved tasks that this identity had failed. `paused` is set if this began a pause. */
-  | { readonly kind: 'failure_refuted'; readonly identity: string; readonly paused: boolean }
+  /**
+   * Other identities proved tasks that this identity had failed. `pauseMs` is the length of the pause that this began,
+   * or 0. `owner` is set if the strikes concern only that owner.
+   */
+  | {
+      readonly kind: 'failure_refuted';
+      readonly identity: string;
+      readonly owner: string | undefined;
+      readonly strikes: number;
+      readonly pauseMs: number;
+    }
   | { readonly kind: 'assigned'; readonly lease: LeaseRef }
   | { readonly kind: 'rejected'; readonly taskId: string; readonly reason: RejectReason }
   | { readonly kind: 'started'; readonly lease: LeaseRef }
@@ -398,7 +454,11 @@ export type StateEvent =
       readonly fault?: Fault;
       /** Whether the worker's own report ended the lease. If so, the leader need not send the worker a cancellation. */
       readonly reported: boolean;
+      /** Whether the lease lives on as a `RecalledLease`. */
+      readonly isRecalled?: boolean;
     }
+  /** A recalled lease that ended without completing its task. */
+  | { readonly kind: 'recall_ended'; readonly lease: LeaseRef; readonly code: string; readonly reported: boolean }
   | {
       readonly kind: 'retry_scheduled';
       readonly taskId: string;

@@ -15,6 +15,7 @@ import {
   type Invitation,
   isLive,
   type JoinedWorker,
+  type RecalledLease,
   setWorker,
   type Task,
   type Worker,
@@ -33,6 +34,7 @@ interface SnapshotJson {
   readonly invitations: readonly (readonly [string, Invitation])[];
   readonly joined: readonly (readonly [string, JoinedWorker])[];
   readonly tasks: readonly Task[];
+  readonly recalled: readonly RecalledLease[];
   readonly outbox: readonly (readonly [string, number])[];
   readonly history: readonly HistoryRecord[];
 }
@@ -49,6 +51,7 @@ export function encodeState(state: CoordinatorState): Uint8Array {
     invitations: [...state.invitations],
     joined: [...state.joined],
     tasks: [...state.tasks.values()],
+    recalled: [...state.recalled.values()],
     outbox: [...state.outbox],
     history: state.history,
   };
@@ -76,6 +79,7 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
       json.invitations,
       json.joined,
       json.tasks,
+      json.recalled,
       json.outbox,
       json.history,
     ].every(Array.isArray)
@@ -100,6 +104,7 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
     const { workerId, epoch } = task;
     if (isLive(task) && workerId !== null && epoch !== null) holdLease(state, workerId, task.spec.id, epoch);
   }
+  for (const recalled of json.recalled) state.recalled.set(recalled.task.spec.id, recalled);
   for (const [id, index] of json.outbox) state.outbox.set(id, index);
   state.history.push(...json.history);
   return state;

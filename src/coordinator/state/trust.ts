@@ -5,7 +5,18 @@
  * A failure may be the fault of the task, so it first becomes a doubt. The doubt becomes a strike when other identities
  * have proved its tasks, and is dropped if one of its tasks fails or is cancelled.
  */
-import type { CoordinatorState, Doubt, LiveTask, StateEvent, TaskSpec, Worker, WorkerStanding } from './model.ts';
+import {
+  type CoordinatorState,
+  type Doubt,
+  identityOf,
+  type LiveTask,
+  type Penalty,
+  type StateEvent,
+  type Task,
+  type TaskSpec,
+  type Worker,
+  type WorkerStanding,
+} from './model.ts';
 
 /** Accepted proofs after which a new identity is fully trusted. */
 export const TRUST_MAX = 16;
@@ -16,6 +27,14 @@ export const FIRST_PAUSE_MS = 300_000;
 const PAUSE_DOUBLINGS_MAX = 6;
 /** Limit on `WorkerStanding.proofsOwed`, so that a repaired worker eventually loses its strikes. */
 const PROOFS_OWED_MAX = 1_024;
+/** Limit on `WorkerStanding.authors`. A worker that fails the circuits of still more owners is itself at fault. */
+const AUTHORS_MAX = 4;
+/**
+ * Inputs that an identity may see before its first proof, in total and of one owner. One owner therefore cannot use up
+ * the total, and a worker that restarts with a full allowance gets another chance.
+ */
+const UNPROVED_MAX = 8;
+const OWNER_UNPROVED_MAX = 6;
 /** Limit on `CoordinatorState.doubts`. At the limit, the oldest doubt is dropped. */
 export const DOUBTS_MAX = 512;
 /**
@@ -63,11 +82,43 @@ export function ensureStanding(state: CoordinatorState, name: string): WorkerSta
 export const isRecent = (sinceMs: number, lengthMs: number, nowMs: number): boolean =>
   Math.abs(nowMs - sinceMs) < lengthMs;
 
-export const pauseMs = ({ pauses }: WorkerStanding): number =>
+export const pauseMs = ({ pauses }: Penalty): number =>
   pauses === 0 ? 0 : FIRST_PAUSE_MS * 2 ** Math.min(PAUSE_DOUBLINGS_MAX, 2 * (pauses - 1));
 
-export const isPaused = (standing: WorkerStanding, nowMs: number): boolean =>
-  isRecent(standing.pausedAtMs, pauseMs(standing), nowMs);
+export const isPaused = (penalty: Penalty, nowMs: number): boolean =>
+  isRecent(penalty.pausedAtMs, pauseMs(penalty), nowMs);
+
+/** Returns an identity's unproved tasks. They are forgotten after a first pause's length, so no worker starves. */
+export const unprovedOf = ({ unproved }: WorkerStanding, nowMs: number): NonNullable<typeof unproved>['tasks'] =>
+  unproved !== undefined && isRecent(unproved.atMs, FIRST_PAUSE_MS, nowMs) ? unproved.tasks : [];
+
+/** Returns whether an unproven identity may see another input of `owner`. `seen` has the owner of each input so far. */
+export function maySee(seen: readonly string[], owner: string): boolean {
+  return seen.length < UNPROVED_MAX && seen.filter((other) => other === owner).length < OWNER_UNPROVED_MAX;
+}
+
+/** Records that a lease ended without a proof for any reason. This is no penalty, but the worker has seen the input. */
+export function addUnproved(state: CoordinatorState, workerId: string, { id, owner }: TaskSpec): void {
+  const standing = ensureStanding(state, identityOf(state, workerId));
+  const tasks = unprovedOf(standing, state.nowMs);
+  if (standing.trust > 0 || tasks.some((task) => task.id === id)) return;
+  if (
+    maySee(
+      tasks.map((task) => task.owner),
+      owner,
+    )
+  )
+    standing.unproved = { tasks: [...tasks, { id, owner }], atMs: state.nowMs };
+}
+
+/** Removes a task that has failed for good from the unproved tasks, so that bad inputs keep no worker from work. */
+export function forgetUnproved(state: CoordinatorState, { spec, failures }: Task): void {
+  for (const { identity = '' } of failures?.recent ?? []) {
+    const standing = state.standings.get(identity);
+    if (standing?.unproved === undefined) continue;
+    standing.unproved = { ...standing.unproved, tasks: standing.unproved.tasks.filter(({ id }) => id !== spec.id) };
+  }
+}
 
 /**
  * Records that a worker's lease on a task ended without a proof. Failures with the same `incident`, a log index, may
@@ -81,10 +132,11 @@ export function addDoubt(
   incident: number,
 ): void {
   const { identity, invitation } = worker;
-  const { id, owner, circuitDigest } = task.spec;
-  const doubt = state.doubts.get(incident) ?? { identity, invitation, epoch, atMs: 0, open: {}, refuted: 0 };
+  const { id, owner, circuitDigest, payload } = task.spec;
+  const doubt: Doubt = state.doubts.get(incident) ?? { identity, invitation, epoch, atMs: 0, open: {}, refuted: 0 };
   doubt.atMs = state.nowMs;
   doubt.open[id] = { owner, circuitDigest };
+  if (payload.kind === 'circuit') doubt.author ??= owner;
   state.doubts.set(incident, doubt);
   const [oldest = 0] = state.doubts.keys();
   if (state.doubts.size > DOUBTS_MAX) state.doubts.delete(oldest);
@@ -100,13 +152,11 @@ export function creditProof(state: CoordinatorState, identity: string): void {
   const standing = ensureStanding(state, identity);
   standing.trust = Math.min(TRUST_MAX, standing.trust + 1);
   standing.proofsOwed = Math.max(0, standing.proofsOwed - 1);
-  if (standing.trust === TRUST_MAX && standing.proofsOwed === 0) clearStrikes(standing);
-}
-
-function clearStrikes(standing: WorkerStanding): void {
+  if (standing.unproved !== undefined) delete standing.unproved;
+  if (standing.trust < TRUST_MAX || standing.proofsOwed > 0) return;
   standing.strikes = 0;
   standing.pauses = 0;
-  if (standing.soleOwner !== undefined) delete standing.soleOwner;
+  if (standing.authors !== undefined) delete standing.authors;
 }
 
 /** Settles the doubts about a task that the identity `prover` has proved. */
@@ -131,27 +181,34 @@ export function refuteDoubts(state: CoordinatorState, task: TaskSpec, prover: st
  * at the time, so a crash or a restart is one strike.
  *
  * An owner can write a circuit that fails on one honest worker and not on another, for example by running close to its
- * timeout. While all of a proven identity's strikes come from one owner's circuits, they concern only that owner.
+ * timeout. Strikes from an owner's circuits therefore concern only that owner.
  */
-function strike(state: CoordinatorState, { identity, epoch, refuted }: Doubt, task: TaskSpec): StateEvent {
+function strike(state: CoordinatorState, { identity, epoch, refuted, author }: Doubt, task: TaskSpec): StateEvent {
   const standing = ensureStanding(state, identity);
   standing.proofsOwed = Math.min(PROOFS_OWED_MAX, standing.proofsOwed + refuted);
-  if (epoch <= standing.struckIndex) return { kind: 'failure_refuted', identity, paused: false };
-  const author = task.payload.kind === 'circuit' && standing.trust > 0 ? task.owner : undefined;
-  if (standing.soleOwner !== undefined && standing.soleOwner !== author) clearStrikes(standing);
-  else if (standing.strikes === 0 && author !== undefined) standing.soleOwner = author;
-  if (isPaused(standing, state.nowMs)) return { kind: 'failure_refuted', identity, paused: false };
+  const limited = author === undefined ? undefined : authorPenalty(standing, author);
+  const penalty: Penalty = limited ?? standing;
+  const event = { kind: 'failure_refuted', identity, owner: limited?.owner, pauseMs: 0 } as const;
+  if (epoch <= standing.struckIndex || isPaused(penalty, state.nowMs)) return { ...event, strikes: penalty.strikes };
   if (standing.trust > 0) standing.struckIndex = state.index;
-  standing.strikes = Math.min(STRIKES_MAX, standing.strikes + 1);
-  const paused = standing.strikes === STRIKES_MAX;
-  if (standing.soleOwner === undefined) standing.trust = paused ? 0 : Math.floor(standing.trust / 4);
+  penalty.strikes = Math.min(STRIKES_MAX, penalty.strikes + 1);
+  const paused = penalty.strikes === STRIKES_MAX;
+  if (limited === undefined) standing.trust = paused ? 0 : Math.floor(standing.trust / 4);
   if (paused) {
-    standing.pauses += 1;
-    standing.pausedAtMs = state.nowMs;
-    if (task.isDedicated) standing.dedicatedOwner = task.owner;
-    else delete standing.dedicatedOwner;
+    penalty.pauses += 1;
+    penalty.pausedAtMs = state.nowMs;
+    if (limited === undefined) standing.dedicatedOwner = task.isDedicated ? task.owner : undefined;
   }
-  return { kind: 'failure_refuted', identity, paused };
+  return { ...event, strikes: penalty.strikes, pauseMs: paused ? pauseMs(penalty) : 0 };
+}
+
+/** Returns the penalty for an owner's circuits, and creates it if there is room. */
+function authorPenalty(standing: WorkerStanding, owner: string) {
+  standing.authors ??= [];
+  const { authors } = standing;
+  if (authors.length < AUTHORS_MAX && !authors.some((author) => author.owner === owner))
+    authors.push({ owner, strikes: 0, pauses: 0, pausedAtMs: 0 });
+  return authors.find((author) => author.owner === owner);
 }
 
 /** Clears all penalties and restrictions of a worker and its identity. Earned trust stays. */
