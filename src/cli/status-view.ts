@@ -1,6 +1,6 @@
 /** Formats the text of `zkraft status`, which fits a terminal of 80 columns. */
 import type { ClusterStatus, Identity, Statistics, Usage } from '../client/index.ts';
-import { plural } from '../common/index.ts';
+import { formatBytes, plural } from '../common/index.ts';
 import { table, wrapText } from './terminal.ts';
 
 /** The JSON result of the command. A part is absent if the API key lacks the scope for it. */
@@ -78,7 +78,6 @@ function capacityText({ workers, worker_count }: ClusterStatus): string {
 }
 
 function usageLines(usage: Usage): string[] {
-  const mebibytes = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
   const limit = (count: number | null): string => String(count ?? 'unlimited');
   return [
     ...fact(
@@ -87,11 +86,11 @@ function usageLines(usage: Usage): string[] {
     ),
     ...fact(
       'Storage',
-      `${mebibytes(usage.task_bytes)} of tasks, ${mebibytes(usage.log_bytes)} of logs, ${mebibytes(usage.tree_bytes)} of trees, ${mebibytes(usage.file_bytes)} of circuit files`,
+      `${formatBytes(usage.task_bytes)} of tasks, ${formatBytes(usage.log_bytes)} of logs, ${formatBytes(usage.tree_bytes)} of trees, ${formatBytes(usage.file_bytes)} of circuit files`,
     ),
     ...fact(
       'Quotas',
-      `${usage.dedicated_workers ? 'dedicated workers; ' : ''}weight ${usage.weight}; pending proofs: ${limit(usage.pending_proofs_max)}; proofs per day: ${limit(usage.daily_proofs_max)}; storage: ${mebibytes(usage.storage_bytes_max)}`,
+      `${usage.dedicated_workers ? 'dedicated workers; ' : ''}weight ${usage.weight}; pending proofs: ${limit(usage.pending_proofs_max)}; proofs per day: ${limit(usage.daily_proofs_max)}; storage: ${formatBytes(usage.storage_bytes_max)}`,
     ),
   ];
 }

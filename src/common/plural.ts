@@ -1,5 +1,12 @@
-/** Formats counts in messages. */
+/** Formats counts and sizes in messages. */
 
 /** Formats a count with its noun, as in `1 leaf` and `1,024 leaves`. */
 export const plural = (count: number, one: string, many = `${one}s`): string =>
   `${count.toLocaleString('en')} ${count === 1 ? one : many}`;
+
+/** Formats a size with three significant digits, as in `512 B` and `1.25 MiB`. */
+export function formatBytes(bytes: number): string {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  const value = (bytes / 1024 ** power).toLocaleString('en', { maximumSignificantDigits: 3 });
+  return `${value} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+}

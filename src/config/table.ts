@@ -280,7 +280,7 @@ export const SETTINGS = {
   'server.trust_proxy': setting(
     list(),
     [],
-    'IP addresses or CIDR ranges of proxies whose X-Forwarded-For header is trusted. Setting this also disables the per-address connection limit and the check that the Host header is a loopback name.',
+    'IP addresses or CIDR ranges of proxies whose X-Forwarded-For header is trusted. Setting this also lets one address use all connections, and disables the check that the Host header is a loopback name.',
   ),
 
   'tls.cert_file': setting(

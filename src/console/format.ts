@@ -1,16 +1,11 @@
 /** Formats numbers, sizes, durations and identifiers for display. */
-export { plural } from '../common/core.ts';
+export { formatBytes, plural } from '../common/core.ts';
 
 const INTEGER = new Intl.NumberFormat('en');
 const SIGNIFICANT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 
 export const formatCount = (count: number): string => INTEGER.format(count);
 export const formatDecimal = (value: number): string => SIGNIFICANT.format(value);
-
-export function formatBytes(bytes: number): string {
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  return `${formatDecimal(bytes / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
-}
 
 export function formatMs(ms: number): string {
   if (ms < 1_000) return `${formatDecimal(ms)} ms`;

@@ -39,8 +39,6 @@ declare module 'fastify' {
   interface FastifyContextConfig {
     /** Scope that an API key needs for this route, or a list of which it needs one. Required on every route under /api/v1. */
     scope?: Scope | 'any' | readonly [Scope, ...Scope[]];
-    /** Whether the route stores log rows that no other quota check covers. It is then rejected at the storage quota. */
-    addsToLogs?: boolean;
   }
 }
 

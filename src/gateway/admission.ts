@@ -3,7 +3,8 @@
  * docs/design/gateway.md.
  *
  * Every route under /api/v1 is covered without code of its own: a request is counted once it is authenticated, reserves
- * memory as its JSON body arrives, runs its handler in a slot, and reserves memory for a large response.
+ * memory as its JSON body arrives, runs its handler in a slot, and reserves memory for a large response. A route
+ * that stores something also reserves its owner's quotas.
  */
 import type { Server, Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -11,12 +12,17 @@ import type { FastifyRequest } from 'fastify';
 import { bodyTooLarge, type HttpServer, parseJsonRequest } from '../common/http/index.ts';
 import { type Grant, type ResourceOptions, SharedResource, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
-import { TREE_WRITERS_MAX } from '../store/index.ts';
+import { AUDIT_BYTES, TREE_WRITERS_MAX } from '../store/index.ts';
+import type { QuotaAccount, Quotas } from './quotas.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {
     /** What the request holds of the shared resources. Set on every route under /api/v1. */
     admission: RequestAdmission;
+  }
+  interface FastifyContextConfig {
+    /** Whether the route stores log rows that no other quota check covers. It is then rejected at the storage quota. */
+    addsToLogs?: boolean;
   }
 }
 
@@ -41,6 +47,7 @@ interface AdmissionLimits extends Pick<Settings, 'server.body_limit_bytes' | 'da
   readonly longPollsMax: number;
   readonly memoryBytesMax: number;
   readonly inlineTreesMax: number;
+  readonly notificationLimits: { readonly concurrency: number };
 }
 
 /** The amounts for all clients together. One client gets at most half of each. */
@@ -71,6 +78,12 @@ const resourceTable = (limits: AdmissionLimits) =>
       remedy: 'retry after one of your parts is stored',
     },
     inline_trees: { total: limits.inlineTreesMax, unit: 'cached trees' },
+    // A slow endpoint holds its slot for the whole request timeout, so an owner gets only a quarter.
+    webhooks: {
+      total: limits.notificationLimits.concurrency,
+      ownerMax: Math.ceil(limits.notificationLimits.concurrency / 4),
+      unit: 'webhook requests',
+    },
   }) satisfies Record<string, ResourceOptions>;
 
 type ResourceName = keyof ReturnType<typeof resourceTable>;
@@ -110,9 +123,10 @@ function watchAccepts(server: Server): () => Promise<void> | undefined {
   return () => accepting;
 }
 
-/** What all requests of a gateway share. */
+/** The state of one gateway from which each `RequestAdmission` takes its grants. */
 interface AdmissionContext {
   readonly resources: Resources;
+  readonly quotas: Quotas;
   readonly waitMs: number;
   readonly untilAccepted: () => Promise<void> | undefined;
 }
@@ -121,17 +135,25 @@ interface AdmissionContext {
 export class RequestAdmission {
   readonly #context: AdmissionContext;
   readonly #client: string;
+  readonly #owner: string;
   readonly #memory: Grant;
   readonly #held: Grant[];
   #slot: Grant | undefined;
+  #quota: { readonly account: QuotaAccount; tasks: number; bytes: number; isStored: boolean } | undefined;
   #isAnswered = false;
   #isClosed = false;
 
-  constructor(context: AdmissionContext, client: string) {
+  constructor(context: AdmissionContext, client: string, owner: string) {
     this.#context = context;
+    this.#owner = owner;
     this.#client = client;
     this.#memory = context.resources.memory.acquire(client, 0);
     this.#held = [this.#memory];
+  }
+
+  /** Whether the request holds a unit of a resource, besides its memory. A deletion or a rejected request does not. */
+  get isCounted(): boolean {
+    return this.#held.length > 1;
   }
 
   /** Takes one unit of a resource until the request ends. */
@@ -142,6 +164,23 @@ export class RequestAdmission {
   /** Reserves memory until the request ends. */
   reserve(bytes: number): void {
     this.#memory.grow(bytes);
+  }
+
+  /**
+   * Reserves part of the owner's quotas until the response is ready, and fails as `QuotaAccount.reserve` does. The amount
+   * is then returned, unless the handler has called `keepQuota`.
+   */
+  async reserveQuota(tasks: number, bytes: number): Promise<void> {
+    this.#quota ??= { account: this.#context.quotas.memo(this.#owner), tasks: 0, bytes: 0, isStored: false };
+    const quota = this.#quota;
+    await quota.account.reserve(tasks, bytes);
+    quota.tasks += tasks;
+    quota.bytes += bytes;
+  }
+
+  /** Records that the request has stored what it reserved of the quotas. */
+  keepQuota(): void {
+    if (this.#quota) this.#quota.isStored = true;
   }
 
   /** Waits for the slot in which the handler runs. The request keeps it until it responds or calls `leaveSlot`. */
@@ -197,8 +236,12 @@ export class RequestAdmission {
    */
   settle(event: 'answered' | 'closed'): void {
     if (event === 'closed') this.#isClosed = true;
-    else this.#isAnswered = true;
-    if (event === 'answered') this.leaveSlot();
+    else {
+      this.#isAnswered = true;
+      this.#quota?.account.release(this.#quota.tasks, this.#quota.bytes, this.#quota.isStored);
+      this.#quota = undefined;
+      this.leaveSlot();
+    }
     if (this.#isAnswered && this.#isClosed) for (const grant of this.#held.splice(0)) grant.release();
   }
 
@@ -210,10 +253,16 @@ export class RequestAdmission {
   }
 }
 
+/** The requests of each connection whose responses have not been sent. */
+const bySocket = new WeakMap<Socket, Set<RequestAdmission>>();
+
+/** Returns whether a connection carries a request that counts against its client's share of the requests in progress. */
+export const isConnectionInUse = (socket: Socket): boolean =>
+  [...(bySocket.get(socket) ?? [])].some(({ isCounted }) => isCounted);
+
 /** Applies admission to every route of `api`. Call this function after `addAccessControl`, which identifies the client. */
-export function addAdmission(api: HttpServer, resources: Resources, waitMs: number): void {
-  const context = { resources, waitMs, untilAccepted: watchAccepts(api.server) };
-  const bySocket = new WeakMap<Socket, Set<RequestAdmission>>();
+export function addAdmission(api: HttpServer, resources: Resources, quotas: Quotas, waitMs: number): void {
+  const context = { resources, quotas, waitMs, untilAccepted: watchAccepts(api.server) };
   /** A response that waits behind a pipelined one is not closed with its socket, so the socket is watched too. */
   const requestsOf = (socket: Socket): Set<RequestAdmission> => {
     const known = bySocket.get(socket);
@@ -227,8 +276,11 @@ export function addAdmission(api: HttpServer, resources: Resources, waitMs: numb
   };
 
   api.decorateRequest('admission');
+  api.addHook('onRoute', (route) => {
+    if (route.config?.addsToLogs) route.preHandler = [route.preHandler ?? [], reserveAuditRow].flat();
+  });
   api.addHook('onRequest', async (request, reply) => {
-    const admission = new RequestAdmission(context, request.client);
+    const admission = new RequestAdmission(context, request.client, request.owner);
     request.admission = admission;
     const { socket } = request.raw;
     const open = requestsOf(socket).add(admission);
@@ -250,6 +302,12 @@ export function addAdmission(api: HttpServer, resources: Resources, waitMs: numb
     if (method === 'GET' && bytes > SMALL_BYTES) admission.reserve(2 * bytes);
     admission.settle('answered');
   });
+}
+
+async function reserveAuditRow({ admission }: FastifyRequest): Promise<void> {
+  await admission.reserveQuota(0, AUDIT_BYTES);
+  // If the request fails after all, the next measurement corrects the estimate, and one precedes every rejection.
+  admission.keepQuota();
 }
 
 /** Yields the chunks of a request's body. Throws `invalid_request` if the connection closes before the body is complete. */

@@ -8,13 +8,13 @@ import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import type { Settings } from '../config/index.ts';
-import { AUDIT_BYTES, DatabaseClock } from '../store/index.ts';
+import { DatabaseClock } from '../store/index.ts';
 import { addAccessControl } from './access.ts';
 import { addKeyRoutes } from './admin/key-routes.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
 import { addOwnerRoutes } from './admin/owner-routes.ts';
 import { addWorkerRoutes } from './admin/worker-routes.ts';
-import { addAdmission, createResources } from './admission.ts';
+import { addAdmission, createResources, isConnectionInUse } from './admission.ts';
 import { createAuthenticator } from './authentication.ts';
 import { Circuits } from './circuits/cache.ts';
 import { addOnChainRoutes } from './circuits/onchain-routes.ts';
@@ -29,8 +29,8 @@ import { addEventRoutes } from './notifications/event-routes.ts';
 import { WebhookDispatcher } from './notifications/webhook-dispatcher.ts';
 import { addWebhookRoutes } from './notifications/webhook-routes.ts';
 import { checkBind, type GatewayOptions, isPlainLoopback, withDefaults } from './options.ts';
+import { createQuotas } from './quotas.ts';
 import { addOpenApiRoute, addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
-import { Backlog } from './tasks/backlog.ts';
 import { addTaskRoutes } from './tasks/routes.ts';
 import { Transitions } from './tasks/transitions.ts';
 import { addTreeRoutes } from './trees/routes.ts';
@@ -84,6 +84,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     writeTimeoutMs: options['server.write_timeout'],
     keepAliveTimeoutMs: options['server.idle_timeout'],
     connectionsMax: CONNECTIONS_PER_REQUEST * options.requestsMax,
+    isConnectionInUse,
   });
   const resources = createResources(options, (resource) => metrics.rejections.inc({ resource }));
   const metrics: GatewayMetrics = createGatewayMetrics(registry, resources);
@@ -93,7 +94,9 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   });
   const validators = new Validators({ ...options, metrics });
   const { notifications, notificationLimits } = options;
-  const dispatcher = notifications && new WebhookDispatcher(notifications, notificationLimits, options.logger, metrics);
+  const dispatcher =
+    notifications &&
+    new WebhookDispatcher(notifications, notificationLimits, resources.webhooks, options.logger, metrics);
   const authenticator = createAuthenticator(options.authentication, options.logger);
 
   addRequestMetrics(app, metrics);
@@ -115,9 +118,8 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     async (scope) => {
       const api = scope as HttpServer;
       addAccessControl(api, { authenticator, byKey, isLocal, settings: options, metrics });
-      addAdmission(api, resources, options.admissionWaitMs);
       const { owners } = options;
-      const backlog = new Backlog({
+      const quotas = createQuotas({
         max: options['server.pending_tasks_max'],
         count: (owner, atMost) => options.tasks.countPendingOf(owner, atMost),
         quota: async (owner) => await owners?.quota(owner, options['server.daily_proofs_max'] || null),
@@ -126,12 +128,10 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
           read: (owner) => owners.storedBytes(owner),
         },
       });
-      api.addHook('preHandler', async ({ routeOptions, owner }) => {
-        if (routeOptions.config.addsToLogs) await backlog.admit(owner, { bytes: AUDIT_BYTES });
-      });
+      addAdmission(api, resources, quotas, options.admissionWaitMs);
       if (owners) addOwnerRoutes(api, { ...options, owners });
-      const transitions = new Transitions({ ...options, circuits, backlog });
-      addTaskRoutes(api, { ...options, circuits, resources, metrics, backlog, transitions });
+      const transitions = new Transitions({ ...options, circuits });
+      addTaskRoutes(api, { ...options, circuits, resources, metrics, transitions });
       addUploadRoutes(api, options.uploads, options);
       addTreeRoutes(api, { ...options, metrics, transitions });
       addOnChainRoutes(api, { ...options, circuits });

@@ -10,7 +10,7 @@ export function createGatewayMetrics(registry: Registry, resources: Partial<Reso
   const registers = [registry];
   new Gauge({
     name: 'gateway_admission_used',
-    help: 'Amount that all clients hold of a resource: memory (in bytes), requests, parsing, handlers, deletions, tree_writes, long_polls (including event streams), event_streams, upload_parts or inline_trees.',
+    help: 'Amount that all clients hold of a resource: memory (in bytes), requests, parsing, handlers, deletions, tree_writes, long_polls (including event streams), event_streams, upload_parts, inline_trees or webhooks.',
     labelNames: ['resource'],
     registers,
     collect() {

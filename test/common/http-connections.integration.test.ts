@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import dns from 'node:dns';
 import { once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
-import { type AddressInfo, connect } from 'node:net';
+import { type AddressInfo, connect, type Socket } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { connect as connectTls } from 'node:tls';
 import { createHttpServer, type HttpServer, listenHttp } from '../../src/common/http/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { createTestCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
@@ -52,7 +53,12 @@ async function bodiesOf(...paths: string[]): Promise<string[]> {
 }
 
 it('an address gets half of the connections that other addresses leave [mutant:gateway-connections]', async (t) => {
-  const small = createHttpServer({ logger: silentLogger, service: 'test', connectionsMax: 8 });
+  const small = createHttpServer({
+    logger: silentLogger,
+    service: 'test',
+    connectionsMax: 8,
+    isConnectionInUse: () => true,
+  });
   t.after(() => small.close());
   const { port } = await listenHttp(small, { host: '127.0.0.1', port: 0 });
   const served = async (localAddress: string): Promise<number> => {
@@ -65,6 +71,37 @@ it('an address gets half of the connections that other addresses leave [mutant:g
     }
   };
   assert.deepEqual([await served('127.0.0.2'), await served('127.0.0.3'), await served('127.0.0.4')], [4, 2, 1]);
+});
+
+function testIdentity() {
+  const dir = temporaryDirectory('test-tls');
+  const { cert, key } = createTestCa(dir, 'test').issue('server');
+  const tls = { cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') };
+  rmSync(dir, { recursive: true });
+  return tls;
+}
+
+it('at the bound, a new TLS connection replaces the oldest that is not in use', {
+  skip: WITHOUT_OPENSSL,
+}, async (t) => {
+  const inUse = new Set<Socket>();
+  const limits = { connectionsMax: 6, isConnectionInUse: (socket: Socket) => inUse.has(socket) };
+  const secure = createHttpServer({ logger: silentLogger, service: 'test', tls: testIdentity(), ...limits });
+  t.after(() => secure.close());
+  const accepted: Socket[] = [];
+  secure.get('/', async ({ socket }) => accepted.push(socket));
+  const { port } = await listenHttp(secure, { host: '127.0.0.1', port: 0 });
+  for (let i = 0; i < 5; i++) {
+    const socket = connectTls({ port, host: '127.0.0.1', rejectUnauthorized: false }).on('error', () => {});
+    t.after(() => socket.destroy());
+    socket.write('GET / HTTP/1.1\r\nHost: x\r\n\r\n');
+    await once(socket, 'data');
+    inUse.add(accepted[0] as Socket);
+  }
+  assert.deepEqual(
+    accepted.map(({ destroyed }) => destroyed),
+    [false, true, true, false, false],
+  );
 });
 
 describe('pipelined requests', () => {
@@ -116,10 +153,7 @@ describe('HTTP server', () => {
   it('HTTP server shutdown does not wait for a stalled TLS handshake to time out', {
     skip: WITHOUT_OPENSSL,
   }, async () => {
-    const dir = temporaryDirectory('test-tls');
-    const { cert, key } = createTestCa(dir, 'test').issue('server');
-    const tls = { cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') };
-    rmSync(dir, { recursive: true });
+    const tls = testIdentity();
     const secure = createHttpServer({ logger: silentLogger, service: 'test', tls, closeGraceMs: 300 });
     const { port: securePort } = await listenHttp(secure, { host: '127.0.0.1', port: 0 });
     const silent = connect(securePort, '127.0.0.1');

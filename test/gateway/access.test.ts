@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { addressKey, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
+import { createQuotas, type Quotas } from '../../src/gateway/quotas.ts';
 import { addressMatcher, TokenBuckets } from '../../src/gateway/rate-limit.ts';
-import { Backlog } from '../../src/gateway/tasks/backlog.ts';
 import { freezeClock, get, parseRaw, raw, submit, testGateway, withGateway } from './support.ts';
 
 const BODY = { leaves: ['1', '2', '3'], leaf_index: 1 };
@@ -292,6 +292,11 @@ describe('CORS', () => {
 const BACKLOG_FULL = { code: 'backlog_full', message: /server\.pending_tasks_max/ };
 
 describe('pending task limit', () => {
+  async function storeTasks(quotas: Quotas, owner: string, tasks: number): Promise<void> {
+    await quotas.memo(owner).reserve(tasks, 0);
+    quotas.memo(owner).release(tasks, 0, true);
+  }
+
   test('the gateway recounts the pending tasks of an owner only if the estimated count would exceed the limit, and at most once a second', async (t) => {
     const clock = freezeClock(t);
     let pending = 90;
@@ -300,16 +305,16 @@ describe('pending task limit', () => {
       counts += 1;
       return Math.min(atMost, pending);
     };
-    const backlog = new Backlog({ max: 100, count });
-    await Promise.all(Array.from({ length: 10 }, () => backlog.admit('alice', { tasks: 1 })));
+    const quotas = createQuotas({ max: 100, count });
+    await Promise.all(Array.from({ length: 10 }, () => storeTasks(quotas, 'alice', 1)));
     assert.equal(counts, 1);
-    await assert.rejects(backlog.admit('alice', { tasks: 1 }), BACKLOG_FULL);
+    await assert.rejects(storeTasks(quotas, 'alice', 1), BACKLOG_FULL);
     assert.equal(counts, 1, 'no recount within a second');
-    await backlog.admit('bob', { tasks: 10 });
+    await storeTasks(quotas, 'bob', 10);
     pending = 0;
     clock.advance(1_050);
-    await backlog.admit('alice', { tasks: 100 });
-    await assert.rejects(backlog.admit('alice', { tasks: 1 }), BACKLOG_FULL);
+    await storeTasks(quotas, 'alice', 100);
+    await assert.rejects(storeTasks(quotas, 'alice', 1), BACKLOG_FULL);
     assert.equal(counts, 3);
   });
 
@@ -320,14 +325,14 @@ describe('pending task limit', () => {
       if (isUnavailable) throw new Error('database unavailable');
       return 10;
     };
-    const backlog = new Backlog({ max: 10, count });
-    await assert.rejects(backlog.admit('alice', { tasks: 1 }), BACKLOG_FULL);
+    const quotas = createQuotas({ max: 10, count });
+    await assert.rejects(storeTasks(quotas, 'alice', 1), BACKLOG_FULL);
     isUnavailable = true;
     clock.advance(1_050);
-    await assert.rejects(backlog.admit('alice', { tasks: 1 }), BACKLOG_FULL);
-    await assert.rejects(backlog.admit('bob', { tasks: 1 }), /database unavailable/);
+    await assert.rejects(storeTasks(quotas, 'alice', 1), BACKLOG_FULL);
+    await assert.rejects(storeTasks(quotas, 'bob', 1), /database unavailable/);
     isUnavailable = false;
-    await assert.rejects(backlog.admit('bob', { tasks: 1 }), BACKLOG_FULL);
+    await assert.rejects(storeTasks(quotas, 'bob', 1), BACKLOG_FULL);
   });
 
   test('submissions over the pending task limit get 429 until tasks finish, and each batch item counts towards the limit [mutant:pending-rows-unbounded]', async (t) => {

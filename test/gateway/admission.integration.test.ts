@@ -138,6 +138,28 @@ test('an owner has a share of the requests in progress, and can delete at that s
   assert.equal(await statusOf(eve.call('POST', '/tasks/merkle', TASK)), 202);
 });
 
+for (const [where, proxies, connectionsMax] of [
+  ['at one address', [], 8],
+  ['behind a proxy', ['127.0.0.1'], 16],
+] as const) {
+  test(`an owner's idle connections do not exclude another owner ${where} [mutant:gateway-idle-connections]`, async (t) => {
+    const { eve, bob, untilUsed } = await setUp(t, { requestsMax: 8, 'server.trust_proxy': [...proxies] });
+    const slow = bob.start('POST /trees', [JSON_TYPE, 'Content-Length: 2', 'Connection: close'], '{');
+    await untilUsed('requests', 1);
+    // A deletion does not count as a request in progress, so it must not protect its connection either.
+    const sockets = Array.from({ length: 40 }, (_, i) =>
+      (i % 2 === 0
+        ? eve.start('GET /identity')
+        : eve.start('DELETE /trees/t', [JSON_TYPE, 'Content-Length: 9'])
+      ).resume(),
+    );
+    await eventually(() => assert.ok(sockets.filter(({ destroyed }) => !destroyed).length < connectionsMax));
+    assert.match(await readText(bob.start('GET /identity', ['Connection: close'])), /^HTTP\/1.1 200/);
+    slow.write('}');
+    assert.match(await readText(slow), /^HTTP\/1.1 201/);
+  });
+}
+
 test('JSON bodies reserve memory as they arrive, and a closed connection frees it [mutant:gateway-body-memory]', async (t) => {
   const { eve, bob, untilUsed } = await setUp(t, SMALL_MEMORY);
   const start = (bytes: number) =>

@@ -502,7 +502,7 @@ describe('webhooks', () => {
     };
     const [first, ...others] = await fanOut();
     assert.deepEqual([first.task, others, (await fanOut()).length], [tasks[0], [], 1]);
-    const lease = () => queue.lease([], { heldMax: 2, ownerHeldMax: 2, leaseMs: HOUR_MS });
+    const lease = () => queue.lease([], 2, HOUR_MS);
     const [due] = await lease();
     assert.ok(Number(due?.ageMs) > HOUR_MS - 1, 'the retry period starts at the time of the event');
     await assert.rejects(webhooks.test('alice', id), { code: 'storage_quota_exceeded' });

@@ -7,7 +7,7 @@ import type { Client as Connection } from 'pg';
 import { createClient } from '../../src/client/index.ts';
 import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
-import { Backlog } from '../../src/gateway/tasks/backlog.ts';
+import { QuotaAccount } from '../../src/gateway/quotas.ts';
 import { ANONYMOUS_OWNER, readyFromStart, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { databasePerTest } from '../store/support.ts';
 import { completed, failed, pending, sampleTask } from '../support/store-samples.ts';
@@ -128,7 +128,7 @@ describe('storage quota', () => {
     assert.equal(await store.owners.storedBytes('alice'), before + 512);
   });
 
-  test('duplicates and rejected requests use no quota', async (t) => {
+  test('duplicates and rejected requests use no quota [mutant:duplicates-use-quota]', async (t) => {
     freezeClock(t);
     const { send } = await serve(t, { 'server.daily_proofs_max': 3 });
     const key = { 'idempotency-key': 'k' };
@@ -144,17 +144,13 @@ describe('storage quota', () => {
   });
 
   test('a request in progress holds its bytes across measurements, and returns them if it stores nothing [mutant:quota-reservations-ignored]', async () => {
-    const backlog = new Backlog({ max: 1, count: async () => 0, storage: { bytesMax: 100, read: async () => 10 } });
-    await backlog.track(
-      'alice',
-      async (admit) => {
-        await admit({ bytes: 60 });
-        await assert.rejects(backlog.admit('alice', { bytes: 60 }), { code: 'rate_limited' });
-        await assert.rejects(backlog.admit('alice', { bytes: 91 }), FULL);
-      },
-      () => false,
-    );
-    await backlog.admit('alice', { bytes: 90 });
+    const storage = { bytesMax: 100, read: async () => 10 };
+    const account = new QuotaAccount('alice', { max: 1, count: async () => 0, storage });
+    await account.reserve(0, 60);
+    await assert.rejects(account.reserve(0, 60), { code: 'rate_limited' });
+    await assert.rejects(account.reserve(0, 91), FULL);
+    account.release(0, 60, false);
+    await account.reserve(0, 90);
   });
 
   test('at the quota, an owner can delete and cancel, but cannot add to its logs [mutant:log-bytes-unbounded]', async (t) => {
@@ -208,6 +204,16 @@ describe('storage quota', () => {
     assert.ok(used > 2 ** 19 && used <= 2 ** 20, `${used} bytes`);
     while (await store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
     await remove();
+  });
+
+  test('logs that grow beyond the quota do not use the reserve', async (t) => {
+    const { client: before } = await serve(t);
+    const { tree_id: id } = await before.createTree({ depth: 4 });
+    await before.appendLeaves(id, [1n, 2n]);
+    const { client } = await serve(t, { 'server.storage_bytes_max': 1_000 });
+    await client.updateLeaves(id, [{ leaf_index: 0, leaf: 0n }]);
+    await database.query('SELECT zkraft_add_storage($1, true, 2000000)', [OWNER]);
+    assert.equal((await client.updateLeaves(id, [{ leaf_index: 1, leaf: 0n }])).version, 3);
   });
 
   test('deleted trees and uploads count until their content is gone [mutant:deleted-trees-not-counted] [mutant:deleted-files-not-counted]', async (t) => {

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import { after, before, describe, test } from 'node:test';
+import { after, before, describe, type TestContext, test } from 'node:test';
 import { IMT } from '@zk-kit/imt';
 import { Client as PgClient } from 'pg';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
@@ -96,13 +96,13 @@ describe('transition chains', () => {
     });
 
   /** Finishes the pending links of a chain. The links at `failing` positions fail. */
-  async function finish(chainId: string | undefined, failing: readonly number[] = []): Promise<BatchResult[]> {
+  async function finish(chainId: string | undefined, failing: readonly number[] = [], owner = client) {
     const links = await sql(`SELECT id, position FROM tasks WHERE batch_id = $1 AND status = 'pending'`, [chainId]);
     const rows = links.map(({ id, position }) => (failing.includes(position) ? failed : completed)(id, 1));
     const cluster = await store.scheduling.claimCluster('cluster');
     await store.scheduling.project(cluster, cluster.cursor, cluster.cursor + 1, rows);
     const results: BatchResult[] = [];
-    for await (const result of client.batchResults(chainId as string)) results.push(result);
+    for await (const result of owner.batchResults(chainId as string)) results.push(result);
     return results;
   }
   const circuitsOf = (results: readonly BatchResult[]) => results.map(({ link }) => link?.circuit_id);
@@ -300,6 +300,64 @@ describe('transition chains', () => {
     await assert.rejects(carol.appendLeaves(treeId, leavesOf(17)), { code: 'proof_quota_exceeded' });
     assert.deepEqual([(await carol.getTree(treeId)).version, (await carol.tasks()).tasks.length], [0, 0]);
     assert.equal((await carol.appendLeaves(treeId, leavesOf(16))).version, 1);
+  });
+
+  /** Returns a client of a new owner, on a gateway with the given settings. */
+  async function ownerWith(t: TestContext, name: string, options: Partial<GatewayOptions> = {}): Promise<Client> {
+    const authentication = { mode: 'keys', keys: [{ name, sha256: sha256Hex(name) }] } as const;
+    const limited = await startGateway({ authentication, owners: store.owners, ...options });
+    t.after(limited.close);
+    return clientOf(limited, name);
+  }
+  const removals = (count: number) => Array.from({ length: count }, (_, i) => ({ leaf_index: i, leaf: 0n }));
+
+  for (const [setting, code] of [
+    ['server.daily_proofs_max', 'proof_quota_exceeded'],
+    ['server.pending_tasks_max', 'backlog_full'],
+  ] as const) {
+    test(`at ${setting}, an owner can only remove leaves, within a daily reserve [mutant:removal-proofs-unbounded] [mutant:removal-blocked-by-proofs]`, async (t) => {
+      const owner = await ownerWith(t, code, { [setting]: 1 });
+      const { tree_id: id } = await owner.createTree({ depth: DEPTH, prove_transitions: true });
+      await owner.appendLeaves(id, leavesOf(8));
+      await assert.rejects(owner.updateLeaves(id, [...removals(1), { leaf_index: 1, leaf: 9n }]), { code });
+      const removal = await owner.updateLeaves(id, removals(4));
+      assert.equal((await owner.getTask<Batch>(removal.transition_task_id as string)).counts?.pending, 2);
+
+      await sql('UPDATE removal_reserves SET proofs = proofs + 1021 WHERE owner = $1', [code]);
+      const exhausted = { code: 'proof_quota_exceeded', message: /daily reserve of 1024 proofs/ };
+      await assert.rejects(owner.updateLeaves(id, removals(4)), exhausted);
+      assert.equal((await owner.updateLeaves(id, removals(2))).version, 3);
+      await assert.rejects(owner.updateLeaves(id, removals(2)), exhausted);
+      await sql('UPDATE removal_reserves SET day = day - 1 WHERE owner = $1', [code]);
+      assert.equal((await owner.updateLeaves(id, removals(4))).version, 4);
+    });
+  }
+
+  test('deleting a tree does not return the reserve that its chains still use [mutant:removal-reserve-recycled]', async (t) => {
+    const before = await ownerWith(t, 'erin');
+    const ids: string[] = [];
+    for (let i = 0; i < 2; i++) {
+      const { tree_id: id } = await before.createTree({ depth: DEPTH, prove_transitions: true });
+      await finish((await before.appendLeaves(id, leavesOf(64))).transition_task_id, [], before);
+      ids.push(id);
+    }
+    const erin = await ownerWith(t, 'erin', { 'server.storage_bytes_max': 0 });
+    const storedBefore = await store.owners.storedBytes('erin');
+    const chains: string[] = [];
+    for (const id of ids) {
+      const removeAll = async () => {
+        for (let i = 0; i < 12; i++) {
+          chains.push((await erin.updateLeaves(id, removals(64))).transition_task_id as string);
+          await finish(chains.at(-1), [], erin);
+        }
+      };
+      await assert.rejects(removeAll, { code: 'storage_quota_exceeded' });
+      if (id === ids[0]) await erin.deleteTree(id);
+    }
+    const used = (await store.owners.storedBytes('erin')) - storedBefore;
+    assert.ok(used > 2 ** 19 && used <= 2 ** 20, `${used} bytes`);
+    for (const chain of chains) await erin.deleteTask(chain);
+    await erin.updateLeaves(ids[1] as string, removals(64));
   });
 
   test('a chain that exceeds the quota is not planned, but a duplicate is still returned', async (t) => {

@@ -13,8 +13,8 @@ const GATEWAY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/common/http/connections.ts',
-        find: 'new SharedResource({ total, unit',
-        replace: 'new SharedResource({ total: 4 * total, unit',
+        find: 'isPerAddress ? total : 2 * total',
+        replace: '2 * total',
       },
     ],
   },
@@ -22,6 +22,11 @@ const GATEWAY: readonly Mutant[] = [
     id: 'gateway-request-rate',
     description: 'The request rate is not limited.',
     edits: [{ file: 'src/gateway/access.ts', find: 'if (waitMs === 0) return;', replace: 'if (waitMs >= 0) return;' }],
+  },
+  {
+    id: 'gateway-idle-connections',
+    description: "One owner's idle connections exclude the other owners at its address.",
+    edits: [{ file: 'src/common/http/connections.ts', find: 'isInUse?.(oldest.socket)', replace: 'true' }],
   },
   {
     id: 'gateway-requests',
@@ -174,12 +179,12 @@ const GATEWAY: readonly Mutant[] = [
   },
   {
     id: 'gateway-webhook-slots',
-    description: 'One owner can use every webhook request.',
+    description: 'One owner can use more than a quarter of the webhook requests.',
     edits: [
       {
-        file: 'src/gateway/notifications/webhook-dispatcher.ts',
-        find: 'const OWNER_SHARE = 1 / 4;',
-        replace: 'const OWNER_SHARE = 1;',
+        file: 'src/gateway/admission.ts',
+        find: 'limits.notificationLimits.concurrency / 4',
+        replace: 'limits.notificationLimits.concurrency',
       },
     ],
   },
@@ -255,29 +260,32 @@ const POSTGRESQL: readonly Mutant[] = [
   {
     id: 'pending-rows-unbounded',
     description: 'An owner can have any number of pending tasks.',
-    edits: [
-      { file: 'src/gateway/tasks/backlog.ts', find: 'if (pending + tasks > pendingMax) {', replace: 'if (false) {' },
-    ],
+    edits: [{ file: 'src/gateway/quotas.ts', find: 'if (pending + tasks > pendingMax) {', replace: 'if (false) {' }],
   },
   {
     id: 'task-bytes-unbounded',
     description: 'Submissions are not checked against the storage quota.',
     edits: [
       {
-        file: 'src/gateway/tasks/backlog.ts',
-        find: 'const measurement = bytes > 0 &&',
-        replace: 'const measurement = false &&',
+        file: 'src/gateway/quotas.ts',
+        find: 'if (isMeasured) this.#checkBytes',
+        replace: 'if (false) this.#checkBytes',
       },
     ],
+  },
+  {
+    id: 'duplicates-use-quota',
+    description: 'A request that stores nothing keeps its part of the quotas.',
+    edits: [{ file: 'src/gateway/quotas.ts', find: 'if (!isStored) return;', replace: '' }],
   },
   {
     id: 'quota-reservations-ignored',
     description: 'Concurrent requests can each take the rest of the storage quota.',
     edits: [
       {
-        file: 'src/gateway/tasks/backlog.ts',
-        find: 'measurement.storedBytes + reserved.bytes > bytesMax',
-        replace: 'measurement.storedBytes > bytesMax',
+        file: 'src/gateway/quotas.ts',
+        find: 'unmeasured + this.#reserved.bytes > bytesMax',
+        replace: 'unmeasured > bytesMax',
       },
     ],
   },
@@ -300,7 +308,7 @@ const POSTGRESQL: readonly Mutant[] = [
   {
     id: 'log-bytes-unbounded',
     description: 'An owner at its storage quota can still add audit rows and deliveries.',
-    edits: [{ file: 'src/gateway/gateway.ts', find: 'if (routeOptions.config.addsToLogs)', replace: 'if (false)' }],
+    edits: [{ file: 'src/gateway/admission.ts', find: 'if (route.config?.addsToLogs)', replace: 'if (false)' }],
   },
   {
     id: 'tree-audit-rows-kept',
@@ -324,13 +332,36 @@ const POSTGRESQL: readonly Mutant[] = [
     edits: [{ file: 'src/store/trees/index.ts', find: 'Number(count?.trees) > quota.ownerTreesMax', replace: 'false' }],
   },
   {
+    id: 'removal-blocked-by-proofs',
+    description: 'An owner at a quota on proofs cannot remove leaves.',
+    edits: [
+      { file: 'src/store/trees/index.ts', find: 'planChain(history, isRemoval)', replace: 'planChain(history, false)' },
+    ],
+  },
+  {
+    id: 'removal-proofs-unbounded',
+    description: 'Removals of leaves can exceed the quotas on proofs without limit.',
+    edits: [{ file: 'src/store/trees/reserve.ts', find: 'row.proofs + proofs > DAILY_PROOFS', replace: 'false' }],
+  },
+  {
+    id: 'removal-reserve-recycled',
+    description: 'Deleting a tree returns the reserve for removals, although its chains remain.',
+    edits: [
+      {
+        file: 'src/store/trees/index.ts',
+        find: 'DELETE FROM data_keys WHERE id = $1',
+        replace: 'WITH returned AS (DELETE FROM removal_reserves) DELETE FROM data_keys WHERE id = $1',
+      },
+    ],
+  },
+  {
     id: 'removal-reserve-unbounded',
     description: 'Removals of leaves can exceed the storage quota without limit.',
     edits: [
       {
-        file: 'src/store/trees/index.ts',
-        find: 'if (Number(used?.bytes) + addedBytes <= reserveBytes) return;',
-        replace: 'return;',
+        file: 'src/store/trees/reserve.ts',
+        find: 'usedBytes + bytes > bytesMax',
+        replace: 'false',
       },
     ],
   },

@@ -8,7 +8,6 @@ import { eventually, HOUR_MS, openTestStore } from './support.ts';
 const postgres = await startTestPostgres();
 after(() => postgres.stop());
 
-const LIMITS = { heldMax: 100, ownerHeldMax: 100, leaseMs: HOUR_MS };
 const ATTEMPT = { at: '2026-01-02T03:04:05.000Z', duration_ms: 1 };
 const ownersOf = (leases: readonly DeliveryLease[]): string[] => leases.map(({ owner }) => owner).sort();
 
@@ -31,29 +30,27 @@ test('concurrent callers lease each delivery once', async (t) => {
   await add('alice', 40);
   const ids: string[] = [];
   for (let round = 0; round < 20; round++) {
-    const leases = await Promise.all(Array.from({ length: 8 }, () => queue.lease([], { ...LIMITS, heldMax: 2 })));
+    const leases = await Promise.all(Array.from({ length: 8 }, () => queue.lease([], 2, HOUR_MS)));
     ids.push(...leases.flat().map(({ id }) => id));
   }
   assert.deepEqual([ids.length, new Set(ids).size], [40, 40]);
 });
 
-test('owners with fewer leases come first, within the limits for one owner and in total', async (t) => {
+test('a lease takes one delivery of each owner that is not skipped, those due longest first', async (t) => {
   const { queue, add } = await setUp(t);
-  await add('carol', 5);
+  await add('carol', 2);
   await add('bob', 5);
   await add('alice', 1);
-  const first = await queue.lease([], { ...LIMITS, heldMax: 2 });
-  assert.deepEqual(ownersOf(first), ['bob', 'carol']);
-  assert.deepEqual(await queue.lease(first, { ...LIMITS, heldMax: 2 }), []);
-  assert.deepEqual(ownersOf(await queue.lease(first, { ...LIMITS, heldMax: 3 })), ['alice']);
-  assert.deepEqual(ownersOf(await queue.lease(first, { ...LIMITS, ownerHeldMax: 2 })), ['bob', 'carol']);
+  assert.deepEqual(ownersOf(await queue.lease([], 2, HOUR_MS)), ['bob', 'carol']);
+  assert.deepEqual(ownersOf(await queue.lease(['bob'], 100, HOUR_MS)), ['alice', 'carol']);
+  assert.deepEqual(await queue.lease(['bob'], 100, HOUR_MS), []);
 });
 
 test('an expired lease passes to another caller, and only one of the two attempts is logged', async (t) => {
   const { webhooks, queue, add } = await setUp(t);
   const webhookId = await add('alice', 1);
-  const [expired] = await queue.lease([], { ...LIMITS, leaseMs: -1 });
-  const [current] = await queue.lease([], LIMITS);
+  const [expired] = await queue.lease([], 1, -1);
+  const [current] = await queue.lease([], 1, HOUR_MS);
   assert.ok(expired && current);
   await queue.record(current, ATTEMPT);
   await queue.record(expired, { ...ATTEMPT, error: 'late' }, 0);

@@ -2,63 +2,83 @@
 
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
-import { SharedResource } from '../admission.ts';
+import { type Grant, SharedResource } from '../admission.ts';
 import type { Logger } from '../logging/index.ts';
 import { addressKey } from '../network.ts';
 
-/** Minimum interval between log warnings about rejected connections. */
+/** Minimum interval between log warnings about closed connections. */
 const WARN_INTERVAL_MS = 10_000;
 
+export interface ConnectionLimits {
+  readonly total: number;
+  /** Whether each IPv4 address or IPv6 /64 prefix has a share of `total`. Otherwise all addresses have `total` together. */
+  readonly isPerAddress: boolean;
+  /** Returns whether a connection must stay open. The caller must bound the number of such connections. */
+  readonly isInUse: ((socket: Socket) => boolean) | undefined;
+}
+
+interface Connection {
+  /** The socket that requests see, which is the TLS socket after a handshake. */
+  socket: Socket;
+  readonly grant: Grant;
+}
+
 /**
- * Closes a new connection immediately if its IPv4 address or IPv6 /64 prefix already has its share of `total`.
+ * Bounds the open connections. At the bound, a new connection replaces the oldest one of its address that is not in use,
+ * or is closed if there is none. An idle connection costs an attacker almost nothing, so rejecting the new connection
+ * would let one client exclude all others at its address.
  *
- * An idle connection costs an attacker almost nothing and lasts until the request timeout, so without this limit one
- * client could use up the server's connection limit.
+ * Returns a function that destroys all connections, including those in the TLS handshake, which Node's
+ * `closeAllConnections` misses.
  */
-export function limitConnectionsPerAddress(server: Server, total: number, logger: Logger): void {
-  const connections = new SharedResource({ total, unit: 'connections' });
-  const warn = throttledWarning(logger, 'per-address connection limit reached; rejecting new connections');
+export function limitConnections(server: Server, limits: ConnectionLimits, logger: Logger): () => void {
+  const { total, isPerAddress, isInUse } = limits;
+  // A single holder gets half of a resource.
+  const shares = new SharedResource({ total: isPerAddress ? total : 2 * total, unit: 'connections' });
+  /** The connections of each address by their endpoints, oldest first. */
+  const open = new Map<string, Map<string, Connection>>();
+  const warn = throttledWarning(logger, 'connection limit reached; closing idle or new connections');
+  const addressOf = ({ remoteAddress = '' }: Socket): string => (isPerAddress ? addressKey(remoteAddress) : 'any');
+  const endpointsOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
+
   server.prependListener('connection', (socket: Socket) => {
-    if (socket.remoteAddress === undefined) return;
-    const address = addressKey(socket.remoteAddress);
-    if (connections.hasRoom(address)) {
-      socket.once('close', connections.acquire(address).release);
-      return;
+    if (socket.remoteAddress === undefined) return void socket.destroy();
+    const [address, endpoints] = [addressOf(socket), endpointsOf(socket)];
+    const connections = open.get(address) ?? new Map<string, Connection>();
+    if (!shares.hasRoom(address)) warn({ address, open: shares.used });
+    for (const [key, oldest] of connections) {
+      if (shares.hasRoom(address)) break;
+      if (isInUse?.(oldest.socket)) continue;
+      connections.delete(key);
+      oldest.grant.release();
+      oldest.socket.destroy();
     }
-    socket.destroy();
-    warn({ address, open: connections.used });
+    if (!shares.hasRoom(address)) return void socket.destroy();
+    const connection = { socket, grant: shares.acquire(address) };
+    open.set(address, connections.set(endpoints, connection));
+    socket.once('close', () => {
+      connection.grant.release();
+      if (connections.get(endpoints) === connection) connections.delete(endpoints);
+      if (open.get(address)?.size === 0) open.delete(address);
+    });
   });
-}
-
-/** Logs the connections that Node.js silently drops once `maxConnections` is reached. */
-export function logDroppedConnections(server: Server, max: number, logger: Logger): void {
-  const warn = throttledWarning(logger, 'connection limit reached; rejecting new connections');
-  server.on('drop', () => warn({ open: max }));
-}
-
-function throttledWarning(logger: Logger, message: string): (fields: object) => void {
-  let refused = 0;
-  let lastWarningMs = Number.NEGATIVE_INFINITY;
-  return (fields) => {
-    refused += 1;
-    if (performance.now() - lastWarningMs < WARN_INTERVAL_MS) return;
-    lastWarningMs = performance.now();
-    logger.warn({ ...fields, refused }, message);
+  server.on('secureConnection', (socket: Socket) => {
+    const connection = open.get(addressOf(socket))?.get(endpointsOf(socket));
+    if (connection) connection.socket = socket;
+  });
+  return () => {
+    for (const connections of open.values()) for (const { socket } of connections.values()) socket.destroy();
   };
 }
 
-/**
- * Returns a function that destroys all open connections, including those still in the TLS handshake. Node's
- * `closeAllConnections` misses connections in that state.
- */
-export function trackConnections(server: Server): () => void {
-  const open = new Set<Socket>();
-  server.on('connection', (socket: Socket) => {
-    open.add(socket);
-    socket.once('close', () => open.delete(socket));
-  });
-  return () => {
-    for (const socket of open) socket.destroy();
+function throttledWarning(logger: Logger, message: string): (fields: object) => void {
+  let closed = 0;
+  let lastWarningMs = Number.NEGATIVE_INFINITY;
+  return (fields) => {
+    closed += 1;
+    if (performance.now() - lastWarningMs < WARN_INTERVAL_MS) return;
+    lastWarningMs = performance.now();
+    logger.warn({ ...fields, closed }, message);
   };
 }
 

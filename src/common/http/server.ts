@@ -13,7 +13,7 @@ import { lookup } from 'node:dns/promises';
 import { setMaxListeners } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { Server as HttpsServer } from 'node:https';
-import type { AddressInfo } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox';
 import fastify, {
   type FastifyBaseLogger,
@@ -31,14 +31,7 @@ import { ZkraftError } from '../errors.ts';
 import type { Logger } from '../logging/index.ts';
 import { isLoopback } from '../network.ts';
 import { VERSION } from '../package.ts';
-import {
-  createWriteTimeout,
-  limitConnectionsPerAddress,
-  limitPipelining,
-  logDroppedConnections,
-  trackConnections,
-  type WriteTimeout,
-} from './connections.ts';
+import { createWriteTimeout, limitConnections, limitPipelining, type WriteTimeout } from './connections.ts';
 import { codedError, errorResponse, handleSocketError } from './error-response.ts';
 import { type JsonLimits, parseJsonBody } from './json-body.ts';
 
@@ -86,6 +79,8 @@ export interface HttpServerOptions {
    * per-address limit is disabled if `trustProxy` is set, because a proxy serves many clients.
    */
   readonly connectionsMax?: number;
+  /** Returns whether a connection must not be closed to make room for a new one. By default, any may be closed. */
+  readonly isConnectionInUse?: (socket: Socket) => boolean;
   /** Time that the server waits after shutdown starts before it destroys the remaining connections. */
   readonly closeGraceMs?: number;
   /**
@@ -134,11 +129,15 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   app.decorateRequest('errorCode', null);
 
   app.server.headersTimeout = limits.requestMs;
-  const connectionsMax = options.connectionsMax ?? 1_024;
-  app.server.maxConnections = connectionsMax;
-  logDroppedConnections(app.server, connectionsMax, options.logger);
-  const endConnections = trackConnections(app.server);
-  if (!options.trustProxy?.length) limitConnectionsPerAddress(app.server, connectionsMax, options.logger);
+  const endConnections = limitConnections(
+    app.server,
+    {
+      total: options.connectionsMax ?? 1_024,
+      isPerAddress: !options.trustProxy?.length,
+      isInUse: options.isConnectionInUse,
+    },
+    options.logger,
+  );
   limitPipelining(app.server as Server);
   // For an unsupported Expect header, Node.js sends 417 with an empty body by default. Let `addRequestChecks` send a
   // JSON error response instead.

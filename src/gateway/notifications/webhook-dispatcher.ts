@@ -1,6 +1,6 @@
 /** Turns events into webhook deliveries, sends them and schedules their retries. Every gateway runs a dispatcher. */
 import { setMaxListeners } from 'node:events';
-import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
+import { backoffMs, type Logger, type SharedResource, ZkraftError } from '../../common/index.ts';
 import type { DeliveryLease, NotificationStore } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { NotificationLimits } from '../options.ts';
@@ -16,13 +16,12 @@ const ROUND_INTERVAL_MS = 100;
 const RETRY_DELAY_MS_MAX = 6 * 3_600_000;
 /** Time allowed for an attempt's database queries, in addition to its request. */
 const LEASE_MARGIN_MS = 15_000;
-/** One owner may use this fraction of the concurrency, so that slow endpoints do not delay other owners. */
-const OWNER_SHARE = 1 / 4;
 const GONE = 410;
 
 export class WebhookDispatcher {
   readonly #store: NotificationStore;
   readonly #limits: NotificationLimits;
+  readonly #slots: SharedResource;
   readonly #logger: Logger;
   readonly #metrics: GatewayMetrics;
   readonly #isAllowed: (address: string) => boolean;
@@ -34,9 +33,16 @@ export class WebhookDispatcher {
   #running: Promise<void> | undefined;
 
   /** Throws `config_invalid` if an allowed address is malformed. */
-  constructor(store: NotificationStore, limits: NotificationLimits, logger: Logger, metrics: GatewayMetrics) {
+  constructor(
+    store: NotificationStore,
+    limits: NotificationLimits,
+    slots: SharedResource,
+    logger: Logger,
+    metrics: GatewayMetrics,
+  ) {
     this.#store = store;
     this.#limits = limits;
+    this.#slots = slots;
     this.#logger = logger;
     this.#metrics = metrics;
     this.#isAllowed = addressMatcher(limits.allowedPrivateAddresses, 'webhooks.allowed_private_addresses');
@@ -96,17 +102,25 @@ export class WebhookDispatcher {
     }
   }
 
+  /** Starts an attempt for each owner that has a due delivery and room in its share. */
   async #startAttempts(): Promise<void> {
     const { concurrency, timeoutMs } = this.#limits;
-    const leases = await this.#store.queue.lease([...this.#attempts.keys()], {
-      heldMax: concurrency,
-      ownerHeldMax: Math.ceil(concurrency * OWNER_SHARE),
-      leaseMs: timeoutMs + LEASE_MARGIN_MS,
-    });
-    for (const lease of leases) {
+    const { queue } = this.#store;
+    const slots = this.#slots;
+    if (slots.used >= concurrency) return;
+    const full = [...this.#attempts.keys()].map(({ owner }) => owner).filter((owner) => !slots.hasRoom(owner));
+    for (const lease of await queue.lease(full, concurrency - slots.used, timeoutMs + LEASE_MARGIN_MS)) {
+      this.#queueWakeup.wake();
+      // The attempts that this loop has started can have reduced the owner's share.
+      if (!slots.hasRoom(lease.owner)) {
+        await queue.release(lease);
+        continue;
+      }
+      const slot = slots.acquire(lease.owner);
       const attempt = this.#attempt(lease)
         .catch((thrown) => this.#abandon(lease, thrown))
         .finally(() => {
+          slot.release();
           this.#attempts.delete(lease);
           this.#queueWakeup.wake();
         });

@@ -16,7 +16,6 @@ import {
   type TaskStore,
   type TaskSummary,
 } from '../../store/index.ts';
-import type { Admit } from './backlog.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
 import { INPUT_JSON_LIMITS, inputBytesMax, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest } from './prove-request.ts';
@@ -440,7 +439,7 @@ export function summarize(row: TaskSummary): schemas.TaskSummaryJson {
 const CONTROL_ERRORS: readonly ErrorCode[] = ['invalid_task_id', 'task_not_found'];
 
 /** Adds `POST /tasks/{id}/cancel` and `POST /tasks/{id}/resubmit`. */
-function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }: TaskRouteDependencies): void {
+function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRouteDependencies): void {
   const cancelBatch = async (owner: string, id: string, requestId: string) => {
     const found = await batches.cancelBatch(owner, id, requestId);
     return found && { task: found.batch, outcome: found.outcome };
@@ -532,15 +531,13 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
     },
     async (request, reply) => {
       const id = request.params.id.toLowerCase();
-      const resubmit = (admit: Admit) =>
-        tasks.resubmit(request.owner, id, request.id, {
-          keyId: request.keyId,
-          admit: async ({ owner, circuitId, circuitDigest }, bytes) => {
-            await circuits.forTask(owner, circuitId, circuitDigest);
-            await admit({ tasks: 1, bytes });
-          },
-        });
-      const found = await backlog.track(request.owner, resubmit, (result) => result?.outcome === 'created');
+      const found = await tasks.resubmit(request.owner, id, request.id, {
+        keyId: request.keyId,
+        admit: async ({ owner, circuitId, circuitDigest }, bytes) => {
+          await circuits.forTask(owner, circuitId, circuitDigest);
+          await request.admission.reserveQuota(1, bytes);
+        },
+      });
       if (found === undefined)
         throw (await batches.findBatch(request.owner, id)) ? batchNotResubmittable() : notFound();
       const { task, outcome } = found;
@@ -552,6 +549,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, backlog, circuits }
         return sendStatusConflict(reply, error, task);
       }
       const created = outcome === 'created';
+      if (created) request.admission.keepQuota();
       request.log.info({ task_id: task.id, resubmitted_from: id, created, owner: task.owner }, 'task resubmitted');
       reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${task.id}`);
       return reply.code(created ? 202 : 200).send(

@@ -15,7 +15,6 @@ import {
 } from '../../store/index.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
 import type { RequestAdmission } from '../admission.ts';
-import type { Admit, Backlog } from './backlog.ts';
 
 /** A request that has passed every check that does not depend on stored data. */
 export interface TaskRequest {
@@ -59,7 +58,6 @@ export type SubmitOptions = Pick<Submission, 'owner' | 'requestId' | 'idempotenc
 export interface SubmissionDependencies {
   readonly tasks: TaskStore;
   readonly batches: BatchStore;
-  readonly backlog: Backlog;
 }
 
 interface Accepted {
@@ -75,24 +73,11 @@ export function contentOf(items: TaskContent<TaskPayload>[], isBatch: boolean): 
 }
 
 /** Creates the requested task or batch. For a retried or duplicate request, returns the existing task or batch. */
-export const submit = (
+export async function submit(
   request: TaskRequest,
   options: SubmitOptions,
   deps: SubmissionDependencies,
   admission: RequestAdmission,
-): Promise<Accepted> =>
-  deps.backlog.track(
-    options.owner,
-    (admit) => store(request, options, deps, admission, admit),
-    ({ created }) => created,
-  );
-
-async function store(
-  request: TaskRequest,
-  options: SubmitOptions,
-  deps: SubmissionDependencies,
-  admission: RequestAdmission,
-  admit: Admit,
 ): Promise<Accepted> {
   const { tasks, batches } = deps;
 
@@ -122,35 +107,33 @@ async function store(
   if (content.kind === 'task') {
     const newTask = { payload: content.task.payload, input: content.task.input, ...submission };
     try {
-      await admit({ tasks: 1, bytes: submissionBytes([newTask], newTask) });
+      await admission.reserveQuota(1, submissionBytes([newTask], newTask));
     } catch (error) {
       return await existingOrThrow(error, () => tasks.findSameTask(newTask));
     }
     // Tasks without an idempotency key share one statement, which would stay small if each of them held a slot.
     if (options.idempotencyKey === undefined) admission.leaveSlot();
     const { task, created } = await tasks.insert(newTask);
+    if (created) admission.keepQuota();
     return { row: task, created };
   }
 
   let newBatch: NewBatch;
   try {
-    newBatch = await admitBatch(submission, content, admit);
-    await admit({ bytes: submissionBytes(newBatch.items, newBatch) });
+    await admission.reserveQuota((content.kind === 'batch' ? content.items : content.circuitDigests).length, 0);
+    newBatch = await planBatch(submission, content);
+    await admission.reserveQuota(0, submissionBytes(newBatch.items, newBatch));
   } catch (error) {
     // The search for a duplicate does not use the items.
     return await existingOrThrow(error, () => batches.findSameBatch({ ...submission, items: [] }));
   }
   const { batch, created } = await batches.insertBatch(newBatch);
+  if (created) admission.keepQuota();
   return { row: batch, created };
 }
 
-/** Admits the items of a batch against the owner's quotas on proofs. Only then does it plan the links of a chain. */
-export async function admitBatch(
-  submission: Submission,
-  content: BatchContent | ChainOutline,
-  admit: Admit,
-): Promise<NewBatch> {
-  await admit({ tasks: (content.kind === 'batch' ? content.items : content.circuitDigests).length });
+/** Returns the batch to store. Planning a chain is expensive, so reserve the quotas on proofs first. */
+export async function planBatch(submission: Submission, content: BatchContent | ChainOutline): Promise<NewBatch> {
   if (content.kind === 'batch') return { ...submission, items: content.items };
   return { ...submission, fromVersion: content.fromVersion, items: await content.plan() };
 }

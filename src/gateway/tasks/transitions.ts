@@ -23,16 +23,15 @@ import {
   type NewTree,
   type TreeCaller,
   type TreeHistory,
-  type TreeWrite,
   UPDATES_MAX,
 } from '../../store/index.ts';
 import { transitionTask } from '../../tasks/index.ts';
+import type { RequestAdmission } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import type { GatewayOptions } from '../options.ts';
-import type { Admit, Backlog } from './backlog.ts';
 import {
-  admitBatch,
   type ChainOutline,
+  planBatch,
   type ResolvedRequest,
   type Submitter,
   submissionOf,
@@ -65,7 +64,6 @@ export const TRANSITION_ERRORS: readonly ErrorCode[] = [
 
 export interface TransitionDependencies extends Pick<GatewayOptions, 'trees' | 'artifacts' | 'hasher' | 'provideKeys'> {
   readonly circuits: Circuits;
-  readonly backlog: Backlog;
 }
 
 type ChangeType = LeafChange['type'];
@@ -153,18 +151,22 @@ export class Transitions {
   }
 
   /**
-   * Runs a change of a tree with a function that admits and plans its chain. The store checks the chain's bytes, because
+   * Returns the function that admits and plans the chain of a tree's change. The store checks the chain's bytes, because
    * a removal may exceed the storage quota.
    */
-  withPlanner(caller: TreeCaller, change: (planChain: ChainPlanner) => Promise<TreeWrite>): Promise<TreeWrite> {
-    const { owner, requestId, keyId } = caller;
+  planner({ owner, requestId, keyId }: TreeCaller, admission: RequestAdmission): ChainPlanner {
     const options = { owner, requestId, ...(keyId !== undefined && { keyId }), priority: 0, fresh: false };
-    const work = (admit: Admit) =>
-      change(async (history) => {
-        const chain = await this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE });
-        return await admitBatch(submissionOf(chain, options), chain.content, admit);
-      });
-    return this.#deps.backlog.track(owner, work, ({ created }) => created);
+    return async (history, isRemoval) => {
+      const outline = await this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE });
+      let exceedsQuota = false;
+      try {
+        await admission.reserveQuota(outline.content.circuitDigests.length, 0);
+      } catch (error) {
+        exceedsQuota = isRemoval && ['proof_quota_exceeded', 'backlog_full'].includes(ZkraftError.from(error).code);
+        if (!exceedsQuota) throw error;
+      }
+      return { chain: await planBatch(submissionOf(outline, options), outline.content), exceedsQuota };
+    };
   }
 
   /** Divides the changes into links and chooses their circuits, without hashing. */

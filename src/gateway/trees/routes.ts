@@ -120,9 +120,10 @@ function addWriteRoutes(
     const change = await read();
     await transitions.prepareChange(caller.owner, id, change.type);
     const { tree, created } = await write(request, 'tree_writes', id, () =>
-      transitions.withPlanner(caller, (planChain) => trees.change(caller, id, change, treeLimits, hasher, planChain)),
+      trees.change(caller, id, change, treeLimits, hasher, transitions.planner(caller, request.admission)),
     );
     if (created) {
+      request.admission.keepQuota();
       const { type } = change;
       const count = type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
       metrics.treeVersions.inc({ type });
@@ -263,7 +264,7 @@ function addWriteRoutes(
         operationId: 'updateLeaves',
         summary: 'Update or remove leaves of a tree',
         description:
-          'A request creates one version. To remove a leaf, set it to the zero value of the tree; the other leaves keep their indices. A request that only removes leaves may exceed the storage quota, within a reserve. Requires the trees scope.',
+          'A request creates one version. To remove a leaf, set it to the zero value of the tree; the other leaves keep their indices. A request that only removes leaves may exceed your quotas, within a reserve. Requires the trees scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,

@@ -26,21 +26,14 @@ export interface DeliveryLease {
   readonly ageMs: number;
 }
 
-export interface LeaseLimits {
-  /** Maximum number of deliveries that the caller holds at a time, in total and for one owner. */
-  readonly heldMax: number;
-  readonly ownerHeldMax: number;
-  readonly leaseMs: number;
-}
-
 const CHANNEL = 'zkraft_delivery';
 const ATTEMPTS_LOGGED_MAX = 40;
 
 const IS_AVAILABLE = 'coalesce(lease_expires_at, next_attempt_at) <= now()';
 
 /**
- * Leases up to $3 deliveries for $4 ms. $1 has the owner of each delivery that the caller already holds, and $2 is the
- * limit for one owner. The statement probes `webhook_deliveries_queue_idx` separately for each owner, so that one owner's
+ * Leases up to $2 deliveries for $3 ms, at most one of each owner and none of the owners in $1.
+ * The statement probes `webhook_deliveries_queue_idx` separately for each owner, so that one owner's
  * backlog does not slow the search for the deliveries of other owners. It selects pending rows by `next_attempt_at`,
  * because with outdated statistics a condition on `status` makes the planner scan the whole backlog.
  */
@@ -52,17 +45,14 @@ WITH RECURSIVE waiting (owner) AS (
           ORDER BY owner LIMIT 1)
   FROM waiting WHERE waiting.owner IS NOT NULL
 ), chosen AS (
-  SELECT id FROM waiting, cardinality(array_positions($1::text[], waiting.owner)) AS held, LATERAL (
+  SELECT id FROM waiting, LATERAL (
     SELECT id, next_attempt_at FROM webhook_deliveries
     WHERE owner = waiting.owner AND next_attempt_at <= now() AND ${IS_AVAILABLE}
-    ORDER BY next_attempt_at, seq LIMIT greatest(0, $2 - held)) AS due
-  ORDER BY held + row_number() OVER (PARTITION BY waiting.owner ORDER BY next_attempt_at), next_attempt_at LIMIT $3
-), locked AS (
-  SELECT free.id FROM chosen, LATERAL (
-    SELECT id FROM webhook_deliveries WHERE id = chosen.id AND ${IS_AVAILABLE} FOR UPDATE SKIP LOCKED) AS free
+    ORDER BY next_attempt_at, seq LIMIT 1 FOR UPDATE SKIP LOCKED) AS due
+  WHERE waiting.owner <> ALL ($1::text[]) ORDER BY next_attempt_at LIMIT $2
 )
-UPDATE webhook_deliveries SET lease_expires_at = now() + $4::float8 * interval '1 millisecond'
-WHERE id = ANY(ARRAY(SELECT id FROM locked))
+UPDATE webhook_deliveries SET lease_expires_at = now() + $3::float8 * interval '1 millisecond'
+WHERE id = ANY(ARRAY(SELECT id FROM chosen))
 RETURNING id, owner, webhook_id, body, attempt_count, extract(epoch FROM now() - queued_at)::float8 * 1000 AS age_ms`;
 
 const IS_HELD = `id = $1 AND attempt_count = $2`;
@@ -95,16 +85,9 @@ export class DeliveryQueue {
     return this.#listener.subscribe(CHANNEL, { notified: wake, resync: wake });
   }
 
-  /**
-   * Leases as many due deliveries as the limits allow in addition to `held`. Owners for which the caller holds the fewest
-   * deliveries come first, and then the deliveries that have been due longest.
-   */
-  async lease(
-    held: readonly DeliveryLease[],
-    { heldMax, ownerHeldMax, leaseMs }: LeaseLimits,
-  ): Promise<DeliveryLease[]> {
-    if (held.length >= heldMax) return [];
-    const rows = await this.#run(LEASE, [held.map(({ owner }) => owner), ownerHeldMax, heldMax - held.length, leaseMs]);
+  /** Leases the delivery that has been due longest for each of up to `count` owners, other than `skippedOwners`. */
+  async lease(skippedOwners: readonly string[], count: number, leaseMs: number): Promise<DeliveryLease[]> {
+    const rows = await this.#run(LEASE, [skippedOwners, count, leaseMs]);
     return rows.map((row) => ({
       id: row.id,
       owner: row.owner,

@@ -59,8 +59,7 @@ WITH pages AS (
   SELECT (SELECT coalesce(sum(bytes), 0) FROM pages) + sum(${VERSION_BYTES} + coalesce(octet_length(updates), 0)) AS bytes
   FROM tree_versions WHERE tree_id = $1 AND version >= $2 AND version < $3
 )
-UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - bytes, reserve_bytes = greatest(0, reserve_bytes - bytes)
-FROM freed WHERE id = $1`;
+UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - bytes FROM freed WHERE id = $1`;
 
 const deleteSome = (table: string, condition: string): string => `
 DELETE FROM ${table} WHERE ctid = ANY (ARRAY(

@@ -36,6 +36,7 @@ import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanu
 import { lockTree, treeNotFound } from './lock.ts';
 import { ENTRY_BYTES, LookupIndex } from './lookup-index.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
+import { drawReserve } from './reserve.ts';
 import type {
   ChainPlanner,
   LeafChange,
@@ -71,8 +72,6 @@ export const TREE_POOL_LIMITS = {
 /** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */
 const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
-/** The reserve beyond the storage quota for removing leaves: a share of the quota, and a minimum for small quotas. */
-const RESERVE = { share: 1 / 16, bytesMin: 2 ** 20 };
 
 const VERSION_COLUMNS =
   'version, size, root, change_type, change_count, sequence, transition_id, needs_proof, created_at AS changed_at';
@@ -92,7 +91,6 @@ const INSERT_TREE = `
 INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, creation_key_hash, prove_transitions,
   circuit_versions, storage_bytes)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, ${VERSION_BYTES}) ON CONFLICT DO NOTHING RETURNING true`;
-/** $14 is what the version takes from the reserve for removals. Null means that it fits the quota, and clears the debt. */
 const INSERT_VERSION = `
 WITH inserted AS (
   INSERT INTO tree_versions
@@ -100,7 +98,7 @@ WITH inserted AS (
      sequence, transition_id, needs_proof)
   VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $12, $13, $13::uuid IS NOT NULL)
 )
-UPDATE trees SET version = $2, storage_bytes = $11, reserve_bytes = coalesce(reserve_bytes + $14, 0) WHERE id = $1`;
+UPDATE trees SET version = $2, storage_bytes = $11 WHERE id = $1`;
 const SELECT_CHANGES = `
 SELECT version, size, change_type, updates FROM tree_versions
 WHERE tree_id = $1 AND version > $2 AND version <= $3 AND pruned_at IS NULL ORDER BY version`;
@@ -182,7 +180,6 @@ export class TreeStore {
         VERSION_BYTES,
         0,
         null,
-        null,
       ]);
       await audit(run, caller, 'tree.create', id, { name, kind: shape.kind });
       return { tree: treeOf(await findTree(run, owner, id), key), created: true };
@@ -193,7 +190,7 @@ export class TreeStore {
    * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can
    * reject with `tree_version_conflict`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
    * `idempotency_conflict`. If the tree proves its transitions, `planChain` is required, and the store inserts that
-   * chain in the same transaction. A change that only removes leaves may exceed the storage quota, within a reserve.
+   * chain in the same transaction. A change that only removes leaves may exceed the owner's quotas, within a reserve.
    */
   change(
     caller: TreeCaller,
@@ -235,9 +232,12 @@ export class TreeStore {
       const sequence = tree.sequence + count;
       let taskId: string | undefined;
       let otherBytes = AUDIT_BYTES;
+      let proofs = 0;
       if (tree.provesTransitions) {
         invariant(planChain, 'a change to a tree that proves its transitions must have a chain planner');
-        const chain = await planChain({ tree, read: new VersionPages(run, key, tree).read, changes: [change] });
+        const history = { tree, read: new VersionPages(run, key, tree).read, changes: [change] };
+        const { chain, exceedsQuota } = await planChain(history, isRemoval);
+        if (exceedsQuota) proofs = chain.items.length;
         taskId = await insertBatchWith(run, chain, await this.#keyring.tasks());
         otherBytes += submissionBytes(chain.items, chain);
       }
@@ -247,7 +247,11 @@ export class TreeStore {
       const totalBytes = (await storedBytes(run, owner)) + addedBytes;
       const isOverQuota = totalBytes > quota.ownerBytesMax;
       if (isOverQuota && !isRemoval) throw storageQuotaExceeded(totalBytes, quota.ownerBytesMax);
-      if (isOverQuota) await checkReserve(run, owner, addedBytes + otherBytes, quota);
+      if (isOverQuota || proofs > 0) {
+        const removalBytes = addedBytes + otherBytes;
+        const removal = { storedBytes: totalBytes - removalBytes, bytes: isOverQuota ? removalBytes : 0, proofs };
+        await drawReserve(run, owner, removal, quota.ownerBytesMax);
+      }
       await run(INSERT_VERSION, [
         id,
         version,
@@ -262,7 +266,6 @@ export class TreeStore {
         storageBytes,
         sequence,
         taskId,
-        isOverQuota ? addedBytes + otherBytes : null,
       ]);
       const transition = taskId && { transition: { taskId, isProved: false } };
       return { tree: { ...tree, ...state, version, sequence, storageBytes, ...transition }, created: true };
@@ -535,21 +538,6 @@ function checkChange(tree: StoredTree, change: LeafChange): void {
 async function checkBytes(run: Run, owner: string, addedBytes: number, quota: TreeQuota): Promise<void> {
   const bytes = (await storedBytes(run, owner)) + addedBytes;
   if (bytes > quota.ownerBytesMax) throw storageQuotaExceeded(bytes, quota.ownerBytesMax);
-}
-
-/**
- * Rejects unless the owner's reserve has room for `addedBytes`. The reserve is counted apart from the quota, so that it
- * is also available to an owner whose quota was lowered.
- */
-async function checkReserve(run: Run, owner: string, addedBytes: number, quota: TreeQuota): Promise<void> {
-  const reserveBytes = Math.floor(Math.max(RESERVE.bytesMin, quota.ownerBytesMax * RESERVE.share));
-  const [used] = await run('SELECT sum(reserve_bytes) AS bytes FROM trees WHERE owner = $1', [owner]);
-  if (Number(used?.bytes) + addedBytes <= reserveBytes) return;
-  throw new ZkraftError(
-    'storage_quota_exceeded',
-    `your storage quota is full (server.storage_bytes_max), and this removal needs ${addedBytes} bytes of a reserve of ${reserveBytes}, of which ${used?.bytes} are used; ` +
-      'remove fewer leaves, delete other data, or wait for old versions to expire',
-  );
 }
 
 async function findTree(run: Run, owner: string, reference: string, version?: number): Promise<Row> {

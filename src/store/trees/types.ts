@@ -97,8 +97,14 @@ export interface TreeHistory {
   readonly changes: readonly LeafChange[];
 }
 
-/** A function that plans and admits the chain of one change. If it rejects, the store rejects the change. */
-export type ChainPlanner = (history: TreeHistory) => Promise<NewBatch>;
+/**
+ * A function that plans and admits the chain of one change. If it rejects, the store rejects the change. Only the chain
+ * of a removal may exceed the quotas on proofs, and the store then charges it to the reserve.
+ */
+export type ChainPlanner = (
+  history: TreeHistory,
+  isRemoval: boolean,
+) => Promise<{ readonly chain: NewBatch; readonly exceedsQuota: boolean }>;
 
 export interface TreeWrite {
   readonly tree: StoredTree;

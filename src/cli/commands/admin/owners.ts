@@ -1,7 +1,7 @@
 /** `zkraft admin owners`: the usage, weights and quotas of owners, through a gateway. */
 import type { Argv } from 'yargs';
 import type { OwnerChanges, OwnerUsage, Usage } from '../../../client/index.ts';
-import { ZkraftError } from '../../../common/index.ts';
+import { formatBytes, ZkraftError } from '../../../common/index.ts';
 import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { stringOption } from '../../options.ts';
@@ -24,7 +24,6 @@ const totalsCells = ({
   ...[proofs, failed, cancelled].map(String),
   provingSeconds.toFixed(1),
 ];
-const mebibytes = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 const limitText = (limit: number | null, otherwise: string): string => String(limit ?? otherwise);
 const settingsText = (
   { weight, pending_proofs_max: pendingProofsMax, daily_proofs_max: dailyProofsMax }: Required<OwnerChanges>,
@@ -55,7 +54,7 @@ const ls = gatewayCommand(
           limitText(owner.pending_proofs_max, 'default'),
           limitText(owner.daily_proofs_max, 'default'),
           ...totalsCells(owner),
-          ...[owner.task_bytes, owner.log_bytes, owner.tree_bytes, owner.file_bytes].map(mebibytes),
+          ...[owner.task_bytes, owner.log_bytes, owner.tree_bytes, owner.file_bytes].map(formatBytes),
         ]),
       ),
     ]);

@@ -2,6 +2,7 @@ DROP TABLE owner_storage;
 DROP TABLE tree_lookup;
 DROP TABLE tree_pages;
 DROP TABLE tree_versions;
+DROP TABLE removal_reserves;
 DROP TABLE trees;
 DROP TABLE audit;
 DROP TABLE api_keys;

@@ -687,8 +687,6 @@ CREATE TABLE trees (
   version bigint NOT NULL DEFAULT 0,
   oldest_version bigint NOT NULL DEFAULT 0,
   storage_bytes bigint NOT NULL CHECK (storage_bytes >= 0),
-  -- What removals of leaves have added beyond the owner's quota, less what pruning has freed since.
-  reserve_bytes bigint NOT NULL DEFAULT 0 CHECK (reserve_bytes >= 0),
   -- Keyed hash of the owner and the idempotency key of the request that created the tree.
   creation_key_hash bytea UNIQUE,
   created_at timestamptz(3) NOT NULL DEFAULT now(),
@@ -702,6 +700,17 @@ CREATE TABLE trees (
   CONSTRAINT trees_version_check CHECK (oldest_version BETWEEN 0 AND version)
 );
 CREATE INDEX trees_deleted_at_idx ON trees (deleted_at) WHERE deleted_at IS NOT NULL;
+
+-- What each owner has used of its reserve for removing leaves beyond its quotas.
+CREATE TABLE removal_reserves (
+  owner text PRIMARY KEY,
+  -- The stored bytes above which the reserve starts, and the bytes that removals have added above them.
+  base_bytes bigint NOT NULL,
+  bytes bigint NOT NULL,
+  -- The proofs that removals have added on one UTC day.
+  proofs integer NOT NULL,
+  day date NOT NULL
+);
 
 CREATE TABLE tree_versions (
   tree_id uuid NOT NULL REFERENCES trees (id) ON DELETE CASCADE,

@@ -1,0 +1,52 @@
+/** The reserve with which an owner can remove leaves beyond its quotas. See "Removals" in docs/design/trees.md. */
+import { ZkraftError } from '../../common/index.ts';
+import type { Run } from '../database.ts';
+
+/** The reserve of bytes: a share of the storage quota, and a minimum for small quotas. */
+const BYTES = { share: 1 / 16, min: 2 ** 20 };
+/** The reserve of proofs for one UTC day. It covers the largest update, with a circuit that proves four leaves. */
+const DAILY_PROOFS = 1_024;
+
+const TODAY = `(now() AT TIME ZONE 'UTC')::date`;
+const SELECT = `SELECT base_bytes, bytes, proofs * (day = ${TODAY})::int AS proofs FROM removal_reserves WHERE owner = $1`;
+const UPSERT = `
+INSERT INTO removal_reserves (owner, base_bytes, bytes, proofs, day) VALUES ($1, $2, $3, $4, ${TODAY})
+ON CONFLICT (owner) DO UPDATE SET base_bytes = $2, bytes = $3, proofs = $4, day = excluded.day`;
+
+export interface Removal {
+  /** What the owner stored before the removal. */
+  readonly storedBytes: number;
+  /** What the removal adds, or 0 if it fits the storage quota. */
+  readonly bytes: number;
+  /** The proofs of the removal's chain, or 0 if they fit the quotas on proofs. */
+  readonly proofs: number;
+}
+
+/**
+ * Charges a removal to the owner's reserve, or rejects with `storage_quota_exceeded` or `proof_quota_exceeded`. The
+ * caller must hold the lock of the owner's storage quota.
+ */
+export async function drawReserve(run: Run, owner: string, removal: Removal, quotaBytes: number): Promise<void> {
+  const { storedBytes, bytes, proofs } = removal;
+  const [row = { base_bytes: Infinity, bytes: 0, proofs: 0 }] = await run(SELECT, [owner]);
+  // The base is above the quota if the operator has lowered the quota.
+  const baseBytes = Math.max(quotaBytes, Math.min(Number(row.base_bytes), storedBytes));
+  // Only bytes that are gone pay the reserve back, and only removals use it.
+  const usedBytes = Math.min(Number(row.bytes), Math.max(0, storedBytes - baseBytes));
+  const bytesMax = Math.floor(Math.max(BYTES.min, quotaBytes * BYTES.share));
+  if (usedBytes + bytes > bytesMax) {
+    throw new ZkraftError(
+      'storage_quota_exceeded',
+      `your storage quota is full (server.storage_bytes_max), and this removal needs ${bytes} bytes of a reserve of ${bytesMax}, of which ${usedBytes} are used; ` +
+        'remove fewer leaves, delete other data, or wait for old versions to expire',
+    );
+  }
+  if (row.proofs + proofs > DAILY_PROOFS) {
+    throw new ZkraftError(
+      'proof_quota_exceeded',
+      `your daily or pending quota on proofs is full, and this removal needs ${proofs} of a daily reserve of ${DAILY_PROOFS} proofs, of which ${row.proofs} are used; ` +
+        'remove fewer leaves, retry after midnight UTC, or ask the operator to raise the limit (zkraft admin owners set)',
+    );
+  }
+  await run(UPSERT, [owner, baseBytes, usedBytes + bytes, row.proofs + proofs]);
+}
