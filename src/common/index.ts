@@ -10,6 +10,7 @@ export * from './durations.ts';
 export * from './element-bytes.ts';
 export * from './error-table.ts';
 export * from './errors.ts';
+export * from './fair-cache.ts';
 export * from './field.ts';
 export * from './files.ts';
 export * from './join-token.ts';

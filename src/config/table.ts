@@ -426,7 +426,7 @@ export const SETTINGS = {
   'worker.cache_bytes_max': setting(
     count(2 ** 20, Number.MAX_SAFE_INTEGER),
     20 * 2 ** 30,
-    'Maximum bytes of circuit files that a worker keeps in data.dir. The worker removes the least recently used files that no running task needs.',
+    'Maximum bytes of circuit files that a worker keeps in data.dir. The worker removes files that no running task needs, starting with those of the owner that holds most.',
   ),
 
   'zkp.curve': setting(oneOf('bn254'), 'bn254', 'Elliptic curve. Only bn254 is supported.'),

@@ -5,8 +5,7 @@
  * or a task. The blob store verifies the file's digest. A cached version stays usable during a database outage, because
  * its manifest and key never change.
  */
-import { LRUCache } from 'lru-cache';
-import { type VerificationKey, ZkraftError } from '../common/index.ts';
+import { FairCache, type VerificationKey, ZkraftError } from '../common/index.ts';
 import type { BlobStore } from '../prover/artifacts/types.ts';
 import { parseVerificationKey } from '../prover/index.ts';
 import type { ScheduledVersion, SchedulingStore } from '../store/index.ts';
@@ -20,23 +19,17 @@ export interface VerifyingCircuit {
 /** Age of a cache entry after which `refresh` reads the version again to detect a suspension or resumption. */
 const REFRESH_MS = 1_000;
 /** Limits of each cache. The size of an entry is the length of its JSON. */
-const LIMITS = {
-  max: 4_096,
-  maxSize: 16 * 1024 * 1024,
-  sizeCalculation: (entry: object) => JSON.stringify(entry).length,
-};
+const LIMITS = { max: 4_096, sizeMax: 16 * 1024 * 1024 };
 
 type VersionStore = Pick<SchedulingStore, 'circuitVersions' | 'suspendCircuit'>;
 
 export class CircuitCatalog {
   readonly #store: VersionStore;
   readonly #blobs: Pick<BlobStore, 'get'>;
-  readonly #versions = new LRUCache<string, { circuit: ScheduledVersion | undefined; readMs: number }>(LIMITS);
-  readonly #keys = new LRUCache<string, VerifyingCircuit>({
-    ...LIMITS,
-    ignoreFetchAbort: true,
-    fetchMethod: (digest) => this.#readKey(digest),
-  });
+  readonly #versions = new FairCache<{ circuit: ScheduledVersion | undefined; readMs: number }>(LIMITS);
+  readonly #keys = new FairCache<VerifyingCircuit>(LIMITS);
+  /** Reads of keys in progress, which concurrent callers share. */
+  readonly #keyReads = new Map<string, Promise<VerifyingCircuit>>();
 
   constructor(store: VersionStore, blobs: Pick<BlobStore, 'get'>) {
     this.#store = store;
@@ -72,7 +65,11 @@ export class CircuitCatalog {
   }
 
   verifying(digest: string): Promise<VerifyingCircuit> {
-    return this.#keys.forceFetch(digest);
+    const cached = this.#keys.get(digest);
+    if (cached !== undefined) return Promise.resolve(cached);
+    const read = this.#keyReads.get(digest) ?? this.#readKey(digest).finally(() => this.#keyReads.delete(digest));
+    this.#keyReads.set(digest, read);
+    return read;
   }
 
   /**
@@ -85,7 +82,7 @@ export class CircuitCatalog {
 
   /** The verification keys that are currently cached. */
   get verificationKeys(): readonly VerificationKey[] {
-    return [...this.#keys.values()].map(({ verificationKey }) => verificationKey);
+    return this.#keys.entries().map(([, { verificationKey }]) => verificationKey);
   }
 
   async #read(digests: readonly string[]): Promise<void> {
@@ -94,12 +91,13 @@ export class CircuitCatalog {
     for (const digest of digests) {
       // A read that started later may have finished first.
       if ((this.#versions.get(digest)?.readMs ?? readMs) > readMs) continue;
-      this.#versions.set(digest, { circuit: found.get(digest), readMs });
+      const entry = { circuit: found.get(digest), readMs };
+      this.#versions.set(digest, entry, entry.circuit?.owner, JSON.stringify(entry).length);
     }
   }
 
   async #readKey(digest: string): Promise<VerifyingCircuit> {
-    const { circuitId, manifest } = await this.require(digest);
+    const { owner, circuitId, manifest } = await this.require(digest);
     const bytes = await this.#blobs.get(manifest.files.vkey.digest);
     let json: unknown;
     try {
@@ -111,6 +109,8 @@ export class CircuitCatalog {
         { cause: error },
       );
     }
-    return { verificationKey: parseVerificationKey(json), publicSignals: manifest.publicSignals };
+    const key = { verificationKey: parseVerificationKey(json), publicSignals: manifest.publicSignals };
+    this.#keys.set(digest, key, owner, JSON.stringify(key).length);
+    return key;
   }
 }

@@ -506,10 +506,10 @@ export class Leader {
   }
 
   #onCompleted(lease: LeaseRef, circuitDigest: string): void {
-    const { metrics, now, replica } = this.#options;
+    const { catalog, metrics, now, replica } = this.#options;
     const elapsedMs = this.leases.ageMs(lease, now());
     const isLast = tasksSharingEpoch(replica.state, lease).length === 0;
-    this.speeds.completed(lease, circuitDigest, isLast, elapsedMs, now());
+    this.speeds.completed(lease, circuitDigest, isLast, elapsedMs, now(), catalog.cached(circuitDigest)?.owner);
     metrics.time('coordinator_task_seconds', elapsedMs);
     metrics.add('coordinator_tasks_total', { outcome: 'completed' });
     this.leases.end(lease);

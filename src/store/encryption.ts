@@ -4,8 +4,7 @@
  * database. See docs/design/store.md.
  */
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes } from 'node:crypto';
-import { LRUCache } from 'lru-cache';
-import { ZkraftError } from '../common/index.ts';
+import { FairCache, ZkraftError } from '../common/index.ts';
 import type { Database, Row, Run } from './database.ts';
 
 const CIPHER = 'aes-256-gcm';
@@ -166,7 +165,7 @@ export class Keyring {
    * Cached data keys by tree ID. A tree's ID is random and the tree's key never changes, so an entry is valid for any
    * database that contains the tree.
    */
-  readonly #treeKeys = new LRUCache<string, DataKey>({ max: TREE_KEYS_CACHED_MAX });
+  readonly #treeKeys = new FairCache<DataKey>({ max: TREE_KEYS_CACHED_MAX });
   #taskKey: DataKey | undefined;
   #refreshAtMs = 0;
   #refreshing: Promise<unknown> | undefined;
@@ -220,14 +219,17 @@ export class Keyring {
     return new DataKey(secret);
   }
 
-  /** Returns a tree's key. Rejects with `tree_not_found` if the key was deleted and is not cached. */
-  async get(id: string, run: Run = this.#run): Promise<DataKey> {
+  /**
+   * Returns a tree's key. Rejects with `tree_not_found` if the key was deleted and is not cached. A caller may omit
+   * `owner` if the tree has just been opened.
+   */
+  async get(id: string, owner?: string, run: Run = this.#run): Promise<DataKey> {
     const cached = this.#treeKeys.get(id);
     if (cached !== undefined) return cached;
     const [row] = await run(SELECT_KEY, [id]);
     if (row === undefined) throw new ZkraftError('tree_not_found', `tree ${id} was deleted`);
     const key = new DataKey(this.#unwrap(row));
-    this.#treeKeys.set(id, key);
+    this.#treeKeys.set(id, key, owner);
     return key;
   }
 

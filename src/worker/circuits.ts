@@ -8,8 +8,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { buffer } from 'node:stream/consumers';
-import { LRUCache } from 'lru-cache';
-import { type BackoffOptions, diskFailure, fromHex, type Logger, ZkraftError } from '../common/index.ts';
+import { type BackoffOptions, diskFailure, FairCache, fromHex, type Logger, ZkraftError } from '../common/index.ts';
 import type { CircuitRef } from '../common/rpc/index.ts';
 import type { ArtifactStore, LocalArtifactStore, ManifestFile, PinnedCircuit } from '../prover/artifacts/types.ts';
 import {
@@ -72,9 +71,11 @@ interface Description extends PinnedCircuit {
 export class Circuits {
   readonly #options: CircuitsOptions;
   readonly #disk: DiskCache;
-  readonly #described: LRUCache<string, Promise<Description>>;
-  readonly #loaded: LRUCache<string, Promise<CircuitArtifacts>>;
-  readonly #cached = new LRUCache<string, Pick<Description, 'circuitId' | 'files'>>({ max: ADVERTISED_MAX });
+  readonly #described: FairCache<Description>;
+  /** Reads of manifests in progress, whose owners are not yet known. */
+  readonly #describing = new Map<string, Promise<Description>>();
+  readonly #loaded: FairCache<Promise<CircuitArtifacts>>;
+  readonly #cached = new FairCache<Pick<Description, 'circuitId' | 'files'>>({ max: ADVERTISED_MAX });
   /** Downloads in progress, by file digest. Circuits that need the same file share one download. */
   readonly #downloads = new Map<string, Promise<Uint8Array | undefined>>();
   readonly #loads = new Set<{ readonly digest: string; readonly stop: AbortController }>();
@@ -86,8 +87,8 @@ export class Circuits {
 
   constructor(options: CircuitsOptions) {
     this.#options = options;
-    this.#described = new LRUCache({ max: options.loadedMax });
-    this.#loaded = new LRUCache({ max: options.loadedMax, maxSize: LOADED_BYTES_MAX });
+    this.#described = new FairCache({ max: options.loadedMax });
+    this.#loaded = new FairCache({ max: options.loadedMax, sizeMax: LOADED_BYTES_MAX });
     this.#disk = new DiskCache(options.cacheBytesMax, (digest) => this.#remove(digest));
     setMaxListeners(0, this.#stop.signal);
   }
@@ -117,7 +118,10 @@ export class Circuits {
 
   /** Returns the circuits whose files are all on disk, newest first. */
   cachedCircuits(): CircuitRef[] {
-    return [...this.#cached].map(([digest, { circuitId }]) => ({ circuitId, manifestDigest: fromHex(digest) }));
+    return this.#cached
+      .entries()
+      .reverse()
+      .map(([digest, { circuitId }]) => ({ circuitId, manifestDigest: fromHex(digest) }));
   }
 
   /** Returns a circuit's manifest without downloading its other files. */
@@ -145,12 +149,13 @@ export class Circuits {
       await this.#disk.reserve(description.files, signal, description.manifest.owner);
       signal.throwIfAborted();
       const size = Math.min(LOADED_BYTES_MAX, description.manifest.files.wasm.bytes + 1);
-      const load = () => shared(this.#loaded, digest, () => this.#loadInTurn(description), { size });
+      const load = () =>
+        shared(this.#loaded, digest, () => this.#loadInTurn(description), description.manifest.owner, size);
       const loading = load();
       const circuit = await untilAborted(loading, signal);
       if (!hasKeyChanged(circuit)) return circuit;
       // An operator or another process has removed or replaced the key file.
-      if (this.#loaded.peek(digest) === loading) this.#loaded.delete(digest);
+      if (this.#loaded.get(digest) === loading) this.#loaded.delete(digest);
       return await untilAborted(load(), signal);
     } finally {
       this.#wanted.delete(wanted);
@@ -168,7 +173,7 @@ export class Circuits {
     if (this.#loads.size === 0) return;
     const wanted = new Set([...this.#wanted].map(({ digest }) => digest));
     const loading = new Set([...this.#loads].map(({ digest }) => digest));
-    if (![...wanted].some((digest) => loading.has(digest) || !this.#loaded.has(digest))) return;
+    if (![...wanted].some((digest) => loading.has(digest) || this.#loaded.get(digest) === undefined)) return;
     for (const { digest, stop } of this.#loads) {
       if (wanted.has(digest)) continue;
       this.#loaded.delete(digest);
@@ -177,17 +182,18 @@ export class Circuits {
   }
 
   #description(digest: string, signal: AbortSignal): Promise<Description> {
-    return untilAborted(
-      shared(this.#described, digest, () => this.#describe(digest)),
-      signal,
-    );
+    const cached = this.#described.get(digest);
+    const read = () => this.#describe(digest).finally(() => this.#describing.delete(digest));
+    return untilAborted(cached ? Promise.resolve(cached) : shared(this.#describing, digest, read), signal);
   }
 
   async #describe(digest: string): Promise<Description> {
     const bytes = await this.#options.artifacts.blobs
       .get(digest)
       .catch(() => this.#downloadToMemory(digest, MANIFEST_BYTES_MAX, this.#stop.signal));
-    return describe(digest, bytes);
+    const description = describe(digest, bytes);
+    this.#described.set(digest, description, description.manifest.owner);
+    return description;
   }
 
   /** Loads a circuit after the earlier circuits of its owner, because the leader limits a worker's downloads. */
@@ -299,13 +305,13 @@ export class Circuits {
     return download({ digest, bytesMax, open, signal, backoff, clock, random, onResume }, consume);
   }
 
-  #markCached({ digest, circuitId, files }: Description): void {
-    this.#cached.set(digest, { circuitId, files });
+  #markCached({ digest, circuitId, manifest, files }: Description): void {
+    this.#cached.set(digest, { circuitId, files }, manifest.owner);
   }
 
   async #remove(digest: string): Promise<void> {
     const { artifacts, logger } = this.#options;
-    for (const [version, { files }] of [...this.#cached]) {
+    for (const [version, { files }] of this.#cached.entries()) {
       if (!files.some((file) => file.digest === digest)) continue;
       this.#cached.delete(version);
       this.#loaded.delete(version);
@@ -318,7 +324,7 @@ export class Circuits {
 
 interface PromiseCache<T> {
   get(key: string): Promise<T> | undefined;
-  set(key: string, value: Promise<T>, options: { size?: number }): unknown;
+  set(key: string, value: Promise<T>, owner: string | undefined, size?: number): unknown;
   delete(key: string): unknown;
 }
 
@@ -327,12 +333,13 @@ function shared<T>(
   cache: PromiseCache<T>,
   key: string,
   start: () => Promise<T>,
-  options: { size?: number } = {},
+  owner?: string,
+  size?: number,
 ): Promise<T> {
   let result = cache.get(key);
   if (result === undefined) {
     result = start();
-    cache.set(key, result, options);
+    cache.set(key, result, owner, size);
     result.catch(() => cache.get(key) === result && cache.delete(key));
   }
   return result;

@@ -1,13 +1,19 @@
-/** Limits the disk space of a worker's circuit files by removing the least recently used files that are not in use. */
+/** Limits the disk space of a worker's circuit files by removing files that are not in use; see `chooseEviction`. */
 import { EventEmitter, once } from 'node:events';
-import { ZkraftError } from '../common/index.ts';
+import { chooseEviction, ZkraftError } from '../common/index.ts';
 import type { ManifestFile } from '../prover/artifacts/types.ts';
+
+interface StoredFile extends ManifestFile {
+  /** The owner of the circuit that last used the file. */
+  readonly owner: string | undefined;
+  readonly usedMs: number;
+}
 
 export class DiskCache {
   readonly #bytesMax: number;
   readonly #remove: (digest: string) => Promise<void>;
-  /** Sizes of the files that are stored or have space reserved, from least to most recently used. */
-  readonly #sizes = new Map<string, number>();
+  /** The files that are stored or have space reserved, from least to most recently used. */
+  readonly #files = new Map<string, StoredFile>();
   readonly #reservations = new Set<{ readonly files: readonly ManifestFile[]; readonly owner: string | undefined }>();
   readonly #events = new EventEmitter().setMaxListeners(0);
   #bytes = 0;
@@ -20,11 +26,11 @@ export class DiskCache {
   }
 
   /** Records files as the most recently used. */
-  touch(files: readonly ManifestFile[]): void {
+  touch(files: readonly ManifestFile[], owner?: string): void {
     for (const { digest, bytes } of files) {
-      this.#bytes += bytes - (this.#sizes.get(digest) ?? 0);
-      this.#sizes.delete(digest);
-      this.#sizes.set(digest, bytes);
+      this.#bytes += bytes - (this.#files.get(digest)?.bytes ?? 0);
+      this.#files.delete(digest);
+      this.#files.set(digest, { digest, bytes, owner, usedMs: performance.now() });
     }
   }
 
@@ -52,7 +58,7 @@ export class DiskCache {
       this.#events.emit('release');
     };
     signal.addEventListener('abort', release, { once: true });
-    this.touch(files);
+    this.touch(files, owner);
     if (this.#bytes > this.#bytesMax) this.#evict();
     // Also wait for removals that earlier calls queued, because such a removal may delete a file in `files`.
     await this.#removals;
@@ -67,12 +73,18 @@ export class DiskCache {
 
   #evict(): void {
     const inUse = new Set([...this.#reservations].flatMap(({ files }) => files.map(({ digest }) => digest)));
-    for (const [digest, bytes] of this.#sizes) {
-      if (this.#bytes <= this.#bytesMax) return;
-      if (inUse.has(digest)) continue;
-      this.#sizes.delete(digest);
-      this.#bytes -= bytes;
-      this.#removals = this.#removals.then(() => this.#remove(digest));
+    const idle = new Set([...this.#files.values()].filter(({ digest }) => !inUse.has(digest)));
+    const held = new Map<string | undefined, number>();
+    const heldBy = ({ owner }: StoredFile): number => held.get(owner) ?? 0;
+    for (const file of this.#files.values()) held.set(file.owner, heldBy(file) + file.bytes);
+    while (this.#bytes > this.#bytesMax) {
+      const file = chooseEviction(idle, performance.now(), heldBy);
+      if (file === undefined) return;
+      idle.delete(file);
+      held.set(file.owner, heldBy(file) - file.bytes);
+      this.#files.delete(file.digest);
+      this.#bytes -= file.bytes;
+      this.#removals = this.#removals.then(() => this.#remove(file.digest));
     }
   }
 }

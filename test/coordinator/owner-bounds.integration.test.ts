@@ -1,8 +1,10 @@
 /** Tests that one owner cannot use up what the coordinator shares, with scripted workers and an in-memory store. */
 import assert from 'node:assert/strict';
+import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { CircuitCatalog } from '../../src/coordinator/circuits.ts';
 import { RESULT_BYTES_MAX, SKIPPED_MAX } from '../../src/coordinator/scheduler/index.ts';
-import type { FakeRow } from './fake-store.ts';
+import { type FakeRow, FakeStore } from './fake-store.ts';
 import type { CoordinatorFixture } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
 
@@ -136,4 +138,46 @@ coordinatorTest(
     assert.ok(seen.size >= SKIPPED_MAX && seen.size < rows.length, `${seen.size} rows were read`);
   },
   { 'coordinator.poll_interval': 3_600_000 },
+);
+
+test("an owner's many circuits do not evict another owner's version or key [mutant:coordinator-circuits-unshared]", async () => {
+  const store = new FakeStore(proofs.artifacts);
+  const [version = assert.fail()] = (await store.circuitVersions([proofs.circuitDigest])).values();
+  const vkey = await proofs.artifacts.blobs.get(version.manifest.files.vkey.digest);
+  let reads = 0;
+  const get = async () => {
+    reads += 1;
+    return vkey;
+  };
+  const catalog = new CircuitCatalog(store, { get });
+  // The names make each entry of both caches take 1 MiB.
+  const manifest = { ...version.manifest, publicSignals: ['s'.repeat(2 ** 20)] };
+  for (const [i, owner] of ['bob', ...new Array(20).fill('eve')].entries()) {
+    store.versions.set(`${i}`, { ...version, digest: `${i}`, owner, manifest });
+    await catalog.verifying(`${i}`);
+  }
+  assert.deepEqual([catalog.cached('0')?.owner, catalog.cached('1')], ['bob', undefined]);
+  await catalog.verifying('0');
+  assert.equal(reads, 21);
+});
+
+coordinatorTest(
+  "one owner's blocked circuits do not displace another's from the list [mutant:blocked-circuits-unshared]",
+  async (fixture) => {
+    const { store } = fixture;
+    const read = store.readyTasks.bind(store);
+    const excluded: (readonly string[])[] = [];
+    store.readyTasks = (after, limit, filter) => {
+      excluded.push(filter?.exceptCircuits ?? []);
+      return read(after, limit, filter);
+    };
+    await fixture.worker('w1', 1);
+    fixture.submit({ owner: 'bob', circuitDigest: 'bob' });
+    await fixture.until(() => excluded.at(-1)?.includes('bob') === true);
+    excluded.length = 0;
+    for (let i = 0; i < 300; i++)
+      fixture.submit({ owner: 'eve', circuitDigest: `eve ${i}`, createdAt: new Date(1 + i) });
+    await fixture.until(() => excluded.some((digests) => digests.includes('eve 299')));
+    assert.ok(excluded.every((digests) => digests.includes('bob')));
+  },
 );

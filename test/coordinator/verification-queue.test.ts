@@ -70,12 +70,12 @@ class QueueFixture {
   }
 
   /** Queues a proof. `name` has the form `<worker ID>.<label>`. */
-  send(name: string, circuitDigest = 'c'): void {
+  send(name: string, circuitDigest = 'c', owner = 'alice'): void {
     const verificationKey = { name: circuitDigest } as unknown as VerificationKey;
     const claim = { proof: {}, publicSignals: [name] } as unknown as ProofClaim;
     const isWanted = () => !this.unwanted.has(name);
     const workerId = name.split('.')[0] as string;
-    this.queue.verify({ circuitDigest, verificationKey, workerId, claim, isWanted }).then(
+    this.queue.verify({ owner, circuitDigest, verificationKey, workerId, claim, isWanted }).then(
       (outcome) =>
         name === PRIMER ||
         this.outcomes.set(
@@ -126,6 +126,7 @@ class QueueFixture {
 
 /** Builds a queue entry whose public signal is the worker ID. */
 const proofOf = (workerId: string) => ({
+  owner: 'alice',
   circuitDigest: 'c',
   verificationKey: {} as VerificationKey,
   claim: { proof: {}, publicSignals: [workerId] } as unknown as ProofClaim,
@@ -463,5 +464,33 @@ describe('verification credit', () => {
     await fixture.last.settle([{ index: 0, confirmed: true }]);
     await advance(2 * WAIT_MS);
     assert.equal(fixture.batches.length, 2);
+  });
+});
+
+describe('owners', () => {
+  it("an owner's expensive proofs get no more verification time than another's cheap ones [mutant:verifier-time-free]", async () => {
+    const fixture = new QueueFixture();
+    await fixture.grantCredit(['w'], 64);
+    // Each proof has its own key, and so is a batch by itself.
+    for (const name of numbered('w.eve', 4)) fixture.send(name, name, 'eve');
+    for (const name of numbered('w.bob', 8)) fixture.send(name, name, 'bob');
+    await advance(WAIT_MS);
+    let order = '';
+    while (!fixture.last.settled) {
+      const isEve = fixture.last.key.includes('eve');
+      order += isEve ? 'E' : 'b';
+      await advance(isEve ? 100 : 30);
+      await fixture.last.settle();
+    }
+    assert.match(order, /^Eb{4,5}Eb{3,4}EE$/);
+  });
+
+  it("an owner that fills its share of the queue leaves room for another's proofs [mutant:verifier-queue-unshared]", async () => {
+    const fixture = new QueueFixture(1, 8);
+    for (let worker = 0; worker < 30; worker++) fixture.send(`w${worker}.eve`, 'c', 'eve');
+    fixture.send('w.bob', 'c', 'bob');
+    await turn();
+    assert.deepEqual([fixture.queue.waiting, fixture.outcomes.get('w.bob')], [9, undefined]);
+    assert.equal(fixture.outcomes.get('w29.eve'), 'thrown overloaded');
   });
 });

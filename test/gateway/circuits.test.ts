@@ -45,3 +45,22 @@ test('the result of a lookup that started before the circuit changed is not cach
   assert.equal(await earlier, ready);
   assert.equal(await circuits.merkle(20), rotated);
 });
+
+test("an owner's many versions do not evict another owner's version or key [mutant:gateway-circuits-unshared]", async (t) => {
+  t.mock.method(performance, 'now', () => 1);
+  const findVersion = t.mock.fn(async (owner: string, circuitId: string) => {
+    const manifest = { owner, files: { vkey: { digest: circuitId } } };
+    return { ...ready, owner, circuitId, digest: circuitId, manifest };
+  });
+  const get = t.mock.fn(async () => new Uint8Array(1));
+  const artifacts = { circuits: { findVersion }, blobs: { get } } as unknown as NetworkArtifacts;
+  const circuits = new Circuits(artifacts, { allowsSingleParty: true });
+  const use = async (owner: string, circuitId: string): Promise<void> => {
+    await circuits.verificationKey(await circuits.forTask(owner, circuitId));
+    await circuits.pinnedBy({ owner, circuitId, circuitDigest: circuitId });
+  };
+  await use('bob', 'b');
+  for (let i = 0; i < 600; i++) await use('eve', `e${i}`);
+  await use('bob', 'b');
+  assert.deepEqual([findVersion.mock.callCount(), get.mock.callCount()], [601, 601]);
+});

@@ -173,6 +173,28 @@ const GATEWAY: readonly Mutant[] = [
     edits: [{ file: 'src/gateway/circuits/upload-routes.ts', find: "admission.hold('upload_parts');", replace: '' }],
   },
   {
+    id: 'cache-eviction-unfair',
+    description: 'Shared caches evict the least recently used entry of any owner.',
+    edits: [
+      {
+        file: 'src/common/fair-cache.ts',
+        find: 'const held = heldBy(candidate);',
+        replace: 'const held = heldBy(candidate) * 0;',
+      },
+    ],
+  },
+  {
+    id: 'gateway-circuits-unshared',
+    description: "One owner can evict all of a gateway's circuit versions.",
+    edits: [
+      {
+        file: 'src/gateway/circuits/cache.ts',
+        find: 'set(key, circuit, owner)',
+        replace: 'set(key, circuit, undefined)',
+      },
+    ],
+  },
+  {
     id: 'gateway-inline-trees',
     description: 'An owner can cache any number of inline trees.',
     edits: [{ file: 'src/gateway/admission.ts', find: 'total: limits.inlineTreesMax', replace: 'total: 1_000_000' }],
@@ -492,6 +514,67 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
     edits: [{ file: 'src/coordinator/scheduler/ready-reader.ts', find: 'elapsedMs * this.#slots()', replace: '0' }],
   },
   {
+    id: 'log-entries-unbounded',
+    description: 'An assignment can contain the long failure histories of many tasks.',
+    edits: [{ file: 'src/coordinator/scheduler/chunks.ts', find: 'failures.recent.length > 1', replace: 'false' }],
+  },
+  {
+    id: 'log-not-compacted',
+    description: 'The Raft log keeps every entry.',
+    edits: [
+      { file: 'src/raft/snapshot/snapshotter.ts', find: 'await this.#compact();', replace: 'void this.#compact;' },
+    ],
+  },
+  {
+    id: 'verifier-time-free',
+    description: 'Proofs are verified in order of arrival, whatever they cost.',
+    edits: [
+      {
+        file: 'src/coordinator/service/verification-queue.ts',
+        find: 'this.#chargeOf(owner) + proofMs',
+        replace: '0 * proofMs',
+      },
+    ],
+  },
+  {
+    id: 'verifier-queue-unshared',
+    description: 'One owner can fill the verification queue.',
+    edits: [
+      {
+        file: 'src/coordinator/service/verification-queue.ts',
+        find: '#places.hasRoom(owner)',
+        replace: '#places.hasRoom(owner.slice(0, 0))',
+      },
+      {
+        file: 'src/coordinator/service/verification-queue.ts',
+        find: '#places.count(owner, change)',
+        replace: '#places.count(owner.slice(0, 0), change)',
+      },
+    ],
+  },
+  {
+    id: 'coordinator-circuits-unshared',
+    description: "One owner can evict all of a coordinator's verification keys.",
+    edits: [
+      {
+        file: 'src/coordinator/circuits.ts',
+        find: 'set(digest, key, owner,',
+        replace: 'set(digest, key, owner?.slice(0, 0),',
+      },
+    ],
+  },
+  {
+    id: 'blocked-circuits-unshared',
+    description: 'One owner can fill the list of blocked circuits.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/scheduler.ts',
+        find: 'set(digest, true, owner)',
+        replace: 'set(digest, true, owner.slice(0, 0))',
+      },
+    ],
+  },
+  {
     id: 'downloads-unshared',
     description: "One owner's tasks can take every download.",
     edits: [
@@ -757,6 +840,22 @@ const WORKER: readonly Mutant[] = [
     id: 'owner-fills-disk-cache',
     description: "One owner's running tasks can hold the whole disk cache.",
     edits: [{ file: 'src/worker/disk-cache.ts', find: 'this.#bytesMax / 2', replace: 'this.#bytesMax' }],
+  },
+  {
+    id: 'disk-cache-unshared',
+    description: 'One owner can evict all idle files of the disk cache.',
+    edits: [{ file: 'src/worker/disk-cache.ts', find: 'this.touch(files, owner);', replace: 'this.touch(files);' }],
+  },
+  {
+    id: 'worker-circuits-unshared',
+    description: 'One owner can evict all circuits that a worker has opened.',
+    edits: [
+      {
+        file: 'src/worker/circuits.ts',
+        find: 'cache.set(key, result, owner, size)',
+        replace: 'cache.set(key, result, owner?.slice(0, 0), size)',
+      },
+    ],
   },
   {
     id: 'worker-queue-unbounded',

@@ -120,10 +120,11 @@ function withSlowLeader(t: TestContext) {
       downloading.delete(name);
     }
   }
+  const load = t.mock.fn(async () => ({ zkey }) as never);
   const circuits = new Circuits({
     ...OPTIONS,
     artifacts: memoryArtifacts(),
-    loadCircuit: async () => ({ zkey }) as never,
+    loadCircuit: load,
     connected: async () => ({ fetchArtifact }),
   });
   t.after(() => circuits.close());
@@ -137,7 +138,7 @@ function withSlowLeader(t: TestContext) {
       ),
     };
   };
-  return { downloading, get };
+  return { downloading, get, load };
 }
 
 test("an owner downloads one circuit at a time, beside other owners' circuits [mutant:owner-downloads-unbounded]", async (t) => {
@@ -160,4 +161,13 @@ test('the download of a cancelled task stops when a task needs another circuit [
   assert.ok(downloading.has('huge'), 'the download should continue for later tasks');
   assert.ok(await (await get('bob', 'small')).loaded);
   await until(() => downloading.size === 0);
+});
+
+test("an owner's many circuits do not make the worker open another owner's again [mutant:worker-circuits-unshared]", async (t) => {
+  const { get, load } = withSlowLeader(t);
+  assert.ok(await (await get('bob', 'small')).loaded);
+  for (let i = 0; i < 2 * OPTIONS.loadedMax; i++) assert.ok(await (await get('eve', `key ${i}`)).loaded);
+  load.mock.resetCalls();
+  assert.ok(await (await get('bob', 'small')).loaded);
+  assert.equal(load.mock.callCount(), 0);
 });

@@ -62,3 +62,10 @@ test("an owner's second circuit waits beyond half of the cache, and another owne
   first.abort();
   await second;
 });
+
+test("an owner's many circuits displace its own idle files, not another owner's [mutant:disk-cache-unshared]", async () => {
+  const { removed, use } = setUp();
+  (await use('a', undefined, 'bob')).abort();
+  for (const name of 'bcdef') (await use(name, undefined, 'eve')).abort();
+  assert.deepEqual(removed, ['b', 'c', 'd']);
+});

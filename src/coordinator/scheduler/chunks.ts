@@ -55,8 +55,12 @@ export const resultBytes = ({ manifest }: ScheduledVersion): number => 43 * mani
 /** Errors after which a task is retried alone, because one slow task may have caused its whole chunk to fail. */
 const TIMEOUT_CODES: ReadonlySet<string> = new Set(['witness_timeout', 'prover_timeout', 'task_skipped']);
 
+/**
+ * A task that several workers have failed also runs alone. An assignment's Raft entry contains the failures of all its
+ * tasks, and the log is compacted by entries, so the size of an entry bounds the space that an owner can take.
+ */
 const runsAlone = ({ failures }: ReadyTask): boolean =>
-  failures?.recent.some(({ code }) => TIMEOUT_CODES.has(code)) === true;
+  failures !== undefined && (failures.recent.length > 1 || failures.recent.some(({ code }) => TIMEOUT_CODES.has(code)));
 
 /**
  * Returns the maximum number of tasks in the chunk that `row` starts. `msPerProof` is the worker's observed time per

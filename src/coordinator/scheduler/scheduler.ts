@@ -14,9 +14,8 @@
  * a slot that no task could use is not offered again until its worker or the queue may have changed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
-import { SharedResource, ZkraftError } from '../../common/index.ts';
+import { FairCache, SharedResource, ZkraftError } from '../../common/index.ts';
 import { type ReadyTask, readyFromStart, type ScheduledVersion, type SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -106,7 +105,7 @@ const BLOCKED_LOOKUP_ROWS = 64;
  * Limits of the `#blocked` cache. Entries expire because the scheduler is not notified when the tasks of a blocked
  * circuit are cancelled.
  */
-const BLOCKED_LIMITS = { max: 256, ttl: 60_000 };
+const BLOCKED_LIMITS = { max: 256, ttlMs: 60_000 };
 
 /** The progress of a pass through one owner's ready tasks. */
 interface Scan {
@@ -164,7 +163,7 @@ export class Scheduler {
   results: SharedResource;
   readonly #options: SchedulerOptions;
   /** Digests of circuits that have pending tasks, but are unknown, suspended or too large for every worker. */
-  readonly #blocked = new LRUCache<string, true>(BLOCKED_LIMITS);
+  readonly #blocked = new FairCache<true>(BLOCKED_LIMITS);
   readonly #reader: ReadyReader;
   readonly #lookahead = new LookaheadBudget();
   #unsupportedLoggedMs = Number.NEGATIVE_INFINITY;
@@ -236,7 +235,7 @@ export class Scheduler {
 
   /** Reads the first `rows` ready tasks of each of an owner's priorities, except those of blocked circuits. */
   readFirst(owner: string, rows: number): Promise<readonly ReadyTask[]> {
-    return this.#reader.readyTasks(readyFromStart(owner), rows, { exceptCircuits: [...this.#blocked.keys()] });
+    return this.#reader.readyTasks(readyFromStart(owner), rows, { exceptCircuits: this.#blocked.keys() });
   }
 
   async close(): Promise<void> {
@@ -353,7 +352,7 @@ export class Scheduler {
   /** Places each task that has a reservation, or renews the reservation. These tasks have already had their turn. */
   async #placeReserved(pass: Pass): Promise<void> {
     for (const { row, workerId } of this.reservations.list()) {
-      if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row.circuitDigest, pass);
+      if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row, pass);
       if (!this.#mayContinue()) return;
       // The task may have been cancelled during the lookup.
       if (!this.reservations.delete(row.id) || !this.results.hasRoom(row.owner)) continue;
@@ -473,7 +472,7 @@ export class Scheduler {
       return this.fair.setAside(account);
     }
     if (!pass.circuits.has(row.circuitDigest)) {
-      await this.#lookUp(row.circuitDigest, pass);
+      await this.#lookUp(row, pass);
       if (pass.excluded.has(row.circuitDigest)) scan.skipped += BLOCKED_LOOKUP_ROWS;
     }
     if (pass.excluded.has(row.circuitDigest)) scan.excluded.add(row.circuitDigest);
@@ -544,7 +543,7 @@ export class Scheduler {
 
   /** Checks the blocked circuits again, and returns the digests of those that remain blocked. */
   async #stillBlocked(): Promise<Set<string>> {
-    const digests = [...this.#blocked.keys()];
+    const digests = this.#blocked.keys();
     await this.#options.catalog.refresh(digests);
     for (const digest of digests) {
       if (this.#runnable(digest) === undefined) continue;
@@ -554,13 +553,13 @@ export class Scheduler {
     return new Set(this.#blocked.keys());
   }
 
-  async #lookUp(digest: string, pass: Pass): Promise<void> {
+  async #lookUp({ owner, circuitDigest: digest }: ReadyTask, pass: Pass): Promise<void> {
     const { catalog } = this.#options;
     await catalog.refresh([digest]);
     const circuit = this.#runnable(digest);
     pass.circuits.set(digest, circuit);
     if (circuit !== undefined) return await catalog.prefetch(digest);
-    this.#blocked.set(digest, true);
+    this.#blocked.set(digest, true, owner);
     pass.excluded.add(digest);
   }
 

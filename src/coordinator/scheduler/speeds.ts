@@ -1,5 +1,6 @@
 /** Measures how long proofs take. The times determine chunk sizes, the owners' shares and usage, and autoscaling. */
 import { LRUCache } from 'lru-cache';
+import { FairCache } from '../../common/index.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 import type { LeaseRef } from '../state/index.ts';
 import { WORKER_CIRCUITS_MAX } from './fleet.ts';
@@ -35,7 +36,7 @@ export class WorkerSpeeds {
   /** Milliseconds per proof, by worker ID and circuit digest. */
   readonly #msPerProof = new Map<string, Map<string, number>>();
   /** Moving average of the milliseconds per proof over all workers, by circuit digest. */
-  readonly #circuitMs = new LRUCache<string, number>({ max: CIRCUITS_MAX });
+  readonly #circuitMs = new FairCache<number>({ max: CIRCUITS_MAX });
 
   /** Starts timing an assignment. Further leases of the same chunk are ignored. */
   leased({ epoch }: LeaseRef, nowMs: number): void {
@@ -82,6 +83,7 @@ export class WorkerSpeeds {
     isLast: boolean,
     elapsedMs: number,
     nowMs: number,
+    circuitOwner?: string,
   ): void {
     const work = this.#running.get(epoch);
     if (work === undefined) return;
@@ -89,7 +91,7 @@ export class WorkerSpeeds {
     if (!isLast) return;
     const msPerProof = Math.min(elapsedMs, (nowMs - work.startedMs) / work.completed);
     const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
-    this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs));
+    this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs), circuitOwner);
     this.#running.delete(epoch);
     const byCircuit = this.#msPerProof.get(workerId) ?? new Map<string, number>();
     if (byCircuit.size >= WORKER_CIRCUITS_MAX) byCircuit.clear();

@@ -7,8 +7,7 @@
  */
 import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { ServerWritableStream } from '@grpc/grpc-js';
-import { LRUCache } from 'lru-cache';
-import { type Grant, SharedResource, toHex, ZkraftError } from '../../common/index.ts';
+import { FairCache, type Grant, SharedResource, toHex, ZkraftError } from '../../common/index.ts';
 import type { FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
 import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/index.ts';
 import { type CoordinatorState, identityOf, isLive, tasksOf } from '../state/index.ts';
@@ -32,7 +31,7 @@ const BYTES_PER_MS_MIN = 256;
 export class ArtifactSender {
   readonly #artifacts: ArtifactStore;
   /** Digests of the files that are needed for proving, by manifest digest. */
-  readonly #files = new LRUCache<string, readonly string[]>({ max: MANIFESTS_MAX });
+  readonly #files = new FairCache<readonly string[]>({ max: MANIFESTS_MAX });
   readonly #perIdentity = new Map<string, number>();
   readonly #perOwner = new SharedResource({ total: DOWNLOADS_MAX, unit: 'downloads' });
   #running = 0;
@@ -91,10 +90,12 @@ export class ArtifactSender {
 
   async #belongsTo(version: string, digest: string): Promise<boolean> {
     if (digest === version) return true;
-    const files =
-      this.#files.get(version) ??
-      provingFiles(parseManifest(await this.#artifacts.blobs.get(version))).map((file) => file.digest);
-    this.#files.set(version, files);
+    let files = this.#files.get(version);
+    if (files === undefined) {
+      const manifest = parseManifest(await this.#artifacts.blobs.get(version));
+      files = provingFiles(manifest).map((file) => file.digest);
+      this.#files.set(version, files, manifest.owner);
+    }
     return files.includes(digest);
   }
 

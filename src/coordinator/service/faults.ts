@@ -4,8 +4,7 @@
  * The leader cannot check an input or circuit fault without running the circuit's witness calculator, so the leader
  * requires a second identity to confirm the fault, if another eligible identity exists.
  */
-import { LRUCache } from 'lru-cache';
-import { ERROR_TABLE, type ErrorCode, type Logger } from '../../common/index.ts';
+import { ERROR_TABLE, type ErrorCode, FairCache, type Logger } from '../../common/index.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 import type { Failure, FaultLocation } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -80,7 +79,7 @@ const CIRCUIT_FAULTS_MAX = 3;
 export class CircuitSuspender {
   readonly #catalog: Pick<CircuitCatalog, 'cached' | 'suspend'>;
   readonly #logger: Logger;
-  readonly #faults = new LRUCache<string, number>({ max: 4_096 });
+  readonly #faults = new FairCache<number>({ max: 4_096 });
 
   constructor(catalog: Pick<CircuitCatalog, 'cached' | 'suspend'>, logger: Logger) {
     this.#catalog = catalog;
@@ -96,7 +95,7 @@ export class CircuitSuspender {
     const circuit = this.#catalog.cached(digest);
     if (circuit === undefined || circuit.owner === undefined || circuit.isSuspended) return;
     const faults = (this.#faults.get(digest) ?? 0) + 1;
-    this.#faults.set(digest, faults);
+    this.#faults.set(digest, faults, circuit.owner);
     if (faults !== CIRCUIT_FAULTS_MAX) return;
     const fields = { circuit: circuit.circuitId, circuit_version: digest, code };
     try {
@@ -107,7 +106,7 @@ export class CircuitSuspender {
       this.#faults.delete(digest);
       this.#logger.warn(fields, 'suspended a circuit version after repeated circuit faults');
     } catch (error) {
-      this.#faults.set(digest, faults - 1);
+      this.#faults.set(digest, faults - 1, circuit.owner);
       this.#logger.warn({ ...fields, err: error }, 'could not suspend a circuit version; will retry at its next fault');
     }
   }

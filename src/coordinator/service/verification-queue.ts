@@ -15,16 +15,20 @@
  * - Proofs from workers without credit are verified individually, on one thread at a time, alternating with batches.
  * - A proof is verified again individually if its rejection is unconfirmed (`BadProof.confirmed` is false) or if
  *   verifying its batch threw an error. A proof that crashes a thread therefore causes no other proof to fail.
- * - One worker can fill at most a quarter of the queue. Proofs whose lease has ended are dropped.
+ * - One worker can queue at most a quarter of `queueMax`. Proofs whose lease has ended are dropped.
+ *
+ * An owner's circuits decide what its valid proofs cost. Each owner is therefore charged the measured time of its proofs,
+ * including the preparation of their key, and the owner with the lowest charge goes next. Owners also share the queue.
  *
  * Credit is not replicated: after a failover every worker starts with zero credit.
  */
 import { LRUCache } from 'lru-cache';
 import type { VerificationKey } from '../../common/index.ts';
-import { ZkraftError } from '../../common/index.ts';
+import { SharedResource, ZkraftError } from '../../common/index.ts';
 import { BATCH_SLICE, type BadProof, type ProofClaim, type Prover } from '../../prover/index.ts';
 
 export interface QueuedProof {
+  readonly owner: string;
   /** Digest of the pinned manifest, which identifies the verification key. */
   readonly circuitDigest: string;
   readonly verificationKey: VerificationKey;
@@ -42,7 +46,7 @@ export type VerificationResult = { readonly valid: boolean; readonly error?: Zkr
 
 export interface VerificationQueueOptions {
   readonly verifier: Pick<Prover, 'verifyBatch' | 'threads'>;
-  /** Maximum number of queued proofs. */
+  /** Maximum number of one owner's queued proofs. All owners together can queue twice as many. */
   readonly queueMax: number;
   /** Maximum time that a proof waits for its batch to fill while a thread is idle. Capped at one second. */
   readonly waitMs: number;
@@ -88,6 +92,9 @@ export class VerificationQueue {
   readonly #credits = new LRUCache<string, number>({ max: CREDITS_MAX });
   readonly #inFlight = new Tally();
   readonly #waitingOf = new Tally();
+  readonly #places: SharedResource;
+  /** The verification time by which each owner is ahead of the owner that was last served. Zero is not stored. */
+  readonly #chargedMs = new Map<string, number>();
   /**
    * Number of arriving proofs that exceeded a queue limit since the queue was last scanned for proofs whose result is
    * no longer needed.
@@ -104,6 +111,7 @@ export class VerificationQueue {
     this.#options = options;
     this.#slots = Math.max(1, options.verifier.threads);
     this.#waitMs = options.waitMs;
+    this.#places = new SharedResource({ total: 2 * options.queueMax, unit: 'queued proofs' });
   }
 
   get waiting(): number {
@@ -113,25 +121,25 @@ export class VerificationQueue {
   /**
    * Queues a proof and resolves with its result.
    *
-   * Rejects with `overloaded` if the queue is full or this worker's proofs fill a quarter of the queue. Once any worker
+   * Rejects with `overloaded` if the owner's share is full or this worker has a quarter of `queueMax`. Once any worker
    * has credit, a worker without credit also gets `overloaded` while proofs awaiting individual verification fill half
-   * the queue. Also rejects with the verifier's errors, and with `internal` if the task's public signals or
+   * of `queueMax`. Also rejects with the verifier's errors, and with `internal` if the task's public signals or
    * verification key are malformed. A rejected promise never means that the proof is invalid.
    */
   verify(proof: QueuedProof): Promise<VerificationResult> {
-    const overload = this.#overloadError(proof.workerId);
+    const overload = this.#overloadError(proof);
     if (overload) return Promise.reject(overload);
     return new Promise((resolve, reject) => {
       const nowMs = performance.now();
       const dueMs = nowMs - this.#lastMs < this.#waitMs ? nowMs + this.#waitMs : nowMs;
       this.#lastMs = nowMs;
       this.#waiting.push({ dueMs, resolve, reject, individual: false, ...proof });
-      this.#waitingOf.add(proof.workerId, 1);
+      this.#count(proof, 1);
       this.#dispatch();
     });
   }
 
-  #overloadError(workerId: string): ZkraftError | undefined {
+  #overloadError({ owner, workerId }: QueuedProof): ZkraftError | undefined {
     const { queueMax } = this.#options;
     const workerMax = Math.max(1, Math.floor(queueMax / 4));
     // Reject a proof from a worker without credit (no record of consecutive valid proofs) if proofs awaiting individual
@@ -142,7 +150,7 @@ export class VerificationQueue {
       this.#waiting.length >= queueMax / 2 &&
       this.#waiting.filter((entry) => this.#isIndividual(entry)).length >= queueMax / 2;
     const full = (): boolean =>
-      this.#waiting.length >= queueMax || this.#waitingOf.count(workerId) >= workerMax || exceedsNoCreditLimit();
+      !this.#places.hasRoom(owner) || this.#waitingOf.count(workerId) >= workerMax || exceedsNoCreditLimit();
     if (!full()) return undefined;
     this.#overflows += 1;
     if (this.#overflows * CHECKS_PER_REJECTION >= this.#waiting.length) this.#dropUnwanted();
@@ -150,6 +158,11 @@ export class VerificationQueue {
     const isWorkerLimit = this.#waitingOf.count(workerId) >= workerMax;
     const waiting = isWorkerLimit ? `${workerMax} proofs from this worker` : `${this.#waiting.length} proofs`;
     return new ZkraftError('overloaded', `verification queue limit reached (${waiting} waiting); retry later`);
+  }
+
+  #count({ owner, workerId }: QueuedProof, change: number): void {
+    this.#waitingOf.add(workerId, change);
+    this.#places.count(owner, change);
   }
 
   #dropUnwanted(): void {
@@ -165,7 +178,7 @@ export class VerificationQueue {
     const taken = new Set(entries);
     this.#waiting = this.#waiting.filter((entry) => !taken.has(entry));
     return entries.filter((entry) => {
-      this.#waitingOf.add(entry.workerId, -1);
+      this.#count(entry, -1);
       const isWanted = entry.isWanted();
       if (!isWanted) entry.resolve(undefined);
       return isWanted;
@@ -191,15 +204,37 @@ export class VerificationQueue {
    * verification must finish first.
    */
   #next(): readonly Entry[] | number | undefined {
-    const individual = this.#individualIsRunning ? undefined : this.#waiting.find((entry) => this.#isIndividual(entry));
+    const waiting = this.#inTurns();
+    const individual = this.#individualIsRunning ? undefined : waiting.find((entry) => this.#isIndividual(entry));
     if (individual !== undefined && !this.#individualWasLast) return [individual];
-    const batch = this.#batch();
-    const [first] = batch;
-    if (first === undefined) return individual && [individual];
-    const leftMs = first.dueMs - performance.now();
+    const batch = this.#batch(waiting);
+    if (batch.length === 0) return individual && [individual];
+    // Wait no longer than the oldest proof may, even if another owner goes first.
+    const [oldest] = waiting === this.#waiting ? batch : this.#batch(this.#waiting);
+    const leftMs = (oldest as Entry).dueMs - performance.now();
     // Dispatch a partial batch early if a proof is waiting for individual verification. Otherwise the batch could be
     // delayed by that verification, which may be slow.
     return individual !== undefined || leftMs <= 0 || batch.length === BATCH_SLICE ? batch : leftMs;
+  }
+
+  /** Returns the waiting proofs in the order of their owners' charges, and otherwise of their arrival. */
+  #inTurns(): readonly Entry[] {
+    const firstOwner = this.#waiting[0]?.owner;
+    if (this.#waiting.every(({ owner }) => owner === firstOwner)) return this.#waiting;
+    return this.#waiting.toSorted((a, b) => this.#chargeOf(a.owner) - this.#chargeOf(b.owner));
+  }
+
+  #chargeOf(owner: string): number {
+    return this.#chargedMs.get(owner) ?? 0;
+  }
+
+  /** Measures all charges from that of the owner whose turn it is, so that an idle owner saves up no time. */
+  #beginTurn({ owner: served }: Entry): void {
+    const servedMs = this.#chargeOf(served);
+    for (const [owner, ms] of this.#chargedMs) {
+      if (ms > servedMs) this.#chargedMs.set(owner, ms - servedMs);
+      else this.#chargedMs.delete(owner);
+    }
   }
 
   #creditOf(workerId: string): number {
@@ -211,13 +246,13 @@ export class VerificationQueue {
   }
 
   /**
-   * Selects the next batch: the oldest proofs that share a verification key. The number of a worker's proofs in all
+   * Selects the next batch: the first proofs that share a verification key. The number of a worker's proofs in all
    * running batches must not exceed that worker's credit (its count of consecutive valid proofs).
    */
-  #batch(): readonly Entry[] {
+  #batch(waiting: readonly Entry[]): readonly Entry[] {
     const batch: Entry[] = [];
     const room = new Map<string, number>();
-    for (const entry of this.#waiting) {
+    for (const entry of waiting) {
       if (batch.length === BATCH_SLICE) break;
       if (this.#isIndividual(entry) || entry.circuitDigest !== (batch[0] ?? entry).circuitDigest) continue;
       const { workerId } = entry;
@@ -232,6 +267,8 @@ export class VerificationQueue {
   async #run(batch: readonly Entry[]): Promise<void> {
     const [first] = batch as readonly [Entry];
     const individual = this.#isIndividual(first);
+    const startedMs = performance.now();
+    this.#beginTurn(first);
     this.#running += 1;
     this.#individualWasLast = individual;
     if (individual) this.#individualIsRunning = true;
@@ -246,7 +283,11 @@ export class VerificationQueue {
       if (batch.length === 1) first.reject(error);
       else this.#retryIndividually(batch);
     } finally {
-      for (const { workerId } of batch) this.#inFlight.add(workerId, -1);
+      const proofMs = (performance.now() - startedMs) / batch.length;
+      for (const { owner, workerId } of batch) {
+        this.#inFlight.add(workerId, -1);
+        this.#chargedMs.set(owner, this.#chargeOf(owner) + proofMs);
+      }
       this.#running -= 1;
       if (individual) this.#individualIsRunning = false;
       this.#dispatch();
@@ -291,7 +332,7 @@ export class VerificationQueue {
   #retryIndividually(entries: readonly Entry[]): void {
     for (const entry of entries) {
       entry.individual = true;
-      this.#waitingOf.add(entry.workerId, 1);
+      this.#count(entry, 1);
     }
     this.#waiting = [...entries, ...this.#waiting];
   }

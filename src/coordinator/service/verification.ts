@@ -22,7 +22,7 @@ export interface ProofValidatorOptions {
   readonly catalog: Pick<CircuitCatalog, 'verifying'>;
   readonly metrics: CoordinatorMetrics;
   /**
-   * Maximum number of queued proofs. Default 1,024. A queue that is too small wastes CPU time, because workers resend
+   * Maximum number of one owner's queued proofs. Default 1,024. A queue that is too small wastes CPU time, because workers resend
    * each proof that is rejected with `overloaded`.
    */
   readonly queueMax?: number;
@@ -76,7 +76,7 @@ export class ProofValidator {
     { workerId, proof, signals, isWanted = () => true }: SubmittedProof,
   ): Promise<ProofVerdict | undefined> {
     const startedMs = performance.now();
-    const { circuitDigest, payload } = task;
+    const { owner, circuitDigest, payload } = task;
     const { verificationKey, publicSignals: names } = await this.#options.catalog.verifying(circuitDigest);
     if (proof.length !== PROOF_BYTES)
       return { ok: false, reason: `the proof has ${proof.length} bytes, expected ${PROOF_BYTES}` };
@@ -91,7 +91,7 @@ export class ProofValidator {
     }
     const publicSignals = values.map(String);
     const claim = { proof: decodeProofUnchecked(proof), publicSignals };
-    const result = await this.#queue.verify({ circuitDigest, verificationKey, workerId, claim, isWanted });
+    const result = await this.#queue.verify({ owner, circuitDigest, verificationKey, workerId, claim, isWanted });
     if (result === undefined) return undefined;
     this.#options.metrics.time('coordinator_verify_seconds', performance.now() - startedMs);
     return result.valid ? { ok: true } : { ok: false, reason: result.error?.message ?? 'the proof does not verify' };

@@ -4,8 +4,7 @@
  * Submissions use a cache, so a gateway can accept tasks for a version for up to `CACHE_TTL_MS` after another process
  * replaces, suspends or retires the version. Rejections are never cached.
  */
-import { LRUCache } from 'lru-cache';
-import { ZkraftError } from '../../common/index.ts';
+import { FairCache, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { merkleCircuitId } from '../../prover/index.ts';
 import { type CircuitVersion, type NetworkArtifacts, statusError, type TaskRow } from '../../store/index.ts';
@@ -18,15 +17,15 @@ export class Circuits {
   readonly #artifacts: NetworkArtifacts;
   readonly #allowsSingleParty: boolean;
   /** Versions that accept tasks, by circuit ID, requested version and owner. */
-  readonly #usable = new LRUCache<string, PinnedCircuit>({ max: VERSIONS_MAX, ttl: CACHE_TTL_MS, ttlResolution: 0 });
+  readonly #usable = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX, ttlMs: CACHE_TTL_MS });
   /**
    * Lookups in flight, shared by concurrent requests. The lookups are kept outside `#usable`, so that requests for
    * unknown IDs cannot evict cached versions.
    */
   readonly #lookups = new Map<string, Promise<CircuitVersion>>();
   /** Circuit versions by manifest digest. Entries do not expire, because a manifest never changes. */
-  readonly #manifests = new LRUCache<string, PinnedCircuit>({ max: VERSIONS_MAX });
-  readonly #keys = new LRUCache<string, Uint8Array>({ max: KEYS_MAX });
+  readonly #manifests = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX });
+  readonly #keys = new FairCache<Uint8Array>({ max: KEYS_MAX });
 
   constructor(artifacts: NetworkArtifacts, options: { allowsSingleParty: boolean }) {
     this.#artifacts = artifacts;
@@ -48,7 +47,7 @@ export class Circuits {
       const error = statusError(circuit) ?? this.#setupError(circuit);
       if (error) throw error;
       // Do not cache the result if `invalidate` removed the lookup, because the result may be out of date.
-      if (this.#lookups.get(key) === lookup) this.#usable.set(key, circuit);
+      if (this.#lookups.get(key) === lookup) this.#usable.set(key, circuit, owner);
       return circuit;
     } finally {
       if (this.#lookups.get(key) === lookup) this.#lookups.delete(key);
@@ -97,7 +96,7 @@ export class Circuits {
   async get(owner: string | undefined, circuitId: string, version?: string): Promise<CircuitVersion> {
     const circuit = await this.#artifacts.circuits.findVersion(owner, circuitId, version);
     if (circuit) {
-      this.#manifests.set(circuit.digest, circuit);
+      this.#manifests.set(circuit.digest, circuit, circuit.owner);
       return circuit;
     }
     throw new ZkraftError(
@@ -112,9 +111,10 @@ export class Circuits {
   /** Returns the version that an existing task or batch pinned. */
   async pinnedBy(task: Pick<TaskRow, 'owner' | 'circuitId' | 'circuitDigest'>): Promise<PinnedCircuit | undefined> {
     const { owner, circuitId, circuitDigest: digest } = task;
-    const circuit =
-      this.#manifests.get(digest) ?? (await this.#artifacts.circuits.findVersion(owner, circuitId, digest));
-    this.#manifests.set(digest, circuit);
+    const cached = this.#manifests.get(digest);
+    if (cached) return cached;
+    const circuit = await this.#artifacts.circuits.findVersion(owner, circuitId, digest);
+    if (circuit) this.#manifests.set(digest, circuit, circuit.owner);
     return circuit;
   }
 
@@ -128,7 +128,7 @@ export class Circuits {
     const cached = this.#keys.get(digest);
     if (cached) return cached;
     const bytes = await requireArtifacts(this.#artifacts.blobs.get(digest));
-    this.#keys.set(digest, bytes);
+    this.#keys.set(digest, bytes, circuit.manifest.owner);
     return bytes;
   }
 }

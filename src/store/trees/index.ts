@@ -141,7 +141,7 @@ export class TreeStore {
       await lockQuota(run, owner, 'storage');
       const [earlier] = await run(`${SELECT_TREES} AND creation_key_hash = $3`, [owner, null, keyHash]);
       if (earlier !== undefined) {
-        const tree = treeOf(earlier, await this.#keyring.get(earlier.id, run));
+        const tree = treeOf(earlier, await this.#keyring.get(earlier.id, owner, run));
         const requested = { name, shape, publicLeaves, provesTransitions, circuitVersions };
         if (!isDeepStrictEqual({ ...tree, ...requested }, tree)) throw idempotencyConflict();
         const { transition: _ofCurrentVersion, ...settings } = tree;
@@ -327,7 +327,7 @@ export class TreeStore {
       const trees: ListedTree[] = [];
       for (const row of rows) {
         try {
-          trees.push(treeOf(row, await this.#keyring.get(row.id, run)));
+          trees.push(treeOf(row, await this.#keyring.get(row.id, owner, run)));
         } catch (error) {
           if (ZkraftError.from(error).code !== 'data_corrupt') throw error;
           trees.push({ ...metadataOf(row), root: null });
@@ -467,7 +467,7 @@ export class TreeStore {
         { field: 'version' },
       );
     }
-    const key = await this.#keyring.get(row.id, run);
+    const key = await this.#keyring.get(row.id, owner, run);
     return { tree: treeOf(row, key), key, row };
   }
 
