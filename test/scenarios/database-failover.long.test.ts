@@ -14,6 +14,8 @@ import { makeRequests, submitRequest } from './task-load.ts';
 const FAILOVERS = 5;
 /** Time for which the standby receives nothing before the primary is killed. Asynchronous commits would be lost. */
 const HOLD_MS = 1_500;
+/** Concurrent clients that submit tasks. Together they submit faster than the workers prove. */
+const SUBMITTERS = 8;
 const LIMIT_MS = 180_000;
 const SERVICES = [...COORDINATORS, 'gateway', 'worker-1', 'worker-2'] as const;
 const OPTIONS = {
@@ -125,9 +127,11 @@ class Load {
     const requests = makeRequests(new SeededRandom(1), 10_000, [DEPTH]);
     const created = await client.createTree({ name: 'tree', depth: 16 });
     load.#clients = Promise.all([
-      load.#repeat(400, async (i) => {
-        load.taskIds.push((await submitRequest(client, requests[i] as (typeof requests)[number])).task_id);
-      }),
+      ...Array.from({ length: SUBMITTERS }, () =>
+        load.#repeat(400, async () => {
+          load.taskIds.push((await submitRequest(client, requests.pop() as (typeof requests)[number])).task_id);
+        }),
+      ),
       load.#repeat(20, async () => {
         const id = load.taskIds[load.results.length];
         if (id !== undefined) load.results.push(await client.waitForTask(id, { timeoutMs: LIMIT_MS }));
