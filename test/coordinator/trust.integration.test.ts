@@ -31,7 +31,7 @@ const QUICK_RECALL = { recallTimeoutMs: 2_000, 'coordinator.heartbeat_timeout': 
 
 describe('a worker that proves nothing', () => {
   const cases = [
-    ['rejects', ' [mutant:doubts-uncounted]'],
+    ['rejects', ''],
     ['registers again', ''],
     ['stalls', ' [mutant:allowance-unlimited]'],
   ] as const;

@@ -287,7 +287,7 @@ test("one owner's failed and running tasks together leave half of an allowance t
   assert.equal(c.allowances.admits(c.worker('a'), 'bob'), false);
 });
 
-test('a fully trusted worker can fail only 64 tasks of an owner before the first is refuted', () => {
+test('a fully trusted worker can fail only 64 tasks of an owner before the first is refuted [mutant:doubts-uncounted]', () => {
   const c = new Cluster();
   c.prove('a', TRUST_MAX);
   c.fail(c.lease('a', 63));
