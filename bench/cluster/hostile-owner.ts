@@ -1,5 +1,6 @@
 /**
- * An owner that tries to exhaust every shared resource at once, through the public API and with a valid API key.
+ * An owner that tries to exhaust every shared resource at once, through the public API and with a valid API key. The
+ * chaos tests use it too.
  *
  * Each attack is a number of loops that repeat one request, and pause briefly after a response. The requests come from
  * their own loopback address, so that the limits per address do not also apply to the other owners of the machine.
@@ -35,10 +36,16 @@ export interface AttackTarget {
   readonly depth: number;
   /** Time after which the owner fills its memory share and its quotas, which makes its writes cheap to reject. */
   readonly fillAfterMs: number;
+  /** Factor for the number of loops and for the sizes of the first tree and of the batches. Defaults to 1. */
+  readonly scale?: number;
+  /** Names of attacks to leave out. */
+  readonly except?: readonly string[];
 }
 
-/** For each attack, the number of requests by outcome: an HTTP status, an error code, `held` or `closed`. */
+/** For each attack, the number of requests by outcome: an HTTP status, an error code, `held`, `closed` or `NO_RETRY_AFTER`. */
 export type AttackOutcomes = Record<string, Record<string, number>>;
+
+export const NO_RETRY_AFTER = '429 without Retry-After';
 
 interface Sending {
   readonly method?: string;
@@ -64,7 +71,8 @@ const endless = () => ({ n: `${BigInt(`0xff${randomBytes(8).toString('hex')}`)}`
 
 /** Runs all attacks until `signal` aborts. Adds to `outcomes` as it goes. */
 export async function attack(target: AttackTarget, outcomes: AttackOutcomes, stop: AbortSignal): Promise<void> {
-  const { gatewayUrl, apiKey, circuitId: circuit_id, files, depth } = target;
+  const { gatewayUrl, apiKey, circuitId: circuit_id, files, depth, scale = 1, except = [] } = target;
+  const scaled = (count: number): number[] => range(Math.ceil(count * scale));
   const signal = AbortSignal.any([stop]);
   setMaxListeners(0, signal);
   const agent = new Agent({ keepAlive: true, localAddress: LOCAL_ADDRESS });
@@ -89,6 +97,7 @@ export async function attack(target: AttackTarget, outcomes: AttackOutcomes, sto
       });
       call.on('response', (response) => {
         status = response.statusCode;
+        if (status === 429 && response.headers['retry-after'] === undefined) count(name, NO_RETRY_AFTER);
         response.on('error', () => {});
         if (holds && status === 200) return;
         response.on('data', (chunk) => (text += chunk)).on('end', () => stalls && call.destroy());
@@ -111,12 +120,13 @@ export async function attack(target: AttackTarget, outcomes: AttackOutcomes, sto
 
   const running: Promise<unknown>[] = [];
   const repeat = (name: string, loops: number, step: (ask: Ask, loop: number) => Promise<unknown>): void => {
+    if (except.includes(name)) return;
     const pauseMs = loops > 50 ? LONG_PAUSE_MS : PAUSE_MS;
     const run = async (loop: number): Promise<void> => {
-      await pause((pauseMs * loop) / loops);
+      await pause((pauseMs * loop) / (loops * scale));
       while (!signal.aborted) await step((...args) => send(name, ...args), loop).then(() => pause(pauseMs));
     };
-    running.push(...range(loops).map(run));
+    running.push(...scaled(loops).map(run));
   };
   type Ask = (path: string, sending?: Sending) => ReturnType<typeof send>;
 
@@ -125,12 +135,12 @@ export async function attack(target: AttackTarget, outcomes: AttackOutcomes, sto
   const lines = range(2 ** 16).join('\n');
   await setUp('trees', { body: { name: 'large', depth: 20 } });
   await setUp('trees/large/leaves', {
-    body: range(2 ** 16)
+    body: scaled(2 ** 16)
       .map(() => `0x${randomBytes(31).toString('hex')}`)
       .join('\n'),
     headers: TEXT,
   });
-  const { task_id: slowTask } = await setUp('tasks/prove', { body: { circuit_id, inputs: range(500).map(endless) } });
+  const { task_id: slowTask } = await setUp('tasks/prove', { body: { circuit_id, inputs: scaled(500).map(endless) } });
   const { upload_id: upload } = await setUp('uploads', {
     body: { digest: randomBytes(32).toString('hex'), bytes: BODY_BYTES },
   });
@@ -181,7 +191,7 @@ export async function attack(target: AttackTarget, outcomes: AttackOutcomes, sto
     return ask(`uploads/${upload}/parts/0`, { ...spaces, method: 'PUT', headers });
   });
   repeat('filling the queue', 1, (ask) =>
-    ask('tasks/prove', { body: { circuit_id, inputs: range(100).map(endless) } }),
+    ask('tasks/prove', { body: { circuit_id, inputs: scaled(100).map(endless) } }),
   );
   await pause(target.fillAfterMs / 4);
   // An upload counts with its declared size.

@@ -146,11 +146,17 @@ describe('scenario audit', () => {
 
   it('a chaos run is inconclusive if it injected every fault but an attack never happened, or if workers were idle', () => {
     const workloads = new Map([['hostile worker', { counts: { stalls: 0, rejections: 1 }, remarks: { releases: 0 } }]]);
-    const gaps = (faults: number, inFlight: number): string[] => {
-      const injections = planFaults(new SeededRandom(1), faults).map((fault) => ({ fault, inFlight, recoveryMs: 0 }));
+    const gaps = (faults: number, inFlight: number, hasOverlapped = true): string[] => {
+      const injections = planFaults(new SeededRandom(1), faults).map((fault) => ({
+        fault,
+        inFlight,
+        hasOverlapped,
+        recoveryMs: 0,
+      }));
       return coverageGaps({ injections, workloads });
     };
     assert.deepEqual(gaps(FAULT_CYCLE_LENGTH, 1), ['hostile worker: 0 stalls']);
+    assert.equal(gaps(FAULT_CYCLE_LENGTH, 1, false)[0], 'no fault overlapped another');
     assert.deepEqual(gaps(3, 1), []);
     assert.deepEqual(gaps(3, 0), ['only 0 of 3 faults had proofs in flight']);
   });
@@ -175,16 +181,20 @@ describe('fault plan', () => {
     assert.notDeepEqual(planFaults(new SeededRandom(8), 60), plan);
   });
 
-  it('the first half of a fault plan cycles through the fault kinds and components in order, but the second half does not', () => {
-    const turn = [
+  it('every cycle of a long plan has each fault, two failovers, and both single and overlapping faults', () => {
+    const expected = [
+      'failover postgres',
       'failover postgres',
       ...['kill', 'pause', 'restart'].flatMap((kind) => COMPONENT_NAMES.map((component) => `${kind} ${component}`)),
       ...COORDINATORS.map((component) => `partition ${component}`),
-    ];
-    assert.equal(turn.length, FAULT_CYCLE_LENGTH);
-    const names = plan.map(({ kind, component }) => `${kind} ${component}`);
-    assert.deepEqual(names.slice(0, 30), [...turn, ...turn].slice(0, 30));
-    assert.notDeepEqual(names.slice(30, 50), [...turn, ...turn].slice(30));
+    ].sort();
+    const long = planFaults(new SeededRandom(7), 10 * FAULT_CYCLE_LENGTH);
+    while (long.length > 0) {
+      const cycle = long.splice(0, FAULT_CYCLE_LENGTH);
+      assert.deepEqual(cycle.map(({ kind, component }) => `${kind} ${component}`).sort(), expected);
+      assert.ok(cycle.some(({ overlaps }) => overlaps));
+      assert.ok(cycle.some(({ overlaps }, i) => !overlaps && cycle[i + 1]?.overlaps === false));
+    }
   });
 
   it('some planned faults overlap the preceding fault, and the two always affect different components', () => {

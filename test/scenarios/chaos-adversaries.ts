@@ -3,19 +3,24 @@
  * a run in which an attack never happened cannot pass.
  */
 import { readFileSync } from 'node:fs';
-import { request } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChannelCredentials } from '@grpc/grpc-js';
+import {
+  type AttackOutcomes,
+  attack as attackGateway,
+  LOOP_CIRCUIT,
+  NO_RETRY_AFTER,
+} from '../../bench/cluster/hostile-owner.ts';
 import type { Client } from '../../src/client/index.ts';
-import { type ErrorCode, toBytesBE, ZkraftError } from '../../src/common/index.ts';
+import { sha256Hex, toBytesBE, type ZkraftError } from '../../src/common/index.ts';
 import { type AssignmentItem, channelSockets, type Lease } from '../../src/common/rpc/index.ts';
 import { ensureCertificates } from '../../src/dev/cluster/certificates.ts';
 import { certificatesDir } from '../../src/dev/cluster/plan.ts';
+import { compileCircuit, singlePartySetup } from '../../src/prover/index.ts';
 import { TASK_KINDS, type TaskPayload } from '../../src/tasks/index.ts';
 import { FakeWorker, leasesOf } from '../coordinator/fake-worker.ts';
 import { BAD_PROOFS } from '../hostile/bad-proofs.ts';
-import { BENIGN_INPUT, type hostileCircuit, TRIGGER_INPUT } from '../support/hostile-calculators.ts';
 import { COORDINATORS, WORKERS } from '../support/network/components.ts';
 import { DEPTH, type Network } from '../support/network/network.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
@@ -24,123 +29,89 @@ import type { Clients } from './chaos-clients.ts';
 import { ignoring, type Workload } from './chaos-workloads.ts';
 import { pick } from './fault-plan.ts';
 
-/** The hostile owner has a second name, whose quotas it exhausts without ending its other attacks. */
-export const HOSTILE_OWNERS = ['mallory', 'mallory-limited'] as const;
-const QUOTAS = { pending_proofs_max: 8, daily_proofs_max: 40 };
-const QUOTA_CODES: readonly ErrorCode[] = ['backlog_full', 'proof_quota_exceeded', 'storage_quota_exceeded'];
-const QUOTA_SUBMISSIONS = 5;
-/** More tasks than the workers have slots. */
-const SLOW_TASKS = 8;
+export const HOSTILE_OWNERS = ['mallory'] as const;
+const PENDING_PROOFS_MAX = 60;
 /** The owner cancels its tasks before this timeout in some rounds, and after it in others. */
-const SLOW_TIMEOUT_MS = 12_000;
-const FLOOD_REQUESTS = 150;
-const STALLED_BODIES = 12;
-const STALLED_BODY_BYTES = 2 ** 22;
-const STALL_MS = 6_000;
-/** A loopback address that is not exempt from the rate limit. */
-const HOSTILE_ADDRESS = '127.0.0.2';
+const ENDLESS_TIMEOUT_MS = 12_000;
+/** The first attack would end all later rounds. The others would use the CPU time that the honest owners need. */
+const OMITTED_ATTACKS = [
+  'filling the storage',
+  'endless validations',
+  'large appends',
+  'inline trees',
+  'bodies of many objects',
+  'large cancelled inputs',
+];
 
-/** An owner that holds slots with an endless witness calculator, stalls bodies, floods and exhausts its quotas. */
+/** Returns the files of the hostile owner's circuit. */
+export async function loopCircuit(): Promise<Record<'zkey' | 'wasm', Uint8Array>> {
+  const { r1cs, wasm } = await compileCircuit({ text: LOOP_CIRCUIT });
+  return { zkey: (await singlePartySetup(r1cs)).zkey, wasm };
+}
+
+/**
+ * The benchmark's hostile owner, in rounds against one gateway. After each round it withdraws its work, so that the next
+ * round's requests are accepted again. In every third round, its daily quota is used up.
+ */
 export async function hostileOwner(
   clients: Clients,
   admin: Client,
   random: SeededRandom,
-  { zkey, wasm }: Awaited<ReturnType<typeof hostileCircuit>>,
+  { zkey, wasm }: Awaited<ReturnType<typeof loopCircuit>>,
 ): Promise<Workload> {
   const { network, signal } = clients;
-  const connect = async (name: string) => clients.connect(name, (await clients.createKey(admin, name)).key);
-  const [{ name, client, options }, limited] = [await connect(HOSTILE_OWNERS[0]), await connect(HOSTILE_OWNERS[1])];
-  await admin.updateOwner(limited.name, QUOTAS);
-  const { tree_id: treeId } = await client.createTree({ depth: 32 });
-  const circuit = { circuit_id: 'endless', zkey, wasm, sample_input: BENIGN_INPUT };
-  await client.addCircuit({ ...circuit, timeout: `${SLOW_TIMEOUT_MS}ms` });
-  const counts = { 'stalled bodies': 0, 'flood requests rejected': 0, 'quota rejections': 0 };
-  const violations = new Set<string>();
+  const [name] = HOSTILE_OWNERS;
+  const { client, options } = clients.connect(name, (await clients.createKey(admin, name)).key);
+  const circuitId = 'endless';
+  await client.addCircuit({
+    circuit_id: circuitId,
+    zkey,
+    wasm,
+    sample_input: { n: 1 },
+    timeout: `${ENDLESS_TIMEOUT_MS}ms`,
+  });
+  const files = { zkey: sha256Hex(zkey), wasm: sha256Hex(wasm) };
+  const target = { apiKey: options.apiKey, circuitId, files, depth: DEPTH, scale: 0.1, except: OMITTED_ATTACKS };
+  const outcomes: AttackOutcomes = {};
+  let rounds = 0;
 
-  /** Sends a request, or only the first quarter of a large body. Resolves with the status, or 0 after `STALL_MS`. */
-  const send = (gatewayUrl: string, path: string, body?: { readonly type: string; readonly part: Buffer }) =>
-    new Promise<number | undefined>((resolve) => {
-      const headers = {
-        authorization: `Bearer ${options.apiKey}`,
-        ...(body && { 'content-type': body.type, 'content-length': STALLED_BODY_BYTES }),
-      };
-      const method = body ? 'POST' : 'GET';
-      const sent = request(`${gatewayUrl}/api/v1/${path}`, {
-        method,
-        headers,
-        agent: false,
-        localAddress: HOSTILE_ADDRESS,
-      });
-      const timer = setTimeout(() => {
-        resolve(0);
-        sent.destroy();
-      }, STALL_MS);
-      sent.on('response', (response) => {
-        if (response.statusCode === 429 && response.headers['retry-after'] === undefined)
-          violations.add(`a 429 response to ${method} ${path} has no Retry-After header`);
-        response.on('error', () => {}).resume();
-        resolve(response.statusCode);
-      });
-      sent.on('error', () => {});
-      sent.on('close', () => {
-        clearTimeout(timer);
-        resolve(undefined);
-      });
-      if (body) sent.write(body.part);
-      else sent.end();
-    });
-
-  const holdSlots = async (): Promise<void> => {
-    const holdMs = SLOW_TIMEOUT_MS / 2 + random.below(SLOW_TIMEOUT_MS);
-    const inputs = Array.from({ length: SLOW_TASKS }, (_, a) => ({ ...TRIGGER_INPUT, a }));
-    await client.resumeCircuit(circuit.circuit_id);
-    const submitting = client.submitProof({ circuit_id: circuit.circuit_id, inputs, fresh: true });
-    const batch = await submitting.catch(ignoring('circuit_suspended'));
-    if (batch === undefined) return;
-    await sleep(holdMs, undefined, { signal });
-    await client.cancelTask(batch.task_id).catch(ignoring('task_ended'));
+  const round = async (): Promise<void> => {
+    const dailyMax = rounds++ % 3 === 1 ? 1 : null;
+    await admin.updateOwner(name, { pending_proofs_max: PENDING_PROOFS_MAX, daily_proofs_max: dailyMax });
+    await client.resumeCircuit(circuitId);
+    const roundMs = ENDLESS_TIMEOUT_MS / 2 + random.below(ENDLESS_TIMEOUT_MS);
+    const end = new AbortController();
+    const timer = setTimeout(() => end.abort(), roundMs);
+    const aimed = { ...target, gatewayUrl: pick(random, network.gatewayUrls), fillAfterMs: roundMs / 2 };
+    await attackGateway(aimed, outcomes, AbortSignal.any([signal, end.signal]));
+    clearTimeout(timer);
+    for (const { webhook_id: id } of await client.webhooks())
+      await client.deleteWebhook(id).catch(ignoring('webhook_not_found'));
+    await client.deleteTree('large').catch(ignoring('tree_not_found'));
+    for (const { task_id: id } of (await client.submissions({ status: 'unfinished', limit: 100 })).submissions)
+      await client.cancelTask(id).catch(ignoring('task_ended'));
   };
-  const stallBodies = async (): Promise<void> => {
-    const gatewayUrl = pick(random, network.gatewayUrls);
-    const part = Buffer.alloc(STALLED_BODY_BYTES / 4, ' ');
-    const stalls = Array.from({ length: STALLED_BODIES }, (_, i) =>
-      i % 2 === 0
-        ? send(gatewayUrl, 'tasks/prove', { type: 'application/json', part })
-        : send(gatewayUrl, `trees/${treeId}/leaves`, { type: 'text/plain', part: Buffer.from('1\n') }),
-    );
-    counts['stalled bodies'] += (await Promise.all(stalls)).filter((status) => status === 0).length;
-  };
-  const flood = async (): Promise<void> => {
-    const gatewayUrl = pick(random, network.gatewayUrls);
-    const paths = ['events', 'tasks?limit=100', 'usage', `trees/${treeId}`];
-    const requests = Array.from({ length: FLOOD_REQUESTS }, () => send(gatewayUrl, pick(random, paths)));
-    counts['flood requests rejected'] += (await Promise.all(requests)).filter((status) => status === 429).length;
-  };
-  const exhaustQuotas = async (): Promise<void> => {
-    const batch = { leaves: ['1'], depth: DEPTH, leaf_indices: [0, 0, 0, 0], fresh: true };
-    const accepted: string[] = [];
-    for (let i = 0; i < QUOTA_SUBMISSIONS; i += 1) {
-      await limited.client.submitMerkleBatch(batch, { retriesMax: 0 }).then(
-        ({ task_id: taskId }) => accepted.push(taskId),
-        (error: unknown) => (counts['quota rejections'] += Number(QUOTA_CODES.includes(ZkraftError.from(error).code))),
-      );
-    }
-    for (const taskId of accepted) await limited.client.cancelTask(taskId).catch(ignoring('task_ended'));
-  };
-
-  const attacks = [exhaustQuotas, flood, stallBodies, holdSlots];
-  let steps = 0;
+  const total = (outcome: string): number =>
+    Object.values(outcomes).reduce((sum, counts) => sum + (counts[outcome] ?? 0), 0);
   return {
     name: 'hostile owner',
-    pauseMs: 5_000,
-    step: async () => await attacks[steps++ % attacks.length]?.(),
+    pauseMs: 10_000,
+    step: round,
     audit: async () => {
       const leases = await network.query(
         `SELECT FROM task_events JOIN tasks ON id = task_id
          WHERE owner = $1 AND kind = 'assigned' AND task_events.worker_id = ANY($2)`,
         [name, WORKERS],
       );
-      return { counts: { 'endless attempts': leases.length, ...counts }, violations: [...violations] };
+      const counts = {
+        'endless attempts': leases.length,
+        'stalled bodies': outcomes['unfinished bodies']?.held ?? 0,
+        'rate limit rejections': total('rate_limited'),
+        'pending quota rejections': total('backlog_full'),
+        'daily quota rejections': total('proof_quota_exceeded'),
+      };
+      const missing = total(NO_RETRY_AFTER);
+      return { counts, violations: missing > 0 ? [`${missing} responses were a ${NO_RETRY_AFTER}`] : [] };
     },
   };
 }

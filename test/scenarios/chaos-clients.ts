@@ -7,7 +7,7 @@ import type { History } from './history.ts';
 
 /** Client options with which a request outlasts any fault. */
 const PERSISTENT = { timeoutMs: 5_000, retry: { retriesMax: 1_000, initialMs: 100, capMs: 1_000 } };
-/** Flags of the gateways. The rate limit applies only to the hostile owner's floods, which use another address. */
+/** Flags of the gateways. The rate limit applies only to the hostile owner's attacks, which use another address. */
 export const GATEWAY_FLAGS = { 'auth-mode': 'keys', 'rate-limit-enabled': 'true', 'rate-limit-whitelist': '127.0.0.1' };
 
 export interface Owner {

@@ -10,8 +10,8 @@ const withProofsInFlight = (injections: readonly Injection[]): number =>
   injections.filter(({ inFlight }) => (inFlight ?? 0) > 0).length;
 
 /**
- * Lists the reasons why a run shows too little. A run that is long enough to inject every fault must also have every
- * count of every workload above zero.
+ * Lists the reasons why a run shows too little. A run that is long enough to inject every fault must also have overlapping
+ * faults, and every count of every workload above zero.
  */
 export function coverageGaps({ injections, workloads }: Pick<ChaosResult, 'injections' | 'workloads'>): string[] {
   const inFlight = withProofsInFlight(injections);
@@ -20,6 +20,7 @@ export function coverageGaps({ injections, workloads }: Pick<ChaosResult, 'injec
       ? [`only ${inFlight} of ${injections.length} faults had proofs in flight`]
       : [];
   if (injections.length < FAULT_CYCLE_LENGTH) return gaps;
+  if (!injections.some(({ hasOverlapped }) => hasOverlapped)) gaps.push('no fault overlapped another');
   for (const [name, { counts }] of workloads) {
     for (const [what, count] of Object.entries(counts)) if (count === 0) gaps.push(`${name}: 0 ${what}`);
   }
@@ -30,7 +31,7 @@ export function reportLines(result: ChaosResult): string[] {
   const { seed, tasks, injections, load, audit, startRetries, loggedErrors, statesCompared, durationMs } = result;
   const retries = Object.entries(audit.retries).sort(([a], [b]) => a.localeCompare(b));
   const retriesAll = retries.reduce((sum, [, count]) => sum + count, 0);
-  const overlapping = injections.filter(({ fault }) => fault.overlaps).length;
+  const overlapping = injections.filter(({ hasOverlapped }) => hasOverlapped).length;
   return [
     ...faultTable(injections),
     '',

@@ -1,5 +1,5 @@
 /**
- * A short chaos run that fails the database over, kills, pauses and restarts each component once, and partitions each
+ * A short chaos run that fails the database over twice, kills, pauses and restarts each component once, and partitions each
  * coordinator once. Use `npm run chaos` for longer runs.
  */
 import assert from 'node:assert/strict';

@@ -11,7 +11,7 @@ import { Network } from '../support/network/network.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type Audit, auditTasks, auditWorkers, type Expectation, expectationsOf, verifyStatements } from './audit.ts';
-import { HOSTILE_OWNERS, hostileOwner, hostileWorker } from './chaos-adversaries.ts';
+import { HOSTILE_OWNERS, hostileOwner, hostileWorker, loopCircuit } from './chaos-adversaries.ts';
 import { Clients, GATEWAY_FLAGS, type Owner } from './chaos-clients.ts';
 import {
   cancellationWorkload,
@@ -130,7 +130,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
 async function runOn(clients: Clients, options: ChaosOptions, abort: AbortController): Promise<ChaosResult> {
   const { seed, report } = options;
   const { network, history, signal } = clients;
-  const circuits = { honest: await hostileCircuit('honest'), endless: await hostileCircuit('loop') };
+  const circuits = { honest: await hostileCircuit('honest'), endless: await loopCircuit() };
   // Loading circomlibjs later would discard the global reference to snarkjs's threads, and the process would not exit.
   await closeSnarkjs();
   report('starting PostgreSQL with a standby, three coordinators, two gateways and two workers');
@@ -283,9 +283,9 @@ async function injectUnderLoad(network: Network, owner: Owner, options: ChaosOpt
     backlog,
     signal: abort.signal,
     onNext: (number) => load.releaseUpTo(Math.ceil((tasks * (number + 1)) / faults)),
-    onRecovered: (number, { fault, inFlight, recoveryMs }) => {
+    onRecovered: (number, { fault, inFlight, hasOverlapped, recoveryMs }) => {
       const proofs = inFlight === undefined ? 'unknown number of proofs in flight' : `${inFlight} proofs in flight`;
-      const overlaps = fault.overlaps ? ', overlapping the previous fault' : '';
+      const overlaps = hasOverlapped ? ', overlapping the previous fault' : '';
       report(
         `fault ${number + 1}/${faults}: ${fault.kind} ${fault.component}${overlaps}; ${proofs}; recovered in ${recoveryMs} ms`,
       );

@@ -7,8 +7,11 @@ export interface Injection {
   readonly fault: Fault;
   /**
    * Number of proofs in flight just before the fault, or undefined if neither the leader nor the database responded.
+   * An overlapping fault does not wait for a slow response, and then repeats the previous fault's number.
    */
   readonly inFlight: number | undefined;
+  /** Whether the previous fault was still in effect. A fault that is planned to overlap can come too late. */
+  readonly hasOverlapped: boolean;
   /** Time from the injection until the component was restarted, resumed or reconnected. */
   readonly recoveryMs: number;
 }
@@ -43,6 +46,8 @@ export async function injectFaults(options: InjectionOptions): Promise<Injection
   const deadlineMs = performance.now() + injectForMs;
   const injections: Promise<Injection>[] = [];
   let open: Promise<unknown> = Promise.resolve();
+  let recovered = 0;
+  let lastInFlight: number | undefined;
   for (const [number, fault] of plan.entries()) {
     if (performance.now() > deadlineMs) break;
     if (!fault.overlaps) {
@@ -53,8 +58,16 @@ export async function injectFaults(options: InjectionOptions): Promise<Injection
     options.onNext(number);
     if (!fault.overlaps) await pollUntil(async () => ((await network.proofsInFlight()) ?? 0) > 0, signal);
     await sleep(fault.delayMs, undefined, { signal });
-    const inFlight = await network.proofsInFlight();
-    const injection = injectFault(network, fault, inFlight).then((done) => {
+    // A paused coordinator delays the count, which would then outlast the fault that this one is to overlap.
+    const counting = network.proofsInFlight();
+    const inFlight = await (fault.overlaps
+      ? Promise.race([counting, sleep(POLL_INTERVAL_MS, lastInFlight)])
+      : counting);
+    lastInFlight = inFlight;
+    const hasOverlapped = recovered < number;
+    const injection = injectFault(network, fault).then((recoveryMs) => {
+      const done = { fault, inFlight, hasOverlapped, recoveryMs };
+      recovered += 1;
       options.onRecovered(number, done);
       return done;
     });
@@ -66,7 +79,8 @@ export async function injectFaults(options: InjectionOptions): Promise<Injection
   return Promise.all(injections);
 }
 
-async function injectFault(network: Network, fault: Fault, inFlight: number | undefined): Promise<Injection> {
+/** Resolves with the recovery time in milliseconds. */
+async function injectFault(network: Network, fault: Fault): Promise<number> {
   const component = network.component(fault.component);
   const startedMs = performance.now();
   switch (fault.kind) {
@@ -97,7 +111,7 @@ async function injectFault(network: Network, fault: Fault, inFlight: number | un
       await component.start();
       break;
   }
-  return { fault, inFlight, recoveryMs: Math.round(performance.now() - startedMs) };
+  return Math.round(performance.now() - startedMs);
 }
 
 /** Polls until `probe` returns true or the wait times out. An error from `probe` is treated as false. */

@@ -1,9 +1,8 @@
 /**
  * Generates a reproducible sequence of faults from a seed. The seed does not control process scheduling.
  *
- * The first part of a plan cycles through every fault kind and component. This part is half of the plan (rounded up) or
- * one full cycle, whichever is longer. The remaining faults are random, and some start before the previous fault has
- * ended.
+ * A plan repeats a cycle, each time in a new order, so a run has the same mix of faults wherever it ends. A cycle has every
+ * fault kind for every component once, and two evenly spaced failovers. About every fourth fault overlaps the previous one.
  */
 
 import { COMPONENT_NAMES, COORDINATORS, type ComponentName } from '../support/network/components.ts';
@@ -37,32 +36,36 @@ const DOWNTIME_MS_MAX = 2_500;
 const PAUSE_MS_MIN = 500;
 const PAUSE_MS_MAX = 7_500;
 
+type Target = Pick<Fault, 'kind' | 'component'>;
+const FAILOVER: Target = { kind: 'failover', component: 'postgres' };
+const SHUFFLED: readonly Target[] = [
+  ...(['kill', 'pause', 'restart'] as const).flatMap((kind) =>
+    COMPONENT_NAMES.map((component) => ({ kind, component })),
+  ),
+  ...COORDINATORS.map((component) => ({ kind: 'partition' as const, component })),
+];
+export const FAULT_CYCLE_LENGTH = SHUFFLED.length + 2;
+
 export function planFaults(random: SeededRandom, count: number): Fault[] {
-  const cycle = FAULT_KINDS.flatMap((kind) => targetsFor(kind).map((component) => ({ kind, component })));
-  const half = Math.max(Math.ceil(count / 2), Math.min(count, cycle.length));
   const plan: Fault[] = [];
   while (plan.length < count) {
-    const turn = plan.length < half ? cycle[plan.length % cycle.length] : undefined;
-    const kind = turn?.kind ?? pick(random, FAULT_KINDS);
-    const component = turn?.component ?? pick(random, targetsFor(kind));
-    const before = plan.at(-1);
-    const overlaps =
-      turn === undefined && before?.overlaps === false && before.component !== component && random.below(3) === 0;
-    const delayMs = random.below(DELAY_MS_MAX);
-    const durationMs =
-      kind === 'pause' || kind === 'partition'
-        ? PAUSE_MS_MIN + random.below(PAUSE_MS_MAX - PAUSE_MS_MIN)
-        : random.below(DOWNTIME_MS_MAX);
-    plan.push({ kind, component, delayMs, durationMs, overlaps });
+    const left = [...SHUFFLED];
+    for (let turn = 0; turn < FAULT_CYCLE_LENGTH; turn += 1) {
+      const isFailover = turn === 0 || turn === Math.floor(FAULT_CYCLE_LENGTH / 2);
+      const [{ kind, component } = FAILOVER] = isFailover ? [] : left.splice(random.below(left.length), 1);
+      const before = plan.at(-1);
+      const overlaps = before?.overlaps === false && before.component !== component && random.below(5) < 2;
+      // An overlapping fault must start before the previous one ends.
+      const delayMs = random.below(overlaps ? Math.min(DELAY_MS_MAX, before.durationMs + 1) : DELAY_MS_MAX);
+      const durationMs =
+        kind === 'pause' || kind === 'partition'
+          ? PAUSE_MS_MIN + random.below(PAUSE_MS_MAX - PAUSE_MS_MIN)
+          : random.below(DOWNTIME_MS_MAX);
+      plan.push({ kind, component, delayMs, durationMs, overlaps });
+    }
   }
-  return plan;
+  return plan.slice(0, count);
 }
-
-const targetsFor = (kind: FaultKind): readonly ComponentName[] =>
-  kind === 'failover' ? ['postgres'] : kind === 'partition' ? COORDINATORS : COMPONENT_NAMES;
-
-/** Number of faults needed to apply each kind to each eligible component once. */
-export const FAULT_CYCLE_LENGTH = FAULT_KINDS.reduce((sum, kind) => sum + targetsFor(kind).length, 0);
 
 export function pick<T>(random: SeededRandom, from: readonly T[]): T {
   const chosen = from[random.below(from.length)];
