@@ -8,7 +8,6 @@ import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import type { Settings } from '../config/index.ts';
-import { DatabaseClock } from '../store/index.ts';
 import { addAccessControl } from './access.ts';
 import { addKeyRoutes } from './admin/key-routes.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
@@ -158,9 +157,16 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     options.logger.info({ url }, 'gateway listening');
     validators.start();
     dispatcher?.start();
-    const clock = new DatabaseClock(() => options.health.time());
+    const recordClock = async (): Promise<boolean> => {
+      const databaseMs = await options.health.recordTime();
+      metrics.clockSkew.set((Date.now() - databaseMs) / 1_000);
+      return false;
+    };
+    // Take the first reading now, because the gateway dates rows before its first cleanup.
+    recordClock().catch(() => {});
     void runMaintenance(
       {
+        record_clock: recordClock,
         erase_inputs: () => options.tasks.eraseInputs(options['server.task_input_retention']),
         prune_tasks: async () =>
           options['server.task_retention'] > 0 && (await options.tasks.pruneFinished(options['server.task_retention'])),
@@ -176,7 +182,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
           prune_deliveries: () => notifications.webhooks.prune(notificationLimits.logRetentionMs),
         }),
       },
-      { intervalMs: options.maintenanceIntervalMs, clock, signal: app.closing, logger: options.logger, metrics },
+      { intervalMs: options.maintenanceIntervalMs, signal: app.closing, logger: options.logger, metrics },
     );
     return { port, url, close, [Symbol.asyncDispose]: close };
   } catch (thrown) {

@@ -1,22 +1,100 @@
 /**
- * Compares this host's clock with the database's, so that one wrong clock causes no lasting damage.
- *
- * Stored times follow the database's clock. Decisions that cannot be undone, such as deleting old rows or dating a
- * certificate, wait until both clocks agree. See "Clocks" in docs/design/operations.md.
+ * Keeps a wrong clock from causing lasting damage. Stored times follow the database's clock. `ClockHistory` records what
+ * that clock has shown, and `expiryBounds` derives from the record which rows are really old. `DatabaseClock` compares
+ * the leader's clock with the database's. See "Clocks" in docs/design/operations.md.
  */
 import { ZkraftError } from '../common/index.ts';
 import type { Run } from './database.ts';
 
 /** Largest difference at which two clocks agree. It exceeds the time that a query can wait, which distorts a reading. */
-export const CLOCK_SKEW_MS_MAX = 300_000;
-/** Time for which the database's clock is distrusted after a step. An operator can correct the clock meanwhile. */
-export const CLOCK_SETTLE_MS = 3_600_000;
+const CLOCK_SKEW_MS_MAX = 300_000;
 
 /** Returns the database's time, in milliseconds since the Unix epoch. */
 export async function databaseTime(run: Run): Promise<number> {
   const [row] = await run(`SELECT date_part('epoch', clock_timestamp()) * 1000 AS ms`);
   return row?.ms;
 }
+
+/**
+ * Records a reading. $1 is the caller's steady time in milliseconds, or null if the caller has just started. Offsets are
+ * rounded, so that the delay of a query rarely adds a row.
+ */
+const RECORD = `
+WITH reading AS (
+  SELECT coalesce(greatest(to_timestamp($1::float8 / 1000), max(steady_at)), now()) AS steady_at FROM clock_history
+), forgotten AS (
+  DELETE FROM clock_history WHERE steady_at < (SELECT steady_at FROM reading) - interval '10 years'
+)
+INSERT INTO clock_history AS stored (offset_s, steady_at)
+SELECT round(date_part('epoch', now() - steady_at) / 10) * 10, steady_at FROM reading
+ON CONFLICT (offset_s) DO UPDATE SET steady_at = greatest(stored.steady_at, excluded.steady_at)
+RETURNING date_part('epoch', steady_at) * 1000 AS steady_ms, date_part('epoch', now()) * 1000 AS database_ms`;
+
+/**
+ * Writes the table `clock_history`. Its steady time advances with the monotonic clocks of the processes that record, and
+ * stands still while none does. Each process continues from the largest value, so concurrent ones count no time twice.
+ */
+export class ClockHistory {
+  readonly #run: Run;
+  readonly #now: () => number;
+  /** The steady time minus the monotonic time. */
+  #baseMs: number | undefined;
+
+  constructor(run: Run, now = () => performance.now()) {
+    this.#run = run;
+    this.#now = now;
+  }
+
+  /** Records a reading of the database's clock, and returns it in milliseconds since the Unix epoch. */
+  async record(): Promise<number> {
+    const [row] = await this.#run(RECORD, [this.#baseMs === undefined ? null : this.#baseMs + this.#now()]);
+    this.#baseMs = Math.max(this.#baseMs ?? Number.NEGATIVE_INFINITY, row?.steady_ms - this.#now());
+    return row?.database_ms;
+  }
+}
+
+const intervalOf = (ms: string): string => `${ms}::float8 * interval '1 millisecond'`;
+/** The present by the `min` or `max` of the offsets that the clock has had in the last `ms` of steady time. Null if none. */
+const presentBy = (extreme: 'min' | 'max', ms: string): string => `(
+  SELECT max(steady_at) + ${extreme}(offset_s) * interval '1 second' FROM clock_history
+  WHERE steady_at > (SELECT max(steady_at) FROM clock_history) - ${intervalOf(ms)})`;
+
+/**
+ * Returns an SQL expression for the present that ignores the forward steps of the last `ms` milliseconds (an SQL
+ * expression). It equals `now()` if there was no step: the added minute exceeds the time between two readings.
+ */
+export const earliestPresent = (ms: string): string => `least(now(), ${presentBy('min', ms)} + interval '1 minute')`;
+
+/** The margins exceed `CLOCK_SKEW_MS_MAX`, by which a time that the leader has written can be ahead. */
+const EXPIRY_BOUNDS = `
+SELECT to_json(ARRAY[
+  ${earliestPresent('$1')} - ${intervalOf('$1')},
+  greatest(now(), ${presentBy('max', '$1')}) + interval '10 minutes',
+  (SELECT max(steady_at + offset_s * interval '1 second') FROM clock_history) + interval '10 minutes']) AS bounds`;
+
+/** ISO 8601 times. A stored time has expired if it is at most `before`, or after `aheadFrom` and at most `aheadUntil`. */
+export type ExpiryBounds = readonly [before: string, aheadFrom: string, aheadUntil: string | null];
+
+/**
+ * Returns the times that the database's clock has not shown in the last `retentionMs`, so that a row with such a time is
+ * at least that old. The second range holds the times that the clock showed while it was ahead, and is normally empty.
+ */
+export async function expiryBounds(run: Run, retentionMs: number): Promise<ExpiryBounds> {
+  const [row] = await run(EXPIRY_BOUNDS, [retentionMs]);
+  return row?.bounds;
+}
+
+/**
+ * Returns an SQL condition for each range of the `ExpiryBounds` in the parameter `bounds`. A query that reads an index in
+ * order needs them separately.
+ */
+export function expiredRanges(time: string, bounds = '$1'): readonly [past: string, ahead: string] {
+  const bound = (position: number): string => `(${bounds}::timestamptz[])[${position}]`;
+  return [`${time} <= ${bound(1)}`, `${time} > ${bound(2)} AND ${time} <= ${bound(3)}`];
+}
+
+/** Returns an SQL condition for both ranges of `expiredRanges`. */
+export const isExpired = (time: string, bounds = '$1'): string => `(${expiredRanges(time, bounds).join(' OR ')})`;
 
 /**
  * Brings back the deadlines that were written while the database's clock was ahead, and would otherwise hold up work for
@@ -30,6 +108,10 @@ WITH deliveries AS (
 ), registrations AS (
   UPDATE circuit_registrations SET lease_expires_at = now()
   WHERE finished_at IS NULL AND lease_expires_at > now() + interval '1 hour'
+), objects AS (
+  UPDATE blob_objects SET keep_until = now() + interval '1 day' WHERE keep_until > now() + interval '2 days'
+), requests AS (
+  DELETE FROM worker_requests WHERE expires_at > now() + interval '1 hour'
 )
 UPDATE task_inputs SET ended_at = now() WHERE task_id = ANY(ARRAY(
   SELECT task_id FROM task_inputs WHERE ended_at > now() + interval '1 hour' ORDER BY ended_at LIMIT 2000 FOR UPDATE SKIP LOCKED))
@@ -52,7 +134,6 @@ export class DatabaseClock {
   readonly #local: LocalClocks;
   /** The database's time minus the monotonic time, at the last reading. */
   #offsetMs: number | undefined;
-  #steppedMs = Number.NEGATIVE_INFINITY;
   #reading: Promise<void> | undefined;
 
   constructor(read: () => Promise<number>, local = SYSTEM_CLOCKS) {
@@ -75,9 +156,7 @@ export class DatabaseClock {
   refresh(): Promise<void> {
     this.#reading ??= this.#read()
       .then((databaseMs) => {
-        const offsetMs = databaseMs - this.#local.now();
-        if (Math.abs(offsetMs - (this.#offsetMs ?? offsetMs)) > CLOCK_SKEW_MS_MAX) this.#steppedMs = this.#local.now();
-        this.#offsetMs = offsetMs;
+        this.#offsetMs = databaseMs - this.#local.now();
       })
       .finally(() => {
         this.#reading = undefined;
@@ -93,20 +172,6 @@ export class DatabaseClock {
     throw new ZkraftError(
       'clock_skew',
       `the clock of a zkraft process is ${Math.round(Math.abs(skewMs) / 1_000)} s ${skewMs > 0 ? 'ahead of' : 'behind'} the database's clock (limit ${CLOCK_SKEW_MS_MAX / 1_000} s); correct the wrong clock, then retry`,
-    );
-  }
-
-  /**
-   * Like `requireAgreement`, but also rejects for `CLOCK_SETTLE_MS` after a step of the database's clock. This detects a
-   * wrong clock even if this process and the database share it.
-   */
-  async requireSettled(): Promise<void> {
-    await this.requireAgreement();
-    const leftMs = this.#steppedMs + CLOCK_SETTLE_MS - this.#local.now();
-    if (leftMs <= 0) return;
-    throw new ZkraftError(
-      'clock_skew',
-      `the database's clock has jumped, so cleanup is paused for another ${Math.ceil(leftMs / 60_000)} min; check that the clock is correct`,
     );
   }
 }

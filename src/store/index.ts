@@ -33,7 +33,7 @@ export {
   statusError,
   type VersionSummary,
 } from './circuits/versions.ts';
-export { CLOCK_SETTLE_MS, DatabaseClock } from './clock.ts';
+export { DatabaseClock } from './clock.ts';
 export { MAINTENANCE_CONNECTION, PROBE_CONNECTION, withConnection } from './connection.ts';
 export { type DatabaseOptions, type Host, parseDatabaseOptions } from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';

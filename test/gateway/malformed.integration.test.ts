@@ -92,7 +92,7 @@ describe('a stalled database or client', { concurrency: true }, () => {
     withGateway(
       {
         health: {
-          time: async () => Date.now(),
+          recordTime: async () => Date.now(),
           resetFutureTimes: async () => false,
           ping: () => new Promise(() => {}),
           checkEncryptionKey: async () => {},

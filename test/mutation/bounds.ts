@@ -314,7 +314,13 @@ const POSTGRESQL: readonly Mutant[] = [
   {
     id: 'finished-tasks-kept',
     description: 'Finished tasks are never deleted.',
-    edits: [{ file: 'src/store/admin/prune.ts', find: 'AND created_at < $1', replace: 'AND false' }],
+    edits: [
+      {
+        file: 'src/store/admin/prune.ts',
+        find: 'tasks += (await run(statement, values)).length',
+        replace: 'tasks += 0',
+      },
+    ],
   },
   {
     id: 'completed-input-kept',
@@ -424,12 +430,12 @@ const POSTGRESQL: readonly Mutant[] = [
   {
     id: 'statistics-kept',
     description: 'Statistics never expire.',
-    edits: [{ file: 'src/store/admin/monitoring.ts', find: "interval '25 hours'", replace: "interval '25 years'" }],
+    edits: [{ file: 'src/store/admin/monitoring.ts', find: 'RETENTION_MS = 25 *', replace: 'RETENTION_MS = 2500 *' }],
   },
   {
     id: 'history-kept',
     description: 'Daily totals and unusable API keys never expire.',
-    edits: [{ file: 'src/store/admin/prune.ts', find: '[retentionMs, STEP_ROWS]', replace: '[retentionMs, 0]' }],
+    edits: [{ file: 'src/store/admin/prune.ts', find: 'retentionMs), STEP_ROWS]', replace: 'retentionMs), 0]' }],
   },
 ];
 

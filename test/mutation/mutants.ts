@@ -37,10 +37,8 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'cleanup-trusts-clock',
-    description: 'Gateways delete old rows while a clock is wrong.',
-    edits: [
-      { file: 'src/gateway/maintenance.ts', find: 'await clock.requireSettled();', replace: 'await clock.refresh();' },
-    ],
+    description: 'Retention ignores the history of the clock.',
+    edits: [{ file: 'src/store/clock.ts', find: "+ interval '1 minute')", replace: "+ interval '100 years')" }],
   },
   {
     id: 'replicated-time-never-decreases',

@@ -20,9 +20,8 @@ describe('prune', () => {
   });
 
   const pruneAfter = (days: number, signal = new AbortController().signal): Promise<Pruned> =>
-    prune(
-      { connectionString: url },
-      { before: new Date(Date.now() - days * DAY_MS), actor: 'operator', requestId: 'r1', signal },
+    prune({ connectionString: url }, { retentionMs: days * DAY_MS, actor: 'operator', requestId: 'r1', signal }).then(
+      ({ before: _, ...counts }) => counts,
     );
   const count = async (table: string): Promise<number> =>
     (await client.query(`SELECT count(*)::int AS rows FROM ${table}`)).rows[0].rows;

@@ -16,7 +16,8 @@ export function createInvitation(
   state: CoordinatorState,
   { secretHash, uses, expiresAtMs, limits }: Extract<Command, { kind: 'invitation_created' }>,
 ): StateEvent[] {
-  removeExpired(state.invitations, state.nowMs);
+  // The clock may be wrong, so delete nothing by it until the room is needed.
+  if (state.invitations.size >= INVITATIONS_MAX) removeExpired(state.invitations, state.nowMs);
   if (state.invitations.size >= INVITATIONS_MAX) return [];
   state.invitations.set(secretHash, { usesLeft: uses, expiresAtMs, ...(limits && { limits }) });
   return [{ kind: 'invitation_created' }];

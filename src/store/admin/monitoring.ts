@@ -5,6 +5,7 @@
  * The cost of these queries does not grow with the number of finished tasks. The projection maintains the statistics as
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
+import { type ClockHistory, expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
@@ -119,9 +120,10 @@ export const countOutcomes = (changed: string): string => `
 
 const IS_OWN_DATABASE = 'EXISTS (SELECT FROM cluster WHERE cluster_id = $1)';
 
-/** Deletes the rows that are old by both the database's clock and the leader's ($2). */
+const RETENTION_MS = 25 * 3_600_000;
+
 const expire = (table: string): string => `DELETE FROM ${table} WHERE ${IS_OWN_DATABASE} AND ctid = ANY(ARRAY(
-  SELECT ctid FROM ${table} WHERE bucket < least(now(), $2::timestamptz) - interval '25 hours' LIMIT 5000))`;
+  SELECT ctid FROM ${table} WHERE ${isExpired('bucket', '$2')} LIMIT 5000))`;
 
 /**
  * Samples the queue. The network's row is written even if the queue is empty, so a missing row of an owner means zero
@@ -216,8 +218,10 @@ const LAST_ID = 'ffffffff-ffff-ffff-ffff-ffffffffffff';
 export class MonitoringStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
+  readonly #clock: ClockHistory;
 
-  constructor(database: Database, keyring: Keyring) {
+  constructor(database: Database, keyring: Keyring, clock: ClockHistory) {
+    this.#clock = clock;
     this.#database = database;
     this.#keyring = keyring;
   }
@@ -229,11 +233,13 @@ export class MonitoringStore {
   }
 
   /**
-   * Records the number of unfinished tasks of each owner, and deletes expired statistics. Does nothing if another
-   * cluster owns the database.
+   * Records the number of unfinished tasks of each owner, and deletes expired statistics, unless another cluster owns
+   * the database. Also records the database's clock, because the leader dates rows even if no gateway runs.
    */
   async sampleQueue(clusterId: string): Promise<void> {
-    await this.#database.query('sampling the queue', SAMPLE_QUEUE, [clusterId, new Date()]);
+    const run = this.#database.runner('sampling the queue');
+    await this.#clock.record();
+    await run(SAMPLE_QUEUE, [clusterId, await expiryBounds(run, RETENTION_MS)]);
   }
 
   /** Returns `steps` rows, oldest first. The last row covers the present. `stepSeconds` must be a multiple of 10. */

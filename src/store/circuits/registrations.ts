@@ -7,6 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { fromHex, toHex, ZkraftError } from '../../common/index.ts';
 import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts';
 import type { AuditContext } from '../audit.ts';
+import { expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { isUuid } from '../tasks/rows.ts';
@@ -95,7 +96,7 @@ SELECT (SELECT count(*)::int FROM queued) AS registrations, (SELECT count(*)::in
 const PRUNE = `
 WITH old AS (
   SELECT id, finished_at IS NOT NULL AS is_finished FROM circuit_registrations
-  WHERE coalesce(finished_at, created_at) <= now() - $1 * interval '1 millisecond'
+  WHERE ${isExpired('coalesce(finished_at, created_at)')}
   LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED
 ), expired AS (
   UPDATE circuit_registrations SET status = 'failed', error_code = 'validation_failed', error_message = $2,
@@ -279,8 +280,8 @@ export class RegistrationStore {
   async prune(retentionMs: number): Promise<boolean> {
     const message =
       'the registration expired before a gateway validated it; set circuits.validation_memory_bytes_max above 0 on a gateway, and register the files again';
-    const rows = await this.#database.query('pruning registrations', PRUNE, [retentionMs, message]);
-    return rows.length === PRUNE_ROWS_MAX;
+    const run = this.#database.runner('pruning registrations');
+    return (await run(PRUNE, [await expiryBounds(run, retentionMs), message])).length === PRUNE_ROWS_MAX;
   }
 }
 

@@ -15,6 +15,7 @@ import {
   parseManifest,
 } from '../../prover/index.ts';
 import { type AuditContext, writeAudit } from '../audit.ts';
+import { expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import { lockQuota } from '../storage.ts';
 
@@ -71,7 +72,7 @@ const RELEASE_FILES = `
 WITH released AS (
   UPDATE circuit_versions SET has_files = false WHERE digest = (
     SELECT digest FROM circuit_versions v
-    WHERE has_files AND retired_at <= now() - $1 * interval '1 millisecond'
+    WHERE has_files AND ${isExpired('retired_at')}
       AND NOT EXISTS (SELECT FROM tasks WHERE status = 'pending' AND circuit_digest = v.digest)
       AND NOT EXISTS (SELECT FROM tasks WHERE status IN ('assigned', 'in_progress') AND circuit_digest = v.digest)
       AND NOT EXISTS (SELECT FROM circuit_registrations
@@ -252,7 +253,8 @@ export class CircuitStore implements CircuitRegistry {
    * unfinished task or registration uses. Returns false if there is no such version.
    */
   async releaseFiles(graceMs: number): Promise<boolean> {
-    return (await this.#database.query('releasing the files of retired circuits', RELEASE_FILES, [graceMs])).length > 0;
+    const run = this.#database.runner('releasing the files of retired circuits');
+    return (await run(RELEASE_FILES, [await expiryBounds(run, graceMs)])).length > 0;
   }
 
   async #select(condition: string, values: readonly unknown[]): Promise<CircuitVersion[]> {

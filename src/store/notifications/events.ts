@@ -4,7 +4,9 @@
  * An event's ID is its number in the owner's stream and its time in microseconds. A restored database assigns the same
  * numbers again, but not the same times, so a read detects an ID from another history.
  */
+
 import { ZkraftError } from '../../common/index.ts';
+import { expiryBounds } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Listener } from '../listener.ts';
 
@@ -41,7 +43,6 @@ const PRUNE_ROWS_MAX = 1_000;
 
 const ID = `seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint AS id`;
 const READ = `SELECT ${ID}, * FROM events WHERE owner = $1 AND seq >= $2 ORDER BY seq LIMIT $3`;
-const CUTOFF = `now() - $1::float8 * interval '1 millisecond'`;
 /**
  * An event is deleted only when its successor is old too, because a client that resumes after the event needs the row.
  * Each owner's newest event therefore remains, and the trigger numbers the next event from it. Events are deleted in the
@@ -61,10 +62,10 @@ WITH RECURSIVE known (owner) AS (
 ), expired AS (
   SELECT owner, newest.seq FROM shuffled, LATERAL (
     SELECT max(seq) AS seq FROM (
-      SELECT seq FROM events WHERE owner = shuffled.owner AND created_at < ${CUTOFF}
+      SELECT seq FROM events WHERE owner = shuffled.owner AND created_at < $1
       ORDER BY created_at, seq LIMIT ${PRUNE_ROWS_MAX}) AS old
     WHERE seq <= coalesce(delivered_seq, seq)
-      AND (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq = old.seq + 1) < ${CUTOFF}) AS newest
+      AND (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq = old.seq + 1) < $1) AS newest
   WHERE newest.seq IS NOT NULL LIMIT ${PRUNE_OWNERS_MAX}
 ), deleted AS (
   DELETE FROM events WHERE ctid = ANY(ARRAY(
@@ -118,7 +119,8 @@ export class EventStore {
 
   /** Deletes a bounded number of old events, and returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
-    const owners = await this.#run(PRUNE, [retentionMs]);
+    const [before] = await expiryBounds(this.#run, retentionMs);
+    const owners = await this.#run(PRUNE, [before]);
     return owners.length === PRUNE_OWNERS_MAX || owners.some(({ events }) => events >= PRUNE_ROWS_MAX);
   }
 }

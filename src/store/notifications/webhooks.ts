@@ -8,6 +8,7 @@
 import { randomUUID } from 'node:crypto';
 import { sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
+import { expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { lockQuota } from '../storage.ts';
@@ -101,7 +102,7 @@ UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attemp
 WHERE webhook_id = $1 AND id = $2 RETURNING *`;
 const PRUNE = `
 DELETE FROM webhook_deliveries WHERE id IN (
-  SELECT id FROM webhook_deliveries WHERE finished_at < now() - $1::float8 * interval '1 millisecond'
+  SELECT id FROM webhook_deliveries WHERE ${isExpired('finished_at')}
   LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED)
 RETURNING 1`;
 /** Deletes deliveries of one deleted webhook. The search probes the index once for each webhook that has deliveries. */
@@ -252,7 +253,8 @@ export class WebhookStore {
   /** Deletes a bounded number of old finished deliveries and of deleted webhooks' deliveries. Returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
     const purged = await this.#run(PURGE);
-    return (await this.#run(PRUNE, [retentionMs])).length === PRUNE_ROWS_MAX || purged.length > 0;
+    const bounds = await expiryBounds(this.#run, retentionMs);
+    return (await this.#run(PRUNE, [bounds])).length === PRUNE_ROWS_MAX || purged.length > 0;
   }
 
   readonly #run: Run = (text, values) => this.#database.query('accessing webhooks', text, values);

@@ -6,9 +6,11 @@
  * task failed or was cancelled, or either request sets `fresh`. A request with an idempotency key uses its own
  * transaction (idempotency-keys.ts).
  */
+
 import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../../common/index.ts';
 import { pruneHistory, pruneStep } from '../admin/prune.ts';
+import { expiryBounds } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
@@ -238,7 +240,7 @@ export class TaskStore {
   }
 
   /**
-   * Erases a bounded number of inputs whose tasks finished at least `retentionMs` ago by the database's clock. Returns
+   * Erases a bounded number of inputs whose tasks finished at least `retentionMs` ago. Returns
    * true if more such inputs may remain.
    */
   eraseInputs(retentionMs: number): Promise<boolean> {
@@ -251,7 +253,7 @@ export class TaskStore {
    */
   async pruneFinished(retentionMs: number): Promise<boolean> {
     const run = this.#database.runner('pruning old tasks');
-    return (await pruneStep(run, new Date(Date.now() - retentionMs))) !== undefined;
+    return (await pruneStep(run, await expiryBounds(run, retentionMs))) !== undefined;
   }
 
   /** Deletes some of the operators' audit rows, unusable API keys and daily totals. Returns true if more may remain. */

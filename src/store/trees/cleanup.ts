@@ -1,5 +1,7 @@
 /** Removes expired tree versions and the rows of deleted trees, in steps of bounded size. */
+
 import { ZkraftError } from '../../common/index.ts';
+import { expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Run } from '../database.ts';
 import { lockTree } from './lock.ts';
 import type { TreeRetention } from './types.ts';
@@ -8,6 +10,7 @@ import type { TreeRetention } from './types.ts';
 export const VERSION_BYTES = 256;
 export const UNFINISHED = `status IN ('pending', 'assigned', 'in_progress')`;
 
+const KEY_RETENTION_MS = 24 * 3_600_000;
 const STEP_TREES_MAX = 16;
 const STEP_VERSIONS_MAX = 256;
 const STEP_ROWS_MAX = 2_048;
@@ -19,8 +22,8 @@ const STEP_ROWS_MAX = 2_048;
 const OLDEST_MAX = `least(t.version - $1 + 1,
   (SELECT min(version) - 1 FROM tree_versions WHERE tree_id = t.id AND needs_proof),
   (SELECT min(tree_version) FROM tasks WHERE tree_id = t.id AND tree_version >= t.oldest_version AND ${UNFINISHED}))`;
-/** Whether a version replaced its predecessor at least $2 milliseconds ago. */
-const HAS_EXPIRED_PREDECESSOR = `created_at <= now() - $2 * interval '1 millisecond'`;
+/** Whether a version replaced its predecessor at an expired time. $2 has the `ExpiryBounds`. */
+const HAS_EXPIRED_PREDECESSOR = isExpired('created_at', '$2');
 
 /** Owners take turns, so that one owner's trees cannot fill every step. */
 const SELECT_PRUNABLE = `
@@ -81,8 +84,9 @@ WHERE trees.id = $1 RETURNING true`;
 /** Removes some expired versions and idempotency records. Returns whether more work may remain. */
 export async function pruneVersions(database: Database, retention: TreeRetention): Promise<boolean> {
   const operation = 'pruning tree versions';
-  const limits = [retention.versionsKept, retention.versionRetentionMs];
-  const trees = await database.query(operation, SELECT_PRUNABLE, limits);
+  const query = database.runner(operation);
+  const limits = [retention.versionsKept, await expiryBounds(query, retention.versionRetentionMs)];
+  const trees = await query(SELECT_PRUNABLE, limits);
   let hasPruned = false;
   for (const { id, owner } of trees) {
     try {
@@ -92,14 +96,13 @@ export async function pruneVersions(database: Database, retention: TreeRetention
       if (!['tree_busy', 'tree_not_found'].includes(ZkraftError.from(error).code)) throw error;
     }
   }
-  const records = await database.query(
-    operation,
-    deleteSome('tree_versions', `pruned_at < now() - interval '24 hours'`),
-  );
+  const records = await query(deleteSome('tree_versions', isExpired('pruned_at')), [
+    await expiryBounds(query, KEY_RETENTION_MS),
+  ]);
   return hasPruned || records.length === STEP_ROWS_MAX;
 }
 
-async function pruneTree(run: Run, owner: string, id: string, limits: readonly number[]): Promise<void> {
+async function pruneTree(run: Run, owner: string, id: string, limits: readonly unknown[]): Promise<void> {
   await lockTree(run, owner, id);
   const successors = await run(SELECT_SUCCESSORS, [...limits, id]);
   let oldest: string | undefined;

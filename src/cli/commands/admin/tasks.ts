@@ -141,11 +141,10 @@ const prune = defineCommand(
     }
     const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
     const { prune: deleteOld } = await import('../../../store/index.ts');
-    const before = new Date(Date.now() - days * DAY_MS);
-    const { tasks, batches, auditRows } = await withDatabaseSettings(argv, terminal, (config) => {
+    const { before, tasks, batches, auditRows } = await withDatabaseSettings(argv, terminal, (config) => {
       const progress = terminal.progress('Deleting');
       const work = deleteOld(databaseOptions(config), {
-        before,
+        retentionMs: days * DAY_MS,
         ...auditIdentity(),
         signal,
         onProgress: ({ tasks }) => progress.update(0, plural(tasks, 'task')),

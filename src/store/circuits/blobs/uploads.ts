@@ -2,9 +2,11 @@
  * Resumable uploads. Each upload writes to its own object, which becomes a blob only after its digest is verified. An
  * owner therefore cannot alter, obtain or detect another owner's file by naming its digest.
  */
+
 import { randomUUID } from 'node:crypto';
 import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/index.ts';
+import { expiryBounds, isExpired } from '../../clock.ts';
 import type { Database, Run } from '../../database.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
@@ -20,6 +22,7 @@ export interface Upload {
 
 const OWNER_UPLOADS_MAX = 1_000;
 const DELETE_ROWS_MAX = 100;
+const UNUSED_RETENTION_MS = 24 * 3_600_000;
 /** Maximum number of cleanup steps that `remove` runs before returning. Periodic maintenance runs the rest. */
 const REMOVE_STEPS_MAX = 8;
 
@@ -189,8 +192,8 @@ export class UploadStore {
   async removeUnused(): Promise<boolean> {
     const uploads = await this.#run(
       `DELETE FROM uploads WHERE id IN (
-         SELECT id FROM uploads WHERE used_at < now() - interval '24 hours' LIMIT $1 FOR UPDATE SKIP LOCKED) RETURNING 1`,
-      [DELETE_ROWS_MAX],
+         SELECT id FROM uploads WHERE ${isExpired('used_at')} LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING 1`,
+      [await expiryBounds(this.#run, UNUSED_RETENTION_MS), DELETE_ROWS_MAX],
     );
     // If a reference is added concurrently, its foreign key makes this statement fail and the blob remains.
     const blobs = await this.#run(
