@@ -103,6 +103,5 @@ export {
   type TreeQuota,
   type TreeRetention,
   type TreeVersion,
-  type TreeWrite,
   UPDATES_MAX,
 } from './trees/types.ts';
