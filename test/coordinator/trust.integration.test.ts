@@ -165,6 +165,20 @@ describe('honest workers', () => {
     );
   });
 
+  test('a worker that fails the second run does not use up the attempts of a task with a recalled lease', async (t) => {
+    const fixture = await start(t, { ...QUICK_RECALL, backoffBaseMs: 0 });
+    const slow = await addHostile(fixture, 'a', 'stalls');
+    const row = fixture.submit();
+    const { lease } = await slow.assignment();
+    const second = await fixture.client('b').join(1, 500);
+    await second.fail((await second.assignment()).lease, 'overloaded');
+    await fixture.until(() => row.status === 'pending' && row.attempt === 2);
+    await fullPass(fixture);
+    await slow.complete(lease, proofs.proof, proofs.signals);
+    await fixture.until(() => row.status === 'completed');
+    assert.deepEqual([row.workerId, row.attempt, second.assignments.length], ['a', 2, 1]);
+  });
+
   test('first attempts do not join the retry of a worker whose doubts keep them out', async (t) => {
     const fixture = await start(t, { initialAllowance: 2, backoffBaseMs: 0 });
     const worker = await fixture.client('a').join(1, 500, 128);

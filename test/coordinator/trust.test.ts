@@ -206,6 +206,15 @@ test('a proof under a recalled lease completes a task that waits in the queue, a
   assert.deepEqual([phase, proof, state.recalled.size, state.doubts.size], ['completed', 'p', 0, 0]);
 });
 
+test('a proof under a recalled lease counts its attempt, even if a restored database has forgotten it', () => {
+  const c = new Cluster();
+  const [lease] = c.recall(c.lease('a')) as [LeaseRef];
+  c.do({ kind: 'tasks_preempted', leases: c.lease('b', [lease]) });
+  const { state, nowMs } = c;
+  apply(state, { kind: 'task_completed', lease, proof: 'p', publicSignals: '', nowMs }, state.index + 1);
+  assert.equal(state.tasks.get(lease.taskId)?.attempt, 1);
+});
+
 test('after another worker has proved its task, a recalled lease is a strike only if it expires', () => {
   const ends = {
     proof: (lease: LeaseRef) => ({ kind: 'task_completed', lease, proof: '', publicSignals: '' }) as const,

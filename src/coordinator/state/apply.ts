@@ -337,7 +337,7 @@ function reinstate(state: CoordinatorState, copy: Task): StateEvent[] {
   const task = state.tasks.get(id);
   const { attempt, failures } = task ?? state.recalled.get(id)?.evicted ?? copy;
   state.recalled.delete(id);
-  state.tasks.set(id, Object.assign(copy, { attempt, failures }));
+  state.tasks.set(id, Object.assign(copy, { attempt: Math.max(attempt, copy.attempt), failures }));
   const lease = liveLease(task);
   if (task === undefined || lease === undefined) return [];
   dropLease(state, task);

@@ -1,5 +1,4 @@
 /** Removes expired tree versions and the rows of deleted trees, in steps of bounded size. */
-
 import { ZkraftError } from '../../common/index.ts';
 import { expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Run } from '../database.ts';
