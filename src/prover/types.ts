@@ -77,6 +77,8 @@ export interface CircuitArtifacts {
   /** Lower-case hex SHA-256 that identifies this set of files and serves as their cache key. */
   readonly digest: string;
   readonly circuitId: string;
+  /** Who registered the circuit. When a prover must evict a key, it takes one of the owner that has most loaded. */
+  readonly owner?: string | undefined;
   /** Groth16 proving key over BN254, in snarkjs's .zkey format. */
   readonly zkey: BinaryFile;
   /** Witness calculator compiled by circom 2. Every proving method except `Prover.proveWitness` requires it. */

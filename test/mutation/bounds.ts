@@ -848,6 +848,17 @@ const WORKER: readonly Mutant[] = [
     edits: [{ file: 'src/worker/disk-cache.ts', find: 'this.#bytesMax / 2', replace: 'this.#bytesMax' }],
   },
   {
+    id: 'loaded-keys-unshared',
+    description: 'One owner can evict all idle proving keys.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/host.ts',
+        find: 'entry.owner === owner ?',
+        replace: '[entry, owner].length > 0 ?',
+      },
+    ],
+  },
+  {
     id: 'disk-cache-unshared',
     description: 'One owner can evict all idle files of the disk cache.',
     edits: [{ file: 'src/worker/disk-cache.ts', find: 'this.touch(files, owner);', replace: 'this.touch(files);' }],

@@ -11,7 +11,13 @@ import type { FetchArtifactResponse } from '../../src/common/rpc/index.ts';
 import { type ArtifactCall, ArtifactSender } from '../../src/coordinator/service/artifact-sender.ts';
 import { createState, type Task } from '../../src/coordinator/state/index.ts';
 import { isOnDisk, openZkey } from '../../src/prover/formats/index.ts';
-import { createProver, encodeManifest, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
+import {
+  createProver,
+  encodeManifest,
+  loadCircuit,
+  openDirectoryArtifacts,
+  parseManifest,
+} from '../../src/prover/index.ts';
 import { Circuits } from '../../src/worker/circuits.ts';
 import { systemClock } from '../../src/worker/clock.ts';
 import { BENIGN_INPUT, hostileCircuit, PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
@@ -104,6 +110,18 @@ test('a worker proves with a key on disk, downloads a removed or corrupt key aga
   const restarted = start();
   await restarted.scanCache();
   assert.deepEqual(restarted.cachedCircuits(), [{ circuitId: 'product', manifestDigest: fromHex(version) }]);
+});
+
+test("an owner's many circuits do not evict another owner's loaded key [mutant:loaded-keys-unshared]", async () => {
+  await using prover = await createProver({ threads: 0, circuitsMax: 2 });
+  const manifest = parseManifest(await source.blobs.get(version));
+  const digests: string[] = [];
+  for (const [i, owner] of ['bob', 'eve', 'eve', 'eve'].entries()) {
+    const digest = await source.blobs.put(encodeManifest({ ...manifest, owner, circuitId: `product-${i}` }));
+    await prover.warm(await loadCircuit(source, digest), { precompute: false });
+    digests.push(digest);
+  }
+  assert.deepEqual(prover.loadedCircuits, [digests[0], digests[3]]);
 });
 
 /** Starts a cache whose leader never finishes sending a key with a name that starts with "huge". */

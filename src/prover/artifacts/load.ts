@@ -68,6 +68,7 @@ export async function loadCircuit(
   return {
     digest,
     circuitId: manifest.circuitId,
+    ...(manifest.owner === undefined ? {} : { owner: manifest.owner }),
     zkey: files.zkey,
     wasm: files.wasm,
     verificationKey,

@@ -7,7 +7,8 @@ import { isOnDisk, openZkey, type ZkeyFile } from '../formats/index.ts';
 import type { CircuitArtifacts, WitnessLimits } from '../types.ts';
 
 /** A circuit in a form that can be sent to a thread without copying its files. */
-export interface SharedCircuit extends Pick<CircuitArtifacts, 'digest' | 'circuitId' | 'verificationKey' | 'wireMap'> {
+export interface SharedCircuit
+  extends Pick<CircuitArtifacts, 'digest' | 'circuitId' | 'owner' | 'verificationKey' | 'wireMap'> {
   readonly key: ZkeyFile;
   /** The witness calculator. */
   readonly wasm?: SharedArrayBuffer;
@@ -52,10 +53,11 @@ export class SharedCircuits {
 }
 
 async function share(circuit: CircuitArtifacts): Promise<SharedCircuit> {
-  const { digest, circuitId, verificationKey, wireMap, zkey, wasm } = circuit;
+  const { digest, circuitId, owner, verificationKey, wireMap, zkey, wasm } = circuit;
   return {
     digest,
     circuitId,
+    owner,
     verificationKey,
     ...(wireMap ? { wireMap } : {}),
     key: openZkey(isOnDisk(zkey) ? zkey : new Uint8Array(await shareBytes(zkey))),

@@ -1,11 +1,11 @@
 /**
  * Manages, on the main thread, the shared memory that holds the loaded keys and the working memory (area) of each call.
  *
- * A key is loaded on first use. The host evicts keys that no caller is using, least recently used first, when too many
- * keys are loaded or when an allocation needs more memory.
+ * A key is loaded on first use. The host evicts keys that no caller is using, in the order of `chooseEviction`, when too
+ * many keys are loaded or when an allocation needs more memory.
  */
 import { totalmem } from 'node:os';
-import { readCgroupLimits, ZkraftError } from '../../../common/index.ts';
+import { chooseEviction, readCgroupLimits, ZkraftError } from '../../../common/index.ts';
 import { fileVersionOf, type VerificationKey, type ZkeyFile } from '../../formats/index.ts';
 import {
   createKernelMemory,
@@ -41,6 +41,7 @@ export interface HostOptions {
 /** A proving key to load. Requests with equal digests must refer to the same key. */
 export interface KeyRequest {
   readonly digest: string;
+  readonly owner?: string | undefined;
   readonly key: ZkeyFile;
   readonly verificationKey: VerificationKey;
 }
@@ -63,12 +64,15 @@ interface User {
   reject(error: unknown): void;
 }
 
-interface Entry extends Pick<KeyUse, 'plan' | 'ready'> {
+interface Entry extends Pick<KeyUse, 'plan' | 'ready'>, Pick<KeyRequest, 'digest' | 'owner'> {
   readonly fileVersion: string;
   readonly users: Set<User>;
   readonly cancel: AbortController;
   loaded?: LoadedKey;
+  usedMs: number;
 }
+
+const bytesOf = ({ loaded }: Entry): number => loaded?.bytes ?? 0;
 
 export class WasmHost {
   readonly kernels: Kernels;
@@ -112,7 +116,7 @@ export class WasmHost {
    */
   allocateArea(bytes: number): Region {
     const { budget } = this.#options;
-    while (this.#wouldGrowBeyond(budget?.cacheBytesMax, bytes) && this.#evictOldest());
+    while (this.#wouldGrowBeyond(budget?.cacheBytesMax, bytes) && this.#evict(bytesOf));
     if (this.#wouldGrowBeyond(budget?.kernelBytesMax, bytes)) {
       const message = `prover memory limit reached: the running witness calculators leave no room for ${bytes} more bytes; run fewer proofs at once`;
       throw new ZkraftError('overloaded', message);
@@ -121,8 +125,8 @@ export class WasmHost {
       try {
         return this.#regions.allocate(bytes);
       } catch (error) {
-        const idleBytes = this.#idleKeys().reduce((sum, [, { loaded }]) => sum + (loaded?.bytes ?? 0), 0);
-        if (idleBytes + this.#regions.freeBytes < bytes || !this.#evictOldest()) throw error;
+        const idleBytes = this.#idleKeys().reduce((sum, entry) => sum + bytesOf(entry), 0);
+        if (idleBytes + this.#regions.freeBytes < bytes || !this.#evict(bytesOf)) throw error;
       }
     }
   }
@@ -165,12 +169,13 @@ export class WasmHost {
     // Prevent an unhandled rejection if the caller releases the key without awaiting `ready`.
     ready.catch(() => {});
     entry.users.add(user);
+    entry.usedMs = performance.now();
     this.#keys.delete(digest);
     this.#keys.set(digest, entry);
     const release = async (): Promise<void> => {
       entry.users.delete(user);
       if (entry.users.size === 0 && entry.loaded === undefined) this.#abandon(digest, entry);
-      while (this.#keys.size > this.#options.circuitsMax && this.#evictOldest());
+      while (this.#keys.size > this.#options.circuitsMax && this.#evict(() => 1));
       if (entry.cancel.signal.aborted) await entry.ready.catch(() => {});
     };
     return { plan: entry.plan, ready, release };
@@ -184,7 +189,7 @@ export class WasmHost {
     entry.loaded?.free();
   }
 
-  #startLoading({ digest, key, verificationKey }: KeyRequest, runner: PrepareRunner): Entry {
+  #startLoading({ digest, owner, key, verificationKey }: KeyRequest, runner: PrepareRunner): Entry {
     const plan = planKey(this.kernels, key, this.#limits);
     const [users, cancel] = [new Set<User>(), new AbortController()];
     const onProgress = (fraction: number): void => {
@@ -200,7 +205,7 @@ export class WasmHost {
       signal: cancel.signal,
       onProgress,
     });
-    const entry: Entry = { plan, ready, users, cancel, fileVersion: fileVersionOf(key.file) };
+    const entry: Entry = { digest, owner, plan, ready, users, cancel, fileVersion: fileVersionOf(key.file), usedMs: 0 };
     ready.then(
       (loaded) => {
         if (cancel.signal.aborted) loaded.free();
@@ -238,17 +243,18 @@ export class WasmHost {
     };
   }
 
-  #idleKeys(): [string, Entry][] {
-    return [...this.#keys].filter(([, { users }]) => users.size === 0);
+  #idleKeys(): Entry[] {
+    return [...this.#keys.values()].filter(({ users }) => users.size === 0);
   }
 
-  /** Frees the least recently used idle key. Returns false if no key is idle. */
-  #evictOldest(): boolean {
-    const [oldest] = this.#idleKeys();
-    if (oldest === undefined) return false;
-    const [digest, { loaded }] = oldest;
-    this.#keys.delete(digest);
-    loaded?.free();
+  /** Frees an idle key of the owner whose keys have the largest total `sizeOf`. Returns false if no key is idle. */
+  #evict(sizeOf: (entry: Entry) => number): boolean {
+    const heldBy = ({ owner }: Entry): number =>
+      [...this.#keys.values()].reduce((sum, entry) => sum + (entry.owner === owner ? sizeOf(entry) : 0), 0);
+    const entry = chooseEviction(this.#idleKeys(), performance.now(), heldBy);
+    if (entry === undefined) return false;
+    this.#keys.delete(entry.digest);
+    entry.loaded?.free();
     return true;
   }
 }
