@@ -161,13 +161,13 @@ export class QuotaAccount {
     if (daily + tasks > dailyMax) {
       throw new ZkraftError(
         'proof_quota_exceeded',
-        `this request would exceed your daily quota: it adds ${tasks} to about ${daily} proofs that are unfinished or that completed, failed or were cancelled today, and the limit is ${dailyMax}; retry after midnight UTC, or ask the operator to raise the limit (server.daily_proofs_max, or zkraft admin owners set)`,
+        `this request would exceed your daily quota: it adds ${tasks}, you have about ${daily} proofs that are unfinished or that completed, failed or were cancelled today, and the limit is ${dailyMax}; retry after midnight UTC, or ask the operator to raise the limit (server.daily_proofs_max, or zkraft admin owners set)`,
       );
     }
     if (pending + tasks > pendingMax) {
       throw new ZkraftError(
         'backlog_full',
-        `this request would exceed your pending task limit: it adds ${tasks} to about ${pending} pending tasks, and the limit is ${pendingMax} (server.pending_tasks_max, or zkraft admin owners set); ${tasks > pendingMax ? 'ask the operator to raise the limit' : 'retry later'}`,
+        `this request would exceed your pending task limit: it adds ${tasks}, you have about ${pending} pending tasks, and the limit is ${pendingMax} (server.pending_tasks_max, or zkraft admin owners set); ${tasks > pendingMax ? 'ask the operator to raise the limit' : 'retry later'}`,
       );
     }
     if (daily + this.#reserved.tasks + tasks > dailyMax) throw reservedByOthers('daily');
