@@ -784,7 +784,7 @@ const WORKER: readonly Mutant[] = [
   {
     id: 'cancelled-task-keeps-thread',
     description: 'A cancelled task keeps running if its chunk has other tasks.',
-    edits: [{ file: 'src/worker/task-runner.ts', find: 'chunk.restartSoon?.();', replace: '' }],
+    edits: [{ file: 'src/worker/task-runner.ts', find: 'chunk.restartSoon?.();', replace: 'void 0;' }],
   },
   {
     id: 'calculator-memory-unbounded',
