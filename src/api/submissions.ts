@@ -144,6 +144,72 @@ const inputSchema = Type.Unsafe<CircuitInput>({
   examples: [{ a: '3', b: ['4', '5'] }],
 });
 
+/** Maximum number of paths for one input. */
+const PATHS_MAX = 16;
+/** Maximum length to which `pad_to` pads a path. No tree is deeper than a field element has bits. */
+const PAD_TO_MAX = 256;
+const PATH_NAME = '^[A-Za-z_][A-Za-z0-9_-]{0,63}$';
+
+const version = (description: string) => Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
+
+const pathSelector = Type.Object(
+  {
+    tree_id: treeParams.properties.id,
+    version: Type.Optional(
+      version('a retained version; by default, the version that is current when the gateway resolves the request'),
+    ),
+    root: Type.Optional(
+      Type.String({
+        pattern: ELEMENT,
+        description: 'a root, which selects the newest retained version that has it, instead of version',
+      }),
+    ),
+    leaf_index: Type.Optional(leafIndexSchema),
+    leaf: Type.Optional(leaf),
+    pad_to: Type.Optional(
+      Type.Integer({
+        minimum: 1,
+        maximum: PAD_TO_MAX,
+        description: `the length, 1 to ${PAD_TO_MAX}, to which siblings and path_indices are padded with zeros`,
+      }),
+    ),
+  },
+  {
+    title: 'PathSelector',
+    ...closed,
+    description:
+      'a Merkle path in a stored tree, selected by either leaf_index or leaf (the first leaf with that value)',
+  },
+);
+
+export type PathSelector = Static<typeof pathSelector>;
+export type NamedPaths = Readonly<Record<string, PathSelector>>;
+
+const namedPaths = {
+  type: 'object',
+  maxProperties: PATHS_MAX,
+  propertyNames: {
+    pattern: PATH_NAME,
+    description: 'the name of a path has 1 to 64 letters, digits, _ and -, and begins with a letter or _',
+  },
+  additionalProperties: pathSelector,
+  description: `an object with up to ${PATHS_MAX} paths by name`,
+};
+
+// A list of types gives the error of the failed field, whereas anyOf would give that of its first branch.
+const pathsSchema = Type.Unsafe<NamedPaths | readonly NamedPaths[]>({
+  ...namedPaths,
+  type: ['object', 'array'],
+  items: namedPaths,
+  maxItems: BATCH_SIZE_MAX,
+  'x-sdk-type': 'Readonly<Record<string, PathSelector>> | readonly Readonly<Record<string, PathSelector>>[]',
+  description:
+    `up to ${PATHS_MAX} Merkle paths by name; with inputs, a list with one such object per input. In input and ` +
+    'expected_public_signals, the string $NAME.FIELD stands for a field of a path: root, leaf, leaf_index, siblings, ' +
+    'path_indices, index (lean trees), version, zero_value or length. Requires the leaves scope',
+  examples: [{ member: { tree_id: 'group', leaf: '123' } }],
+});
+
 export const proveBody = Type.Object(
   {
     circuit_id: Type.String({
@@ -158,11 +224,15 @@ export const proveBody = Type.Object(
         description: `1 to ${BATCH_SIZE_MAX} inputs to prove as a batch, instead of input; results follow this order`,
       }),
     ),
+    paths: Type.Optional(pathsSchema),
     expected_public_signals: Type.Optional(
-      Type.Array(Type.Unknown(), {
+      Type.Unsafe<readonly unknown[] | string>({
+        type: ['array', 'string'],
+        items: {},
+        'x-sdk-type': 'readonly unknown[] | string',
         description:
-          'the required value of each public signal (outputs first) as a decimal or 0x-prefixed hexadecimal string, or null ' +
-          'for a free position; with inputs, one such list per input',
+          'the required value of each public signal (outputs first) as a decimal or 0x-prefixed hexadecimal string, a reference ' +
+          'to a path, or null for a free position; with inputs, one such list per input',
       }),
     ),
     ...submitFields,
@@ -171,8 +241,6 @@ export const proveBody = Type.Object(
 );
 
 export type ProveBody = Static<typeof proveBody>;
-
-const version = (description: string) => Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
 
 export const transitionBody = Type.Object(
   {

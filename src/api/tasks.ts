@@ -89,6 +89,22 @@ const status = Type.Enum([...TASK_STATUSES], {
   description: 'task status; completed, failed and cancelled are final',
 });
 
+const usedTree = Type.Object(
+  {
+    tree_id: Type.String({ format: 'uuid' }),
+    name: Type.Optional(Type.String({ description: 'name of the tree, if it has one' })),
+    version: Type.Integer({ minimum: 0 }),
+    root: Type.Optional(Type.String({ pattern: DECIMAL, description: 'root of that version, in decimal' })),
+  },
+  {
+    title: 'UsedTree',
+    description:
+      'a version of a stored tree from which paths were read; only the response to a submission has name and root, ' +
+      'and a repeated submission lacks them once the version is no longer retained',
+  },
+);
+export type UsedTree = Static<typeof usedTree>;
+
 const treeFields = {
   tree_id: Type.Optional(Type.String({ format: 'uuid', description: 'ID of the stored tree, if the task uses one' })),
   version: Type.Optional(
@@ -96,6 +112,9 @@ const treeFields = {
       minimum: 0,
       description: 'version of the stored tree, fixed at submission; for a transition chain and its links, to_version',
     }),
+  ),
+  trees: Type.Optional(
+    Type.Array(usedTree, { description: 'for a request with paths, each tree version that it uses' }),
   ),
 };
 

@@ -227,7 +227,8 @@ export class ProofCollector {
       throw invalid("does not verify with the key of the task's circuit version");
     }
     for (const [position, value] of expected?.entries() ?? []) {
-      if (value === null || BigInt(value).toString() === publicSignals[position]) continue;
+      // An object is null or a reference, whose value only the gateway knows.
+      if (typeof value === 'object' || BigInt(value).toString() === publicSignals[position]) continue;
       throw invalid(`does not have the expected public signal at position ${position}`);
     }
   }

@@ -595,6 +595,8 @@ export interface Submission {
   tree_id?: string;
   /** Version of the stored tree, fixed at submission; for a transition chain and its links, to_version. */
   version?: number;
+  /** For a request with paths, each tree version that it uses. */
+  trees?: readonly UsedTree[];
   /** ID of the batch that contains this task (batch items only). */
   batch_id?: string;
   /** Zero-based position of this task in the batch request (batch items only). */
@@ -630,6 +632,19 @@ export interface Submission {
 
 /** Task status; completed, failed and cancelled are final. */
 export type TaskStatus = 'pending' | 'assigned' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
+
+/**
+ * A version of a stored tree from which paths were read; only the response to a submission has name and
+ * root, and a repeated submission lacks them once the version is no longer retained.
+ */
+export interface UsedTree {
+  tree_id: string;
+  /** Name of the tree, if it has one. */
+  name?: string;
+  version: number;
+  /** Root of that version, in decimal. */
+  root?: string;
+}
 
 /** The party or component to which a failure is attributed. */
 export type Fault = 'input' | 'circuit' | 'worker' | 'infrastructure';
@@ -787,10 +802,16 @@ export interface ProveBody {
   /** 1 to 1000 inputs to prove as a batch, instead of input; results follow this order. */
   inputs?: readonly CircuitInput[];
   /**
-   * The required value of each public signal (outputs first) as a decimal or 0x-prefixed hexadecimal string,
-   * or null for a free position; with inputs, one such list per input.
+   * Up to 16 Merkle paths by name; with inputs, a list with one such object per input. In input and
+   * expected_public_signals, the string $NAME.FIELD stands for a field of a path: root, leaf, leaf_index,
+   * siblings, path_indices, index (lean trees), version, zero_value or length. Requires the leaves scope.
    */
-  expected_public_signals?: unknown[];
+  paths?: Readonly<Record<string, PathSelector>> | readonly Readonly<Record<string, PathSelector>>[];
+  /**
+   * The required value of each public signal (outputs first) as a decimal or 0x-prefixed hexadecimal string,
+   * a reference to a path, or null for a free position; with inputs, one such list per input.
+   */
+  expected_public_signals?: readonly unknown[] | string;
   /**
    * The required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits; if
    * omitted, the default version.
@@ -800,6 +821,25 @@ export interface ProveBody {
   priority?: number;
   /** If true, create a new task even if an identical task exists. */
   fresh?: boolean;
+}
+
+/** A Merkle path in a stored tree, selected by either leaf_index or leaf (the first leaf with that value). */
+export interface PathSelector {
+  /** The tree_id or the name of a tree. */
+  tree_id: string;
+  /** A retained version; by default, the version that is current when the gateway resolves the request. */
+  version?: number;
+  /** A root, which selects the newest retained version that has it, instead of version. */
+  root?: FieldElement;
+  /** Zero-based index of the leaf to prove, less than the number of leaves. */
+  leaf_index?: number;
+  /**
+   * A leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or
+   * "0x1f".
+   */
+  leaf?: FieldElement;
+  /** The length, 1 to 256, to which siblings and path_indices are padded with zeros. */
+  pad_to?: number;
 }
 
 export interface TransitionRequest {
@@ -893,6 +933,8 @@ export interface BatchResultFields {
   tree_id?: string;
   /** Version of the stored tree, fixed at submission; for a transition chain and its links, to_version. */
   version?: number;
+  /** For a request with paths, each tree version that it uses. */
+  trees?: readonly UsedTree[];
   /** ID of the individual task for this item. */
   task_id: string;
   /** The change that a link of a transition chain proves, as verifyTransition accepts it. */
@@ -979,6 +1021,8 @@ export interface SubmitResponse {
   tree_id?: string;
   /** Version of the stored tree, fixed at submission; for a transition chain and its links, to_version. */
   version?: number;
+  /** For a request with paths, each tree version that it uses. */
+  trees?: readonly UsedTree[];
   /** Request ID, also in the X-Request-ID header and the server log. */
   request_id: string;
 }
@@ -1008,6 +1052,8 @@ export interface TaskOrBatchFields {
   tree_id?: string;
   /** Version of the stored tree, fixed at submission; for a transition chain and its links, to_version. */
   version?: number;
+  /** For a request with paths, each tree version that it uses. */
+  trees?: readonly UsedTree[];
   /** Tree version at which a transition chain starts. */
   from_version?: number;
   /**
@@ -1139,6 +1185,8 @@ export interface TaskSummary {
   tree_id?: string;
   /** Version of the stored tree, fixed at submission; for a transition chain and its links, to_version. */
   version?: number;
+  /** For a request with paths, each tree version that it uses. */
+  trees?: readonly UsedTree[];
   /** ID of the batch that contains this task (batch items only). */
   batch_id?: string;
   /** Zero-based position of this task in the batch request (batch items only). */

@@ -36,6 +36,7 @@ import type {
   OwnerSettings,
   OwnersQuery,
   PageQuery,
+  PathSelector,
   ProveBody,
   Registration,
   RevokedWorker,
@@ -67,7 +68,7 @@ import type {
   WorkerPage,
   WorkersQuery,
 } from './api-types.ts';
-import type { FieldElement } from './values.ts';
+import type { FieldElement, Reference } from './values.ts';
 
 /** Of the fields `Group` of `Body`, requires `Needed`, allows `Allowed` and forbids the others. */
 type Choice<Body, Group extends keyof Body, Needed extends Group, Allowed extends Group = never> = Required<
@@ -103,18 +104,21 @@ export type MerkleBatchRequest = MerkleOptions &
   (Choice<MerkleBody, SelectionField, 'leaf_indices', 'external_hash'> | Choice<MerkleBody, SelectionField, 'items'>);
 
 /** The required value of each public signal, in order, with null for a position that may have any value. */
-export type ExpectedSignals = readonly (FieldElement | null)[];
+export type ExpectedSignals = readonly (FieldElement | Reference | null)[];
 
-type ProofOf<Field extends 'input' | 'inputs', Expected> = Omit<
+/** Up to 16 Merkle paths by name, whose fields `ref` puts into an input. They need the `leaves` scope. */
+export type NamedPaths = Readonly<Record<string, PathSelector>>;
+
+type ProofOf<Field extends 'input' | 'inputs', Expected, Paths> = Omit<
   ProveBody,
-  'input' | 'inputs' | 'expected_public_signals'
+  'input' | 'inputs' | 'expected_public_signals' | 'paths'
 > &
-  Choice<ProveBody, 'input' | 'inputs', Field> & { expected_public_signals?: Expected };
+  Choice<ProveBody, 'input' | 'inputs', Field> & { expected_public_signals?: Expected; paths?: Paths };
 
 /** One proof of a registered circuit. */
-export type CircuitTaskRequest = ProofOf<'input', ExpectedSignals>;
-/** A batch of proofs of a registered circuit. `expected_public_signals` has one list for each input. */
-export type CircuitBatchRequest = ProofOf<'inputs', readonly ExpectedSignals[]>;
+export type CircuitTaskRequest = ProofOf<'input', ExpectedSignals, NamedPaths>;
+/** A batch of proofs of a registered circuit. `expected_public_signals` and `paths` have one entry for each input. */
+export type CircuitBatchRequest = ProofOf<'inputs', readonly ExpectedSignals[], readonly NamedPaths[]>;
 
 /** The response to a submission. `created` is false if the gateway returned an existing task. */
 export type SubmittedTask = SubmitResponse & { created: boolean };

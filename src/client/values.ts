@@ -6,11 +6,56 @@ export type FieldElement = string | bigint;
 
 export type HexString = `0x${string}`;
 
+/** A field of a path that a reference can name. `length` is the number of siblings before padding. */
+export type PathField =
+  | 'root'
+  | 'leaf'
+  | 'leaf_index'
+  | 'siblings'
+  | 'path_indices'
+  | 'index'
+  | 'version'
+  | 'zero_value'
+  | 'length';
+
+/** A reference to a field of a path. Its text is private, so that no data, such as parsed JSON, can imitate it. */
+export class Reference {
+  readonly #text: string;
+
+  constructor(text: string) {
+    this.#text = text;
+  }
+
+  /** Returns the text of a reference, or undefined for any other value. */
+  static textOf(value: unknown): string | undefined {
+    return typeof value === 'object' && value !== null && #text in value ? value.#text : undefined;
+  }
+
+  toJSON(): string {
+    return this.#text;
+  }
+}
+
+/**
+ * Returns a reference to a field of one of the request's `paths`, for use in an input or in the expected public
+ * signals. The gateway replaces it with the field's value. Never pass untrusted data as an argument: a reference to
+ * `leaf` or `siblings` in a public signal publishes a leaf.
+ *
+ * @example
+ * await client.prove({
+ *   circuit_id: 'claim',
+ *   paths: { member: { tree_id: 'airdrop', leaf_index: 3 } },
+ *   input: { siblings: ref('member', 'siblings'), index: ref('member', 'leaf_index'), amount: 5 },
+ * });
+ */
+export const ref = (pathName: string, field: PathField): Reference => new Reference(`$${pathName}.${field}`);
+
 /** The value of an input signal. A `number` must be a safe integer. An object is a circom bus. */
 export type SignalValue =
   | FieldElement
   | number
   | boolean
+  | Reference
   | ArrayLike<SignalValue>
   | { readonly [field: string]: SignalValue };
 
@@ -22,10 +67,15 @@ const NESTING_MAX = 64;
 /**
  * Converts the numbers in signal values to decimal strings. Throws for values that JSON might not represent exactly: a
  * number that is not a safe integer, and an instance of a class, whose `toJSON` may write a number in a base other than
- * 10. Errors never quote a value.
+ * 10. Also throws for a string that the gateway would read as a reference. Errors never quote a value.
  */
 export function exactJson(value: unknown, field: string, depth = 0): unknown {
   const invalid = (reason: string) => new ZkraftError('invalid_input', `${field} ${reason}`, { field });
+  const reference = Reference.textOf(value);
+  if (reference !== undefined) return reference;
+  if (typeof value === 'string' && value.startsWith('$')) {
+    throw invalid('is a string that begins with $; write a reference to a path with ref(pathName, field)');
+  }
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
   if (typeof value === 'bigint' || Number.isSafeInteger(value)) return String(value);
   if (typeof value === 'number') {

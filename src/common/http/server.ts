@@ -204,6 +204,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
             coerceTypes: false,
             removeAdditional: false,
             allErrors: false,
+            allowUnionTypes: true,
             verbose: true,
             keywords: ['x-error-code', 'x-sdk-type'],
           },
