@@ -20,5 +20,7 @@ export type { Logger } from './logging/index.ts';
 export * from './network.ts';
 export * from './package.ts';
 export * from './plural.ts';
+export * from './row-file.ts';
+export * from './rows.ts';
 export type * from './snarkjs-json.ts';
 export * from './worker-id.ts';

@@ -1,0 +1,370 @@
+/**
+ * Reads the rows of a CSV, JSON, JSON Lines or plain text file as a stream, in Node.js or a browser.
+ *
+ * Rows are private, so errors describe the format, list the columns and give a line number, but quote no value.
+ */
+import { ZkraftError } from './errors.ts';
+import { plural } from './plural.ts';
+
+export const ROW_FORMATS = ['csv', 'json', 'jsonl', 'lines'] as const;
+export type RowFormat = (typeof ROW_FORMATS)[number];
+
+/** Maximum length of one row of a line-based format. */
+const ROW_CHARS_MAX = 2 ** 20;
+/** Maximum length of JSON that is parsed at once: a top-level object, or one element of a top-level array. */
+const JSON_CHARS_MAX = 2 ** 28;
+const BATCH_ROWS = 1024;
+const NAMES_LISTED_MAX = 30;
+/** Number of levels of nested objects that are searched for columns and for a wrapped array. */
+const NESTING_MAX = 4;
+
+/** A file that can be read repeatedly. In Node.js, `openRowFile` returns one. */
+export interface RowFile {
+  /** Name of the file in error messages. */
+  readonly name: string;
+  /** Path or file name, whose extension can select the format. */
+  readonly path: string;
+  /** The `field` of errors. */
+  readonly field: string;
+  readonly bytes: number;
+  chunks(): AsyncIterable<Uint8Array>;
+}
+
+export interface RowOptions {
+  /** Default: detected from the extension and the first line. */
+  readonly format?: RowFormat | undefined;
+  /** Whether the caller selects columns, so that the file cannot be a plain list of values. */
+  readonly hasColumns?: boolean;
+  /** Returns the rows of a JSON object whose layout the caller recognizes, and a description of that layout. */
+  readonly unwrap?: (document: Readonly<Record<string, unknown>>) => Unwrapped | undefined;
+}
+
+export interface Unwrapped {
+  readonly description: string;
+  readonly values: readonly unknown[];
+}
+
+export interface Row {
+  /**
+   * The cells of a CSV row, a line of text, or a JSON value. Every JSON number becomes a string with the same digits,
+   * so that it loses no precision.
+   */
+  readonly value: unknown;
+  /** Position among the rows, from 0. A header is not a row. */
+  readonly number: number;
+  /** The line on which the row ends, from 1. Undefined in a JSON array. */
+  readonly line: number | undefined;
+}
+
+export type OnRead = (bytes: number, bytesTotal: number) => void;
+
+export interface RowTable {
+  readonly format: RowFormat;
+  /** A sentence for error messages, without a full stop, that says what the file looks like and lists its columns. */
+  readonly summary: string;
+  /**
+   * The selector of each column of the first row: its name, or else its number from 1. The members of nested JSON
+   * objects have names such as `args.leaf`. Empty if the file is empty.
+   */
+  readonly columns: readonly string[];
+  /** The first row, unless the file has none. */
+  readonly first: Row | undefined;
+  /**
+   * Returns a function that reads a column, given by name or by number from 1. That function returns undefined if a
+   * JSON row lacks the column. Throws `file_invalid`, citing `user` (such as `--column`), if there is no such column.
+   */
+  column(selector: string | number, user: string): (row: Row) => unknown;
+  /** Returns the place of a row for error messages, such as `a.csv, line 7`. */
+  locate(row: Row): string;
+  /** Reads the file from its start. Throws `file_invalid` or an error of `RowFile.chunks`. */
+  batches(onRead?: OnRead): AsyncGenerator<Row[], void>;
+}
+
+type Parsed = { readonly value: unknown; readonly line?: number };
+type Parser = (texts: AsyncIterable<string>) => AsyncGenerator<Parsed[], void>;
+
+export const isRecord = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+const invalid = (file: RowFile, problem: string): ZkraftError =>
+  new ZkraftError('file_invalid', `${file.name} ${problem}`, { field: file.field });
+
+/** Whether text is a number, or a malformed one such as hexadecimal digits without 0x. */
+const looksLikeNumber = (text: string): boolean => /^([-+$]?\d[\d.,_ e+-]*$|0x|\\+x|[0-9a-f]{8,}$)/i.test(text);
+
+/** Whether a header cell or a JSON key may appear in an error. Some files have addresses or other data there. */
+const isPrintable = (name: string): boolean =>
+  /^[\p{L}_#][\p{L}\p{N}_ .()#/-]{0,39}$/u.test(name) && !/[0-9a-f]{8}|\d{5}/i.test(name);
+
+/** Returns the name of a column for an error message. */
+export const columnLabel = ({ columns }: Pick<RowTable, 'columns'>, selector: string): string =>
+  isPrintable(selector) || !columns.includes(selector) ? selector : String(columns.indexOf(selector) + 1);
+
+function listNames(names: readonly string[]): string {
+  const listed = names.slice(0, NAMES_LISTED_MAX).map((name, i) => (isPrintable(name) ? name : `(number ${i + 1})`));
+  return [...listed, ...(names.length > listed.length ? [`and ${names.length - listed.length} more`] : [])].join(', ');
+}
+
+/**
+ * Detects the format and the columns of a file. The first row of a CSV file is its header unless one of its cells is a
+ * number. Keeps no file open. Throws `file_invalid` or an error of `RowFile.chunks`.
+ */
+export async function readRows(file: RowFile, options: RowOptions = {}): Promise<RowTable> {
+  const { format, description, parse } = await detect(file, options);
+  const start: Parsed[] = [];
+  for await (const batch of parse(textsOf(file))) if (start.push(...batch.slice(0, 2)) >= 2) break;
+  const value = start[0]?.value;
+  const header =
+    format === 'csv' && (value as string[])?.some(looksLikeNumber) === false ? (value as string[]) : undefined;
+  const members = isRecord(value) ? membersOf(value) : undefined;
+  const names = header ?? members?.map(({ path }) => path.join('.'));
+  const width = names?.length ?? (Array.isArray(value) ? value.length : Math.min(1, start.length));
+  const columns = Array.from({ length: width }, (_, i) => {
+    const name = names?.[i];
+    return name && !/^\d+$/.test(name) && names.indexOf(name) === names.lastIndexOf(name) ? name : String(i + 1);
+  });
+  const numbers = width > 1 ? `, numbered from 1 to ${width}` : '';
+  const unnamed = Array.isArray(value) ? ` with ${plural(width, 'unnamed column')}${numbers}` : '';
+  const summary = `${file.name} looks like ${description}${names ? ` with the columns ${listNames(names)}` : unnamed}`;
+  const locate = ({ number, line }: Row): string =>
+    `${file.name}, ${line === undefined ? `element ${number}` : `line ${line}`}`;
+  const fail = (problem: string) => new ZkraftError('file_invalid', `${problem}; ${summary}`, { field: file.field });
+
+  function column(selector: string | number, user: string): (row: Row) => unknown {
+    if (width === 0) return () => undefined;
+    const at = /^\d+$/.test(String(selector)) ? Number(selector) - 1 : columns.indexOf(String(selector));
+    // A blank header cell could be a missing value in a first row of data. pandas leaves the first name blank.
+    if (at < 0 || at >= width || (at > 0 && header?.[at] === '')) {
+      const problem = names?.includes(String(selector)) ? 'occurs more than once' : 'the file does not have';
+      throw fail(`${user} selects a column that ${problem} (${selector})`);
+    }
+    const path = members?.[at]?.path;
+    if (path) return (row) => path.reduce((parent, key) => (isRecord(parent) ? parent[key] : undefined), row.value);
+    if (!Array.isArray(value)) return (row) => row.value;
+    return (row) => {
+      if (Array.isArray(row.value) && row.value.length === width) return row.value[at];
+      throw fail(`${locate(row)} has a different number of columns than the first row`);
+    };
+  }
+
+  async function* batches(onRead?: OnRead): AsyncGenerator<Row[], void> {
+    let number = header ? -1 : 0;
+    for await (const batch of parse(textsOf(file, onRead))) {
+      for (let at = 0; at < batch.length; at += BATCH_ROWS) {
+        const rows = batch.slice(at, at + BATCH_ROWS).map(({ value, line }) => ({ value, line, number: number++ }));
+        yield rows.filter((row) => row.number >= 0);
+      }
+    }
+  }
+  const first = start[header ? 1 : 0];
+  return {
+    format,
+    summary,
+    columns,
+    first: first && { line: undefined, ...first, number: 0 },
+    column,
+    locate,
+    batches,
+  };
+}
+
+/** Lists the members of an object, each followed by its own members if it is an object too. */
+function membersOf(object: Record<string, unknown>, parent: string[] = []): { path: string[]; value: unknown }[] {
+  return Object.entries(object).flatMap(([key, value]) => {
+    const path = [...parent, key];
+    return [{ path, value }, ...(isRecord(value) && path.length < NESTING_MAX ? membersOf(value, path) : [])];
+  });
+}
+
+async function detect(
+  file: RowFile,
+  options: RowOptions,
+): Promise<{ format: RowFormat; description: string; parse: Parser }> {
+  let head = '';
+  for await (const text of textsOf(file)) {
+    head += text;
+    if (head.length > ROW_CHARS_MAX) break;
+  }
+  const lines = head.trim().split(/\s*[\r\n]\s*/, NAMES_LISTED_MAX);
+  const unquoted = (lines.find((line) => !/^#(?![,;\t])/.test(line)) ?? '').replaceAll(/"[^"]*"/g, '');
+  const delimiter = ['\t', ';', ','].find((candidate) => unquoted.includes(candidate));
+  function guess(): RowFormat {
+    if (/\.(jsonl|ndjson)$/i.test(file.path)) return 'jsonl';
+    if (/^\s*(\{|\[)/.test(head)) return lines.length > 1 && parseExactly(lines[0] as string) ? 'jsonl' : 'json';
+    return delimiter || options.hasColumns || /\.[ct]sv$/i.test(file.path) ? 'csv' : 'lines';
+  }
+  const format = options.format ?? guess();
+  if (format === 'csv') {
+    const description =
+      { '\t': 'tab-separated values', ';': 'CSV (separated by semicolons)' }[delimiter ?? ''] ?? 'CSV';
+    return { format, description, parse: (texts) => parseCsv(texts, delimiter ?? ',', file) };
+  }
+  if (format !== 'json') {
+    const description = format === 'jsonl' ? 'JSON Lines' : 'a list with one value per line';
+    return { format, description, parse: (texts) => parseLines(texts, format, file) };
+  }
+  if (/^\s*\[/.test(head)) return { format, description: 'a JSON array', parse: (texts) => parseArray(texts, file) };
+  let text = '';
+  for await (const more of textsOf(file)) text = boundedJson(text + more, file);
+  const document = parseExactly(text);
+  if (!isRecord(document)) throw invalid(file, 'is not a valid JSON array or object; it may be truncated');
+  const { description, values } = options.unwrap?.(document) ?? unwrap(document, options, file);
+  async function* parse(): AsyncGenerator<Parsed[], void> {
+    yield values.map((value) => ({ value }));
+  }
+  return { format, description, parse };
+}
+
+/** Finds the array of rows in a JSON object, such as the response of an API. An object without one is a single row. */
+function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, file: RowFile): Unwrapped {
+  const members = membersOf(document);
+  const arrays = members.flatMap(({ path, value }) =>
+    Array.isArray(value) ? [{ name: path.join('.'), values: value }] : [],
+  );
+  if (arrays.some(({ name, values }) => name === 'errors' && values.length > 0)) {
+    throw invalid(file, 'looks like an API response that reports errors, so its rows may be incomplete');
+  }
+  const tables = arrays.filter(({ values }) => values.length === 0 || typeof values[0] === 'object');
+  const filled = tables.filter(({ values }) => values.length > 0);
+  const [found, ...others] = filled.length > 0 ? filled : hasColumns ? tables : arrays;
+  if (found === undefined) return { description: 'one JSON object', values: [document] };
+  if (others.length === 0) return { description: `a JSON array (at ${listNames([found.name])})`, values: found.values };
+  const names = listNames([found, ...others].map(({ name }) => name));
+  throw invalid(file, `looks like a JSON object with several arrays (${names}); extract one, for example with jq`);
+}
+
+const BINARY_FORMATS = { PK: 'a spreadsheet or ZIP archive', '\x1f\x8b': 'a gzip archive', PAR1: 'a Parquet file' };
+
+/** Yields the text of a file in chunks, without a byte order mark. */
+async function* textsOf(file: RowFile, onRead?: OnRead): AsyncGenerator<string, void> {
+  let magic = '';
+  let decoder = new TextDecoder('utf-8', { fatal: true });
+  function decode(chunk?: Uint8Array): string {
+    try {
+      return decoder.decode(chunk, { stream: chunk !== undefined });
+    } catch {
+      const kind = Object.entries(BINARY_FORMATS).find(([prefix]) => magic.startsWith(prefix))?.[1];
+      throw invalid(file, `is not UTF-8 text${kind ? `; it looks like ${kind}, so unpack it or save it as CSV` : ''}`);
+    }
+  }
+  let bytes = 0;
+  for await (const chunk of file.chunks()) {
+    if (bytes === 0) magic = String.fromCharCode(...chunk.subarray(0, 4));
+    // Excel's "Unicode Text" and Windows PowerShell's redirection write UTF-16.
+    if (bytes === 0 && magic.startsWith('\xff\xfe')) decoder = new TextDecoder('utf-16le', { fatal: true });
+    bytes += chunk.length;
+    yield decode(chunk);
+    onRead?.(bytes, file.bytes);
+  }
+  yield decode();
+}
+
+async function* parseCsv(texts: AsyncIterable<string>, delimiter: string, file: RowFile): ReturnType<Parser> {
+  const { parse } = await import('csv-parse');
+  const rows: Parsed[] = [];
+  const parser = parse({
+    delimiter,
+    trim: true,
+    skip_empty_lines: true,
+    record_delimiter: ['\r\n', '\n', '\r'],
+    max_record_size: ROW_CHARS_MAX,
+    on_record(value, { lines }) {
+      rows.push({ value, line: lines });
+      return null;
+    },
+  });
+  const ended = new Promise<void>((resolve, reject) => {
+    parser.on('end', resolve).on('error', ({ lines, code }: Error & { lines?: number; code?: string }) => {
+      // Omit the parser's message, which can quote private values.
+      reject(invalid(file, `is not valid CSV at line ${lines} (${code}); check the quotes and the number of columns`));
+    });
+  });
+  ended.catch(() => {});
+  parser.resume();
+  for await (const text of texts) {
+    if (await new Promise((resolve) => parser.write(text, resolve))) await ended;
+    yield rows.splice(0);
+  }
+  parser.end();
+  await ended;
+  yield rows;
+}
+
+/** Parses JSON Lines, or one value per line. Skips blank lines and lines that start with `#`. */
+async function* parseLines(texts: AsyncIterable<string>, format: RowFormat, file: RowFile): ReturnType<Parser> {
+  let line = 0;
+  const parse = (lines: readonly string[]): Parsed[] => {
+    const rows: Parsed[] = [];
+    for (const untrimmed of lines) {
+      line += 1;
+      const text = untrimmed.trim();
+      if (text === '' || text.startsWith('#')) continue;
+      const value = format === 'jsonl' ? parseExactly(text) : text;
+      if (value === undefined) throw invalid(file, `looks like JSON Lines, but line ${line} is not valid JSON`);
+      rows.push({ value, line });
+    }
+    return rows;
+  };
+  let rest = '';
+  for await (const text of texts) {
+    const lines = (rest + text).split('\n');
+    rest = lines.pop() as string;
+    yield parse(lines);
+    if (rest.length > ROW_CHARS_MAX)
+      throw invalid(file, `has more than ${ROW_CHARS_MAX} characters in line ${line + 1}`);
+  }
+  yield parse([rest]);
+}
+
+/** Parses a JSON array of any length, by cutting it after the last complete element of each chunk. */
+async function* parseArray(texts: AsyncIterable<string>, file: RowFile): ReturnType<Parser> {
+  let pending = '';
+  let count = 0;
+  function parse(text: string): Parsed[] {
+    const values = parseExactly(text) as unknown[] | undefined;
+    if (values === undefined) {
+      const where = count === 0 ? '' : ` after element ${count - 1}`;
+      throw invalid(file, `looks like a JSON array, but is truncated or has a syntax error${where}`);
+    }
+    const rows = values.slice(count === 0 ? 0 : 1).map((value) => ({ value }));
+    count += rows.length;
+    return rows;
+  }
+  let depth = 0;
+  let inString = false;
+  let isEscaped = false;
+  for await (const text of texts) {
+    let cut = -1;
+    for (let i = 0; i < text.length; i++) {
+      const c = text[i];
+      if (isEscaped) isEscaped = false;
+      else if (c === '"') inString = !inString;
+      else if (inString) isEscaped = c === '\\';
+      else if (c === '[' || c === '{') depth += 1;
+      else if (c === ']' || c === '}') depth -= 1;
+      else if (c === ',' && depth === 1) cut = i;
+    }
+    if (cut >= 0) yield parse(`${pending}${text.slice(0, cut)}]`);
+    // The placeholder stands for the earlier elements, so that a stray comma remains an error.
+    pending = cut >= 0 ? `[null${text.slice(cut)}` : boundedJson(pending + text, file);
+  }
+  yield parse(pending);
+}
+
+function boundedJson(text: string, file: RowFile): string {
+  if (text.length <= JSON_CHARS_MAX) return text;
+  const limit = `${JSON_CHARS_MAX / 2 ** 20} MiB`;
+  throw invalid(file, `has a JSON object or nested array of more than ${limit}; convert it to JSON Lines or CSV`);
+}
+
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*/g;
+
+/** Parses JSON and returns its numbers as strings. Returns undefined for invalid JSON. */
+function parseExactly(text: string): unknown {
+  const quote = (token: string): string => (token.startsWith('"') ? token : `"${token}"`);
+  try {
+    return JSON.parse(/(^|[[:,])\s*-?\d/.test(text) ? text.replace(STRING_OR_NUMBER, quote) : text);
+  } catch {
+    return undefined;
+  }
+}

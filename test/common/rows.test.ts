@@ -1,0 +1,98 @@
+import assert from 'node:assert/strict';
+import { appendFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, it } from 'node:test';
+import fc from 'fast-check';
+import { openRowFile, type RowOptions, readRows } from '../../src/common/index.ts';
+import { isCodedError } from '../support/coded-errors.ts';
+import { memoryFile } from '../support/memory-file.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+const BIG = '21888242871839275222246405745257275088548364400416034343698204186575808495616';
+
+async function read(content: string | Uint8Array, selectors: string[], options: RowOptions = {}, chunkBytes = 7) {
+  const table = await readRows(memoryFile(content, 'f', chunkBytes), options);
+  const cells = selectors.map((selector) => table.column(selector, '--column'));
+  const rows: unknown[][] = [];
+  for await (const batch of table.batches()) rows.push(...batch.map((row) => cells.map((cell) => cell(row))));
+  return rows;
+}
+
+describe('readRows', () => {
+  const objects = `{"a": 1, "b": ${BIG}},\n{"b": "4", "a": 3}`;
+  for (const [title, content, selectors = ['a', 'b']] of [
+    ['CSV with a byte order mark, CRLF and quotes', `\ufeffa,note,b\r\n1,"x,\r\n""y""",${BIG}\r\n\r\n3,, "4"`],
+    ['tab-separated values with an empty cell', `a\tnote\tb\n1\t\t${BIG}\n"3"\tx, y\t4\n`],
+    ['CSV with semicolons', `a;"price, net";b\n1;1,5;${BIG}\n3;2,5;4\n`],
+    ['UTF-16', Buffer.from(`\ufeffa\tb\r\n1\t${BIG}\r\n3\t4\r\n`, 'utf16le')],
+    ['CSV without a header', `ann,1,${BIG}\nbob,3,4`, ['2', '3']],
+    ['JSON Lines', `${objects.replace(',\n', '\r\n\n')}\n`],
+    ['a JSON array of objects', `\n[\n${objects}\n]`],
+    ['a JSON array of tuples', `[[1,${BIG}],\n["3",4]]`, ['1', '2']],
+    ['nested objects', `[{"args":{"a":1,"b":${BIG}}},{"args":{"a":3,"b":4}}]`, ['args.a', 'args.b']],
+    ['a GraphQL response', `{"data":{"members":[${objects}]}}`],
+    ['a Dune result', `{"query_id":7,"result":{"rows":[${objects}],"metadata":{"column_names":["a","b"]}}}`],
+  ] as [string, string | Uint8Array, string[]?][]) {
+    it(`reads ${title}, without losing digits`, async () => {
+      assert.deepEqual(await read(content, selectors), [
+        ['1', BIG],
+        ['3', '4'],
+      ]);
+    });
+  }
+
+  it('reads one line of JSON as one row if the caller selects columns', async () => {
+    assert.deepEqual(await read('{"a":1,"b":[2,3]}\n', ['a', 'b'], { hasColumns: true }), [['1', ['2', '3']]]);
+  });
+
+  it('reads a JSON array as JSON.parse does, wherever the chunks end', async () => {
+    const text = fc.string({ unit: fc.constantFrom(...'"\\,[]{}1 é') });
+    const rows = fc.array(fc.record({ a: fc.oneof(text, fc.array(text)) }, { noNullPrototype: true }));
+    await fc.assert(
+      fc.asyncProperty(rows, fc.integer({ min: 1, max: 40 }), async (values, chunkBytes) => {
+        const expected = values.map(({ a }) => [a]);
+        assert.deepEqual(await read(JSON.stringify(values), ['a'], {}, chunkBytes), expected);
+      }),
+    );
+  });
+
+  it('errors describe the file and list its columns, but quote no value', async () => {
+    for (const [content, selector, message] of [
+      [
+        'a,b\n987,987',
+        'c',
+        /--column selects a column that the file does not have \(c\); f looks like CSV with the columns a, b$/,
+      ],
+      ['secret,987\n', 'c', /CSV with 2 unnamed columns, numbered from 1 to 2$/],
+      ['secret@example.com,abcdef987x\n', 'c', /columns \(number 1\), \(number 2\)$/],
+      ['ann,\nbob,987', '2', /does not have/],
+      ['a,a\n987,987', 'a', /occurs more than once/],
+      ['{"0x987":"5","total":"987"}', 'c', /one JSON object with the columns \(number 1\), total$/],
+      ['{"x":[{"a":987}],"y":[{"a":987}]}', 'a', /several arrays \(x, y\)/],
+      ['{"data":{"x":[{"a":987}]},"errors":[{}]}', 'a', /reports errors/],
+      ['{"a":987}\n{"a":987\n', 'a', /line 2 is not valid JSON/],
+      ['{"x":[987', '1', /truncated/],
+      ['["987","987",]', '1', /syntax error after element 1/],
+      ['["987"] []', '1', /syntax error/],
+      ['[[987,987],[987]]', '1', /element 1 has a different number of columns/],
+      ['a,b\n1,2\n987\n1,2\n1,2\n1,2\n', 'a', /not valid CSV at line 3/],
+      ['a,b\n1,"987', 'a', /not valid CSV at line 2/],
+      [Buffer.from('PK\x03\x04\xff', 'latin1'), 'a', /looks like a spreadsheet/],
+    ] as const) {
+      await assert.rejects(read(content, [selector]), isCodedError('file_invalid', message));
+      await assert.rejects(read(content, [selector]), ({ message }) => !/987|secret/.test(message));
+    }
+  });
+
+  it('rejects an endless line', async () => {
+    await assert.rejects(read('1'.repeat(2 ** 21), ['1'], {}, 2 ** 16), /characters in line 1/);
+  });
+
+  it('rejects a file that changes between two passes', async () => {
+    const path = join(temporaryDirectory('rows'), 'a.txt');
+    writeFileSync(path, '1\n2');
+    const table = await readRows(await openRowFile(path, 'rows'));
+    appendFileSync(path, '3\n');
+    await assert.rejects(table.batches().next(), isCodedError('file_invalid', /changed while/));
+  });
+});
