@@ -59,7 +59,7 @@ export class QuotaAccount {
   /** What the owner's requests have stored since this gateway created the account. */
   readonly #stored = { tasks: 0, bytes: 0 };
   #counts: Counts | undefined;
-  /** The earliest time of the next count, and the time from which it is due although no limit is reached. */
+  /** When to count the owner's tasks again: from `earliestMs` if the estimate exceeds a quota, otherwise from `dueMs`. */
   #recount = { earliestMs: 0, dueMs: 0 };
   #measurement = { bytes: 0, storedBytes: 0, dueMs: 0 };
   /** The queries in progress, which concurrent requests share. */

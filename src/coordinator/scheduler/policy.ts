@@ -63,7 +63,10 @@ export interface WorkerView {
   readonly isProven: boolean;
   /** Whether the worker's identity has an unlimited allowance. */
   readonly isTrusted: boolean;
-  /** Returns whether the worker is trusted with a first attempt, or is not still proving the task of a retry. */
+  /**
+   * Returns whether the worker may receive the task. A first attempt must fit in the worker's allowance. A retry must not
+   * go to the worker from which it was recalled, because that worker is still proving it.
+   */
   readonly admits: (task: TaskView) => boolean;
 }
 

@@ -377,7 +377,8 @@ function preempt(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMP
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, taskId)];
   if (recallOf(state, task)) {
-    // The worker has no chance left to settle the doubt from the recall, and a preemption never counts.
+    // The preemption stops the worker before it can deliver the proof that would clear the doubt from the recall.
+    // A preemption is not the worker's fault, so remove the doubt.
     state.doubts.delete(lease.epoch);
     return endRecall(state, taskId, reason.code);
   }
