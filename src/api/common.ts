@@ -89,6 +89,28 @@ export const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
   description:
     'origin of the circuit keys; with single-party, the party that generated the keys could have retained the secrets needed to forge proofs',
 });
+
+export const METADATA_VALUE_BYTES_MAX = 256;
+/** Builds the schema of a task's metadata. The pattern of a value excludes what PostgreSQL or a terminal would interpret. */
+export const metadata = (description: string) =>
+  Type.Optional(
+    Type.Unsafe<Readonly<Record<string, string>>>({
+      type: 'object',
+      maxProperties: 16,
+      propertyNames: {
+        pattern: '^[A-Za-z0-9_.:/-]{1,64}$',
+        description: 'a key has 1 to 64 ASCII letters, digits or characters from _.:/-',
+      },
+      additionalProperties: Type.String({
+        pattern: '^[^\\p{Cc}\\p{Cs}\\u202a-\\u202e\\u2066-\\u2069]*$',
+        description: `one string of at most ${METADATA_VALUE_BYTES_MAX} bytes in UTF-8, without control characters`,
+      }),
+      'x-sdk-type': 'Metadata',
+      description,
+    }),
+  );
+export const submittedMetadata = metadata('the metadata of the submission, if it had any');
+
 export const decimal = Type.String({ pattern: DECIMAL });
 export const g1 = Type.Array(decimal, { minItems: 3, maxItems: 3 });
 export const g2 = Type.Array(Type.Array(decimal, { minItems: 2, maxItems: 2 }), { minItems: 3, maxItems: 3 });

@@ -1,7 +1,7 @@
 /** Request and response schemas of GET /api/v1/events. */
 import Type from 'typebox';
 import { EVENT_TYPES, POSITION_PATTERN } from '../store/index.ts';
-import { closed, time } from './common.ts';
+import { closed, submittedMetadata, time } from './common.ts';
 
 const TYPE = `(${EVENT_TYPES.join('|').replaceAll('.', '\\.')})`;
 const position = (description: string) => Type.Optional(Type.String({ pattern: POSITION_PATTERN, description }));
@@ -43,6 +43,7 @@ function eventOfType(type: string) {
     batch_id: subject === 'item' ? Type.String({ format: 'uuid' }) : absent,
     position: subject === 'item' ? Type.Integer({ description: 'zero-based position in the batch' }) : absent,
     code: subject === 'batch' || status === 'completed' ? absent : status === 'failed' ? code : Type.Optional(code),
+    metadata: submittedMetadata,
   });
   return Type.Intersect([eventFields, Type.Object({ type: Type.Literal(type), data })]);
 }

@@ -59,6 +59,7 @@ export const submissionsQuery = Type.Object(
     circuit_id: Type.Optional(
       Type.String({ pattern: '^[A-Za-z0-9._-]{1,64}$', description: 'filter by circuit ID, such as merkle-8' }),
     ),
+    metadata: listQuery.properties.metadata,
   },
   { title: 'SubmissionsQuery', ...closed },
 );

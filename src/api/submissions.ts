@@ -3,7 +3,7 @@ import Type, { type Static } from 'typebox';
 import { CIRCUIT_ID } from '../prover/index.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import { BATCH_SIZE_MAX } from '../store/index.ts';
-import { closed, DIGEST, ELEMENT } from './common.ts';
+import { closed, DIGEST, ELEMENT, metadata } from './common.ts';
 import { leaf, params as treeParams } from './trees.ts';
 
 /** Body fields that a submission of any task kind accepts. */
@@ -24,6 +24,10 @@ const submitFields = {
     }),
   ),
   fresh: Type.Optional(Type.Boolean({ description: 'if true, create a new task even if an identical task exists' })),
+  metadata: metadata(
+    'an object of up to 16 strings of your own, such as an order ID, that status, lists and events return; it is not ' +
+      'encrypted, and submissions with different metadata are different tasks',
+  ),
 };
 
 const nodeSchema = Type.String({

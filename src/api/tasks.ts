@@ -11,9 +11,11 @@ import {
   g1,
   g2,
   idempotencyHeaders,
+  metadata,
   pageCursor,
   pageLimit,
   requestId,
+  submittedMetadata,
   successResponse,
   time,
   trustedSetup,
@@ -79,6 +81,9 @@ export const listQuery = Type.Object(
     ),
     batch_id: Type.Optional(
       Type.String({ pattern: UUID, description: 'the task_id of a batch; lists only its items, in request order' }),
+    ),
+    metadata: metadata(
+      'filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them',
     ),
   },
   { title: 'TasksQuery', ...closed },
@@ -283,6 +288,7 @@ export const taskResponse = successResponse(
     ...progressFields,
     cancel_requested_at: Type.Optional(time('time at which the owner or an operator requested cancellation')),
     resubmitted_from: resubmittedFrom,
+    metadata: submittedMetadata,
     ...itemFields,
     size: Type.Optional(Type.Integer({ minimum: 1, description: 'number of items (batches only)' })),
     counts: Type.Optional(
@@ -354,6 +360,7 @@ export const taskSummary = Type.Object(
     ...statementFields,
     ...itemFields,
     priority: Type.Integer({ minimum: 0, maximum: 9 }),
+    metadata: submittedMetadata,
     ...failureFields,
     ...progressFields,
   },
@@ -367,7 +374,10 @@ export const tasksResponse = successResponse(
   {
     tasks: Type.Array(taskSummary),
     next_cursor: Type.Optional(
-      Type.String({ description: 'cursor for the next page; present if this page is full, even if no tasks remain' }),
+      Type.String({
+        description:
+          'cursor for the next page, which may be empty; with a metadata filter, it can also follow a page that is not full',
+      }),
     ),
   },
   { title: 'TaskPage' },

@@ -1,5 +1,6 @@
 /** Options shared by commands, including the flags derived from the settings table. */
 import type { Argv } from 'yargs';
+import { ZkraftError } from '../common/index.ts';
 import {
   type Config,
   flagOf,
@@ -19,6 +20,22 @@ export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print t
 export const CLUSTER_DIR = './.zkraft-cluster';
 
 export const stringOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
+
+/** The `--metadata` flag of a command that submits tasks. `metadataOf` parses it. */
+export const METADATA_OPTION = {
+  ...stringOption('KEY=VALUE to store with the task, not encrypted; may be repeated'),
+  array: true,
+} as const;
+
+/** Parses the values of `--metadata`. The gateway checks the keys and the values. */
+export function metadataOf(flags: readonly string[] | undefined): Record<string, string> | undefined {
+  if (flags === undefined) return undefined;
+  const pairs = flags.map((flag) => /^([^=]+)=(.*)$/s.exec(flag)?.slice(1) ?? []);
+  const metadata = Object.fromEntries(pairs);
+  if (pairs.every(({ length }) => length > 0) && Object.keys(metadata).length === pairs.length) return metadata;
+  const message = 'each --metadata must be KEY=VALUE with a different key, as in --metadata order=17';
+  throw new ZkraftError('usage', message, { field: 'metadata' });
+}
 
 export const PAGE_OPTIONS = {
   limit: { type: 'number', default: 20, describe: 'Maximum number of entries, up to 100' },

@@ -5,7 +5,7 @@
  * Generated from src/api by `npm run gen:api`. Do not edit.
  */
 import type { Calldata, Groth16Proof } from '../common/core.ts';
-import type { CircuitInput, FieldElement, HexString } from './values.ts';
+import type { CircuitInput, FieldElement, HexString, Metadata } from './values.ts';
 
 export interface AddCircuitBody {
   /**
@@ -222,6 +222,8 @@ export type TaskEvent =
         batch_id?: undefined;
         position?: undefined;
         code?: undefined;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     })
   | (EventFields & {
@@ -234,6 +236,8 @@ export type TaskEvent =
         position?: undefined;
         /** Error code of a task or item that ended without a proof. */
         code: string;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     })
   | (EventFields & {
@@ -246,6 +250,8 @@ export type TaskEvent =
         position?: undefined;
         /** Error code of a task or item that ended without a proof. */
         code?: string;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     })
   | (EventFields & {
@@ -257,6 +263,8 @@ export type TaskEvent =
         batch_id?: undefined;
         position?: undefined;
         code?: undefined;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     })
   | (EventFields & {
@@ -268,6 +276,8 @@ export type TaskEvent =
         batch_id?: undefined;
         position?: undefined;
         code?: undefined;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     })
   | (EventFields & {
@@ -279,6 +289,8 @@ export type TaskEvent =
         batch_id?: undefined;
         position?: undefined;
         code?: undefined;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     })
   | (EventFields & {
@@ -291,6 +303,8 @@ export type TaskEvent =
         /** Zero-based position in the batch. */
         position: number;
         code?: undefined;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     })
   | (EventFields & {
@@ -304,6 +318,8 @@ export type TaskEvent =
         position: number;
         /** Error code of a task or item that ended without a proof. */
         code: string;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     })
   | (EventFields & {
@@ -317,6 +333,8 @@ export type TaskEvent =
         position: number;
         /** Error code of a task or item that ended without a proof. */
         code?: string;
+        /** The metadata of the submission, if it had any. */
+        metadata?: Metadata;
       };
     });
 
@@ -564,13 +582,18 @@ export interface SubmissionsQuery {
   status?: 'unfinished' | 'completed' | 'failed' | 'cancelled';
   /** Filter by circuit ID, such as merkle-8. */
   circuit_id?: string;
+  /** Filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them. */
+  metadata?: Metadata;
 }
 
 /** A page of submissions. */
 export interface SubmissionPage {
   success: true;
   submissions: readonly Submission[];
-  /** Cursor for the next page; present if this page is full, even if no tasks remain. */
+  /**
+   * Cursor for the next page, which may be empty; with a metadata filter, it can also follow a page that is
+   * not full.
+   */
   next_cursor?: string;
   /** Request ID, also in the X-Request-ID header and the server log. */
   request_id: string;
@@ -602,6 +625,8 @@ export interface Submission {
   /** Zero-based position of this task in the batch request (batch items only). */
   position?: number;
   priority: number;
+  /** The metadata of the submission, if it had any. */
+  metadata?: Metadata;
   /** Human-readable failure reason. */
   error?: string;
   /** Error code of the failure. */
@@ -821,6 +846,11 @@ export interface ProveBody {
   priority?: number;
   /** If true, create a new task even if an identical task exists. */
   fresh?: boolean;
+  /**
+   * An object of up to 16 strings of your own, such as an order ID, that status, lists and events return; it
+   * is not encrypted, and submissions with different metadata are different tasks.
+   */
+  metadata?: Metadata;
 }
 
 /** A Merkle path in a stored tree, selected by either leaf_index or leaf (the first leaf with that value). */
@@ -858,6 +888,11 @@ export interface TransitionRequest {
   priority?: number;
   /** If true, create a new task even if an identical task exists. */
   fresh?: boolean;
+  /**
+   * An object of up to 16 strings of your own, such as an order ID, that status, lists and events return; it
+   * is not encrypted, and submissions with different metadata are different tasks.
+   */
+  metadata?: Metadata;
 }
 
 /** The proof and its public signals in the order that the verifier contract expects. */
@@ -897,6 +932,8 @@ export interface TasksQuery {
   status?: TaskStatus;
   /** The task_id of a batch; lists only its items, in request order. */
   batch_id?: string;
+  /** Filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them. */
+  metadata?: Metadata;
 }
 
 /** A page of results, possibly empty. */
@@ -1082,6 +1119,8 @@ export interface TaskOrBatchFields {
   cancel_requested_at?: string;
   /** ID of the failed or cancelled task from which this task was resubmitted. */
   resubmitted_from?: string;
+  /** The metadata of the submission, if it had any. */
+  metadata?: Metadata;
   /** ID of the batch that contains this task (batch items only). */
   batch_id?: string;
   /** Zero-based position of this task in the batch request (batch items only). */
@@ -1192,6 +1231,8 @@ export interface TaskSummary {
   /** Zero-based position of this task in the batch request (batch items only). */
   position?: number;
   priority: number;
+  /** The metadata of the submission, if it had any. */
+  metadata?: Metadata;
   /** Human-readable failure reason. */
   error?: string;
   /** Error code of the failure. */
@@ -1213,7 +1254,10 @@ export interface TaskSummary {
 export interface TaskPage {
   success: true;
   tasks: readonly TaskSummary[];
-  /** Cursor for the next page; present if this page is full, even if no tasks remain. */
+  /**
+   * Cursor for the next page, which may be empty; with a metadata filter, it can also follow a page that is
+   * not full.
+   */
   next_cursor?: string;
   /** Request ID, also in the X-Request-ID header and the server log. */
   request_id: string;
@@ -1758,6 +1802,11 @@ export interface MerkleBody {
   priority?: number;
   /** If true, create a new task even if an identical task exists. */
   fresh?: boolean;
+  /**
+   * An object of up to 16 strings of your own, such as an order ID, that status, lists and events return; it
+   * is not encrypted, and submissions with different metadata are different tasks.
+   */
+  metadata?: Metadata;
 }
 
 /**

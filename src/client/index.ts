@@ -12,5 +12,5 @@ export type * from './api-types.ts';
 export { createClient } from './client.ts';
 export { TaskError } from './tasks.ts';
 export type * from './types.ts';
-export type { CircuitInput, FieldElement, HexString, PathField, Reference, SignalValue } from './values.ts';
+export type { CircuitInput, FieldElement, HexString, Metadata, PathField, Reference, SignalValue } from './values.ts';
 export { ref } from './values.ts';

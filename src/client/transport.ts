@@ -80,11 +80,16 @@ export function pathSegment(value: string, field: string): string {
   throw new ZkraftError('invalid_request', `${field} must be an ID or a name, not empty, "." or ".."`, { field });
 }
 
-/** Appends `parameters` to `path` as a query string, and omits the parameters whose value is undefined. */
+/**
+ * Appends `parameters` to `path` as a query string, and omits the parameters whose value is undefined. The fields of an
+ * object become parameters named `NAME.FIELD`.
+ */
 export function withQuery(path: string, parameters: object): string {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(parameters)) {
-    if (value !== undefined) query.set(name, String(value));
+    if (typeof value === 'object' && value !== null) {
+      for (const [field, text] of Object.entries(value)) query.set(`${name}.${field}`, String(text));
+    } else if (value !== undefined) query.set(name, String(value));
   }
   return query.size > 0 ? `${path}?${query}` : path;
 }

@@ -113,3 +113,9 @@ export function checkInteger(value: number, field: string, min: number, max: num
     field,
   });
 }
+
+/**
+ * The caller's own strings on a task, such as an order ID: up to 16 pairs. A key has 1 to 64 ASCII letters, digits or
+ * characters from `_.:/-`. A value has at most 256 bytes in UTF-8 and no control characters. It is not encrypted.
+ */
+export type Metadata = Readonly<Record<string, string>>;

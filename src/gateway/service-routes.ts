@@ -10,6 +10,7 @@ import { errorResponse, type HttpServer } from '../common/http/index.ts';
 import { VERSION, withTimeout, ZkraftError } from '../common/index.ts';
 import type { StoreHealth } from '../store/index.ts';
 import type { Circuits } from './circuits/cache.ts';
+import { documentMetadataFilter } from './tasks/metadata.ts';
 import { sendConsole } from './web.ts';
 
 const SERVICE = 'zkraft gateway';
@@ -269,6 +270,7 @@ async function errorOf(check: Promise<void>): Promise<ZkraftError | undefined> {
 /** Adds `/openapi.json` (OpenAPI 3.1), generated from the schemas of all routes added after this call. */
 export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promise<void> {
   await app.register(swagger, {
+    transform: ({ schema, url }) => ({ schema: documentMetadataFilter(schema), url }),
     openapi: {
       openapi: '3.1.0',
       info: {

@@ -65,6 +65,7 @@ export {
   type ResultsPage,
 } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';
+export type { Metadata } from './tasks/metadata.ts';
 export {
   isTerminal,
   type ReadyTask,

@@ -28,16 +28,23 @@ const TASK_BYTES = 3_072;
 export const AUDIT_BYTES = 512;
 /** What the row of an input adds to the input: 128 bytes as in the schema, the encryption and a remainder. */
 export const INPUT_OVERHEAD_BYTES = 128 + 48 + 80;
+/** A row of `metadata_index` with its index entries. */
+const METADATA_PAIR_BYTES = 320;
+
+type SizedFields = Pick<Submission, 'resultBytes' | 'metadata'>;
 
 /** Returns a task's `storage_bytes`. They include the result, so that completing a task cannot exceed the quota. */
 export const taskRowBytes = (
   { payload, link }: Omit<NewBatchItem, 'input'>,
-  { resultBytes = 0 }: Pick<Submission, 'resultBytes'>,
+  { resultBytes = 0, metadata = {} }: SizedFields,
 ): number =>
-  TASK_BYTES + resultBytes + JSON.stringify(payload).length + (link === undefined ? 0 : JSON.stringify(link).length);
+  Object.entries(metadata).reduce(
+    (sum, [key, value]) => sum + METADATA_PAIR_BYTES + key.length + Buffer.byteLength(value),
+    TASK_BYTES + resultBytes + JSON.stringify(payload).length + (link === undefined ? 0 : JSON.stringify(link).length),
+  );
 
 /** Returns the bytes that storing these tasks adds at most, without an idempotency key. */
-export const submissionBytes = (items: readonly NewBatchItem[], submission: Pick<Submission, 'resultBytes'>): number =>
+export const submissionBytes = (items: readonly NewBatchItem[], submission: SizedFields): number =>
   items.reduce(
     (sum, item) => sum + taskRowBytes(item, submission) + INPUT_OVERHEAD_BYTES + item.input.length,
     AUDIT_BYTES,

@@ -200,6 +200,11 @@ const GATEWAY: readonly Mutant[] = [
     edits: [{ file: 'src/gateway/admission.ts', find: 'total: limits.inlineTreesMax', replace: 'total: 1_000_000' }],
   },
   {
+    id: 'metadata-search-unbounded',
+    description: 'A search by metadata examines every task that has the pair.',
+    edits: [{ file: 'src/store/tasks/metadata.ts', find: 'SEARCH_ROWS_MAX = 1_000', replace: 'SEARCH_ROWS_MAX = 1e9' }],
+  },
+  {
     id: 'gateway-webhook-slots',
     description: 'One owner can use more than a quarter of the webhook requests.',
     edits: [

@@ -18,6 +18,11 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/coordinator/state/model.ts', find: '?? !isDedicated', replace: '?? true' }],
   },
   {
+    id: 'metadata-not-hashed',
+    description: 'A submission with other metadata returns the existing task.',
+    edits: [{ file: 'src/gateway/tasks/submission.ts', find: '[...hash], metadata]', replace: '[...hash]]' }],
+  },
+  {
     id: 'dedicated-input-sent',
     description: 'An input is read for a shared worker after its owner was given dedicated workers.',
     edits: [

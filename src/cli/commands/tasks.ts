@@ -3,11 +3,16 @@ import type { Argv } from 'yargs';
 import type { EventType, TaskHistory, TaskOrBatch } from '../../client/index.ts';
 import { commandGroup } from '../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { PAGE_OPTIONS, stringOption } from '../options.ts';
+import { METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { table } from '../terminal.ts';
 
 /** Splits a `--types` flag. The gateway validates the names. */
 export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);
+
+const metadataText = ({ metadata = {} }: Pick<TaskOrBatch, 'metadata'>): string =>
+  Object.entries(metadata)
+    .map(([key, value]) => `${key}=${value}`)
+    .join(', ');
 
 const taskArgument = (yargs: Argv<object>) =>
   gatewayFlags(yargs).positional('id', {
@@ -26,10 +31,13 @@ const ls = gatewayCommand(
         describe: 'Filter by status',
       })
       .option('circuit', stringOption('Filter by circuit ID'))
+      .option('metadata', { ...METADATA_OPTION, describe: 'Filter by KEY=VALUE of the metadata; may be repeated' })
       .options(PAGE_OPTIONS)
-      .example('$0 tasks ls --status unfinished', 'Show the progress of your batches'),
-  async ({ status, circuit, limit, cursor }, { client, terminal, signal }) => {
-    const page = await client.submissions({ status, circuit_id: circuit, limit, cursor, signal });
+      .example('$0 tasks ls --status unfinished', 'Show the progress of your batches')
+      .example('$0 tasks ls --metadata order=17', 'Find the tasks of one order'),
+  async ({ status, circuit, metadata, limit, cursor }, { client, terminal, signal }) => {
+    const filter = { status, circuit_id: circuit, metadata: metadataOf(metadata) };
+    const page = await client.submissions({ ...filter, limit, cursor, signal });
     const rows = page.submissions.map(({ progress, ...task }) => [
       task.task_id,
       task.status,
@@ -37,8 +45,11 @@ const ls = gatewayCommand(
       progress === undefined ? '' : `${progress.completed}/${progress.size}`,
       task.created_at,
       task.code ?? '',
+      metadataText(task),
     ]);
-    terminal.result(page, table(['TASK', 'STATUS', 'CIRCUIT', 'PROOFS', 'SUBMITTED', 'ERROR'], rows));
+    const hasMetadata = page.submissions.some((task) => task.metadata !== undefined);
+    const head = ['TASK', 'STATUS', 'CIRCUIT', 'PROOFS', 'SUBMITTED', 'ERROR', hasMetadata ? 'METADATA' : ''];
+    terminal.result(page, table(head, rows));
     if (page.next_cursor !== undefined) terminal.note(`Next page: --cursor ${page.next_cursor}`);
   },
 );
@@ -121,9 +132,8 @@ const watch = gatewayCommand(
     });
     for await (const event of stream) {
       const { timestamp, id, type, data } = event;
-      terminal.event(event, [
-        [timestamp, id, type.padEnd(15), data.task_id, data.circuit_id, data.code].join('  ').trimEnd(),
-      ]);
+      const cells = [timestamp, id, type.padEnd(15), data.task_id, data.circuit_id, data.code, metadataText(data)];
+      terminal.event(event, [cells.filter(Boolean).join('  ')]);
       if (--remaining <= 0) return;
     }
   },
@@ -150,6 +160,7 @@ function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[
     'Item of': task.batch_id && `${task.batch_id}, position ${task.position}`,
     Circuit: task.circuit_id,
     Tree: task.tree_id && `${task.tree_id}, version ${task.version}`,
+    Metadata: metadataText(task),
     Submitted: task.created_at,
     Finished: task.completed_at,
     'Public signals': task.public_signals?.join(', '),

@@ -19,7 +19,7 @@ import {
   printPath,
   printRoot,
 } from '../local-trees.ts';
-import { PAGE_OPTIONS, stringOption } from '../options.ts';
+import { METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 import { type Terminal, table } from '../terminal.ts';
 
@@ -259,7 +259,7 @@ const versions = gatewayCommand(
   },
 );
 
-const STORED_CHAIN_FLAGS = ['from', 'to', 'task', 'circuit-version', 'priority', 'wait', 'timeout'];
+const STORED_CHAIN_FLAGS = ['from', 'to', 'task', 'circuit-version', 'priority', 'metadata', 'wait', 'timeout'];
 
 const prove = defineCommand(
   'prove [tree]',
@@ -270,10 +270,11 @@ const prove = defineCommand(
       .option('to', stringOption('Version at which the chain ends [default: the current version]'))
       .option('task', {
         ...stringOption('Resume this chain instead, and resubmit its failed and cancelled links'),
-        conflicts: ['from', 'to', 'circuit-version', 'priority'],
+        conflicts: ['from', 'to', 'circuit-version', 'priority', 'metadata'],
       })
       .option('circuit-version', stringOption('Digest of a circuit version to use for the links of its type'))
       .option('priority', { type: 'number', describe: 'Scheduling priority, 0 (lowest) to 9 (highest)' })
+      .option('metadata', METADATA_OPTION)
       .option('wait', { type: 'boolean', describe: 'Wait for the proofs (default); --no-wait exits after submitting' })
       .option('timeout', stringOption('Maximum time to wait [default: 1h]'))
       .option('out', stringOption('Write the links, proofs and calldata to this file'))
@@ -285,6 +286,7 @@ const prove = defineCommand(
       .hide('config')
       .hide('circuit-version')
       .hide('priority')
+      .hide('metadata')
       .hide('wait')
       .hide('timeout')
       .example('$0 trees prove members --from 0 --out chain.jsonl', 'Prove all changes of a stored tree')
@@ -313,6 +315,7 @@ const prove = defineCommand(
         from_version: from ?? Math.max(0, toVersion - 1),
         to_version: toVersion,
         priority,
+        metadata: metadataOf(argv.metadata),
         circuit_version: circuitVersion,
       };
       const { task_id: taskId } = await client.submitTransition(request, { signal });

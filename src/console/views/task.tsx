@@ -175,6 +175,13 @@ const TaskFacts = (task: TaskOrBatch) => (
       ),
       'Merkle root': task.merkle_root && <Value value={task.merkle_root} label="Merkle root" />,
       ...(task.link && linkFacts(task.link)),
+      Metadata:
+        task.metadata &&
+        Object.entries(task.metadata).map(([key, value]) => (
+          <div key={key}>
+            <Link href={`/tasks?${new URLSearchParams({ metadata: `${key}=${value}` })}`}>{`${key}=${value}`}</Link>
+          </div>
+        )),
       'Resubmitted from': taskLink(task.resubmitted_from),
       Worker: task.worker_id,
       Submitted: <Time at={task.created_at} />,

@@ -1,6 +1,6 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
 import { Link, useSearchParams } from 'wouter';
-import type { Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
+import type { Metadata, Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
 import { type Action, POLL_MS, useAccess, useAction, useCircuits, useReading } from '../api.ts';
 import { Bar, Card, type Column, Empty, Loaded, Page, Status, Table, Time, usePages } from '../components.tsx';
 import { formatCount, formatElapsed, shortId } from '../format.ts';
@@ -35,10 +35,11 @@ export function TasksView() {
   const [query] = useSearchParams();
   const status = query.get('status') ?? '';
   const circuit = query.get('circuit') ?? '';
+  const metadata = query.get('metadata') ?? '';
   const circuitIds = [circuit, ...(useCircuits().data ?? []).map(({ circuit_id: circuitId }) => circuitId)];
   const circuits = { ...Object.fromEntries(['', ...circuitIds].map((id) => [id, id])), '': 'All' };
   function filter(change: object): void {
-    const chosen = Object.entries({ status, circuit, ...change }).filter(([, value]) => value !== '');
+    const chosen = Object.entries({ status, circuit, metadata, ...change }).filter(([, value]) => value !== '');
     navigate(`/tasks?${new URLSearchParams(chosen)}`);
   }
   const actions = (
@@ -46,6 +47,13 @@ export function TasksView() {
       <OpenTask />
       <Select label="Status" value={status} options={STATUSES} onChange={(status) => filter({ status })} />
       <Select label="Circuit" value={circuit} options={circuits} onChange={(circuit) => filter({ circuit })} />
+      <Field
+        key={metadata}
+        label="Metadata"
+        placeholder="KEY=VALUE"
+        defaultValue={metadata}
+        onKeyDown={({ key, currentTarget }) => key === 'Enter' && filter({ metadata: currentTarget.value })}
+      />
     </div>
   );
   return (
@@ -55,10 +63,16 @@ export function TasksView() {
           key={String(query)}
           status={(status || undefined) as SubmissionsQuery['status']}
           circuit_id={circuit || undefined}
+          metadata={metadata ? pairOf(metadata) : undefined}
         />
       </Card>
     </Page>
   );
+}
+
+function pairOf(text: string): Metadata {
+  const [key = '', ...value] = text.split('=');
+  return { [key.trim()]: value.join('=') };
 }
 
 /** Opens a task when its ID, or the beginning of its ID, is pasted or entered. */
@@ -82,19 +96,24 @@ function OpenTask() {
   );
 }
 
-function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id'>) {
+function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'metadata'>) {
   const { cursor, pager } = usePages();
   const page = useReading(
     ['submissions', filter, cursor],
     (client, call) => client.submissions({ ...filter, cursor, ...call }),
     POLL_MS,
   );
-  const isFiltered = (filter.status ?? filter.circuit_id ?? cursor) !== undefined;
+  const isFiltered = (filter.status ?? filter.circuit_id ?? filter.metadata ?? cursor) !== undefined;
   return (
     <Loaded reading={page}>
       {({ submissions, next_cursor: nextCursor }) => (
         <>
-          {submissions.length === 0 && (isFiltered ? <Empty icon="tasks" title="No matching tasks" /> : <FirstTask />)}
+          {submissions.length === 0 &&
+            (isFiltered ? (
+              <Empty icon="tasks" title={nextCursor ? 'No matches on this page' : 'No matching tasks'} />
+            ) : (
+              <FirstTask />
+            ))}
           {submissions.length > 0 && (
             <Table<Submission>
               rows={submissions}

@@ -5,6 +5,7 @@ import { taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { VERSION, ZkraftError } from '../../common/index.ts';
 import type { MonitoringStore, SubmissionRow, TaskStore } from '../../store/index.ts';
+import { collectMetadata } from '../tasks/metadata.ts';
 import { readCursor, summarize, writeCursor } from '../tasks/routes.ts';
 
 export interface MonitoringDependencies {
@@ -76,7 +77,7 @@ function addStatisticsRoute(api: HttpServer, { monitoring }: MonitoringDependenc
   });
 }
 
-function addSubmissionsRoute(api: HttpServer, { monitoring }: MonitoringDependencies): void {
+function addSubmissionsRoute(api: HttpServer, { monitoring, tasks }: MonitoringDependencies): void {
   const schema = {
     operationId: 'listSubmissions',
     summary: 'List your single tasks and batches, newest first',
@@ -92,12 +93,13 @@ function addSubmissionsRoute(api: HttpServer, { monitoring }: MonitoringDependen
     const { external_hash: _firstItemOnly, ...shared } = summarize(row);
     return { ...shared, progress: row.progress };
   };
-  api.get('/submissions', { config: { scope: 'read' }, schema }, async (request) => {
-    const { status, circuit_id: circuitId, cursor } = request.query;
+  api.get('/submissions', { config: { scope: 'read' }, schema, preValidation: collectMetadata }, async (request) => {
+    const { status, circuit_id: circuitId, metadata, cursor } = request.query;
     const limit = Number(request.query.limit);
     const after = cursor === undefined ? undefined : readCursor(cursor);
-    const rows = await monitoring.submissions(request.owner, { status, circuitId, after, limit });
-    const last = rows[limit - 1];
+    const matches = metadata && (await tasks.searchMetadata('submissions', request.owner, metadata, after));
+    const rows = await monitoring.submissions(request.owner, { status, circuitId, ids: matches?.ids, after, limit });
+    const last = rows[limit - 1] ?? matches?.next;
     return successBody(request, { submissions: rows.map(describe), ...(last && { next_cursor: writeCursor(last) }) });
   });
 }

@@ -10,6 +10,7 @@ import type { Settings } from '../../config/index.ts';
 import {
   type BatchRow,
   isTerminal,
+  type Metadata,
   type ResultsPage,
   type SubmittedTask,
   type TaskRow,
@@ -18,6 +19,7 @@ import {
 } from '../../store/index.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
+import { collectMetadata, readMetadata } from './metadata.ts';
 import { INPUT_JSON_LIMITS, inputBytesMax, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest } from './prove-request.ts';
 import {
   describeBatch,
@@ -88,7 +90,7 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         summary: 'Submit a task to prove Merkle membership of one or more leaves',
         description:
           'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf_index, leaf_indices or items). ' +
-          'Returns 202 once the task is stored. An identical request (same owner, circuit, Merkle paths, external hashes and stored ' +
+          'Returns 202 once the task is stored. An identical request (same owner, circuit, Merkle paths, external hashes, metadata and stored ' +
           'tree version) returns the existing task with 200, unless fresh is true or that task failed or was cancelled. With ' +
           'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope.',
         tags: ['tasks'],
@@ -118,7 +120,7 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         description:
           'A proof is accepted only if it has the submitted public inputs and the values in expected_public_signals. The operator ' +
           'and the workers can read the private inputs. Returns 202 once the task is stored. An identical request (same owner, ' +
-          'circuit version, input values and expected values) returns the existing task with 200, unless fresh is true or that task ' +
+          'circuit version, input values, expected values and metadata) returns the existing task with 200, unless fresh is true or that task ' +
           'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope.',
         tags: ['tasks'],
         querystring: noQuery,
@@ -176,7 +178,10 @@ const submitHooks = (deps: TaskRouteDependencies) => ({
 /** Stores a submission, sets the status and headers of the response, and returns the response body. */
 async function accept(
   parsed: TaskRequest,
-  request: FastifyRequest & { body: { priority?: number; fresh?: boolean }; headers: { 'idempotency-key'?: string } },
+  request: FastifyRequest & {
+    body: { priority?: number; fresh?: boolean; metadata?: Metadata };
+    headers: { 'idempotency-key'?: string };
+  },
   reply: FastifyReply,
   deps: TaskRouteDependencies,
 ) {
@@ -184,6 +189,7 @@ async function accept(
   const options = {
     priority: request.body.priority ?? 0,
     fresh: request.body.fresh ?? false,
+    ...readMetadata(request.body.metadata),
     owner: request.owner,
     requestId: request.id,
     ...(request.keyId === undefined ? {} : { keyId: request.keyId }),
@@ -387,21 +393,24 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
           ...apiErrorResponses(),
         },
       },
+      preValidation: collectMetadata,
     },
     async (request) => {
-      const { cursor, status, batch_id: batchId } = request.query;
+      const { cursor, status, batch_id: batchId, metadata } = request.query;
       const limit = Number(request.query.limit);
+      const after = cursor === undefined ? undefined : readCursor(cursor);
+      const matches = batchId
+        ? undefined
+        : metadata && (await tasks.searchMetadata('tasks', request.owner, metadata, after));
       const rows = await tasks.list(request.owner, {
         limit,
         ...(status === undefined ? {} : { status }),
-        ...(batchId === undefined ? {} : { batchId }),
-        ...(cursor === undefined ? {} : { after: readCursor(cursor) }),
+        ...(batchId === undefined ? {} : { batchId, ...(metadata && { metadata }) }),
+        ...(matches && { ids: matches.ids }),
+        ...(after && { after }),
       });
-      const last = rows.at(-1);
-      return successBody(request, {
-        tasks: rows.map(summarize),
-        ...(last && rows.length === limit ? { next_cursor: writeCursor(last) } : {}),
-      });
+      const last = rows[limit - 1] ?? matches?.next;
+      return successBody(request, { tasks: rows.map(summarize), ...(last && { next_cursor: writeCursor(last) }) });
     },
   );
 }
@@ -431,6 +440,7 @@ export function summarize(row: TaskSummary): schemas.TaskSummaryJson {
     ...statementOf(row),
     ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
     priority: row.priority,
+    ...(row.metadata && { metadata: row.metadata }),
     ...failureOf(row),
     ...progressOf(row),
   };
@@ -500,7 +510,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         operationId: 'resubmitTask',
         summary: 'Resubmit a failed or cancelled task as a new task',
         description:
-          'The new task has the same statement, circuit version and priority, even if its stored tree has changed, and gives the ID of the original task in ' +
+          'The new task has the same statement, circuit version, priority and metadata, even if its stored tree has changed, and gives the ID of the original task in ' +
           'resubmitted_from. Repeating the request returns the same new task with status 200. A task can be resubmitted only until ' +
           'its private input is erased (server.task_input_retention). A resubmitted link of a transition chain replaces the original in the ' +
           'results of the chain, and the chain is unfinished until the new task finishes. Requires the submit scope.',

@@ -1,11 +1,12 @@
 /** Stores a submission of any task kind, applying idempotency keys, deduplication and the owner's quotas. */
 import { createHash } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
-import { ELEMENT_BYTES, invariant, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, invariant, sha256, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   type BatchRow,
   type BatchStore,
+  type Metadata,
   type NewBatch,
   type NewBatchItem,
   type Submission,
@@ -53,7 +54,10 @@ export interface ChainOutline {
   plan(): Promise<NewBatchItem[]>;
 }
 
-export type SubmitOptions = Pick<Submission, 'owner' | 'requestId' | 'idempotencyKey' | 'keyId' | 'priority' | 'fresh'>;
+export type SubmitOptions = Pick<
+  Submission,
+  'owner' | 'requestId' | 'idempotencyKey' | 'keyId' | 'priority' | 'fresh' | 'metadata'
+>;
 
 export interface SubmissionDependencies {
   readonly tasks: TaskStore;
@@ -102,7 +106,7 @@ export async function submit(
     return await existingOrThrow(error);
   }
   const { content } = resolved;
-  const submission = { requestHash: request.hash, ...submissionOf(resolved, options) };
+  const submission = { requestHash: withMetadata(request.hash, options.metadata), ...submissionOf(resolved, options) };
 
   if (content.kind === 'task') {
     const newTask = { payload: content.task.payload, input: content.task.input, ...submission };
@@ -143,17 +147,22 @@ export function submissionOf(resolved: ResolvedRequest, options: SubmitOptions):
   const { circuit, content: _, ...source } = resolved;
   const { circuitId, digest: circuitDigest } = circuit;
   const resultBytes = circuit.manifest.publicSignals.length * ELEMENT_BYTES;
-  return { circuitId, circuitDigest, resultBytes, contentHash: contentHash(resolved), ...options, ...source };
+  const hash = withMetadata(contentHash(resolved), options.metadata);
+  return { circuitId, circuitDigest, resultBytes, contentHash: hash, ...options, ...source };
 }
+
+/** Extends the hash of a request or of its content with metadata whose keys are sorted. */
+const withMetadata = (hash: Uint8Array, metadata: Metadata | undefined): Uint8Array =>
+  metadata === undefined ? hash : sha256(JSON.stringify(['metadata', [...hash], metadata]));
 
 /** Returns the task or batch that the request's idempotency key is bound to, if any. */
 async function findOriginal(
   request: TaskRequest,
-  { owner, idempotencyKey }: SubmitOptions,
+  { owner, idempotencyKey, metadata }: SubmitOptions,
   { tasks, batches }: SubmissionDependencies,
 ): Promise<SubmittedTask | BatchRow | undefined> {
   if (idempotencyKey === undefined) return undefined;
-  const id = await tasks.findByIdempotencyKey(owner, idempotencyKey, request.hash);
+  const id = await tasks.findByIdempotencyKey(owner, idempotencyKey, withMetadata(request.hash, metadata));
   return id === undefined ? undefined : ((await tasks.find(owner, id)) ?? (await batches.findBatch(owner, id)));
 }
 

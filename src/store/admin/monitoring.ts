@@ -9,6 +9,7 @@ import { type ClockHistory, expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
+import { LAST_ID } from '../tasks/metadata.ts';
 import {
   optional,
   SUMMARY_COLUMNS,
@@ -83,6 +84,8 @@ export interface StatisticsRow {
 export interface SubmissionQuery {
   readonly status?: 'unfinished' | 'completed' | 'failed' | 'cancelled' | undefined;
   readonly circuitId?: string | undefined;
+  /** If set, the list contains only these tasks and batches, which must all follow `after`. */
+  readonly ids?: readonly string[] | undefined;
   /** The last submission of the previous page. */
   readonly after?: { readonly createdAt: Date; readonly id: string } | undefined;
   readonly limit: number;
@@ -179,12 +182,18 @@ const newestOf = (table: string, condition: string, statuses: string): string =>
       AND (created_at, id) < ($5::timestamptz, $6::uuid)
     ORDER BY circuit_id DESC, created_at DESC, id DESC LIMIT $7) AS found`;
 
+/** Reads the rows of `table` whose IDs are in $8. OFFSET 0 makes the planner use the primary key. */
+const givenOf = (table: string, statuses: string): string => `
+  SELECT id, created_at, ${table === 'batches'} FROM (SELECT * FROM ${table} WHERE id = ANY($8::uuid[]) OFFSET 0) AS given
+  WHERE owner = $1 AND status = ANY(${statuses}) AND circuit_id = coalesce($2, circuit_id)`;
+
 const SUBMISSIONS = `
 WITH circuits AS (
   SELECT DISTINCT circuit_id COLLATE "default" AS circuit_id FROM circuit_versions
-  WHERE owner IN ($1, '') AND ($2::text IS NULL OR circuit_id = $2)
+  WHERE owner IN ($1, '') AND ($2::text IS NULL OR circuit_id = $2) AND $8::uuid[] IS NULL
 ), page AS (
   ${newestOf('tasks', 'batch_id IS NULL', '$3')} UNION ALL ${newestOf('batches', 'true', '$4')}
+  UNION ALL ${givenOf('tasks', '$3')} UNION ALL ${givenOf('batches', '$4')}
   ORDER BY created_at DESC, id DESC LIMIT $7
 )
 SELECT task.*, (SELECT to_jsonb(batches) FROM batches WHERE is_batch AND id = page.id) AS batch
@@ -212,7 +221,6 @@ ON CONFLICT (singleton) DO UPDATE SET generation = excluded.generation, term = e
 WHERE (stored.generation, stored.term) <= (excluded.generation, excluded.term)`;
 
 const UNFINISHED: readonly TaskStatus[] = ['pending', 'assigned', 'in_progress'];
-const LAST_ID = 'ffffffff-ffff-ffff-ffff-ffffffffffff';
 
 /** Monitoring queries. An undefined `owner` selects the whole network. */
 export class MonitoringStore {
@@ -255,7 +263,7 @@ export class MonitoringStore {
   }
 
   /** Lists the owner's single tasks and batches, newest first. */
-  async submissions(owner: string, { status, circuitId, after, limit }: SubmissionQuery) {
+  async submissions(owner: string, { status, circuitId, ids, after, limit }: SubmissionQuery) {
     const finished = TERMINAL.filter((name) => name === (status ?? name));
     const withUnfinished = (status ?? 'unfinished') === 'unfinished';
     const rows = await this.#database.query('listing submissions', SUBMISSIONS, [
@@ -266,6 +274,7 @@ export class MonitoringStore {
       after?.createdAt ?? 'infinity',
       after?.id ?? LAST_ID,
       limit,
+      ids,
     ]);
     const inputs = rows.map((row) => (row.batch === null ? row : { ...row, ciphertext: null }));
     return withInputs(this.#keyring, inputs, submissionOf);

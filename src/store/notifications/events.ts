@@ -9,6 +9,7 @@ import { ZkraftError } from '../../common/index.ts';
 import { expiryBounds } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Listener } from '../listener.ts';
+import type { Metadata } from '../tasks/metadata.ts';
 
 const SUBJECTS = ['task', 'batch', 'item'] as const;
 const OUTCOMES = ['completed', 'failed', 'cancelled'] as const;
@@ -33,6 +34,7 @@ export interface OwnerEvent {
     readonly batch_id?: string;
     readonly position?: number;
     readonly code?: string;
+    readonly metadata?: Metadata;
   };
 }
 
@@ -142,5 +144,6 @@ const eventOf = (row: Row): OwnerEvent => ({
     circuit_id: row.circuit_id,
     ...(row.batch_id !== null && { batch_id: row.batch_id, position: row.position }),
     ...(row.error_code !== null && { code: row.error_code }),
+    ...(row.metadata !== null && { metadata: row.metadata }),
   },
 });

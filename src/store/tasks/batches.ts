@@ -63,6 +63,7 @@ export interface BatchRow
     | 'circuitId'
     | 'circuitDigest'
     | 'tree'
+    | 'metadata'
     | 'requestId'
     | 'createdAt'
     | 'startedAt'
@@ -125,11 +126,11 @@ WITH batch AS (
 ), items AS (
   -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
   INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
-                     request_id, group_key, tree_id, tree_version, link, input_bytes, storage_bytes)
+                     request_id, group_key, tree_id, tree_version, link, input_bytes, storage_bytes, metadata)
   SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true,
          coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
          priority, request_id, $12::bytea, $13::uuid, $14::bigint, given.link, octet_length(given.ciphertext),
-         given.storage_bytes
+         given.storage_bytes, $22::jsonb
   FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[], $11::bytea[], $21::int[])
     WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, storage_bytes, number)
 ), inputs AS (
@@ -152,7 +153,7 @@ const FIND = `
 SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*
 FROM batches
 CROSS JOIN LATERAL (
-  SELECT payload, tree_id, tree_version FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
+  SELECT payload, tree_id, tree_version, metadata FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
 ) AS first_item
 CROSS JOIN LATERAL (
   SELECT ${TASK_STATUSES.map((status) => `count(*) FILTER (WHERE status = '${status}')::int AS count_${status}`).join(', ')},
@@ -397,6 +398,7 @@ function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
     items.map(({ link }) => link && JSON.stringify(link)),
     inputs.map(({ remainder }) => remainder),
     items.map((item) => taskRowBytes(item, batch)),
+    JSON.stringify(batch.metadata),
   ];
 }
 
@@ -423,6 +425,7 @@ function batchRowOf(row: Row): BatchRow {
     circuitDigest: (row.circuit_digest as Buffer).toString('hex'),
     payload: row.payload,
     ...treeReferenceOf(row),
+    ...(row.metadata && { metadata: row.metadata }),
     ...(row.from_version !== null && { fromVersion: Number(row.from_version) }),
     attempt: row.attempt as number,
     ...lastFaultOf(row),

@@ -6,6 +6,7 @@ import { toHex } from '../../common/index.ts';
 import type { TransitionLink } from '../../prover/index.ts';
 import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 import type { Row } from '../database.ts';
+import type { Metadata } from './metadata.ts';
 import type { TreeReference } from './submission-types.ts';
 import { IS_DEDICATED, waitingReasonOf } from './waiting-reasons.ts';
 
@@ -33,6 +34,7 @@ export interface TaskRow {
    */
   readonly input?: Uint8Array;
   readonly tree?: TreeReference;
+  readonly metadata?: Metadata;
   readonly priority: number;
   readonly attempt: number;
   readonly workerId: string | undefined;
@@ -107,7 +109,7 @@ export interface TaskEvent {
 const COMMON_COLUMNS =
   'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
 export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes, ${IS_DEDICATED} AS is_dedicated`;
-export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from`;
+export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from, metadata`;
 export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals, link`;
 /** A condition on `tasks` that excludes a link of a chain once a resubmission has taken the link's position. */
 export const IS_CURRENT_ITEM = `(tasks.status NOT IN ('failed', 'cancelled') OR NOT EXISTS (
@@ -165,6 +167,7 @@ export function taskSummaryOf(row: Row): TaskSummary {
     status: row.status as TaskStatus,
     ...commonFieldsOf(row),
     ...treeReferenceOf(row),
+    ...(row.metadata && { metadata: row.metadata }),
     workerId: optional(row.worker_id, String),
     errorCode: optional(row.error_code, String),
     errorMessage: optional(row.error_message, String),

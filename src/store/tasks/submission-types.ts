@@ -1,6 +1,7 @@
 /** New tasks and batches, as both the task store and the tree store accept them. */
 import type { TransitionLink } from '../../prover/index.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
+import type { Metadata } from './metadata.ts';
 
 /** The version of a stored tree from which a task's input was read. */
 export interface TreeReference {
@@ -27,6 +28,7 @@ export interface Submission {
   readonly tree?: TreeReference;
   /** Size of each task's public signals, which counts against the storage quota from the start. Default 0. */
   readonly resultBytes?: number;
+  readonly metadata?: Metadata;
   readonly priority: number;
   readonly requestId: string;
   /** Whether to create a new task even if an identical one exists. */

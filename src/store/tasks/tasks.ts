@@ -33,6 +33,7 @@ import {
   withInputs,
 } from './inputs.ts';
 import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher.ts';
+import { type ListPosition, type Metadata, type MetadataMatches, searchMetadata, type TaskList } from './metadata.ts';
 import {
   IS_CURRENT_ITEM,
   isTerminal,
@@ -55,8 +56,12 @@ export interface TaskListQuery {
   readonly status?: TaskStatus;
   /** If set, the list contains only the items of this batch, in request order. */
   readonly batchId?: string;
+  /** Applies only with `batchId`. For other lists, `searchMetadata` provides `ids`. */
+  readonly metadata?: Metadata;
+  /** If set, the list contains only these tasks. */
+  readonly ids?: readonly string[];
   /** The last task of the previous page. */
-  readonly after?: { readonly createdAt: Date; readonly id: string };
+  readonly after?: ListPosition;
   /** Page size, from 1 to 100. */
   readonly limit: number;
 }
@@ -146,14 +151,16 @@ export class TaskStore {
   }
 
   /** Lists the owner's tasks, newest first, with keyset pagination on (created_at, id). */
-  async list(owner: string, { status, batchId, after, limit }: TaskListQuery): Promise<readonly TaskSummary[]> {
+  async list(owner: string, query: TaskListQuery): Promise<readonly TaskSummary[]> {
+    const { status, batchId, metadata, ids, after, limit } = query;
     const values: unknown[] = [owner, Math.min(LIST_ROWS_MAX, Math.max(1, limit))];
     let where = 'owner = $1';
     if (status !== undefined) where += ` AND status = $${values.push(status)}`;
-    let source = 'tasks';
+    if (metadata !== undefined) where += ` AND metadata @> $${values.push(JSON.stringify(metadata))}`;
+    // OFFSET 0 keeps the other conditions out of a subquery, so the planner must read the tasks by their IDs or batch.
+    let source = ids ? `(SELECT * FROM tasks WHERE id = ANY($${values.push(ids)}::uuid[]) OFFSET 0) AS tasks` : 'tasks';
     let order = 'created_at DESC, id DESC';
     if (batchId !== undefined) {
-      // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the items by their batch.
       source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
       // A resubmitted link of a chain has the same position as the link that it replaces.
       order = 'position, id';
@@ -167,6 +174,11 @@ export class TaskStore {
       values,
     );
     return withInputs(this.#keyring, rows, taskSummaryOf);
+  }
+
+  /** Returns the IDs of the newest entries of a list, after `after`, that have every pair of `metadata`. */
+  searchMetadata(list: TaskList, owner: string, metadata: Metadata, after?: ListPosition): Promise<MetadataMatches> {
+    return searchMetadata(this.#database.runner('searching by metadata'), list, owner, metadata, after);
   }
 
   /**

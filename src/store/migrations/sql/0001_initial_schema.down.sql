@@ -20,6 +20,7 @@ DROP TABLE cluster;
 DROP TABLE idempotency_keys;
 DROP TABLE task_events;
 DROP TABLE task_inputs;
+DROP TABLE metadata_index;
 DROP TABLE tasks;
 DROP TABLE batches;
 DROP TABLE circuit_files;
@@ -34,6 +35,8 @@ DROP TABLE data_keys;
 
 DROP FUNCTION zkraft_count_storage();
 DROP FUNCTION zkraft_add_storage(text, boolean, bigint);
+DROP FUNCTION zkraft_index_metadata();
+DROP FUNCTION zkraft_metadata_tag(text, text, text);
 DROP FUNCTION zkraft_end_inputs();
 DROP FUNCTION zkraft_await_standby();
 DROP FUNCTION zkraft_complete_chain();

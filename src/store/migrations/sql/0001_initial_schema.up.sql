@@ -245,6 +245,8 @@ CREATE TABLE tasks (
   position integer CHECK (position >= 0),
   -- The roots and leaves that a link of a transition chain publishes. They outlive the task's input.
   link json,
+  -- The caller's own strings. Each item of a batch has a copy.
+  metadata jsonb,
 
   CONSTRAINT tasks_batch_item_check CHECK ((batch_id IS NULL) = (position IS NULL)),
   CONSTRAINT tasks_cancel_request_check CHECK (
@@ -297,6 +299,41 @@ CREATE INDEX tasks_resubmitted_from_idx ON tasks (resubmitted_from) WHERE resubm
 CREATE INDEX tasks_tree_idx ON tasks (tree_id, id) WHERE tree_id IS NOT NULL;
 CREATE INDEX tasks_live_tree_idx ON tasks (tree_id, tree_version)
   WHERE tree_id IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress');
+
+-- One row for each pair in the metadata of each task. Row triggers maintain the table, because a foreign key would add a
+-- query to the deletion of every task, with or without metadata.
+CREATE TABLE metadata_index (
+  tag bytea NOT NULL,
+  created_at timestamptz(3) NOT NULL,
+  task_id uuid NOT NULL,
+  -- For a single task, its ID. For the first item of a batch, the batch's ID. Otherwise NULL.
+  submission_id uuid,
+  PRIMARY KEY (tag, created_at, task_id)
+);
+CREATE INDEX metadata_index_submission_idx ON metadata_index (tag, created_at, submission_id) WHERE submission_id IS NOT NULL;
+
+CREATE FUNCTION zkraft_metadata_tag(owner text, key text, value text) RETURNS bytea LANGUAGE sql STABLE AS $$
+  SELECT sha256(convert_to(jsonb_build_array(owner, key, value)::text, 'UTF8'))
+$$;
+
+-- A cached plan must not depend on the size of the table.
+CREATE FUNCTION zkraft_index_metadata() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+  IF TG_OP = 'INSERT' THEN
+    INSERT INTO metadata_index
+    SELECT zkraft_metadata_tag(NEW.owner, key, value), NEW.created_at, NEW.id,
+      CASE WHEN NEW.batch_id IS NULL THEN NEW.id WHEN NEW.position = 0 AND NEW.resubmitted_from IS NULL THEN NEW.batch_id END
+    FROM jsonb_each_text(NEW.metadata);
+  ELSE
+    DELETE FROM metadata_index WHERE created_at = OLD.created_at AND task_id = OLD.id
+      AND tag = ANY (ARRAY(SELECT zkraft_metadata_tag(OLD.owner, key, value) FROM jsonb_each_text(OLD.metadata)));
+  END IF;
+  RETURN NULL;
+END $$;
+CREATE TRIGGER tasks_metadata_inserted AFTER INSERT ON tasks FOR EACH ROW
+  WHEN (NEW.metadata IS NOT NULL) EXECUTE FUNCTION zkraft_index_metadata();
+CREATE TRIGGER tasks_metadata_deleted AFTER DELETE ON tasks FOR EACH ROW
+  WHEN (OLD.metadata IS NOT NULL) EXECUTE FUNCTION zkraft_index_metadata();
 
 -- The encrypted private input of each task. A separate table allows erasing the input of an immutable finished task.
 CREATE TABLE task_inputs (
@@ -531,7 +568,8 @@ CREATE TABLE events (
   batch_id uuid,
   position integer,
   error_code text,
-  storage_bytes integer NOT NULL DEFAULT 320,
+  metadata jsonb,
+  storage_bytes integer NOT NULL GENERATED ALWAYS AS (320 + coalesce(octet_length(metadata::text), 0)) STORED,
   PRIMARY KEY (owner, seq)
 );
 CREATE INDEX events_created_at_idx ON events (owner, created_at, seq);
@@ -549,17 +587,19 @@ BEGIN
     RETURN NULL;
   END IF;
   WITH added AS (
-    INSERT INTO events (owner, seq, subject, status, task_id, circuit_id, batch_id, position, error_code)
+    INSERT INTO events (owner, seq, subject, status, task_id, circuit_id, batch_id, position, error_code, metadata)
     SELECT owner,
       coalesce((SELECT seq FROM events WHERE events.owner = ended.owner ORDER BY seq DESC LIMIT 1), 0)
         + row_number() OVER (PARTITION BY owner ORDER BY fence_index NULLS LAST, position, id),
-      subject, status, id, circuit_id, batch_id, position, error_code
+      subject, status, id, circuit_id, batch_id, position, error_code, metadata
     FROM (
       SELECT owner, fence_index, CASE WHEN batch_id IS NULL THEN 'task' ELSE 'item' END AS subject, status, id,
-        circuit_id, batch_id, position, error_code
+        circuit_id, batch_id, position, error_code, metadata
       FROM changed WHERE status IN ('completed', 'failed', 'cancelled')
       UNION ALL
-      SELECT owner, NULL, 'batch', status, id, circuit_id, NULL, NULL, NULL FROM batches
+      SELECT owner, NULL, 'batch', status, id, circuit_id, NULL, NULL, NULL,
+        (SELECT metadata FROM tasks WHERE batch_id = batches.id ORDER BY position LIMIT 1)
+      FROM batches
       WHERE id = ANY (ARRAY(SELECT batch_id FROM changed WHERE status IN ('completed', 'failed', 'cancelled')))
         AND status <> 'open'
     ) AS ended
