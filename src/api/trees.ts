@@ -1,6 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/trees. */
 import Type from 'typebox';
-import { APPEND_LEAVES_MAX, UPDATES_MAX } from '../store/index.ts';
+import { APPEND_LEAVES_MAX, CURSOR_BYTES_MAX, UPDATES_MAX } from '../store/index.ts';
 import {
   closed,
   DIGEST,
@@ -41,17 +41,25 @@ export const leaf = Type.String({
   description:
     'a leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or "0x1f"',
 });
-const expectedVersion = Type.Optional(
-  Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description: EXPECTED_VERSION }),
-);
-const expectedRoot = Type.Optional(
-  Type.String({
-    pattern: ELEMENT,
-    description:
-      'a root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 409 unless the tree has this root before the change',
-  }),
-);
-const selectedVersion = optionalDigits('a retained version number (default: the current version)');
+const versionNumber = (description: string) =>
+  Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
+const optionalRoot = (effect: string) =>
+  Type.Optional(
+    Type.String({ pattern: ELEMENT, description: `a root, as a decimal or 0x-prefixed string; ${effect}` }),
+  );
+const changeOptions = {
+  expected_version: Type.Optional(versionNumber(EXPECTED_VERSION)),
+  expected_root: optionalRoot('the change is rejected with HTTP 409 unless the tree has this root before the change'),
+  resulting_root: optionalRoot('the change is rejected with HTTP 422 unless it gives the tree this root'),
+  cursor: Type.Optional(
+    Type.String({
+      description: `an opaque string of at most ${CURSOR_BYTES_MAX} bytes to store with the new version, such as a position in the source of the leaves (default: the cursor of the previous or the restored version)`,
+    }),
+  ),
+};
+const SELECTED_VERSION = 'a retained version number (default: the current version)';
+const selectedVersion = optionalDigits(SELECTED_VERSION);
+const selectedRoot = optionalRoot('selects the newest retained version with this root, in place of version');
 const limit = pageLimit('entries', 20);
 
 export const params = Type.Object({
@@ -74,10 +82,13 @@ export const versionsQuery = Type.Object(
   closed,
 );
 export const appendQuery = Type.Object(
-  { expected_version: optionalDigits(EXPECTED_VERSION), expected_root: expectedRoot },
+  { ...changeOptions, expected_version: optionalDigits(EXPECTED_VERSION) },
   closed,
 );
-export const pathQuery = Type.Object({ leaf_index: digits(LEAF_INDEX), version: selectedVersion }, closed);
+export const pathQuery = Type.Object(
+  { leaf_index: digits(LEAF_INDEX), version: selectedVersion, root: selectedRoot },
+  closed,
+);
 export const leavesQuery = Type.Object(
   {
     version: selectedVersion,
@@ -146,13 +157,11 @@ export const createBody = Type.Object(
 export const appendJson = Type.Object(
   {
     leaves: Type.Array(leaf, {
-      minItems: 1,
       maxItems: JSON_LEAVES_MAX,
       'x-error-code': 'invalid_leaves',
-      description: `an array of 1 to ${JSON_LEAVES_MAX} leaves; a text/plain body may have ${APPEND_LEAVES_MAX}`,
+      description: `an array of 1 to ${JSON_LEAVES_MAX} leaves, or none to change only the cursor; a text/plain body may have ${APPEND_LEAVES_MAX}`,
     }),
-    expected_version: expectedVersion,
-    expected_root: expectedRoot,
+    ...changeOptions,
   },
   { ...closed, examples: [{ leaves: ['11', '22', '33'] }] },
 );
@@ -171,18 +180,24 @@ export const updateBody = Type.Object(
         { title: 'LeafUpdate', ...closed },
       ),
       {
-        minItems: 1,
         maxItems: UPDATES_MAX,
-        description: `1 to ${UPDATES_MAX} objects of the form {leaf_index, leaf}, applied in order`,
+        description: `1 to ${UPDATES_MAX} objects of the form {leaf_index, leaf}, applied in order, or none to change only the cursor`,
       },
     ),
-    expected_version: expectedVersion,
-    expected_root: expectedRoot,
+    ...changeOptions,
   },
   { title: 'UpdateLeavesBody', ...closed, examples: [{ updates: [{ leaf_index: 1, leaf: '44' }] }] },
 );
 
-export const lookupBody = Type.Object({ leaf }, { ...closed, examples: [{ leaf: '33' }] });
+export const rollbackBody = Type.Object(
+  { to_version: versionNumber('the number of the retained version to restore'), ...changeOptions },
+  { title: 'RollbackBody', ...closed, examples: [{ to_version: 1 }] },
+);
+
+export const lookupBody = Type.Object(
+  { leaf, version: Type.Optional(versionNumber(SELECTED_VERSION)), root: selectedRoot },
+  { ...closed, examples: [{ leaf: '33' }] },
+);
 
 const treeId = Type.String({ format: 'uuid' });
 const zeroValue = Type.String({ description: 'value of a removed leaf, in decimal; 0 for a lean tree' });
@@ -192,11 +207,15 @@ const state = {
   root: nullable(
     'Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without the leaves scope; also null in a list if the stored root is damaged',
   ),
-  sequence: Type.Integer({ description: 'number of leaves appended and updates applied since the empty tree' }),
+  sequence: Type.Integer({
+    description: 'number of leaves appended and updates applied since the empty tree; a rollback restores it',
+  }),
+  cursor: nullable('the cursor that the changes up to this version have set, or null if none has'),
   transition_task_id: Type.Optional(
     Type.String({
       format: 'uuid',
-      description: 'with prove_transitions, the chain that was submitted with this version; version 0 has none',
+      description:
+        'with prove_transitions, the chain that was submitted with this version; a version that changes no leaf has none',
     }),
   ),
   proved: Type.Optional(
@@ -224,9 +243,12 @@ const version = {
   created_at: time('time at which the version was created'),
   change: Type.Object(
     {
-      type: Type.Enum(['create', 'append', 'update']),
+      type: Type.Enum(['create', 'append', 'update', 'rollback']),
       start: Type.Optional(Type.Integer({ description: 'index of the first appended leaf' })),
-      count: Type.Optional(Type.Integer({ description: 'number of appended leaves or of updates' })),
+      count: Type.Optional(
+        Type.Integer({ description: 'number of appended leaves or of updates; 0 if only the cursor changed' }),
+      ),
+      to_version: Type.Optional(Type.Integer({ description: 'the version that a rollback restored' })),
     },
     {
       title: 'TreeChange',
@@ -235,6 +257,7 @@ const version = {
         CreateChange: { description: 'the creation of the empty tree', when: { type: ['create'] } },
         AppendChange: { description: 'an append', when: { type: ['append'] }, has: ['start', 'count'] },
         UpdateChange: { description: 'a list of updates', when: { type: ['update'] }, has: ['count'] },
+        RollbackChange: { description: 'a rollback', when: { type: ['rollback'] }, has: ['to_version'] },
       }),
     },
   ),

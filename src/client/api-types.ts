@@ -1314,6 +1314,28 @@ export interface TreePath {
   request_id: string;
 }
 
+export interface RollbackBody {
+  /** The number of the retained version to restore. */
+  to_version: number;
+  /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
+  expected_version?: number;
+  /**
+   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 409 unless the tree has
+   * this root before the change.
+   */
+  expected_root?: FieldElement;
+  /**
+   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 422 unless it gives the
+   * tree this root.
+   */
+  resulting_root?: FieldElement;
+  /**
+   * An opaque string of at most 256 bytes to store with the new version, such as a position in the source of
+   * the leaves (default: the cursor of the previous or the restored version).
+   */
+  cursor?: string;
+}
+
 export interface PageQuery {
   /** Maximum number of entries per page, 1 to 100 (default 20). */
   limit?: number;
@@ -1359,9 +1381,14 @@ export interface Tree {
    * the leaves scope; also null in a list if the stored root is damaged.
    */
   root: string | null;
-  /** Number of leaves appended and updates applied since the empty tree. */
+  /** Number of leaves appended and updates applied since the empty tree; a rollback restores it. */
   sequence: number;
-  /** With prove_transitions, the chain that was submitted with this version; version 0 has none. */
+  /** The cursor that the changes up to this version have set, or null if none has. */
+  cursor: string | null;
+  /**
+   * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
+   * has none.
+   */
   transition_task_id?: string;
   /** With prove_transitions, whether a chain that covers this version has completed. */
   proved?: boolean;
@@ -1374,7 +1401,7 @@ export interface Tree {
 }
 
 export interface UpdateLeavesBody {
-  /** 1 to 4096 objects of the form {leaf_index, leaf}, applied in order. */
+  /** 1 to 4096 objects of the form {leaf_index, leaf}, applied in order, or none to change only the cursor. */
   updates: readonly LeafUpdate[];
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
@@ -1383,6 +1410,16 @@ export interface UpdateLeavesBody {
    * this root before the change.
    */
   expected_root?: FieldElement;
+  /**
+   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 422 unless it gives the
+   * tree this root.
+   */
+  resulting_root?: FieldElement;
+  /**
+   * An opaque string of at most 256 bytes to store with the new version, such as a position in the source of
+   * the leaves (default: the cursor of the previous or the restored version).
+   */
+  cursor?: string;
 }
 
 export interface LeafUpdate {
@@ -1406,9 +1443,14 @@ export interface TreeVersionDetails {
    * the leaves scope; also null in a list if the stored root is damaged.
    */
   root: string | null;
-  /** Number of leaves appended and updates applied since the empty tree. */
+  /** Number of leaves appended and updates applied since the empty tree; a rollback restores it. */
   sequence: number;
-  /** With prove_transitions, the chain that was submitted with this version; version 0 has none. */
+  /** The cursor that the changes up to this version have set, or null if none has. */
+  cursor: string | null;
+  /**
+   * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
+   * has none.
+   */
   transition_task_id?: string;
   /** With prove_transitions, whether a chain that covers this version has completed. */
   proved?: boolean;
@@ -1426,13 +1468,14 @@ export interface TreeVersionDetails {
 }
 
 /** The change that created a version. */
-export type TreeChange = CreateChange | AppendChange | UpdateChange;
+export type TreeChange = CreateChange | AppendChange | UpdateChange | RollbackChange;
 
 /** The creation of the empty tree. */
 export interface CreateChange {
   type: 'create';
   start?: undefined;
   count?: undefined;
+  to_version?: undefined;
 }
 
 /** An append. */
@@ -1440,16 +1483,27 @@ export interface AppendChange {
   type: 'append';
   /** Index of the first appended leaf. */
   start: number;
-  /** Number of appended leaves or of updates. */
+  /** Number of appended leaves or of updates; 0 if only the cursor changed. */
   count: number;
+  to_version?: undefined;
 }
 
 /** A list of updates. */
 export interface UpdateChange {
   type: 'update';
   start?: undefined;
-  /** Number of appended leaves or of updates. */
+  /** Number of appended leaves or of updates; 0 if only the cursor changed. */
   count: number;
+  to_version?: undefined;
+}
+
+/** A rollback. */
+export interface RollbackChange {
+  type: 'rollback';
+  start?: undefined;
+  count?: undefined;
+  /** The version that a rollback restored. */
+  to_version: number;
 }
 
 /** A page of versions. */
@@ -1471,9 +1525,14 @@ export interface TreeVersion {
    * the leaves scope; also null in a list if the stored root is damaged.
    */
   root: string | null;
-  /** Number of leaves appended and updates applied since the empty tree. */
+  /** Number of leaves appended and updates applied since the empty tree; a rollback restores it. */
   sequence: number;
-  /** With prove_transitions, the chain that was submitted with this version; version 0 has none. */
+  /** The cursor that the changes up to this version have set, or null if none has. */
+  cursor: string | null;
+  /**
+   * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
+   * has none.
+   */
   transition_task_id?: string;
   /** With prove_transitions, whether a chain that covers this version has completed. */
   proved?: boolean;

@@ -14,7 +14,7 @@ import {
   type Transport,
   withQuery,
 } from './transport.ts';
-import type { ChangeOptions, TreeClient, WriteOptions } from './types.ts';
+import type { ChangeOptions, PathOptions, TreeClient, WriteOptions } from './types.ts';
 import { leafLines } from './values.ts';
 
 /** Leaves per download request. A full page of decimal leaves fits in the default response size limit. */
@@ -24,18 +24,26 @@ const PAGE_LEAVES = 2 ** 16;
  * responds.
  */
 const APPEND_MS_PER_LEAF = 2;
+/** Most leaves that `appendLeaves` sends as JSON. A larger append is sent as text, with its options in the URL. */
+const JSON_LEAVES_MAX = 1_024;
 
 const TREE: Shape<Tree> = { tree_id: 'string', size: 'number', version: 'number' };
 const PATH: Shape<TreePath> = { root: 'string', siblings: 'array' };
 
-const expectationsOf = ({ expected_version, expected_root }: ChangeOptions) => ({ expected_version, expected_root });
+const fieldsOf = ({ expected_version, expected_root, resulting_root, cursor }: ChangeOptions) => ({
+  expected_version,
+  expected_root,
+  resulting_root,
+  cursor,
+});
+const selectorOf = ({ version, root }: PathOptions = {}) => ({ version, root });
 
 export function createTreeClient(transport: Transport): TreeClient {
   const pathOf = (tree: string, suffix = ''): string => `api/v1/trees/${pathSegment(tree, 'tree')}${suffix}`;
   const change = (request: Request, options: WriteOptions | undefined) =>
     transport.call<Tree>({ ...request, headers: idempotencyHeader(options) }, options, TREE);
   const appendLines = (tree: string, lines: readonly string[], options: ChangeOptions) => {
-    const path = withQuery(pathOf(tree, '/leaves'), expectationsOf(options));
+    const path = withQuery(pathOf(tree, '/leaves'), fieldsOf(options));
     const timeoutMs = transport.timeoutMs + lines.length * APPEND_MS_PER_LEAF;
     return change({ method: 'POST', path, body: `${lines.join('\n')}\n`, timeoutMs }, options);
   };
@@ -48,19 +56,27 @@ export function createTreeClient(transport: Transport): TreeClient {
     trees: (options) => transport.query('api/v1/trees', options, { trees: 'array' }),
     deleteTree: async (tree, options = {}) => await transport.delete(pathOf(tree), 'tree_not_found', options),
     appendLeaves: async (tree, leaves, options = {}) => {
-      if (leaves.length === 0) {
-        throw new ZkraftError('invalid_leaves', 'leaves is empty; pass at least one leaf', { field: 'leaves' });
+      if (leaves.length === 0 && options.cursor === undefined) {
+        const message = 'leaves is empty; pass at least one leaf, or a cursor';
+        throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
       }
-      return await appendLines(tree, leafLines(leaves, 0), options);
+      const lines = leafLines(leaves, 0);
+      if (lines.length > JSON_LEAVES_MAX) return await appendLines(tree, lines, options);
+      const body = { leaves: lines, ...fieldsOf(options) };
+      return await change({ method: 'POST', path: pathOf(tree, '/leaves'), body }, options);
     },
     updateLeaves: async (tree, updates, options = {}) => {
-      const body = { updates, ...expectationsOf(options) };
+      const body = { updates, ...fieldsOf(options) };
       return await change({ method: 'PATCH', path: pathOf(tree, '/leaves'), body }, options);
     },
     removeLeaves: async (tree, leafIndices, options) => {
       const { tree_id, zero_value } = await client.getTree(tree, options);
       const updates = leafIndices.map((leaf_index) => ({ leaf_index, leaf: zero_value }));
       return await client.updateLeaves(tree_id, updates, options);
+    },
+    rollbackTree: async (tree, toVersion, options = {}) => {
+      const body = { to_version: toVersion, ...fieldsOf(options) };
+      return await change({ method: 'POST', path: pathOf(tree, '/rollback'), body }, options);
     },
     importLeaves: (tree, leaves, options = {}) => importLeaves({ ...client, appendLines }, tree, leaves, options),
     async *treeLeaves(tree, { version, start = 0, count = Number.POSITIVE_INFINITY, ...options } = {}) {
@@ -88,12 +104,16 @@ export function createTreeClient(transport: Transport): TreeClient {
       await transport.get(pathOf(tree, `/versions/${version}`), options, { version: 'number' }),
     treePath: async (tree, leafIndex, options) =>
       await transport.get(
-        withQuery(pathOf(tree, '/path'), { leaf_index: leafIndex, version: options?.version }),
+        withQuery(pathOf(tree, '/path'), { leaf_index: leafIndex, ...selectorOf(options) }),
         options,
         PATH,
       ),
     lookupLeaf: async (tree, leaf, options) =>
-      await transport.call({ method: 'POST', path: pathOf(tree, '/lookup'), body: { leaf } }, options, PATH),
+      await transport.call(
+        { method: 'POST', path: pathOf(tree, '/lookup'), body: { leaf, ...selectorOf(options) } },
+        options,
+        PATH,
+      ),
   };
   return client;
 }

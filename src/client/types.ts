@@ -413,11 +413,20 @@ export interface ClientOptions {
   readonly responseBytesMax?: number;
 }
 
+/**
+ * The options of every change. It rejects with `tree_version_conflict` unless `expected_version` and `expected_root` hold
+ * before it, and with `tree_root_mismatch` unless `resulting_root` holds after it.
+ */
 export type ChangeOptions = WriteOptions & Omit<UpdateLeavesBody, 'updates'>;
 
 export interface VersionOptions extends CallOptions {
   /** The tree version to read, which must still be retained. Defaults to the current version. */
   readonly version?: number | undefined;
+}
+
+export interface PathOptions extends VersionOptions {
+  /** Selects the newest retained version with this root, in place of `version`. */
+  readonly root?: FieldElement | undefined;
 }
 
 export interface LeavesOptions extends VersionOptions {
@@ -454,8 +463,8 @@ export interface ImportResult {
 }
 
 /**
- * The methods for stored trees. A `tree` argument is a tree's ID or name. Each append, update or removal request
- * atomically creates one version.
+ * The methods for stored trees. A `tree` argument is a tree's ID or name. Each append, update, removal or
+ * rollback atomically creates one version.
  */
 export interface TreeClient {
   createTree(tree?: NewTree, options?: WriteOptions): Promise<Tree>;
@@ -466,12 +475,17 @@ export interface TreeClient {
   trees(options?: PageQuery & CallOptions): Promise<TreePage>;
   /** Deletes a tree and all its versions. Rejects with `tree_in_use` while the tree has unfinished tasks. */
   deleteTree(tree: string, options?: CallOptions): Promise<void>;
-  /** Appends 1 to 2^18 leaves. */
+  /** Appends 1 to 2^18 leaves, or none to change only `options.cursor`. */
   appendLeaves(tree: string, leaves: readonly FieldElement[], options?: ChangeOptions): Promise<Tree>;
-  /** Applies 1 to 4096 updates in order. */
+  /** Applies 1 to 4096 updates in order, or none to change only `options.cursor`. */
   updateLeaves(tree: string, updates: readonly LeafUpdate[], options?: ChangeOptions): Promise<Tree>;
   /** Sets 1 to 4096 leaves to the tree's zero value. All other leaves keep their indices. */
   removeLeaves(tree: string, leafIndices: readonly number[], options?: ChangeOptions): Promise<Tree>;
+  /**
+   * Creates a version with the leaves, size, root and, unless `options.cursor` is given, cursor of the retained version
+   * `toVersion`. Rejects with `tree_version_not_found`, or with `invalid_request` for a tree with `prove_transitions`.
+   */
+  rollbackTree(tree: string, toVersion: number, options?: ChangeOptions): Promise<Tree>;
   /**
    * Stores the leaves from index `options.start` onwards as a series of appends, and retries each append for long
    * enough to tolerate a gateway restart. If the tree already has leaves at those indices, the client compares them
@@ -486,9 +500,9 @@ export interface TreeClient {
   treeVersions(tree: string, options?: PageQuery & CallOptions): Promise<TreeVersionPage>;
   /** Returns one version together with its updates. */
   treeVersion(tree: string, version: number, options?: CallOptions): Promise<TreeVersionDetails>;
-  treePath(tree: string, leafIndex: number, options?: VersionOptions): Promise<TreePath>;
-  /** Returns the path of the first matching leaf in the current version, or rejects with `leaf_not_found`. */
-  lookupLeaf(tree: string, leaf: FieldElement, options?: CallOptions): Promise<TreePath>;
+  treePath(tree: string, leafIndex: number, options?: PathOptions): Promise<TreePath>;
+  /** Returns the path of the first matching leaf in the selected version, or rejects with `leaf_not_found`. */
+  lookupLeaf(tree: string, leaf: FieldElement, options?: PathOptions): Promise<TreePath>;
 }
 
 /** The methods for usage, weights and quotas. A malformed day or setting is rejected with `invalid_request`. */

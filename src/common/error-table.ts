@@ -212,7 +212,7 @@ export const ERROR_TABLE = {
     'NOT_FOUND',
     false,
     2,
-    'The tree version does not exist yet or is no longer retained (see trees.version_retention).',
+    'The version with this number or root does not exist yet or is no longer retained (see trees.version_retention).',
   ),
   tree_version_conflict: row(
     409,
@@ -220,6 +220,13 @@ export const ERROR_TABLE = {
     false,
     2,
     'The tree does not have the expected_version or the expected_root. Read the tree again before changing it.',
+  ),
+  tree_root_mismatch: row(
+    422,
+    'FAILED_PRECONDITION',
+    false,
+    2,
+    'The change would not give the tree the resulting_root, so nothing was changed.',
   ),
   tree_name_taken: row(409, 'ALREADY_EXISTS', false, 2, 'The owner already has a tree with this name.'),
   tree_full: row(
@@ -250,7 +257,7 @@ export const ERROR_TABLE = {
     2,
     'The tree has unfinished tasks. Wait for the tasks or cancel them before deleting the tree.',
   ),
-  leaf_not_found: row(404, 'NOT_FOUND', false, 2, 'The current version of the tree does not contain the leaf.'),
+  leaf_not_found: row(404, 'NOT_FOUND', false, 2, 'The selected version of the tree does not contain the leaf.'),
   storage_quota_exceeded: row(
     429,
     'RESOURCE_EXHAUSTED',

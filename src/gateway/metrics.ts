@@ -39,7 +39,7 @@ export function createGatewayMetrics(registry: Registry, resources: Partial<Reso
     }),
     treeVersions: new Counter({
       name: 'gateway_tree_versions_total',
-      help: 'Tree versions created, by type of change: append or update.',
+      help: 'Tree versions created, by type of change: append, update or rollback.',
       labelNames: ['type'],
       registers,
     }),

@@ -90,7 +90,7 @@ export {
   type TreeChange,
   updateLeaves,
 } from './trees/paged-tree.ts';
-export type { PageId } from './trees/pages.ts';
+export { PAGE_LEAVES, type PageId } from './trees/pages.ts';
 export { type PathJson, pathFromJson, pathToJson, type TreePath } from './trees/path.ts';
 export {
   capacityOf,

@@ -95,9 +95,14 @@ export { TREE_WRITERS_MAX, type TreeStore } from './trees/index.ts';
 export {
   APPEND_LEAVES_MAX,
   type ChainPlanner,
+  type ChangeOptions,
+  type ChangeRequest,
+  CURSOR_BYTES_MAX,
+  changeCount,
   type LeafChange,
   type ListedTree,
   type NewTree,
+  type PathRequest,
   type TreeCaller,
   type TreeHistory,
   type TreePaths,
@@ -105,4 +110,5 @@ export {
   type TreeRetention,
   type TreeVersion,
   UPDATES_MAX,
+  type VersionSelector,
 } from './trees/types.ts';

@@ -1,21 +1,20 @@
 /** Tests the tree routes of two gateways that share a real PostgreSQL database. */
 import assert from 'node:assert/strict';
-import { createCipheriv, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text as readText } from 'node:stream/consumers';
 import { after, before, beforeEach, describe, type TestContext, test } from 'node:test';
 import { Client } from 'pg';
-import { packElements, R, toBytesBE } from '../../src/common/index.ts';
+import { R } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { TreeHasher, type TreeShape, zeroValueOf } from '../../src/prover/index.ts';
-import { DataKey } from '../../src/store/encryption.ts';
 import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
-import { LookupIndex } from '../../src/store/trees/lookup-index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { fc } from '../support/fast-check.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
+import { scaled } from '../support/scale.ts';
 import { sampleTask } from '../support/store-samples.ts';
 import { gatewayOn, type JsonResponse, parseRaw } from './support.ts';
 
@@ -154,87 +153,275 @@ describe('stored trees', () => {
     'a lean tree': { kind: 'lean' },
   };
   for (const [title, shape] of Object.entries(shapes)) {
-    test(`random changes to ${title} match the reference libraries at every retained version`, async () => {
+    test(`random changes and rollbacks of ${title} match the reference libraries at every retained version [mutant:rollback-keeps-later-pages]`, async () => {
       const zero = zeroValueOf(shape);
       const leaf = fc.oneof(fc.constant(zero), fc.bigInt(0n, 5n), fc.bigInt(0n, R - 1n));
       const step = fc.record({
         leaves: fc.constantFrom(1, 2, 31, 63, 64, 70).chain((n) => fc.array(leaf, { minLength: n, maxLength: n })),
         updates: fc.array(fc.tuple(fc.oneof(fc.nat(2), fc.nat()), leaf), { minLength: 1, maxLength: 6 }),
-        type: fc.constantFrom('text', 'json', 'update', 'update'),
+        type: fc.constantFrom('text', 'json', 'update', 'update', 'rollback', 'rollback', 'cursor'),
+        pick: fc.nat(),
+        cursor: fc.option(fc.string({ unit: 'binary' }), { nil: undefined, freq: 2 }),
+        versionsKept: fc.option(fc.integer({ min: 1, max: 4 }), { freq: 2 }),
       });
-      const property = fc.asyncProperty(
-        fc.array(step, { minLength: 5, maxLength: 8 }),
-        fc.nat(),
-        async (steps, seed) => {
-          const id = await createTree(0, shape.kind === 'lean' ? shape : { depth: shape.depth, zero_value: `${zero}` });
-          const model = await ReferenceTree.create(shape);
-          const history = [model.snapshot()];
-          for (const { type, leaves, updates: picks } of steps) {
-            const options = { via: history.length % 2 ? first : second };
-            let tree: Record<string, unknown>;
-            if (type === 'update' && model.size > 0) {
-              const updates = picks.map(([at, value]) => ({ leaf_index: at % model.size, leaf: `${value}` }));
-              model.update(picks.map(([at, value]) => ({ leafIndex: at % model.size, leaf: value })));
-              tree = await ok('PATCH', `/${id}/leaves`, { updates }, options);
-              assert.deepEqual((await read(`/${id}/versions/${tree.version}`)).updates, updates);
-            } else {
-              model.append(leaves);
-              tree = await ok(
-                'POST',
-                `/${id}/leaves`,
-                type === 'text' ? lines(leaves) : { leaves: leaves.map(String) },
-                options,
-              );
-            }
+      const steps = fc.array(step, { minLength: scaled(10, 30), maxLength: scaled(12, 50) });
+      const property = fc.asyncProperty(steps, async (steps) => {
+        const id = await createTree(0, shape.kind === 'lean' ? shape : { depth: shape.depth, zero_value: `${zero}` });
+        const history = [{ model: await ReferenceTree.create(shape), cursor: null as string | null, sequence: 0 }];
+        const at = (version: number) => history.at(version) as (typeof history)[number];
+        const everWritten = new Set([0n, zero]);
+        let oldest = 0;
+
+        async function checkVersion(version: number, pick: number): Promise<void> {
+          const { model } = at(version);
+          assert.equal(await read(`/${id}/leaves?version=${version}`), lines(model.leaves));
+          // A root selects the newest version that has it.
+          const newest = history.findLastIndex((past) => past.model.root === model.root);
+          for (const [query, selected] of Object.entries({
+            [`version=${version}`]: version,
+            [`root=${model.root}`]: newest,
+          })) {
+            const { model: past } = at(selected);
+            if (past.size === 0) continue;
+            const path = await read(`/${id}/path?leaf_index=${pick % past.size}&${query}`, { via: second });
+            const { root, leaf, siblings, pathIndices, index } = past.path(pick % past.size);
             assert.deepEqual(
-              [tree.version, tree.size, tree.depth, tree.root],
-              [history.length, model.size, model.depth, `${model.root}`],
+              [path.version, path.root, path.leaf, path.siblings, path.path_indices, path.index],
+              [selected, `${root}`, `${leaf}`, siblings.map(String), pathIndices, index],
             );
-            history.push(model.snapshot());
           }
-          for (const kept of [history.length, 3, 1]) {
-            await prune(kept);
-            const { versions } = await read(`/${id}/versions`);
-            assert.equal(versions.length, kept);
-            for (const { version, root } of versions) {
-              const past = history[version] as ReferenceTree;
-              assert.equal(root, `${past.root}`);
-              assert.equal(await read(`/${id}/leaves?version=${version}`), lines(past.leaves));
-              for (const i of past.size === 0 ? [] : [seed % past.size, past.size - 1]) {
-                const path = await read(`/${id}/path?leaf_index=${i}&version=${version}`, { via: second });
-                const expected = past.path(i);
-                assert.deepEqual(
-                  [path.root, path.leaf, path.siblings, path.path_indices, path.index],
-                  [root, `${expected.leaf}`, expected.siblings.map(String), expected.pathIndices, expected.index],
-                );
-              }
-            }
-          }
-          for (const value of new Set([
-            0n,
-            1n,
-            3n,
-            ...steps.flatMap(({ updates }) => updates.map((pick) => pick[1])),
-          ])) {
-            const { json } = await call('POST', `/${id}/lookup`, { leaf: `${value}` });
-            const index = value === zero ? -1 : model.leaves.indexOf(value);
-            assert.equal(json.leaf_index ?? json.code, index < 0 ? 'leaf_not_found' : index);
-          }
-          const [stored] = await sql(
-            `SELECT (count(*) - count(DISTINCT page_id))::int AS stale, sum(length(content))::int AS pages,
-             (SELECT sum(256 + coalesce(length(updates), 0))::int FROM tree_versions WHERE tree_id = $1) AS versions,
-             (SELECT coalesce(sum(length(entries)), 0)::int / 8 FROM tree_lookup WHERE tree_id = $1) AS entries
-           FROM tree_pages WHERE tree_id = $1`,
-            id,
+          const lookUp = (values: bigint[]) =>
+            store.trees.paths(
+              owner,
+              id,
+              { version },
+              values.map((leaf) => ({ leaf, field: 'leaf' })),
+              hasher,
+            );
+          const present = model.leaves.filter((value) => value !== zero);
+          assert.deepEqual(
+            (await lookUp(present)).paths,
+            present.map((value) => model.path(model.leaves.indexOf(value))),
           );
-          assert.equal(stored.stale, 0);
-          assert.equal(stored.entries, model.leaves.filter((value) => value !== zero).length);
-          assert.equal((await read(`/${id}`)).storage_bytes, stored.pages + stored.versions + 8 * model.size);
-        },
-      );
-      await fc.assert(property, { numRuns: 4, endOnFailure: true });
+          const absent = [...everWritten].filter((value) => !present.includes(value));
+          for (const value of new Set([...absent.slice(0, 3), ...absent.slice(-3), absent[pick % absent.length]])) {
+            assertError(await call('POST', `/${id}/lookup`, { leaf: `${value}`, version }), 404, 'leaf_not_found');
+          }
+        }
+        async function checkRetained(pick: number): Promise<void> {
+          const { versions } = await read(`/${id}/versions?limit=100`);
+          assert.deepEqual(
+            versions
+              .map(({ root, size, cursor, sequence }: Record<string, unknown>) => [root, size, cursor, sequence])
+              .reverse(),
+            history.slice(oldest).map(({ model, cursor, sequence }) => [`${model.root}`, model.size, cursor, sequence]),
+          );
+          for (const { version } of versions) await checkVersion(version, pick);
+        }
+
+        for (const [i, { type, leaves, updates: picks, pick, versionsKept, ...given }] of steps.entries()) {
+          const toVersion = oldest + (pick % (history.length - oldest));
+          const base = at(type === 'rollback' ? toVersion : -1);
+          const model = base.model.snapshot();
+          const cursor = type === 'cursor' ? `step ${i}` : given.cursor;
+          const send = (method: string, path: string, body: object | string) => {
+            const fields = { resulting_root: `${model.root}`, ...(cursor !== undefined && { cursor }) };
+            const options = { via: i % 2 ? first : second };
+            if (typeof body === 'object') return ok(method, `/${id}/${path}`, { ...body, ...fields }, options);
+            return ok(method, `/${id}/${path}?${new URLSearchParams(fields)}`, body, options);
+          };
+          let written: bigint[] = [];
+          let tree: Record<string, unknown>;
+          if (type === 'rollback') {
+            tree = await send('POST', 'rollback', { to_version: toVersion });
+          } else if (type === 'cursor') {
+            tree = await (pick % 2 ? send('POST', 'leaves', { leaves: [] }) : send('PATCH', 'leaves', { updates: [] }));
+          } else if (type === 'update' && model.size > 0) {
+            written = picks.map(([, value]) => value);
+            const updates = picks.map(([index, value]) => ({ leaf_index: index % model.size, leaf: `${value}` }));
+            model.update(picks.map(([index, value]) => ({ leafIndex: index % model.size, leaf: value })));
+            tree = await send('PATCH', 'leaves', { updates });
+            assert.deepEqual((await read(`/${id}/versions/${tree.version}`)).updates, updates);
+          } else {
+            written = leaves;
+            model.append(leaves);
+            tree = await send('POST', 'leaves', type === 'text' ? lines(leaves) : { leaves: leaves.map(String) });
+          }
+          for (const value of written) everWritten.add(value);
+          history.push({ model, cursor: cursor ?? base.cursor, sequence: base.sequence + written.length });
+          assert.deepEqual(
+            [tree.version, tree.size, tree.depth, tree.root, tree.cursor],
+            [i + 1, model.size, model.depth, `${model.root}`, at(-1).cursor],
+          );
+          assert.equal(tree.storage_bytes, (await read(`/${id}`)).storage_bytes);
+          if (versionsKept === null || i % 3 !== 2) continue;
+          await checkRetained(pick);
+          await prune(versionsKept);
+          oldest = Math.max(oldest, history.length - versionsKept);
+        }
+        // Every run ends with a rollback whose target is then pruned.
+        await ok('POST', `/${id}/rollback`, { to_version: oldest });
+        history.push(at(oldest));
+        await checkRetained(0);
+        await prune(1);
+        oldest = history.length - 1;
+        await checkRetained(1);
+
+        // What remains is what a new tree with the same leaves stores, and the quota counts exactly that.
+        const { model } = at(-1);
+        const [stored] = await sql(
+          `SELECT count(*) FILTER (WHERE page_id BETWEEN 0 AND 16777215)::int AS leaf_pages,
+             (count(*) - count(DISTINCT page_id) FILTER (WHERE content <> ''))::int AS stale,
+             coalesce(sum(length(content)) FILTER (WHERE page_id < 0), 0)::int / 6 AS entries,
+             coalesce(sum(length(content)), 0)::int
+               + (SELECT sum(256 + coalesce(length(cursor), 0))::int FROM tree_versions WHERE tree_id = $1) AS bytes
+           FROM tree_pages WHERE tree_id = $1`,
+          id,
+        );
+        assert.deepEqual(stored, {
+          leaf_pages: Math.ceil(model.size / 64),
+          stale: 0,
+          entries: new Set(model.leaves.flatMap((value, i) => (value === zero ? [] : `${i >> 6} ${value}`))).size,
+          bytes: (await read(`/${id}`)).storage_bytes,
+        });
+      });
+      await fc.assert(property, { numRuns: scaled(3, 40), endOnFailure: true });
     });
   }
+
+  test('a rollback undoes an append, and an earlier root or version selects a path', async () => {
+    const roots = {
+      '11 22': '1827964288545250284843299140819229108810328753457865284098308150451142241746',
+      '11 22 44': '21863558685995602033280974278602781546209684124255584635101511879202932976194',
+    };
+    await createTree(0, { name: 't', kind: 'lean' });
+    await ok('POST', '/t/leaves', '11\n22');
+    const { root: dropped } = await ok('POST', '/t/leaves', '33');
+    for (const path of [
+      await read(`/t/path?leaf_index=0&root=${roots['11 22']}`),
+      await ok('POST', '/t/lookup', { leaf: '11', root: roots['11 22'] }),
+      await ok('POST', '/t/lookup', { leaf: '11', version: 1 }),
+    ]) {
+      assert.deepEqual([path.version, path.siblings], [1, ['22']]);
+    }
+    assert.equal((await ok('POST', '/t/rollback', { to_version: 1 })).root, roots['11 22']);
+    assert.deepEqual((await read('/t/versions/3')).change, { type: 'rollback', to_version: 1 });
+    assert.equal((await ok('POST', '/t/leaves', '44')).root, roots['11 22 44']);
+    assertError(await call('POST', '/t/lookup', { leaf: '33' }), 404, 'leaf_not_found', /version 4/);
+    assert.equal((await ok('POST', '/t/lookup', { leaf: '33', root: dropped })).leaf_index, 2);
+    assertError(await call('GET', `/t/path?leaf_index=0&version=2&root=${dropped}`), 400, 'invalid_request', /^root /);
+
+    await prune(2);
+    const pruned = await call('POST', '/t/lookup', { leaf: '33', root: dropped });
+    assertError(pruned, 404, 'tree_version_not_found', /^root .*3 to 4/);
+    assert.ok(!pruned.json.error.includes(dropped));
+    for (const toVersion of [2, 5]) {
+      const { status, json } = await call('POST', '/t/rollback', { to_version: toVersion });
+      assert.deepEqual([status, json.code, json.field], [404, 'tree_version_not_found', 'to_version']);
+    }
+  });
+
+  test('a change that would not give resulting_root changes nothing [mutant:resulting-root-ignored]', async () => {
+    const id = await createTree(1, { name: 't', kind: 'lean' });
+    await ok('PATCH', '/t/leaves', update(0, 7777));
+    const stored = async () => [
+      (await read('/t/versions')).versions,
+      await sql('SELECT * FROM tree_pages WHERE tree_id = $1 ORDER BY page_id, version', id),
+    ];
+    const before = await stored();
+    const wrong = { resulting_root: '8888', cursor: 'c' };
+    for (const response of [
+      await call('POST', '/t/leaves?resulting_root=8888', '2'),
+      await call('POST', '/t/leaves', { leaves: ['2'], ...wrong }),
+      await call('POST', '/t/leaves', { leaves: [], ...wrong }),
+      await call('PATCH', '/t/leaves', { ...update(0, 7777), ...wrong }),
+      await call('POST', '/t/rollback', { to_version: 1, ...wrong }),
+    ]) {
+      assertError(response, 422, 'tree_root_mismatch', /resulting_root/);
+      assert.doesNotMatch(response.json.error, /7777|8888/);
+    }
+    assert.deepEqual(await stored(), before);
+  });
+
+  test('a cursor has at most 256 bytes, is stored encrypted, and is part of the identity of a request', async () => {
+    const id = await createTree(2);
+    const setCursor = (cursor: string) => call('PATCH', '/t/leaves', { updates: [], cursor });
+    for (const cursor of ['é'.repeat(129), 'a\ud800'])
+      assertError(await setCursor(cursor), 400, 'invalid_request', /^cursor /);
+    for (const cursor of ['', 'a\0b', '\ufeff😀', 'é'.repeat(128), 'secret']) {
+      await setCursor(cursor);
+      assert.equal((await read('/t')).cursor, cursor);
+    }
+    assert.deepEqual(
+      await sql(`SELECT FROM tree_versions WHERE tree_id = $1 AND position('secret' IN cursor) > 0`, id),
+      [],
+    );
+    assertError(await call('PATCH', '/t/leaves', { updates: [] }), 400, 'invalid_request', /^updates is empty/);
+    const { root, version } = await ok('POST', '/t/leaves?cursor=text', '');
+
+    const retry = (fields: object) =>
+      call('POST', '/t/rollback', { to_version: 1, cursor: 'a', ...fields }, { idempotencyKey: 'k' });
+    await retry({});
+    await setCursor('later');
+    await prune(1);
+    const { json } = await retry({});
+    assert.deepEqual([json.version, json.cursor], [version + 1, 'a']);
+    for (const fields of [{ cursor: 'b' }, { cursor: undefined }, { resulting_root: root }, { to_version: 2 }]) {
+      assertError(await retry(fields), 409, 'idempotency_conflict');
+    }
+  });
+
+  test('a rollback may use the reserve of a full quota, but a new cursor may not', async (t) => {
+    await createTree(20_000);
+    await ok('POST', '/t/leaves', '7');
+    const via = await extraGateway(t, { treeLimits: { ownerBytesMax: 1_000 } });
+    const rollBack = (toVersion: number) => call('POST', '/t/rollback', { to_version: toVersion }, { via });
+    assertError(await call('PATCH', '/t/leaves', { updates: [], cursor: 'c' }, { via }), 429, 'storage_quota_exceeded');
+    assert.deepEqual([(await rollBack(1)).json.size, (await rollBack(0)).json.size], [20_000, 0]);
+    // Pages that exist in neither version need no further row.
+    const rows = () => sql('SELECT count(*) FROM tree_pages');
+    const before = await rows();
+    assert.equal((await rollBack(0)).status, 200);
+    assert.deepEqual(await rows(), before);
+    assertError(await rollBack(1), 429, 'storage_quota_exceeded');
+    assert.equal((await ok('POST', '/t/rollback', { to_version: 1 })).size, 20_000);
+    assert.equal(await read('/t/leaves'), lines(range(20_000)));
+  });
+
+  test('lookups cross segments of the index in one statement, and equal leaves keep its rows small', async (t) => {
+    const size = 2 ** 17 + 1_000;
+    await createTree(0, { name: 't', kind: 'lean' });
+    const before = await ok('POST', '/t/leaves', `${'1\n'.repeat(size - 1_500)}${lines(range(1_500, 2))}`);
+    const after = await ok('PATCH', '/t/leaves', { updates: [...update(0, 1_501).updates, ...update(64, 0).updates] });
+    await ok('PATCH', '/t/leaves', { updates: range(63).flatMap((i) => update(i, 0).updates) });
+    const { storage_bytes: bytes } = await read('/t');
+    assert.ok(bytes - before.storage_bytes < 50_000, `${bytes - before.storage_bytes} bytes`);
+    const indices = async (version: number, values: number[]) => {
+      const selection = values.map((value) => ({ leaf: BigInt(value), field: 'leaf' }));
+      return (await store.trees.paths(owner, 't', { version }, selection, hasher)).paths.map((path) => path.leafIndex);
+    };
+    const statements = t.mock.method(Client.prototype, 'query');
+    assert.deepEqual(await indices(before.version, range(1_500, 2)), range(1_500, size - 1_500));
+    const searches = statements.mock.calls.filter((call) => JSON.stringify(call.arguments[0]).includes('int4send'));
+    assert.equal(searches.length, 1);
+    assert.deepEqual(await indices(after.version, [1, 1_501]), [1, 0]);
+    assert.deepEqual(await indices(after.version + 1, [1, 1_501]), [65, 0]);
+  });
+
+  test('a lookup skips false matches of its tag, and reports an index that has too many', async () => {
+    const id = await createTree();
+    await ok('POST', '/t/leaves', lines(range(129, 0).map((i) => (i === 64 || i === 128 ? 5 : 0))));
+    const [{ content }] = await sql('SELECT content FROM tree_pages WHERE tree_id = $1 AND page_id < 0', id);
+    const tag = content.subarray(0, 4).toString('hex');
+    const lookUpAfter = async (entries: string) => {
+      const row = Buffer.concat([Buffer.from(entries, 'hex'), content]);
+      await sql('UPDATE tree_pages SET content = $2 WHERE tree_id = $1 AND page_id < 0', id, row);
+      return await call('POST', '/t/lookup', { leaf: '5' });
+    };
+    // A page without the leaf, a page beyond the tree, and bytes of two entries that resemble an entry for the third page.
+    assert.equal((await lookUpAfter(`${tag}0000${tag}0009ffff${tag}0002ffffffff`)).json.leaf_index, 64);
+    assertError(await lookUpAfter(`${tag}0000`.repeat(16)), 500, 'data_corrupt');
+  });
 
   test('tree names are unique, and the lists of trees, versions and leaves are paginated', async () => {
     const created = await call('POST', '', { name: 't', public_leaves: true });
@@ -324,6 +511,7 @@ describe('stored trees', () => {
       (root: string) => call('POST', `/t/leaves?expected_root=${root}`, { leaves: ['8'] }),
       (root: string) => call('POST', '/t/leaves', { leaves: ['9'], expected_root: root }),
       (root: string) => call('PATCH', '/t/leaves', { ...update(0, 5), expected_root: root }),
+      (root: string) => call('POST', '/t/rollback', { to_version: 1, expected_root: root }),
     ];
     for (const change of changes) {
       const { root, version } = await read('/t');
@@ -428,6 +616,7 @@ describe('stored trees', () => {
       ['leaves', 'POST', '/lookup', { leaf: '1' }],
       ['trees', 'POST', '/leaves', '2'],
       ['trees', 'PATCH', '/leaves', update(0, 3)],
+      ['trees', 'POST', '/rollback', { to_version: 1 }],
       ['trees', 'DELETE', ''],
     ];
     for (const [scope, method, path, body] of routes) {
@@ -440,7 +629,7 @@ describe('stored trees', () => {
     const audit = await auditRows(connectionString, { target: id });
     assert.deepEqual(
       audit.map(({ action }) => action),
-      ['tree.create', 'tree.append', 'tree.append', 'tree.update', 'tree.delete'],
+      ['tree.create', 'tree.append', 'tree.append', 'tree.update', 'tree.rollback', 'tree.delete'],
     );
   });
 
@@ -502,7 +691,7 @@ describe('stored trees', () => {
     assertError(await call('DELETE', '/t'), 409, 'tree_in_use');
     await task.finish();
     // Add more rows than the DELETE request removes, so that periodic maintenance must remove the rest.
-    await sql(`INSERT INTO tree_pages SELECT $1, 9, n, '' FROM generate_series(1, 20000) n`, id);
+    await sql(`INSERT INTO tree_pages SELECT $1, 9, n, NULL, '' FROM generate_series(1, 20000) n`, id);
     await ok('DELETE', '/t');
     assert.deepEqual(await sql('SELECT FROM data_keys WHERE id = $1', id), []);
     assert.deepEqual(await sql('SELECT task_id FROM task_inputs WHERE task_id IN ($1, $2)', task.id, unrelated.id), [
@@ -513,7 +702,7 @@ describe('stored trees', () => {
     assert.notEqual(await createTree(), id);
     await extraGateway(t, { maintenanceIntervalMs: 20 });
     await eventually(async () => assert.deepEqual(await sql('SELECT FROM trees WHERE id = $1', id), []));
-    for (const table of ['tree_pages', 'tree_lookup', 'tree_versions'])
+    for (const table of ['tree_pages', 'tree_versions'])
       assert.deepEqual(await sql(`SELECT FROM ${table} WHERE tree_id = $1`, id), []);
     assert.equal(await read('/u/leaves'), '1\n');
   });
@@ -522,7 +711,7 @@ describe('stored trees', () => {
     `UPDATE tree_pages p SET content = o.content FROM tree_pages o WHERE p.tree_id = $1 AND p.version = 2 AND o.tree_id = $1 AND length(o.content) = length(p.content) AND ${from}`;
   const damages = {
     'an altered page':
-      'UPDATE tree_pages SET content = set_byte(content, 40, get_byte(content, 40) # 1) WHERE tree_id = $1',
+      'UPDATE tree_pages SET content = set_byte(content, 40, get_byte(content, 40) # 1) WHERE tree_id = $1 AND page_id >= 0',
     'a page from another position': copyPage('o.version = 2 AND o.page_id <> p.page_id'),
     'a page from another version': copyPage('o.version = 1 AND o.page_id = p.page_id'),
     'a missing page': 'DELETE FROM tree_pages WHERE tree_id = $1',
@@ -563,32 +752,6 @@ describe('stored trees', () => {
     assert.equal((await ok('POST', '/t/lookup', { leaf: `${leaves[8_190]}` })).leaf_index, 8_190);
     t.mock.method(store.trees, 'leaves').mock.mockImplementationOnce(() => Promise.reject(new Error('injected')), 2);
     await assert.rejects(call('GET', '/t/leaves'), TypeError);
-  });
-
-  test('LookupIndex stores CBC-MAC tags, searches across segments and returns the first match that the caller confirms', async () => {
-    const tree = await store.trees.get(owner, await createTree());
-    const key = new DataKey(new Uint8Array(32));
-    const index = new LookupIndex((text, values = []) => sql(text, ...values), key, tree);
-    const [leaf, boundary] = [R - 1n, 2 ** 24 - 2 ** 17];
-    await index.append(boundary - 2, packElements([5n, leaf, 6n, leaf]));
-    const find = (value: bigint) => index.find(value, async () => true);
-    assert.equal(await find(leaf), boundary - 1);
-    assert.equal(await index.find(leaf, async (i) => i >= boundary), boundary + 1);
-    await index.update(
-      [
-        { leafIndex: boundary, leaf },
-        { leafIndex: boundary - 1, leaf: 0n },
-      ],
-      [6n, leaf],
-    );
-    assert.deepEqual([await find(leaf), await find(5n), await find(6n)], [boundary, boundary - 2, undefined]);
-    const tag = createCipheriv('aes-256-cbc', key.mac('tree lookup'), Buffer.alloc(16))
-      .update(toBytesBE(leaf))
-      .subarray(16, 21);
-    assert.equal(
-      (await sql('SELECT FROM tree_lookup WHERE tree_id = $1 AND position($2 IN entries) = 1', tree.id, tag)).length,
-      1,
-    );
   });
 
   test('a text/plain append may take longer than the read timeout, but gets 408 after the upload timeout', async (t) => {

@@ -550,6 +550,18 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'resulting-root-ignored',
+    description: 'A tree change applies whatever its resulting_root is.',
+    edits: [{ file: 'src/store/trees/index.ts', find: 'resultingRoot === root', replace: 'root >= 0n' }],
+  },
+  {
+    id: 'rollback-keeps-later-pages',
+    description: 'A rollback leaves the pages that were created after its target.',
+    edits: [
+      { file: 'src/store/trees/pages.ts', find: 'OR (SELECT octet_length(content) > 0', replace: 'OR (SELECT false' },
+    ],
+  },
+  {
     id: 'cursor-moves-back',
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [

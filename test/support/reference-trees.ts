@@ -67,12 +67,11 @@ export class ReferenceTree {
     this.#built = undefined;
   }
 
-  /** Applies the updates in order, and returns the leaf value that each update replaced. */
-  update(updates: readonly LeafUpdate[]): bigint[] {
-    return updates.map(({ leafIndex, leaf }) => {
+  update(updates: readonly LeafUpdate[]): void {
+    for (const { leafIndex, leaf } of updates) {
       this.#library.update(leafIndex, leaf);
-      return this.#leaves.splice(leafIndex, 1, leaf)[0] as bigint;
-    });
+      this.#leaves[leafIndex] = leaf;
+    }
   }
 
   /** Returns an independent copy of the current version. */

@@ -27,12 +27,18 @@ const UPDATES_MAX = 4096;
 const STDIN_CHARS_MAX = 4096;
 
 const VERSION_OPTION = stringOption('A retained version of the tree [default: the current version]');
+const ROOT_OPTION = {
+  ...stringOption('Use the newest retained version that has this root'),
+  conflicts: 'tree-version',
+};
 const LEAF_OPTION = stringOption('Leaf value. Omit it to read standard input, which other users cannot see');
 const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft prove --path or zkraft submit --path');
 const CIRCUITS_OPTION = stringOption('Comma-separated digests of the circuit versions that transition proofs may use');
 const CHANGE_OPTIONS = {
   'expected-version': stringOption('Fail unless the tree has this version'),
   'expected-root': stringOption('Fail unless the tree has this root before the change'),
+  'resulting-root': stringOption('Fail, and change nothing, unless the change gives the tree this root'),
+  cursor: stringOption('Store this text with the new version, such as a position in the source of the leaves'),
   'idempotency-key': stringOption('Apply the change only once, even if the command is repeated with this key'),
 };
 
@@ -56,8 +62,8 @@ const optionalTreeArgument = <T>(yargs: Argv<T>, stored: string[], local: string
     });
 
 /** Adds the flags of `root` and `path`, which take either a tree name or a file of leaves. */
-const storedOrLocalTree = (yargs: Argv<object>) =>
-  optionalTreeArgument(localTreeFlags(yargs), ['tree-version'], LOCAL_TREE_FLAGS)
+const storedOrLocalTree = (yargs: Argv<object>, ...stored: string[]) =>
+  optionalTreeArgument(localTreeFlags(yargs), ['tree-version', ...stored], LOCAL_TREE_FLAGS)
     .option('tree-version', VERSION_OPTION)
     .showHidden('help-all', 'Show help including advanced options')
     .hide('format')
@@ -207,16 +213,20 @@ const update = gatewayCommand(
       .option('leaf', { ...LEAF_OPTION, implies: 'index' })
       .option('updates', stringOption(`File with a JSON array of up to ${UPDATES_MAX} {leaf_index, leaf} objects`))
       .options(CHANGE_OPTIONS)
-      .check(({ index, updates }) => {
-        if ((index === undefined) !== (updates === undefined)) return true;
-        throw new ZkraftError('usage', 'specify either --index or --updates (see zkraft trees update --help)');
+      .check(({ index, updates, cursor }) => {
+        if (index === undefined ? (updates ?? cursor) !== undefined : updates === undefined) return true;
+        throw new ZkraftError(
+          'usage',
+          'specify either --index or --updates, or only --cursor (see zkraft trees update --help)',
+        );
       })
-      .example('$0 trees update members --index 3 < leaf.txt', 'Replace one leaf'),
+      .example('$0 trees update members --index 3 < leaf.txt', 'Replace one leaf')
+      .example('$0 trees update members --cursor 1200', 'Change only the cursor'),
   async (argv, { client, terminal, signal }) => {
-    const updates =
-      argv.updates === undefined
-        ? [{ leaf_index: parseIndex(argv.index ?? '', 'index'), leaf: await readLeaf(argv.leaf, terminal, signal) }]
-        : await readUpdates(argv.updates);
+    const updates = argv.updates === undefined ? [] : await readUpdates(argv.updates);
+    if (argv.index !== undefined) {
+      updates.push({ leaf_index: parseIndex(argv.index, 'index'), leaf: await readLeaf(argv.leaf, terminal, signal) });
+    }
     printTree(terminal, await client.updateLeaves(argv.tree, updates, changeOptions(argv, signal)));
   },
 );
@@ -232,6 +242,20 @@ const remove = gatewayCommand(
   async (argv, { client, terminal, signal }) => {
     const indices = parseIndices(argv.index, 'index', UPDATES_MAX);
     printTree(terminal, await client.removeLeaves(argv.tree, indices, changeOptions(argv, signal)));
+  },
+);
+
+const rollback = gatewayCommand(
+  'rollback <tree>',
+  'Return to a retained version, as a new version',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('to-version', { ...stringOption('The version to restore'), demandOption: true })
+      .options(CHANGE_OPTIONS)
+      .example('$0 trees rollback members --to-version 4', 'Undo all changes after version 4'),
+  async (argv, { client, terminal, signal }) => {
+    const version = integerFlag(argv, 'to-version') as number;
+    printTree(terminal, await client.rollbackTree(argv.tree, version, changeOptions(argv, signal)));
   },
 );
 
@@ -380,7 +404,8 @@ const path = defineCommand(
   'path [tree]',
   'Print the Merkle path of a leaf as JSON',
   (yargs) =>
-    storedOrLocalTree(yargs)
+    storedOrLocalTree(yargs, 'root')
+      .option('root', ROOT_OPTION)
       .option('index', INDEX_OPTION)
       .option('out', PATH_OUT_OPTION)
       .example('$0 trees path members --index 3 --out path.json', 'Save the path of leaf 3 of a stored tree')
@@ -389,7 +414,7 @@ const path = defineCommand(
     const { tree } = argv;
     if (tree === undefined) return await printLocalPath(argv, context);
     const client = await connect(argv);
-    const options = { version: integerFlag(argv, 'tree-version'), signal: context.signal };
+    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal: context.signal };
     const found = await client.treePath(tree, parseIndex(argv.index, 'index'), options);
     await printPath(found, argv.out, context);
   },
@@ -401,12 +426,15 @@ const lookup = gatewayCommand(
   (yargs) =>
     treeArgument(yargs)
       .option('leaf', LEAF_OPTION)
+      .option('tree-version', VERSION_OPTION)
+      .option('root', ROOT_OPTION)
       .option('out', PATH_OUT_OPTION)
       .example('$0 trees lookup members < leaf.txt', 'Find the first leaf with this value'),
-  async ({ tree, leaf, out }, context) => {
+  async (argv, context) => {
     const { client, terminal, signal } = context;
-    const found = await client.lookupLeaf(tree, await readLeaf(leaf, terminal, signal), { signal });
-    await printPath(found, out, context);
+    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal };
+    const found = await client.lookupLeaf(argv.tree, await readLeaf(argv.leaf, terminal, signal), options);
+    await printPath(found, argv.out, context);
   },
 );
 
@@ -475,6 +503,7 @@ export const trees = commandGroup(
     append,
     update,
     remove,
+    rollback,
     versions,
     prove,
     verifyChain,
@@ -509,6 +538,8 @@ function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefi
   return {
     expected_version: integerFlag(argv, 'expected-version'),
     expected_root: argv['expected-root'],
+    resulting_root: argv['resulting-root'],
+    cursor: argv.cursor,
     idempotencyKey: argv['idempotency-key'],
     signal,
   };
@@ -543,6 +574,9 @@ async function readUpdates(file: string): Promise<LeafUpdate[]> {
 
 const rootText = (root: string | null): string => root ?? '(requires the leaves scope)';
 
+/** Quotes a cursor, which can contain any character. */
+const cursorText = ({ cursor }: Tree | TreeVersion): string => (cursor === null ? '' : JSON.stringify(cursor));
+
 const transitionText = ({ transition_task_id: transitionTaskId, proved }: Tree | TreeVersion): string =>
   transitionTaskId === undefined ? '' : `${transitionTaskId} (${proved ? 'proved' : 'not proved'})`;
 
@@ -553,21 +587,33 @@ const treeLines = (tree: Tree): string[] =>
     ['Leaves', `${tree.size} (${tree.storage_bytes} bytes stored)`],
     ['Version', `${tree.version} (oldest retained: ${tree.oldest_version})`],
     ['Root', rootText(tree.root)],
-    ...(tree.prove_transitions ? [['Transition', transitionText(tree) || 'none yet']] : []),
+    ...(tree.cursor === null ? [] : [['Cursor', cursorText(tree)]]),
+    ...(tree.prove_transitions ? [['Transition', transitionText(tree) || 'none for this version']] : []),
     ...(tree.circuit_versions ?? []).map((digest) => ['Circuit', digest]),
   ]);
 
 const printTree = (terminal: Terminal, tree: Tree): void => terminal.result(tree, treeLines(tree));
 
-const versionLines = (list: readonly TreeVersion[]): string[] =>
-  table(
-    ['VERSION', 'CREATED', 'CHANGE', 'SIZE', 'ROOT', ...(list.some(transitionText) ? ['TRANSITION'] : [])],
-    list.map(({ version, created_at: createdAt, change, size, root }, i) => [
-      String(version),
-      createdAt,
-      change.type === 'create' ? change.type : `${change.type} ${change.count}`,
-      String(size),
-      rootText(root),
-      ...(list.some(transitionText) ? [transitionText(list[i] as TreeVersion)] : []),
+function changeText({ change }: TreeVersion): string {
+  if (change.type === 'create') return change.type;
+  if (change.type === 'rollback') return `rollback to ${change.to_version}`;
+  return change.count === 0 ? 'cursor' : `${change.type} ${change.count}`;
+}
+
+/** Formats versions as a table, without the columns that are empty for all of them. */
+function versionLines(list: readonly TreeVersion[]): string[] {
+  const optional = Object.entries({ CURSOR: cursorText, TRANSITION: transitionText }).filter(([, text]) =>
+    list.some(text),
+  );
+  return table(
+    ['VERSION', 'CREATED', 'CHANGE', 'SIZE', 'ROOT', ...optional.map(([title]) => title)],
+    list.map((row) => [
+      String(row.version),
+      row.created_at,
+      changeText(row),
+      String(row.size),
+      rootText(row.root),
+      ...optional.map(([, text]) => text(row)),
     ]),
   );
+}

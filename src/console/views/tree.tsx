@@ -33,6 +33,7 @@ export function TreeView({ treeId }: { treeId: string }) {
                     Kind: `${tree.kind}, depth ${tree.depth}`,
                     Leaves: `${formatCount(tree.size)}${tree.public_leaves ? ' (public)' : ''}`,
                     Version: tree.version,
+                    Cursor: tree.cursor ? <Value value={tree.cursor} label="cursor" /> : undefined,
                     'Zero value':
                       tree.zero_value === '0' ? undefined : <Value value={tree.zero_value} label="zero value" />,
                     Storage: formatBytes(tree.storage_bytes),
@@ -130,9 +131,16 @@ function TreeActions({ tree }: { tree: Tree }) {
 /** Describes the change that created a version, as a link to its transition chain if it has one. */
 function describeChange({ change, transition_task_id: transitionTaskId }: TreeVersion) {
   if (change.type === 'create') return 'Created';
+  if (change.type === 'rollback') return `Rolled back to v${change.to_version}`;
+  if (change.count === 0) return 'Moved the cursor';
   const text = `${change.type === 'append' ? 'Appended' : 'Updated'} ${formatCount(change.count)}`;
   return transitionTaskId ? <Link href={taskPath(transitionTaskId)}>{text}</Link> : text;
 }
+
+const CURSOR_COLUMN = {
+  title: 'Cursor',
+  cell: ({ cursor }: TreeVersion) => cursor && <Value value={cursor} label="cursor" />,
+};
 
 function RootHistory({ tree_id: treeId, version }: Tree) {
   const { cursor, pager } = usePages();
@@ -153,6 +161,7 @@ function RootHistory({ tree_id: treeId, version }: Tree) {
                 { title: 'Version', cell: (row) => <b>v{row.version}</b> },
                 { title: 'Root', cell: ({ root }) => root && <Value value={root} label="root" /> },
                 { title: 'Change', cell: describeChange },
+                ...(versions.some((row) => row.cursor) ? [CURSOR_COLUMN] : []),
                 { title: 'Time', className: 'number', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
               ]}
             />

@@ -157,7 +157,13 @@ export class MerkleRequests {
     return {
       identity: ['tree', idOrName, body.version, body.depth],
       read: async () => {
-        const { treeId, shape, version, paths } = await trees.paths(owner, idOrName, body.version, selection, hasher);
+        const { treeId, shape, version, paths } = await trees.paths(
+          owner,
+          idOrName,
+          { version: body.version },
+          selection,
+          hasher,
+        );
         checkProvableShape(shape, 'tree_id');
         return { circuit: await this.#circuit(shape.depth, body), paths, tree: { id: treeId, version } };
       },

@@ -18,6 +18,8 @@ import {
 import {
   CHAIN_LINKS_MAX,
   type ChainPlanner,
+  type ChangeRequest,
+  changeCount,
   type LeafChange,
   type NewBatchItem,
   type NewTree,
@@ -99,10 +101,10 @@ export class Transitions {
   }
 
   /** Waits for the development keys that a change needs. Call this method before the change locks its tree. */
-  async prepareChange(owner: string, treeId: string, type: ChangeType): Promise<void> {
-    if (this.#deps.provideKeys === undefined) return;
+  async prepareChange(owner: string, treeId: string, change: ChangeRequest): Promise<void> {
+    if (this.#deps.provideKeys === undefined || change.type === 'rollback' || changeCount(change) === 0) return;
     const tree = await this.#deps.trees.get(owner, treeId);
-    if (tree.provesTransitions) await this.#ensureKeys(tree, type);
+    if (tree.provesTransitions) await this.#ensureKeys(tree, change.type);
   }
 
   /** Validates a body that matches `transitionBody`. */
@@ -132,6 +134,16 @@ export class Transitions {
       const [first, last] = await Promise.all([trees.get(owner, current.id, from), trees.get(owner, current.id, to)]);
       const leaves = last.sequence - first.sequence;
       checkLimit(to - from, CHAIN_LINKS_MAX, 'versions', SHORTER_RANGE);
+      const versions = await trees.versions(owner, current.id, to - from, to + 1);
+      const rollback = versions.find(({ change }) => change.type === 'rollback')?.version;
+      if (rollback !== undefined) {
+        const message = `version ${rollback} is a rollback, which a transition cannot span; prove the ranges before and after it separately`;
+        throw new ZkraftError('invalid_request', message, { field: 'from_version' });
+      }
+      if (leaves === 0) {
+        const message = `no leaf changes between versions ${from} and ${to}, so there is nothing to prove; choose a longer range`;
+        throw new ZkraftError('invalid_request', message, { field: 'from_version' });
+      }
       checkLimit(leaves, CHAIN_LEAVES_MAX, 'leaves', SHORTER_RANGE);
       // The planner hashes one update at a time, so an update costs far more time and memory than an appended leaf.
       const updates = leaves - (last.size - first.size);
@@ -172,10 +184,7 @@ export class Transitions {
   /** Divides the changes into links and chooses their circuits, without hashing. */
   async #outline(history: TreeHistory, { toVersion, remedy, digest, socket }: ChainOptions): Promise<ResolvedChain> {
     const { tree, read, changes } = history;
-    const counts = changes.map((change) =>
-      change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length,
-    );
-    const leaves = counts.reduce((sum, count) => sum + count, 0);
+    const leaves = changes.reduce((sum, change) => sum + changeCount(change), 0);
     checkLimit(leaves, CHAIN_LEAVES_MAX, 'leaves', remedy);
     const versions = await this.#choose(tree, new Set(changes.map(({ type }) => type)), digest);
     const circuits = [...versions.keys()];

@@ -12,7 +12,7 @@ import {
 } from '../../api/common.ts';
 import * as schemas from '../../api/trees.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
-import { ELEMENT_BYTES, type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
 import {
   depthOf,
   pathToJson,
@@ -24,7 +24,10 @@ import {
 } from '../../prover/index.ts';
 import {
   APPEND_LEAVES_MAX,
-  type LeafChange,
+  type ChangeOptions,
+  type ChangeRequest,
+  CURSOR_BYTES_MAX,
+  changeCount,
   type ListedTree,
   type TreeCaller,
   type TreePaths,
@@ -67,6 +70,7 @@ const CHANGE_ERRORS: readonly ErrorCode[] = [
   'invalid_leaf',
   'tree_busy',
   'tree_version_conflict',
+  'tree_root_mismatch',
   'chain_too_long',
   'backlog_full',
   'proof_quota_exceeded',
@@ -112,22 +116,27 @@ function addWriteRoutes(
     request: FastifyRequest,
     reply: FastifyReply,
     reference: string,
-    read: () => Promise<LeafChange>,
+    read: () => Promise<ChangeRequest>,
   ) => {
     const caller = callerOf(request);
     const id = await trees.idOf(caller.owner, reference);
     request.admission.leaveSlot();
     const change = await read();
-    await transitions.prepareChange(caller.owner, id, change.type);
+    const { type } = change;
+    const count = changeCount(change);
+    if (type !== 'rollback' && count === 0 && change.cursor === undefined) {
+      const [code, field] =
+        type === 'append' ? (['invalid_leaves', 'leaves'] as const) : (['invalid_request', 'updates'] as const);
+      throw new ZkraftError(code, `${field} is empty; send at least one leaf, or a cursor`, { field });
+    }
+    await transitions.prepareChange(caller.owner, id, change);
     const { tree, created } = await write(request, 'tree_writes', id, () =>
       trees.change(caller, id, change, treeLimits, hasher, transitions.planner(caller, request.admission)),
     );
     if (created) {
       request.admission.keepQuota();
-      const { type } = change;
-      const count = type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
       metrics.treeVersions.inc({ type });
-      metrics.treeLeaves.inc({ type }, count);
+      if (count > 0) metrics.treeLeaves.inc({ type }, count);
       request.log.info(
         {
           tree_id: id,
@@ -245,13 +254,10 @@ function addWriteRoutes(
           const body = request.body as Static<typeof schemas.appendJson> | '' | undefined;
           const { query } = request;
           const json = body || undefined;
-          const expected = {
-            expectedVersion: agreed('expected_version', numberOf(query.expected_version), json?.expected_version),
-            expectedRoot: agreed('expected_root', expectedRootOf(query), expectedRootOf(json)),
-          };
-          if (json) return { type: 'append', ...expected, leaves: await readLeafArray(request, json.leaves) };
+          const options = optionsOf(json, { ...query, expected_version: numberOf(query.expected_version) });
+          if (json) return { type: 'append', ...options, leaves: await readLeafArray(request, json.leaves) };
           extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs, uploadIdleMs);
-          return { type: 'append', ...expected, leaves: await readLeafLines(request) };
+          return { type: 'append', ...options, leaves: await readLeafLines(request) };
         }),
     );
   });
@@ -276,12 +282,37 @@ function addWriteRoutes(
     (request, reply) =>
       applyChange(request, reply, request.params.id, async () => ({
         type: 'update',
-        expectedVersion: request.body.expected_version,
-        expectedRoot: expectedRootOf(request.body),
+        ...optionsOf(request.body),
         updates: request.body.updates.map((update, i) => ({
           leafIndex: update.leaf_index,
           leaf: parseElement(update.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
         })),
+      })),
+  );
+
+  api.post(
+    '/trees/:id/rollback',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'rollbackTree',
+        summary: 'Return a tree to a retained version',
+        description:
+          'Creates a new version with the leaves, size, root, sequence and, unless the request gives one, cursor of to_version. The versions in between stay readable. ' +
+          'A rollback may exceed your storage quota, within a reserve. It is rejected for a tree with prove_transitions. Requires the trees scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        headers: schemas.writeHeaders,
+        body: schemas.rollbackBody,
+        response: { 200: changed, ...errors(...CHANGE_ERRORS, 'tree_version_not_found') },
+      },
+    },
+    (request, reply) =>
+      applyChange(request, reply, request.params.id, async () => ({
+        type: 'rollback',
+        ...optionsOf(request.body),
+        toVersion: request.body.to_version,
       })),
   );
 
@@ -448,8 +479,8 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
     async (request) => {
       const { owner, params, query } = request;
       const selection = [{ leafIndex: Number(query.leaf_index), field: 'leaf_index' }];
-      const found = await trees.paths(owner, params.id, numberOf(query.version), selection, hasher);
-      return successBody(request, describePath(found));
+      const at = { version: numberOf(query.version), root: parseRoot(query.root, 'root') };
+      return successBody(request, describePath(await trees.paths(owner, params.id, at, selection, hasher)));
     },
   );
 
@@ -461,7 +492,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         operationId: 'lookupLeaf',
         summary: 'Get the Merkle path of a leaf by its value',
         description:
-          'Returns the first match in the current version. The zero value never matches. The leaf is sent in the body to keep it out of access logs. Requires the leaves scope.',
+          'Returns the first match in the selected version. The zero value never matches. The leaf is sent in the body to keep it out of access logs. Requires the leaves scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -473,8 +504,10 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       },
     },
     async (request) => {
-      const leaf = parseElement(request.body.leaf, 'leaf', 'invalid_leaf');
-      return successBody(request, describePath(await trees.lookup(request.owner, request.params.id, leaf, hasher)));
+      const { owner, params, body } = request;
+      const selection = [{ leaf: parseElement(body.leaf, 'leaf', 'invalid_leaf'), field: 'leaf' }];
+      const at = { version: body.version, root: parseRoot(body.root, 'root') };
+      return successBody(request, describePath(await trees.paths(owner, params.id, at, selection, hasher)));
     },
   );
 }
@@ -488,27 +521,48 @@ function callerOf(request: FastifyRequest): TreeCaller {
 const numberOf = (digits: string | undefined): number | undefined =>
   digits === undefined ? undefined : Number(digits);
 
-const expectedRootOf = ({ expected_root: root }: { readonly expected_root?: string } = {}): bigint | undefined =>
-  root === undefined ? undefined : parseElement(root, 'expected_root', 'invalid_request');
+const parseRoot = (root: string | undefined, field: string): bigint | undefined =>
+  root === undefined ? undefined : parseElement(root, field, 'invalid_request');
 
-/** Returns the value of a field that may be in the query, in the body, or in both if the values are equal. */
-function agreed<T>(field: string, inQuery: T | undefined, inBody: T | undefined): T | undefined {
-  if (inQuery === undefined || inBody === undefined || inQuery === inBody) return inBody ?? inQuery;
-  throw new ZkraftError('invalid_request', `${field} differs between the query and the body; send only one of them`, {
-    field,
-  });
+type OptionFields = Omit<Static<typeof schemas.rollbackBody>, 'to_version' | 'expected_version'> & {
+  readonly expected_version?: number | undefined;
+};
+
+/** Parses the options of a change. Each may be in the body, in the query, or in both if the values are equal. */
+function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOptions {
+  function agreed<T>(field: string, read: (fields: OptionFields) => T | undefined): T | undefined {
+    const [inBody, inQuery] = [read(body), read(query)];
+    if (inQuery === undefined || inBody === undefined || inQuery === inBody) return inBody ?? inQuery;
+    const message = `${field} differs between the query and the body; send only one of them`;
+    throw new ZkraftError('invalid_request', message, { field });
+  }
+  const root = (field: 'expected_root' | 'resulting_root') =>
+    agreed(field, (fields) => parseRoot(fields[field], field));
+  const cursor = agreed('cursor', (fields) => fields.cursor);
+  // UTF-8 cannot represent an unpaired surrogate.
+  if (cursor !== undefined && (Buffer.byteLength(cursor) > CURSOR_BYTES_MAX || /\p{Surrogate}/u.test(cursor))) {
+    const message = `cursor must be valid Unicode text of at most ${CURSOR_BYTES_MAX} bytes in UTF-8`;
+    throw new ZkraftError('invalid_request', message, { field: 'cursor' });
+  }
+  return {
+    expectedVersion: agreed('expected_version', (fields) => fields.expected_version),
+    expectedRoot: root('expected_root'),
+    resultingRoot: root('resulting_root'),
+    cursor,
+  };
 }
 
 const describeShape = (shape: TreeShape) => ({ kind: shape.kind, zero_value: String(zeroValueOf(shape)) });
 
 function describeState(request: FastifyRequest, state: ListedTree | TreeVersion) {
-  const { shape, size, version, root, sequence, transition } = state;
+  const { shape, size, version, root, sequence, cursor, transition } = state;
   const isLeaf = shape.kind === 'lean' && size === 1;
   return {
     size,
     version,
     root: root === null || (isLeaf && !request.mayReadLeaves) ? null : String(root),
     sequence,
+    cursor,
     ...(transition && { transition_task_id: transition.taskId, proved: transition.isProved }),
   };
 }
@@ -530,7 +584,10 @@ const describeTree = (request: FastifyRequest, tree: ListedTree) => ({
 const describeVersion = (request: FastifyRequest, version: TreeVersion) => ({
   ...describeState(request, version),
   created_at: version.createdAt.toISOString(),
-  change: version.change,
+  change:
+    version.change.type === 'rollback'
+      ? { type: version.change.type, to_version: version.change.toVersion }
+      : version.change,
 });
 
 const describePath = ({ treeId, shape, version, paths }: TreePaths) => ({

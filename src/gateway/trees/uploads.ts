@@ -60,6 +60,5 @@ export async function readLeafLines(request: FastifyRequest): Promise<Uint8Array
     await add(lines);
   }
   if (partial !== '') await add([partial]);
-  if (count === 0) throw new ZkraftError('invalid_leaves', 'the request body is empty; send one leaf per line');
   return Buffer.concat(slices);
 }

@@ -106,16 +106,13 @@ export async function finishAppend(
   return { state: { shape: state.shape, size, root }, pages };
 }
 
-/**
- * Replaces existing leaves, in order. `previous[i]` is the value that update i replaced. Rejects with
- * `invalid_leaf_index` or `invalid_leaf`.
- */
+/** Replaces existing leaves, in order. Rejects with `invalid_leaf_index` or `invalid_leaf`. */
 export async function updateLeaves(
   state: TreeState,
   updates: readonly LeafUpdate[],
   read: PageReader,
   hasher: TreeHasher,
-): Promise<TreeChange & { readonly previous: readonly bigint[] }> {
+): Promise<TreeChange> {
   const { shape, size } = state;
   for (const [i, { leafIndex, leaf }] of updates.entries()) {
     checkLeafIndex(leafIndex, size, `updates[${i}].leaf_index`);
@@ -125,13 +122,7 @@ export async function updateLeaves(
   // Sorting puts leaves with common ancestors into the same call.
   const indices = [...Int32Array.from(new Set(updates.map((update) => update.leafIndex))).sort()];
   const oldPages = await load(state, pagesOnPaths(shape, size, indices), read);
-  const latest = new Map<number, bigint>();
-  const previous: bigint[] = [];
-  for (const { leafIndex, leaf } of updates) {
-    previous.push(latest.get(leafIndex) ?? fromBytesBE(nodeAt(oldPages, 0, leafIndex)));
-    latest.set(leafIndex, leaf);
-    if (previous.length % ITEMS_PER_TURN === 0) await nextTurn();
-  }
+  const latest = new Map(updates.map(({ leafIndex, leaf }) => [leafIndex, leaf]));
   const pages = new Map<PageId, Uint8Array>();
   let { root } = state;
   for (let at = 0; at < indices.length; at += ITEMS_PER_TURN) {
@@ -142,7 +133,7 @@ export async function updateLeaves(
     for (const [id, page] of result.pages) pages.set(id, page);
     root = result.root;
   }
-  return { state: { shape, size, root }, pages, previous };
+  return { state: { shape, size, root }, pages };
 }
 
 /** Returns the paths of the given leaves, in the same order. Rejects with `invalid_leaf_index`. */

@@ -5,7 +5,7 @@ import type { Database, Run } from '../database.ts';
 import { lockTree } from './lock.ts';
 import type { TreeRetention } from './types.ts';
 
-/** Bytes that each version row counts against the quota, in addition to the size of the row's encrypted updates. */
+/** Bytes that each version row counts against the quota, in addition to its encrypted updates and cursor. */
 export const VERSION_BYTES = 256;
 export const UNFINISHED = `status IN ('pending', 'assigned', 'in_progress')`;
 
@@ -36,29 +36,31 @@ SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL
 ORDER BY md5(owner || now()), deleted_at LIMIT 1 FOR UPDATE SKIP LOCKED`;
 const SELECT_SUCCESSORS = `
 SELECT t.oldest_version, v.* FROM trees t, LATERAL (
-  SELECT version, cardinality(replaced_pages) AS pages, ${HAS_EXPIRED_PREDECESSOR} AS is_due FROM tree_versions
+  SELECT version, cardinality(pages) AS pages, ${HAS_EXPIRED_PREDECESSOR} AS is_due FROM tree_versions
   WHERE tree_id = t.id AND version > t.oldest_version AND version <= ${OLDEST_MAX}
   ORDER BY version LIMIT ${STEP_VERSIONS_MAX}
 ) v WHERE t.id = $3 ORDER BY v.version`;
 /**
- * Removes versions [$2, $3) and the pages that their successors replaced. A version row that has an idempotency key is
- * only marked as pruned, so that the gateway can recognize a retried request for 24 more hours.
+ * Removes versions [$2, $3), the page rows that their successors replaced, and the successors' empty rows, which then hide
+ * nothing. A version row that has an idempotency key is only marked as pruned, so that the gateway can recognize a retried
+ * request for 24 more hours.
  */
 const PRUNE = `
 WITH pages AS (
   DELETE FROM tree_pages WHERE ctid = ANY (ARRAY(
-    SELECT (SELECT p.ctid FROM tree_pages p WHERE p.tree_id = $1 AND p.page_id = replaced.id AND p.version < v.version
-            ORDER BY p.version DESC LIMIT 1)
-    FROM tree_versions v, unnest(v.replaced_pages) AS replaced (id)
-    WHERE v.tree_id = $1 AND v.version > $2 AND v.version <= $3))
+    SELECT p.ctid FROM tree_versions v, unnest(v.pages) AS written (id), LATERAL (
+      SELECT ctid, version, octet_length(content) AS bytes FROM tree_pages
+      WHERE tree_id = $1 AND page_id = written.id AND version <= v.version ORDER BY version DESC LIMIT 2
+    ) p WHERE v.tree_id = $1 AND v.version > $2 AND v.version <= $3 AND (p.version < v.version OR p.bytes = 0)))
   RETURNING octet_length(content) AS bytes
 ), deleted AS (
   DELETE FROM tree_versions WHERE tree_id = $1 AND version >= $2 AND version < $3 AND key_hash IS NULL
 ), kept AS (
-  UPDATE tree_versions SET pruned_at = now(), updates = NULL, replaced_pages = '{}'
+  UPDATE tree_versions SET pruned_at = now(), root_tag = NULL, updates = NULL, pages = '{}'
   WHERE tree_id = $1 AND version >= $2 AND version < $3 AND key_hash IS NOT NULL
 ), freed AS (
-  SELECT (SELECT coalesce(sum(bytes), 0) FROM pages) + sum(${VERSION_BYTES} + coalesce(octet_length(updates), 0)) AS bytes
+  SELECT (SELECT coalesce(sum(bytes), 0) FROM pages)
+    + sum(${VERSION_BYTES} + coalesce(octet_length(updates), 0) + coalesce(octet_length(cursor), 0)) AS bytes
   FROM tree_versions WHERE tree_id = $1 AND version >= $2 AND version < $3
 )
 UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - bytes FROM freed WHERE id = $1`;
@@ -128,7 +130,7 @@ export function purgeDeleted(database: Database, id?: string): Promise<boolean> 
     );
     if (tree === undefined) return false;
     if ((await run(ERASE_INPUTS, [tree.id, tree.erased_through])).length > 0) return true;
-    for (const table of ['tree_pages', 'tree_lookup', 'tree_versions']) {
+    for (const table of ['tree_pages', 'tree_versions']) {
       if ((await run(deleteSome(table, 'tree_id = $1'), [tree.id])).length === STEP_ROWS_MAX) return true;
     }
     await run('DELETE FROM trees WHERE id = $1', [tree.id]);

@@ -2,15 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import {
-  ELEMENT_BYTES,
-  fromBytesBE,
-  invariant,
-  packElements,
-  toBytesBE,
-  unpackElements,
-  ZkraftError,
-} from '../../common/index.ts';
+import { fromBytesBE, invariant, packElements, toBytesBE, unpackElements, ZkraftError } from '../../common/index.ts';
 import {
   appendLeaves,
   capacityOf,
@@ -34,24 +26,27 @@ import { insertBatchWith } from '../tasks/batches.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
 import { lockTree, treeNotFound } from './lock.ts';
-import { ENTRY_BYTES, LookupIndex } from './lookup-index.ts';
+import { LookupIndex } from './lookup-index.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
-import { drawReserve } from './reserve.ts';
-import type {
-  ChainPlanner,
-  LeafChange,
-  ListedTree,
-  NewTree,
-  PathRequest,
-  StoredTree,
-  TreeCaller,
-  TreeHistory,
-  TreePaths,
-  TreeQuota,
-  TreeRetention,
-  TreeVersion,
-  TreeWrite,
-  VersionState,
+import { drawReserve, reserveBytes } from './reserve.ts';
+import {
+  type ChainPlanner,
+  type ChangeRequest,
+  changeCount,
+  type LeafChange,
+  type ListedTree,
+  type NewTree,
+  type PathRequest,
+  type StoredTree,
+  type TreeCaller,
+  type TreeHistory,
+  type TreePaths,
+  type TreeQuota,
+  type TreeRetention,
+  type TreeVersion,
+  type TreeWrite,
+  type VersionSelector,
+  type VersionState,
 } from './types.ts';
 
 /** Number of changes that a process should run at once. The pool has two more connections, for deletion and cleanup. */
@@ -72,9 +67,10 @@ export const TREE_POOL_LIMITS = {
 /** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */
 const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
+const ROOT_TAG_BYTES = 16;
 
-const VERSION_COLUMNS =
-  'version, size, root, change_type, change_count, sequence, transition_id, needs_proof, created_at AS changed_at';
+const VERSION_COLUMNS = `version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
+  needs_proof, created_at AS changed_at`;
 /**
  * Selects the trees of owner $1 at version $2, or at their current versions if $2 is null. The version columns are null
  * if the requested version is not retained.
@@ -94,14 +90,15 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, ${VERSION_BYTES}) ON CONFLICT DO NOT
 const INSERT_VERSION = `
 WITH inserted AS (
   INSERT INTO tree_versions
-    (tree_id, version, size, root, change_type, change_count, updates, replaced_pages, key_hash, request_hash,
-     sequence, transition_id, needs_proof)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $12, $13, $13::uuid IS NOT NULL)
+    (tree_id, version, size, root, root_tag, cursor, sequence, change_type, change_count, to_version, updates, pages,
+     key_hash, request_hash, transition_id, needs_proof)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $15::uuid IS NOT NULL)
 )
-UPDATE trees SET version = $2, storage_bytes = $11 WHERE id = $1`;
+UPDATE trees SET version = $2, storage_bytes = $16 WHERE id = $1`;
 const SELECT_CHANGES = `
 SELECT version, size, change_type, updates FROM tree_versions
 WHERE tree_id = $1 AND version > $2 AND version <= $3 AND pruned_at IS NULL ORDER BY version`;
+const SELECT_BY_ROOT = `SELECT ${VERSION_COLUMNS} FROM tree_versions WHERE root_tag = $1 ORDER BY version DESC LIMIT 1`;
 
 /**
  * Versioned Merkle trees. A `reference` is a tree's ID or name, and an undefined `version` selects the current version.
@@ -145,7 +142,7 @@ export class TreeStore {
         const requested = { name, shape, publicLeaves, provesTransitions, circuitVersions };
         if (!isDeepStrictEqual({ ...tree, ...requested }, tree)) throw idempotencyConflict();
         const { transition: _ofCurrentVersion, ...settings } = tree;
-        return { tree: { ...settings, ...state, version: 0, sequence: 0 }, created: false };
+        return { tree: { ...settings, ...state, version: 0, sequence: 0, cursor: null }, created: false };
       }
       const id = randomUUID();
       const fixed = shape.kind === 'fixed' ? [shape.depth, toBytesBE(shape.zeroValue)] : [null, null];
@@ -166,36 +163,24 @@ export class TreeStore {
         );
       }
       const key = await this.#keyring.create(id, run);
-      await run(INSERT_VERSION, [
-        id,
-        0,
-        0,
-        encryptRoot(key, id, 0, state),
-        'create',
-        0,
-        null,
-        [],
-        null,
-        null,
-        VERSION_BYTES,
-        0,
-        null,
-      ]);
+      const empty = { ...state, id, version: 0, sequence: 0, storageBytes: VERSION_BYTES };
+      await insertVersion(run, key, empty, { type: 'create', count: 0, pages: [] });
       await audit(run, caller, 'tree.create', id, { name, kind: shape.kind });
       return { tree: treeOf(await findTree(run, owner, id), key), created: true };
     });
   }
 
   /**
-   * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can
-   * reject with `tree_version_conflict`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
-   * `idempotency_conflict`. If the tree proves its transitions, `planChain` is required, and the store inserts that
-   * chain in the same transaction. A change that only removes leaves may exceed the owner's quotas, within a reserve.
+   * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can reject with
+   * `tree_version_conflict`, `tree_root_mismatch`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
+   * `idempotency_conflict`. If the tree proves its transitions, it accepts no rollback, `planChain` is required, and the
+   * store inserts that chain in the same transaction. A rollback, or a change that only removes leaves, may exceed the
+   * owner's quotas, within a reserve.
    */
   change(
     caller: TreeCaller,
     id: string,
-    change: LeafChange,
+    change: ChangeRequest,
     quota: TreeQuota,
     hasher: TreeHasher,
     planChain?: ChainPlanner,
@@ -204,11 +189,11 @@ export class TreeStore {
     const write = async (run: Run): Promise<TreeWrite> => {
       await lockTree(run, owner, id);
       const { tree, key, row } = await this.#open(run, owner, id);
-      const isAppend = change.type === 'append';
-      const content = isAppend ? change.leaves : packUpdates(change.updates);
+      const { type, expectedVersion, expectedRoot, resultingRoot } = change;
+      const content = contentOf(change);
       const keyHash = idempotencyKey === undefined ? null : key.mac('idempotency key', idempotencyKey);
-      const expected = `${change.expectedVersion} ${change.expectedRoot}`;
-      const requestHash = keyHash && key.mac('tree change', change.type, expected, content);
+      const options = `${expectedVersion} ${expectedRoot} ${resultingRoot} ${JSON.stringify(change.cursor)}`;
+      const requestHash = keyHash && key.mac('tree change', type, options, content);
       if (requestHash !== null) {
         const [earlier] = await run(`SELECT ${VERSION_COLUMNS}, request_hash FROM tree_versions WHERE key_hash = $1`, [
           keyHash,
@@ -217,31 +202,52 @@ export class TreeStore {
         if (earlier) return { tree: treeOf({ ...row, ...earlier }, key), created: false };
       }
       checkChange(tree, change);
-      // Before hashing, reject a change whose content alone exceeds the remaining quota. The exact size is checked
-      // below.
-      const isRemoval = !isAppend && change.updates.every(({ leaf }) => leaf === zeroValueOf(tree.shape));
-      if (!isRemoval) await checkBytes(run, owner, content.length, quota);
+      const count = changeCount(change);
+      const isRemoval =
+        type === 'rollback' ||
+        (type === 'update' && count > 0 && change.updates.every(({ leaf }) => leaf === zeroValueOf(tree.shape)));
+      // Before the work, reject a change that cannot fit into the quota or the reserve. The exact size is checked below.
+      const admit = async (bytes: number): Promise<void> => {
+        if (!isRemoval || bytes > reserveBytes(quota.ownerBytesMax)) await checkBytes(run, owner, bytes, quota);
+      };
 
-      const { state, bytes, replaced } = await writeChange(run, key, tree, change, hasher);
+      const pages = new VersionPages(inOrder(run), key, tree);
+      let state: StoredTree;
+      if (type === 'rollback') {
+        state = (await this.#open(run, owner, id, change.toVersion, 'to_version')).tree;
+        checkResult(state, change);
+        await pages.restore(change.toVersion, admit);
+      } else {
+        await admit(content.length);
+        state = { ...tree, ...(await writeLeaves(pages, key, tree, change, hasher)), sequence: tree.sequence + count };
+      }
       const version = tree.version + 1;
-      const count = isAppend ? state.size - tree.size : change.updates.length;
-      const updates = isAppend ? null : key.encrypt(updatesIdentity(id, version), content);
-      const addedBytes = bytes + VERSION_BYTES + (updates?.length ?? count * ENTRY_BYTES);
-      const storageBytes = tree.storageBytes + addedBytes;
-      const root = encryptRoot(key, id, version, state);
-      const sequence = tree.sequence + count;
+      const cursor = change.cursor ?? state.cursor;
+      const record = {
+        type,
+        count,
+        toVersion: type === 'rollback' ? change.toVersion : null,
+        updates: type === 'update' ? key.encrypt(updatesIdentity(id, version), content) : null,
+        cursor: cursor === null ? null : key.encrypt(cursorIdentity(id, version), Buffer.from(cursor)),
+        pages: pages.written.ids,
+        keyHash,
+        requestHash,
+      };
+      const addedBytes =
+        pages.written.bytes + VERSION_BYTES + (record.updates?.length ?? 0) + (record.cursor?.length ?? 0);
       let taskId: string | undefined;
       let otherBytes = AUDIT_BYTES;
       let proofs = 0;
-      if (tree.provesTransitions) {
+      if (tree.provesTransitions && type !== 'rollback' && count > 0) {
         invariant(planChain, 'a change to a tree that proves its transitions must have a chain planner');
-        const history = { tree, read: new VersionPages(run, key, tree).read, changes: [change] };
+        const history = { tree, read: pages.read, changes: [change] };
         const { chain, exceedsQuota } = await planChain(history, isRemoval);
         if (exceedsQuota) proofs = chain.items.length;
         taskId = await insertBatchWith(run, chain, await this.#keyring.tasks());
         otherBytes += submissionBytes(chain.items, chain);
       }
-      await audit(run, caller, `tree.${change.type}`, id, { version, count });
+      const detail = type === 'rollback' ? { to_version: change.toVersion } : { count };
+      await audit(run, caller, `tree.${type}`, id, { version, ...detail });
       await lockQuota(run, owner, 'storage');
       // The stored bytes already include the chain and the audit row.
       const totalBytes = (await storedBytes(run, owner)) + addedBytes;
@@ -252,23 +258,11 @@ export class TreeStore {
         const removal = { storedBytes: totalBytes - removalBytes, bytes: isOverQuota ? removalBytes : 0, proofs };
         await drawReserve(run, owner, removal, quota.ownerBytesMax);
       }
-      await run(INSERT_VERSION, [
-        id,
-        version,
-        state.size,
-        root,
-        change.type,
-        count,
-        updates,
-        replaced,
-        keyHash,
-        requestHash,
-        storageBytes,
-        sequence,
-        taskId,
-      ]);
+      const { transition: _ofEarlierVersion, ...rest } = state;
       const transition = taskId && { transition: { taskId, isProved: false } };
-      return { tree: { ...tree, ...state, version, sequence, storageBytes, ...transition }, created: true };
+      const next = { ...rest, version, cursor, storageBytes: tree.storageBytes + addedBytes, ...transition };
+      await insertVersion(run, key, next, record);
+      return { tree: next, created: true };
     };
     return this.#writer.transaction('changing a tree', write);
   }
@@ -330,7 +324,7 @@ export class TreeStore {
           trees.push(treeOf(row, await this.#keyring.get(row.id, owner, run)));
         } catch (error) {
           if (ZkraftError.from(error).code !== 'data_corrupt') throw error;
-          trees.push({ ...metadataOf(row), root: null });
+          trees.push({ ...metadataOf(row), root: null, cursor: null });
         }
       }
       return trees;
@@ -370,7 +364,10 @@ export class TreeStore {
     return readLeaves(tree, from, to, new VersionPages(this.#read, await this.#keyring.get(tree.id), tree).read);
   }
 
-  /** Reads the changes from a version that `get` returned up to `toVersion`. The caller must limit their size. */
+  /**
+   * Reads the changes of leaves from a version that `get` returned up to `toVersion`. The caller must limit their size,
+   * and check that none is a rollback.
+   */
   async history(tree: StoredTree, toVersion: number): Promise<TreeHistory> {
     const key = await this.#keyring.get(tree.id);
     const rows = await this.#read(SELECT_CHANGES, [tree.id, tree.version, toVersion]);
@@ -379,6 +376,7 @@ export class TreeStore {
     let { size } = tree;
     for (const [i, row] of rows.entries()) {
       const version = Number(row.version);
+      invariant(row.change_type !== 'rollback', 'a history must not contain a rollback');
       if (row.change_type === 'update') {
         changes.push({
           type: 'update',
@@ -393,41 +391,43 @@ export class TreeStore {
         size = row.size;
       }
     }
-    return { tree, read: new VersionPages(this.#read, key, tree).read, changes };
-  }
-
-  /** Returns paths in the order of `selection`. Rejects with `invalid_leaf_index` if an index is out of range. */
-  paths(
-    owner: string,
-    reference: string,
-    version: number | undefined,
-    selection: readonly PathRequest[],
-    hasher: TreeHasher,
-  ): Promise<TreePaths> {
-    return this.#readPaths(hasher, async () => ({
-      ...(await this.#open(this.#read, owner, reference, version)),
-      selection,
-    }));
+    return { tree, read: new VersionPages(this.#read, key, tree).read, changes: changes.filter(changeCount) };
   }
 
   /**
-   * Returns the path of the first leaf that equals `leaf` in the current version. Rejects with `leaf_not_found` if
-   * there is no such leaf, or if `leaf` is the tree's zero value.
+   * Returns paths of one version, in the order of `selection`. Rejects with `invalid_leaf_index` or `leaf_not_found` for
+   * the first request that selects no leaf. Errors about `at` name the field `version` or `root`.
    */
-  lookup(owner: string, reference: string, leaf: bigint, hasher: TreeHasher): Promise<TreePaths> {
-    // The lookup index describes only the current version, so read the version and the index in one database snapshot.
-    const select = async (run: Run) => {
-      const { tree, key } = await this.#open(run, owner, reference);
-      const { read } = new VersionPages(run, key, tree);
-      const holdsLeaf = async (i: number) =>
-        i < tree.size && fromBytesBE(await readLeaves(tree, i, i + 1, read)) === leaf;
-      const leafIndex = await new LookupIndex(run, key, tree).find(leaf, holdsLeaf);
-      if (leafIndex !== undefined) return { tree, key, selection: [{ leafIndex, field: 'leaf' }] };
-      throw new ZkraftError('leaf_not_found', `leaf is not in the current version (${tree.version}) of the tree`, {
-        field: 'leaf',
-      });
-    };
-    return this.#readPaths(hasher, () => this.#inSnapshot(select));
+  async paths(
+    owner: string,
+    reference: string,
+    at: VersionSelector,
+    selection: readonly PathRequest[],
+    hasher: TreeHasher,
+  ): Promise<TreePaths> {
+    const values = selection.flatMap((request) => ('leaf' in request ? request.leaf : []));
+    for (let attempt = 1; ; attempt++) {
+      const { tree, key } = await this.#select(owner, reference, at);
+      const pages = new VersionPages(this.#read, key, tree);
+      try {
+        const found = values.length === 0 ? undefined : await new LookupIndex(pages, key, tree).find(values);
+        const leafIndices = selection.map(({ field, ...request }) => {
+          const leafIndex = 'leaf' in request ? found?.get(request.leaf) : request.leafIndex;
+          if (leafIndex === undefined) {
+            throw new ZkraftError('leaf_not_found', `${field} is not in version ${tree.version} of the tree`, {
+              field,
+            });
+          }
+          checkLeafIndex(leafIndex, tree.size, field);
+          return leafIndex;
+        });
+        const paths = await readPaths(tree, leafIndices, pages.read, hasher);
+        return { treeId: tree.id, shape: tree.shape, version: tree.version, root: tree.root, paths };
+      } catch (error) {
+        // Select again if the version was removed during the read.
+        if (attempt === READ_ATTEMPTS_MAX || ZkraftError.from(error).code !== 'tree_version_not_found') throw error;
+      }
+    }
   }
 
   /** Removes a bounded number of expired versions. Returns whether more work may remain. */
@@ -440,31 +440,31 @@ export class TreeStore {
     return purgeDeleted(this.#writer);
   }
 
-  /** Reads the paths that `select` chooses. Selects again if the chosen version is removed during the read. */
-  async #readPaths(
-    hasher: TreeHasher,
-    select: () => Promise<{ tree: StoredTree; key: DataKey; selection: readonly PathRequest[] }>,
-  ): Promise<TreePaths> {
-    for (let attempt = 1; ; attempt++) {
-      const { tree, key, selection } = await select();
-      for (const { leafIndex, field } of selection) checkLeafIndex(leafIndex, tree.size, field);
-      const leafIndices = selection.map(({ leafIndex }) => leafIndex);
-      try {
-        const paths = await readPaths(tree, leafIndices, new VersionPages(this.#read, key, tree).read, hasher);
-        return { treeId: tree.id, shape: tree.shape, version: tree.version, root: tree.root, paths };
-      } catch (error) {
-        if (attempt === READ_ATTEMPTS_MAX || ZkraftError.from(error).code !== 'tree_version_not_found') throw error;
-      }
+  async #select(owner: string, reference: string, { version, root }: VersionSelector) {
+    if (version !== undefined && root !== undefined) {
+      throw new ZkraftError('invalid_request', 'root cannot be combined with version; send only one of them', {
+        field: 'root',
+      });
     }
+    const { tree, key, row } = await this.#open(this.#read, owner, reference, version);
+    if (root === undefined || root === tree.root) return { tree, key };
+    const [match] = await this.#read(SELECT_BY_ROOT, [rootTag(key, root)]);
+    const past = match && treeOf({ ...row, ...match }, key);
+    if (past?.root === root) return { tree: past, key };
+    throw new ZkraftError(
+      'tree_version_not_found',
+      `root is not the root of any retained version (${tree.oldestVersion} to ${tree.version}); its version has been pruned, or the tree has not reached it`,
+      { field: 'root' },
+    );
   }
 
-  async #open(run: Run, owner: string, reference: string, version?: number) {
+  async #open(run: Run, owner: string, reference: string, version?: number, field = 'version') {
     const row = await findTree(run, owner, reference, version);
     if (row.version === null) {
       throw new ZkraftError(
         'tree_version_not_found',
         `the tree has no version ${version}; the retained versions are ${row.oldest_version} to ${row.newest_version}`,
-        { field: 'version' },
+        { field },
       );
     }
     const key = await this.#keyring.get(row.id, owner, run);
@@ -479,35 +479,78 @@ export class TreeStore {
   }
 }
 
-/** Computes the tree's new node hashes for a change, and writes the changed pages and lookup index entries. */
-async function writeChange(run: Run, key: DataKey, tree: StoredTree, change: LeafChange, hasher: TreeHasher) {
-  // Serialize the statements. An append indexes and hashes its leaves concurrently, but a connection accepts only one
-  // statement at a time.
+/**
+ * Serializes statements. An append indexes and hashes its leaves concurrently, but a connection accepts only one statement
+ * at a time.
+ */
+function inOrder(run: Run): Run {
   let last: Promise<Row[]> = Promise.resolve([]);
-  const runInOrder: Run = (text, values) => {
+  return (text, values) => {
     last = last.then(() => run(text, values));
     return last;
   };
-  const pages = new VersionPages(runInOrder, key, tree);
-  const index = new LookupIndex(runInOrder, key, tree);
+}
+
+/** Computes the tree's new node hashes for a change, and writes the changed pages and lookup index rows. */
+async function writeLeaves(
+  pages: VersionPages,
+  key: DataKey,
+  tree: StoredTree,
+  change: ChangeRequest & LeafChange,
+  hasher: TreeHasher,
+): Promise<TreeState> {
+  const index = new LookupIndex(pages, key, tree);
   let changed: TreeChange;
   if (change.type === 'append') {
-    const work = [
-      appendLeaves(tree, change.leaves, pages.read, hasher),
-      index.append(tree.size, change.leaves),
-    ] as const;
-    // Wait for both operations even if one fails, so that no statement runs after the rollback.
+    const work = [appendLeaves(tree, change.leaves, pages.read, hasher), index.append(change.leaves)] as const;
+    // Wait for both operations even if one fails, so that no statement runs after the transaction has ended.
     await Promise.allSettled(work);
     [changed] = await Promise.all(work);
   } else {
-    const updated = await updateLeaves(tree, change.updates, pages.read, hasher);
-    await index.update(change.updates, updated.previous);
-    changed = updated;
+    changed = await updateLeaves(tree, change.updates, pages.read, hasher);
+    await index.update(changed);
   }
-  return { state: changed.state, ...(await pages.writeNext(changed.pages)) };
+  checkResult(changed.state, change);
+  await pages.write(changed.pages);
+  return changed.state;
 }
 
-function checkChange(tree: StoredTree, change: LeafChange): void {
+/** The columns of a version that describe its change. `updates` and `cursor` are encrypted. */
+type ChangeRecord = { type: string; count: number; pages: readonly number[]; toVersion?: number | null } & Partial<
+  Record<'updates' | 'cursor' | 'keyHash' | 'requestHash', Buffer | null>
+>;
+
+/** Adds a version and makes it the current one. */
+async function insertVersion(
+  run: Run,
+  key: DataKey,
+  tree: Omit<VersionState, 'cursor'> & Pick<StoredTree, 'id' | 'storageBytes'>,
+  { type, count, toVersion, updates, cursor, pages, keyHash, requestHash }: ChangeRecord,
+): Promise<void> {
+  const { id, version, size, shape, root, sequence, transition, storageBytes } = tree;
+  const encryptedRoot = key.encrypt(rootIdentity(id, version, size, shape), toBytesBE(root));
+  const state = [id, version, size, encryptedRoot, rootTag(key, root), cursor, sequence];
+  const change = [type, count, toVersion, updates, pages, keyHash, requestHash, transition?.taskId];
+  await run(INSERT_VERSION, [...state, ...change, storageBytes]);
+}
+
+function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest): void {
+  if (resultingRoot === undefined || resultingRoot === root) return;
+  throw new ZkraftError(
+    'tree_root_mismatch',
+    `the change would give a tree of size ${size} whose root is not resulting_root, so nothing was changed; check the leaves and their order, and the kind, depth and zero value of the tree`,
+    { field: 'resulting_root' },
+  );
+}
+
+function checkChange(tree: StoredTree, change: ChangeRequest): void {
+  if (change.type === 'rollback' && tree.provesTransitions) {
+    throw new ZkraftError(
+      'invalid_request',
+      'a tree with prove_transitions cannot be rolled back, because its verifier accepts only appends and updates; undo the change with an update',
+      { field: 'to_version' },
+    );
+  }
   if (change.expectedVersion !== undefined && change.expectedVersion !== tree.version) {
     throw new ZkraftError(
       'tree_version_conflict',
@@ -523,8 +566,8 @@ function checkChange(tree: StoredTree, change: LeafChange): void {
       { field: 'expected_root' },
     );
   }
-  if (change.type === 'update') return;
-  const count = change.leaves.length / ELEMENT_BYTES;
+  if (change.type !== 'append') return;
+  const count = changeCount(change);
   const capacity = capacityOf(tree.shape);
   if (tree.size + count <= capacity) return;
   throw new ZkraftError(
@@ -569,11 +612,18 @@ const rootIdentity = (id: string, version: number, size: number, shape: TreeShap
 
 const updatesIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/updates`;
 
-const encryptRoot = (key: DataKey, id: string, version: number, { size, shape, root }: TreeState): Buffer =>
-  key.encrypt(rootIdentity(id, version, size, shape), toBytesBE(root));
+const cursorIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/cursor`;
 
-const packUpdates = (updates: readonly LeafUpdate[]): Uint8Array =>
-  packElements(updates.flatMap(({ leafIndex, leaf }) => [BigInt(leafIndex), leaf]));
+/** Each tree has its own key, so a tag also identifies the tree. */
+const rootTag = (key: DataKey, root: bigint): Buffer =>
+  key.mac('tree root', toBytesBE(root)).subarray(0, ROOT_TAG_BYTES);
+
+/** Returns the bytes that, with its type and options, identify a change. */
+function contentOf(change: ChangeRequest): Uint8Array {
+  if (change.type === 'append') return change.leaves;
+  if (change.type === 'rollback') return toBytesBE(BigInt(change.toVersion));
+  return packElements(change.updates.flatMap(({ leafIndex, leaf }) => [BigInt(leafIndex), leaf]));
+}
 
 function unpackUpdates(bytes: Uint8Array): LeafUpdate[] {
   const values = unpackElements(bytes, 'updates');
@@ -583,21 +633,24 @@ function unpackUpdates(bytes: Uint8Array): LeafUpdate[] {
   }));
 }
 
-function stateOf(row: Row): Omit<VersionState, 'root'> {
+function stateOf(row: Row): Omit<VersionState, 'root' | 'cursor'> {
   const shape: TreeShape =
     row.depth === null ? { kind: 'lean' } : { kind: 'fixed', depth: row.depth, zeroValue: fromBytesBE(row.zero_value) };
   const transition = row.transition_id && { transition: { taskId: row.transition_id, isProved: !row.needs_proof } };
   return { shape, version: Number(row.version), size: row.size, sequence: Number(row.sequence), ...transition };
 }
 
-function rootOf(row: Row, key: DataKey): bigint {
+function decryptState(row: Row, key: DataKey): Pick<VersionState, 'root' | 'cursor'> {
   const { version, size, shape } = stateOf(row);
-  return fromBytesBE(key.decrypt(rootIdentity(row.id, version, size, shape), row.root));
+  return {
+    root: fromBytesBE(key.decrypt(rootIdentity(row.id, version, size, shape), row.root)),
+    cursor: row.cursor && key.decrypt(cursorIdentity(row.id, version), row.cursor).toString(),
+  };
 }
 
-const treeOf = (row: Row, key: DataKey): StoredTree => ({ ...metadataOf(row), root: rootOf(row, key) });
+const treeOf = (row: Row, key: DataKey): StoredTree => ({ ...metadataOf(row), ...decryptState(row, key) });
 
-const metadataOf = (row: Row): Omit<StoredTree, 'root'> => ({
+const metadataOf = (row: Row): Omit<StoredTree, 'root' | 'cursor'> => ({
   ...stateOf(row),
   id: row.id,
   name: row.name,
@@ -611,6 +664,10 @@ const metadataOf = (row: Row): Omit<StoredTree, 'root'> => ({
 
 function versionOf(row: Row, key: DataKey): TreeVersion {
   const { change_type: type, change_count: count } = row;
-  const change = { type, ...(type === 'append' && { start: row.size - count }), ...(type !== 'create' && { count }) };
-  return { ...stateOf(row), root: rootOf(row, key), createdAt: row.changed_at, change };
+  const change = {
+    type,
+    ...(type === 'append' && { start: row.size - count }),
+    ...(type === 'rollback' ? { toVersion: Number(row.to_version) } : type !== 'create' && { count }),
+  };
+  return { ...stateOf(row), ...decryptState(row, key), createdAt: row.changed_at, change };
 }

@@ -1,161 +1,182 @@
 /**
- * An index from leaf value to leaf index for the current version of a tree.
+ * An index from a leaf's value to the pages that hold it, for every retained version of a tree.
  *
- * Each leaf has a keyed 50-bit tag. A row covers one bucket (10 bits of the tag) of one segment (2^17 consecutive
- * leaves), and holds unordered 8-byte entries: the other 40 bits of the tag, then the 24-bit leaf index. A statement
- * transfers at most one segment, which is at most 1 MiB, even if all leaves are equal. The zero value is not indexed.
+ * Each value has a keyed 42-bit tag. A row covers one bucket (10 bits of the tag) of one segment (2^11 consecutive
+ * pages of leaves), and holds sorted 6-byte entries: the other 32 bits of the tag, then the page's position in the
+ * segment. The rows are versioned as pages with negative IDs. A segment has at most 768 KiB of rows, and equal leaves
+ * of one page share an entry. The zero value is not indexed.
  */
-import { createCipheriv } from 'node:crypto';
+import { type Cipher, createCipheriv } from 'node:crypto';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { ELEMENT_BYTES, packElements, toBytesBE, ZkraftError } from '../../common/index.ts';
-import { type LeafUpdate, zeroValueOf } from '../../prover/index.ts';
-import type { Run } from '../database.ts';
+import { PAGE_LEAVES, type PageReader, readLeaves, type TreeChange, zeroValueOf } from '../../prover/index.ts';
 import type { DataKey } from '../encryption.ts';
-import { binaryParameters } from './pages.ts';
+import { IS_RETAINED, newestRow, type VersionPages } from './pages.ts';
 import type { StoredTree } from './types.ts';
 
 const BUCKETS = 1_024;
-const SEGMENT_LEAVES = 2 ** 17;
+const SEGMENT_PAGES = 2 ** 11;
+const SEGMENT_LEAVES = SEGMENT_PAGES * PAGE_LEAVES;
 const BLOCK_BYTES = 16;
-const TAG_BYTES = 5;
-const INDEX_BYTES = 3;
-export const ENTRY_BYTES = TAG_BYTES + INDEX_BYTES;
-/** Tags collide with probability 2^-50 per leaf, so this many false matches mean that the index is damaged. */
+const TAG_BYTES = 4;
+const ENTRY_BYTES = TAG_BYTES + 2;
+/** More than the length of any row, so that one number can give a segment and an offset in its row. */
+const ROW_SPAN = 2 ** 20;
+/** A search meets a false match with a probability below 2^-14, so this many mean that the index is damaged. */
 const FALSE_MATCHES_MAX = 16;
+/** Number of pages that a loop handles in one turn of the event loop. */
+const PAGES_PER_TURN = 64;
 
-const upsert = (entries: string): string => `
-INSERT INTO tree_lookup AS existing (tree_id, segment, bucket, entries)
-SELECT $1, $2, bucket, substring($6::bytea FROM start FOR length)
-FROM unnest($3::int[], $4::int[], $5::int[]) AS added (bucket, start, length)
-ON CONFLICT (tree_id, bucket, segment) DO UPDATE SET entries = ${entries}`;
-const EXTEND_ROWS = upsert('existing.entries || excluded.entries');
-const REPLACE_ROWS = upsert('excluded.entries');
-const SELECT_ROWS = `
-SELECT bucket, (SELECT entries FROM tree_lookup WHERE tree_id = $1 AND bucket = wanted.bucket AND segment = $2)
-FROM unnest($3::int[]) AS wanted (bucket)`;
-const SELECT_NEXT_MATCH = `
-SELECT segment, entries FROM tree_lookup
-WHERE tree_id = $1 AND bucket = $2 AND segment > $3 AND position($4::bytea IN entries) > 0 ORDER BY segment LIMIT 1`;
+/**
+ * For each bucket $3 and tag $4, finds the first occurrence of the tag from address $5 on, in the segments up to $6. Only
+ * the entry's page leaves the database, whatever the size of its row.
+ */
+const SELECT_MATCHES = `
+SELECT match.* FROM unnest($3::int[], $4::int[], $5::int[]) WITH ORDINALITY AS wanted (bucket, tag, start, n)
+LEFT JOIN LATERAL (
+  SELECT segment, skipped + at - 1 AS offset, substring(content FROM skipped + at + ${TAG_BYTES} FOR 2) AS page
+  FROM generate_series(start / ${ROW_SPAN}, $6) WITH ORDINALITY AS segments (segment, n),
+    LATERAL ${newestRow(`-1 - segment * ${BUCKETS} - bucket`)} p,
+    greatest(0, start - segment * ${ROW_SPAN}) AS skipped,
+    position(int4send(tag) IN substring(content FROM skipped + 1)) AS at
+  WHERE at > 0 ORDER BY segments.n LIMIT 1
+) match ON true
+WHERE ${IS_RETAINED} ORDER BY wanted.n`;
 
-const segmentOf = (leafIndex: number): number => Math.floor(leafIndex / SEGMENT_LEAVES);
-const bucketOf = (macs: Buffer, i: number): number => macs.readUInt16BE(i * BLOCK_BYTES + TAG_BYTES) % BUCKETS;
-const leafIndexAt = (entries: Buffer, at: number): number => entries.readUIntBE(at + TAG_BYTES, INDEX_BYTES);
+/** An entry with its bucket, as a 53-bit number: the bucket, the rest of the tag, and the page's position. */
+type Entry = number;
+const BUCKET_SPAN = 2 ** 32 * SEGMENT_PAGES;
+const bucketOf = (entry: Entry): number => Math.floor(entry / BUCKET_SPAN);
+const tagOf = (entry: Entry): number => Math.floor(entry / SEGMENT_PAGES) | 0;
+const rowId = (segment: number, bucket: number): number => -1 - segment * BUCKETS - bucket;
 
+/** Searches the index of one version, or writes the index of the next version. */
 export class LookupIndex {
-  readonly #run: Run;
-  readonly #treeId: string;
-  readonly #secret: Buffer;
+  readonly #pages: VersionPages;
+  readonly #tree: StoredTree;
+  readonly #cipher: Cipher;
   readonly #zero: Uint8Array;
 
-  constructor(run: Run, key: DataKey, { id, shape }: StoredTree) {
-    this.#run = run;
-    this.#treeId = id;
-    this.#secret = key.mac('tree lookup');
-    this.#zero = toBytesBE(zeroValueOf(shape));
+  constructor(pages: VersionPages, key: DataKey, tree: StoredTree) {
+    this.#pages = pages;
+    this.#tree = tree;
+    this.#cipher = createCipheriv('aes-256-ecb', key.mac('tree lookup'), null).setAutoPadding(false);
+    this.#zero = toBytesBE(zeroValueOf(tree.shape));
   }
 
-  /** Adds packed leaves, the first of which has the index `start`. */
-  async append(start: number, leaves: Uint8Array): Promise<void> {
+  /** Adds packed leaves at the end of the tree. */
+  async append(leaves: Uint8Array): Promise<void> {
+    const start = this.#tree.size;
     const end = start + leaves.length / ELEMENT_BYTES;
     for (let from = start; from < end; ) {
-      const to = Math.min(end, (segmentOf(from) + 1) * SEGMENT_LEAVES);
+      const segment = Math.floor(from / SEGMENT_LEAVES);
+      const to = Math.min(end, (segment + 1) * SEGMENT_LEAVES);
       const part = leaves.subarray((from - start) * ELEMENT_BYTES, (to - start) * ELEMENT_BYTES);
-      await this.#write(EXTEND_ROWS, segmentOf(from), await this.#entriesByBucket(part, (i) => from + i));
+      await this.#rewrite(segment, this.#entries(part, from), new Set());
       from = to;
     }
   }
 
-  /** Applies updates in order. `previous[i]` is the value that `updates[i]` replaced. */
-  async update(updates: readonly LeafUpdate[], previous: readonly bigint[]): Promise<void> {
-    const segments = new Map<number, Map<number, { before: bigint; after: bigint }>>();
-    for (const [i, { leafIndex, leaf }] of updates.entries()) {
-      const changes = segments.get(segmentOf(leafIndex)) ?? new Map();
-      changes.set(leafIndex, { before: changes.get(leafIndex)?.before ?? previous[i], after: leaf });
-      segments.set(segmentOf(leafIndex), changes);
+  /** Applies the differences between the pages that an update has rewritten and their predecessors. */
+  async update({ pages }: TreeChange): Promise<void> {
+    const segments = new Map<number, { added: Entry[]; removed: Set<Entry> }>();
+    for (const [i, page] of [...pages.keys()].entries()) {
+      // The ID of a page of leaves is its position. All other pages have larger IDs.
+      if (page * PAGE_LEAVES >= this.#tree.size) continue;
+      const entriesIn = async (read: PageReader) =>
+        new Set(this.#entries(await this.#leavesOf(page, read), page * PAGE_LEAVES));
+      const [before, after] = [await entriesIn(this.#pages.read), await entriesIn(async () => pages)];
+      const segment = Math.floor(page / SEGMENT_PAGES);
+      const changes = segments.get(segment) ?? { added: [], removed: new Set() };
+      for (const entry of after) if (!before.has(entry)) changes.added.push(entry);
+      for (const entry of before) if (!after.has(entry)) changes.removed.add(entry);
+      segments.set(segment, changes);
+      if ((i + 1) % PAGES_PER_TURN === 0) await yieldToEventLoop();
     }
-    for (const [segment, changes] of segments) {
-      const indices = [...changes.keys()];
-      const entriesOf = (side: 'before' | 'after') =>
-        this.#entriesByBucket(
-          packElements([...changes.values()].map((change) => change[side])),
-          (i) => indices[i] as number,
-        );
-      const rows = await entriesOf('after');
-      const buckets = new Set([...(await entriesOf('before')).keys(), ...rows.keys()]);
-      for (const { bucket, entries } of await this.#run(SELECT_ROWS, [this.#treeId, segment, [...buckets]])) {
-        if (entries === null) continue;
-        // Remove the old entry of each changed leaf by moving the row's last entry into its place.
-        let end = entries.length;
-        for (let at = end - ENTRY_BYTES; at >= 0; at -= ENTRY_BYTES) {
-          if (!changes.has(leafIndexAt(entries, at))) continue;
-          end -= ENTRY_BYTES;
-          entries.copyWithin(at, end, end + ENTRY_BYTES);
-        }
-        rows.set(bucket, Buffer.concat([entries.subarray(0, end), rows.get(bucket) ?? Buffer.alloc(0)]));
-      }
-      await this.#write(REPLACE_ROWS, segment, rows);
-    }
+    for (const [segment, { added, removed }] of segments) await this.#rewrite(segment, added, removed);
   }
 
-  /** Returns the lowest leaf index that has the tag of `leaf` and that `confirm` accepts. */
-  async find(leaf: bigint, confirm: (leafIndex: number) => Promise<boolean>): Promise<number | undefined> {
-    const mac = this.#macs(toBytesBE(leaf));
-    const tag = mac.readUIntBE(0, TAG_BYTES);
-    for (let segment = -1, falseMatches = 0; ; ) {
-      const [row] = await this.#run(SELECT_NEXT_MATCH, [
-        this.#treeId,
-        bucketOf(mac, 0),
-        segment,
-        mac.subarray(0, TAG_BYTES),
+  /** Returns the lowest index of each value that the tree holds. Each statement searches for all values at once. */
+  async find(values: readonly bigint[]): Promise<Map<bigint, number>> {
+    const { shape, size } = this.#tree;
+    const wanted = [...new Set(values)].filter((value) => value !== zeroValueOf(shape));
+    const entries = this.#entries(packElements(wanted), 0);
+    const found = new Map<bigint, number>();
+    let searches = wanted.map((value, i) => ({ value, entry: entries[i] as Entry, start: 0 }));
+    for (let round = 0; searches.length > 0; round++) {
+      if (round === FALSE_MATCHES_MAX) {
+        const message = 'the lookup index of the tree is damaged; restore the database from a backup';
+        throw new ZkraftError('data_corrupt', message);
+      }
+      const matches = await this.#pages.select(SELECT_MATCHES, [
+        searches.map(({ entry }) => bucketOf(entry)),
+        searches.map(({ entry }) => tagOf(entry)),
+        searches.map(({ start }) => start),
+        Math.floor(size / SEGMENT_LEAVES),
       ]);
-      if (row === undefined) return undefined;
-      const candidates: number[] = [];
-      for (let at = 0; at < row.entries.length; at += ENTRY_BYTES) {
-        if (row.entries.readUIntBE(at, TAG_BYTES) === tag) candidates.push(leafIndexAt(row.entries, at));
-      }
-      for (const leafIndex of Uint32Array.from(candidates).sort()) {
-        if (await confirm(leafIndex)) return leafIndex;
-        falseMatches += 1;
-        if (falseMatches === FALSE_MATCHES_MAX) {
-          throw new ZkraftError(
-            'data_corrupt',
-            'the lookup index of the tree is damaged; restore the database from a backup',
-          );
-        }
-      }
-      segment = row.segment;
-    }
-  }
-
-  async #write(statement: string, segment: number, rows: ReadonlyMap<number, Buffer>): Promise<void> {
-    await this.#run(statement, [this.#treeId, segment, [...rows.keys()], ...binaryParameters([...rows.values()])]);
-  }
-
-  async #entriesByBucket(leaves: Uint8Array, leafIndexOf: (i: number) => number): Promise<Map<number, Buffer>> {
-    const macs = this.#macs(leaves);
-    await yieldToEventLoop();
-    const buckets = new Map<number, number[]>();
-    for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) {
-      if (this.#isZero(leaves, i * ELEMENT_BYTES)) continue;
-      const positions = buckets.get(bucketOf(macs, i));
-      if (positions) positions.push(i);
-      else buckets.set(bucketOf(macs, i), [i]);
-    }
-    const rows = new Map<number, Buffer>();
-    for (const [bucket, positions] of buckets) {
-      const entries = Buffer.alloc(positions.length * ENTRY_BYTES);
-      positions.forEach((i, n) => {
-        for (let k = 0; k < TAG_BYTES; k++) entries[n * ENTRY_BYTES + k] = macs[i * BLOCK_BYTES + k] as number;
-        entries.writeUIntBE(leafIndexOf(i), n * ENTRY_BYTES + TAG_BYTES, INDEX_BYTES);
+      const candidates = searches.flatMap((search, i) => {
+        const { segment, offset, page } = matches[i] ?? {};
+        if (segment === null) return [];
+        // The tag's bytes can also occur across two entries.
+        const position = offset % ENTRY_BYTES === 0 ? segment * SEGMENT_PAGES + page.readUInt16BE() : Infinity;
+        return { ...search, start: segment * ROW_SPAN + offset + 1, page: position };
       });
-      rows.set(bucket, entries);
+      const exists = (page: number): boolean => page * PAGE_LEAVES < size;
+      await this.#pages.read([...new Set(candidates.map(({ page }) => page))].filter(exists));
+      for (const [i, { value, page }] of candidates.entries()) {
+        const at = exists(page) ? indexOf(await this.#leavesOf(page, this.#pages.read), toBytesBE(value)) : -1;
+        if (at >= 0) found.set(value, page * PAGE_LEAVES + at);
+        if ((i + 1) % PAGES_PER_TURN === 0) await yieldToEventLoop();
+      }
+      searches = candidates.filter(({ value }) => !found.has(value));
     }
-    return rows;
+    return found;
   }
 
-  #isZero(leaves: Uint8Array, at: number): boolean {
-    for (let k = ELEMENT_BYTES - 1; k >= 0; k--) if (leaves[at + k] !== this.#zero[k]) return false;
-    return true;
+  #leavesOf(page: number, read: PageReader): Promise<Uint8Array> {
+    return readLeaves(this.#tree, page * PAGE_LEAVES, Math.min(this.#tree.size, (page + 1) * PAGE_LEAVES), read);
+  }
+
+  /** Writes the next version of those rows of a segment that gain or lose an entry. */
+  async #rewrite(segment: number, added: readonly Entry[], removed: ReadonlySet<Entry>): Promise<void> {
+    await yieldToEventLoop();
+    const buckets = new Map<number, Entry[]>();
+    for (const entry of removed) buckets.set(bucketOf(entry), []);
+    for (const entry of added) {
+      const entries = buckets.get(bucketOf(entry));
+      if (entries) entries.push(entry);
+      else buckets.set(bucketOf(entry), [entry]);
+    }
+    const rows = await this.#pages.readPlain([...buckets.keys()].map((bucket) => rowId(segment, bucket)));
+    for (const [bucket, entries] of buckets) {
+      const old = rows.get(rowId(segment, bucket)) as Buffer;
+      for (let at = 0; at < old.length; at += ENTRY_BYTES) {
+        const entry = bucket * BUCKET_SPAN + old.readUInt32BE(at) * SEGMENT_PAGES + old.readUInt16BE(at + TAG_BYTES);
+        if (!removed.has(entry)) entries.push(entry);
+      }
+      const row = Buffer.alloc(entries.length * ENTRY_BYTES);
+      let end = 0;
+      let previous = -1;
+      for (const entry of new Float64Array(entries).sort()) {
+        if (entry !== previous) end = row.writeUInt16BE(entry % SEGMENT_PAGES, row.writeInt32BE(tagOf(entry), end));
+        previous = entry;
+      }
+      rows.set(rowId(segment, bucket), row.subarray(0, end));
+    }
+    await this.#pages.writePlain(rows);
+  }
+
+  /** Returns the entries of the packed leaves other than the zero value. The first leaf has the index `start`. */
+  #entries(leaves: Uint8Array, start: number): Entry[] {
+    const macs = this.#macs(leaves);
+    const entries: Entry[] = [];
+    for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) {
+      if (holds(leaves, i, this.#zero)) continue;
+      const bucket = macs.readUInt16BE(i * BLOCK_BYTES + TAG_BYTES) % BUCKETS;
+      const page = Math.floor((start + i) / PAGE_LEAVES) % SEGMENT_PAGES;
+      entries.push(bucket * BUCKET_SPAN + macs.readUInt32BE(i * BLOCK_BYTES) * SEGMENT_PAGES + page);
+    }
+    return entries;
   }
 
   /**
@@ -163,7 +184,6 @@ export class LookupIndex {
    * fixed length (Bellare, Kilian and Rogaway, 2000). Two ECB passes compute all MACs without a native call per leaf.
    */
   #macs(leaves: Uint8Array): Buffer {
-    const cipher = createCipheriv('aes-256-ecb', this.#secret, null).setAutoPadding(false);
     const input = new DataView(leaves.buffer, leaves.byteOffset, leaves.length);
     let macs = Buffer.alloc(leaves.length / 2);
     for (const half of [0, BLOCK_BYTES]) {
@@ -171,8 +191,19 @@ export class LookupIndex {
       for (let at = 0; at < macs.length; at += 4) {
         state.setInt32(at, state.getInt32(at) ^ input.getInt32(2 * at - (at % BLOCK_BYTES) + half));
       }
-      macs = cipher.update(macs);
+      macs = this.#cipher.update(macs);
     }
     return macs;
   }
+}
+
+/** Whether leaf `i` of the packed leaves equals `value`. */
+function holds(leaves: Uint8Array, i: number, value: Uint8Array): boolean {
+  for (let k = ELEMENT_BYTES - 1; k >= 0; k--) if (leaves[i * ELEMENT_BYTES + k] !== value[k]) return false;
+  return true;
+}
+
+function indexOf(leaves: Uint8Array, value: Uint8Array): number {
+  for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) if (holds(leaves, i, value)) return i;
+  return -1;
 }

@@ -1,42 +1,41 @@
-/** Reads and writes the encrypted pages of a tree. A change inserts new page rows and never modifies existing rows. */
+/**
+ * Reads and writes the rows of `tree_pages`: the encrypted pages of a tree, and the unencrypted rows of its lookup index.
+ * A change inserts new rows and never modifies existing rows. An empty row means that the page does not exist.
+ */
 import { ZkraftError } from '../../common/index.ts';
 import type { PageId, PageReader } from '../../prover/index.ts';
-import type { Run } from '../database.ts';
+import type { Row, Run } from '../database.ts';
 import type { DataKey } from '../encryption.ts';
 
 /** Maximum pages per statement (about 512 KiB). The limit also bounds how long encryption blocks the event loop. */
 const STATEMENT_PAGES_MAX = 128;
+/** Maximum rows that one statement copies within the database, so that it stays far below the statement timeout. */
+const STATEMENT_COPIES_MAX = 4_096;
 
-/**
- * Finds each page with one index probe. The statement returns no rows if the version is no longer retained, because
- * cleanup may already have removed some pages of that version.
- */
+/** A subquery that finds the row of a page of tree $1 at a version, with one index probe. */
+export const newestRow = (id: string, version = '$2'): string => `(
+  SELECT coalesce(origin, version) AS origin, content FROM tree_pages
+  WHERE tree_id = $1 AND page_id = ${id} AND version <= ${version} ORDER BY version DESC LIMIT 1)`;
+/** Whether version $2 of tree $1 is retained. If it is not, cleanup may already have removed some of its pages. */
+export const IS_RETAINED = '(SELECT deleted_at IS NULL AND oldest_version <= $2 FROM trees WHERE id = $1)';
+
 const SELECT_PAGES = `
-SELECT wanted.id, p.version, p.content FROM unnest($3::int[]) AS wanted (id)
-LEFT JOIN LATERAL (
-  SELECT version, content FROM tree_pages WHERE tree_id = $1 AND page_id = wanted.id AND version <= $2
-  ORDER BY version DESC LIMIT 1
-) p ON true
-WHERE (SELECT deleted_at IS NULL AND oldest_version <= $2 FROM trees WHERE id = $1)`;
-
+SELECT wanted.id, origin, content FROM unnest($3::int[]) AS wanted (id)
+LEFT JOIN LATERAL ${newestRow('wanted.id')} p ON true WHERE ${IS_RETAINED}`;
 const INSERT_PAGES = `
 INSERT INTO tree_pages (tree_id, version, page_id, content)
 SELECT $1, $2, id, substring($6::bytea FROM start FOR length)
 FROM unnest($3::int[], $4::int[], $5::int[]) AS page (id, start, length)`;
-
-/**
- * Converts records to three statement parameters: one-based offsets, lengths and the concatenated bytes. The driver
- * sends a single buffer in binary, whereas it would send an array of buffers as hexadecimal text.
- */
-export function binaryParameters(records: readonly Uint8Array[]): [number[], number[], Buffer] {
-  const lengths = records.map((record) => record.length);
-  let end = 1;
-  const starts = lengths.map((length) => {
-    end += length;
-    return end - length;
-  });
-  return [starts, lengths, Buffer.concat(records)];
-}
+/** Lists the pages that were written after version $3 and exist at that version or at $2, with their size at $3. */
+const SELECT_CHANGED = `
+SELECT coalesce(array_agg(id), '{}') AS ids, coalesce(sum(octet_length(past.content)), 0) AS bytes
+FROM (SELECT DISTINCT unnest(pages) AS id FROM tree_versions WHERE tree_id = $1 AND version > $3 AND version <= $2) written
+LEFT JOIN LATERAL ${newestRow('written.id', '$3')} past ON true
+WHERE octet_length(past.content) > 0 OR (SELECT octet_length(content) > 0 FROM ${newestRow('written.id')} present)`;
+const COPY_PAGES = `
+INSERT INTO tree_pages (tree_id, version, page_id, origin, content)
+SELECT $1, $2, wanted.id, origin, coalesce(content, '') FROM unnest($4::int[]) AS wanted (id)
+LEFT JOIN LATERAL ${newestRow('wanted.id', '$3')} p ON true`;
 
 export const versionRemoved = (version: number): ZkraftError =>
   new ZkraftError(
@@ -45,13 +44,15 @@ export const versionRemoved = (version: number): ZkraftError =>
     { field: 'version' },
   );
 
-/** The pages of one tree version, for the duration of one operation. */
+/** The pages of one tree version, for the duration of one operation. Writes belong to the next version. */
 export class VersionPages {
+  /** The IDs and the total size of the rows that have been written. */
+  readonly written = { ids: [] as PageId[], bytes: 0 };
   readonly #run: Run;
   readonly #key: DataKey;
   readonly #treeId: string;
   readonly #version: number;
-  readonly #readIds = new Set<PageId>();
+  readonly #decrypted = new Map<PageId, Uint8Array>();
 
   constructor(run: Run, key: DataKey, tree: { readonly id: string; readonly version: number }) {
     this.#run = run;
@@ -60,47 +61,81 @@ export class VersionPages {
     this.#version = tree.version;
   }
 
+  /** Reads each page from the database only once. */
   readonly read: PageReader = async (ids) => {
-    const pages = new Map<PageId, Uint8Array>();
-    for (let at = 0; at < ids.length; at += STATEMENT_PAGES_MAX) {
-      const rows = await this.#run(SELECT_PAGES, [
-        this.#treeId,
-        this.#version,
-        ids.slice(at, at + STATEMENT_PAGES_MAX),
-      ]);
-      if (rows.length === 0) throw versionRemoved(this.#version);
-      for (const { id, version, content } of rows) {
+    const missing = ids.filter((id) => !this.#decrypted.has(id));
+    for (const group of groupsOf(missing, STATEMENT_PAGES_MAX)) {
+      for (const { id, origin, content } of await this.select(SELECT_PAGES, [group])) {
         if (content === null) {
           throw new ZkraftError('data_corrupt', 'a page of the tree is missing; restore the database from a backup');
         }
-        pages.set(id, this.#key.decrypt(this.#identity(id, version), content));
-        this.#readIds.add(id);
+        this.#decrypted.set(id, this.#key.decrypt(this.#identity(id, origin), content));
       }
     }
-    return pages;
+    return new Map(ids.map((id) => [id, this.#decrypted.get(id) as Uint8Array]));
   };
 
-  /** Stores the pages of the next version. Returns their stored size and the IDs of the pages that they replace. */
-  async writeNext(pages: ReadonlyMap<PageId, Uint8Array>): Promise<{ bytes: number; replaced: PageId[] }> {
-    const version = this.#version + 1;
-    const ids = [...pages.keys()];
-    let bytes = 0;
-    let inserting: Promise<unknown> | undefined;
-    for (let at = 0; at < ids.length; at += STATEMENT_PAGES_MAX) {
+  /** Reads unencrypted rows in one statement. A row that does not exist is returned as empty. */
+  async readPlain(ids: readonly PageId[]): Promise<Map<PageId, Buffer>> {
+    const rows = ids.length === 0 ? [] : await this.select(SELECT_PAGES, [ids]);
+    return new Map(rows.map(({ id, content }) => [id, content ?? Buffer.alloc(0)]));
+  }
+
+  /** Runs a query that takes the tree and the version as $1 and $2, and returns rows if and only if `IS_RETAINED` holds. */
+  async select(statement: string, values: readonly unknown[]): Promise<Row[]> {
+    const rows = await this.#run(statement, [this.#treeId, this.#version, ...values]);
+    if (rows.length === 0) throw versionRemoved(this.#version);
+    return rows;
+  }
+
+  async write(pages: ReadonlyMap<PageId, Uint8Array>): Promise<void> {
+    let inserting: Promise<void> | undefined;
+    for (const group of groupsOf([...pages], STATEMENT_PAGES_MAX)) {
       // Encrypt this group while PostgreSQL inserts the previous group.
-      const group = ids.slice(at, at + STATEMENT_PAGES_MAX);
-      const parameters = binaryParameters(
-        group.map((id) => this.#key.encrypt(this.#identity(id, version), pages.get(id) as Uint8Array)),
+      const rows = new Map(
+        group.map(([id, page]) => [id, this.#key.encrypt(this.#identity(id, this.#version + 1), page)]),
       );
-      bytes += parameters[2].length;
       await inserting;
-      inserting = this.#run(INSERT_PAGES, [this.#treeId, version, group, ...parameters]);
+      inserting = this.writePlain(rows);
     }
     await inserting;
-    return { bytes, replaced: ids.filter((id) => this.#readIds.has(id)) };
+  }
+
+  /** Writes rows as they are, in one statement. */
+  async writePlain(rows: ReadonlyMap<PageId, Uint8Array>): Promise<void> {
+    if (rows.size === 0) return;
+    // The driver sends a single buffer in binary, whereas it would send an array of buffers as hexadecimal text.
+    const [ids, contents] = [[...rows.keys()], Buffer.concat([...rows.values()])];
+    const lengths = [...rows.values()].map((row) => row.length);
+    let end = 1;
+    const starts = lengths.map((length) => {
+      end += length;
+      return end - length;
+    });
+    this.written.ids.push(...ids);
+    this.written.bytes += contents.length;
+    await this.#run(INSERT_PAGES, [this.#treeId, this.#version + 1, ids, starts, lengths, contents]);
+  }
+
+  /**
+   * Writes the pages of an earlier retained version again, where later versions have changed them. The contents do not
+   * leave the database. `admit` first receives their size in bytes, and can reject.
+   */
+  async restore(version: number, admit: (bytes: number) => Promise<void>): Promise<void> {
+    const [{ ids, bytes }] = (await this.#run(SELECT_CHANGED, [this.#treeId, this.#version, version])) as [Row];
+    await admit(Number(bytes));
+    for (const group of groupsOf<PageId>(ids, STATEMENT_COPIES_MAX)) {
+      await this.#run(COPY_PAGES, [this.#treeId, this.#version + 1, version, group]);
+      this.written.ids.push(...group);
+    }
+    this.written.bytes += Number(bytes);
   }
 
   #identity(id: PageId, version: number | string): string {
     return `tree_pages/${this.#treeId}/${id}/${version}`;
   }
+}
+
+function* groupsOf<T>(items: readonly T[], size: number): Generator<T[]> {
+  for (let at = 0; at < items.length; at += size) yield items.slice(at, at + size);
 }

@@ -1,4 +1,4 @@
-/** The reserve with which an owner can remove leaves beyond its quotas. See "Removals" in docs/design/trees.md. */
+/** The reserve with which an owner can remove leaves and roll back beyond its quotas. See "Removals" in docs/design/trees.md. */
 import { ZkraftError } from '../../common/index.ts';
 import type { Run } from '../database.ts';
 
@@ -12,6 +12,8 @@ const SELECT = `SELECT base_bytes, bytes, proofs * (day = ${TODAY})::int AS proo
 const UPSERT = `
 INSERT INTO removal_reserves (owner, base_bytes, bytes, proofs, day) VALUES ($1, $2, $3, $4, ${TODAY})
 ON CONFLICT (owner) DO UPDATE SET base_bytes = $2, bytes = $3, proofs = $4, day = excluded.day`;
+
+export const reserveBytes = (quotaBytes: number): number => Math.floor(Math.max(BYTES.min, quotaBytes * BYTES.share));
 
 export interface Removal {
   /** What the owner stored before the removal. */
@@ -33,11 +35,11 @@ export async function drawReserve(run: Run, owner: string, removal: Removal, quo
   const baseBytes = Math.max(quotaBytes, Math.min(Number(row.base_bytes), storedBytes));
   // Only bytes that are gone pay the reserve back, and only removals use it.
   const usedBytes = Math.min(Number(row.bytes), Math.max(0, storedBytes - baseBytes));
-  const bytesMax = Math.floor(Math.max(BYTES.min, quotaBytes * BYTES.share));
+  const bytesMax = reserveBytes(quotaBytes);
   if (usedBytes + bytes > bytesMax) {
     throw new ZkraftError(
       'storage_quota_exceeded',
-      `your storage quota is full (server.storage_bytes_max), and this removal needs ${bytes} bytes of a reserve of ${bytesMax}, of which ${usedBytes} are used; ` +
+      `your storage quota is full (server.storage_bytes_max), and this removal or rollback needs ${bytes} bytes of a reserve of ${bytesMax}, of which ${usedBytes} are used; ` +
         'remove fewer leaves, delete other data, or wait for old versions to expire',
     );
   }

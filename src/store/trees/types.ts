@@ -1,4 +1,5 @@
 /** The row types and limits of the tree store. */
+import { ELEMENT_BYTES } from '../../common/index.ts';
 import type { LeafUpdate, PageReader, TreePath, TreeShape, TreeState } from '../../prover/index.ts';
 import type { NewBatch } from '../tasks/submission-types.ts';
 
@@ -6,12 +7,16 @@ import type { NewBatch } from '../tasks/submission-types.ts';
 export const APPEND_LEAVES_MAX = 2 ** 18;
 /** Maximum number of leaf updates in one version. */
 export const UPDATES_MAX = 4_096;
+/** Maximum length of a cursor, in bytes of UTF-8. */
+export const CURSOR_BYTES_MAX = 256;
 
 /** The state of a tree at one version. */
 export interface VersionState extends TreeState {
   readonly version: number;
-  /** Number of leaves appended plus the number of updates applied, since the empty tree. */
+  /** Number of leaves appended plus the number of updates applied, since the empty tree. A rollback restores it. */
   readonly sequence: number;
+  /** The owner's position in the source of the leaves, or null if no change has set one. */
+  readonly cursor: string | null;
   /** The chain that was submitted with this version, and whether any chain that covers the version has completed. */
   readonly transition?: { readonly taskId: string; readonly isProved: boolean };
 }
@@ -31,7 +36,7 @@ export interface StoredTree extends VersionState {
   readonly createdAt: Date;
 }
 
-/** A tree in a list. `root` is null if the stored root or the tree's key is damaged. */
+/** A tree in a list. `root` and `cursor` are null if either of them or the tree's key is damaged. */
 export type ListedTree = Omit<StoredTree, 'root'> & { readonly root: bigint | null };
 
 export interface TreeVersion extends VersionState {
@@ -39,14 +44,21 @@ export interface TreeVersion extends VersionState {
   readonly change:
     | { readonly type: 'create' }
     | { readonly type: 'append'; readonly start: number; readonly count: number }
-    | { readonly type: 'update'; readonly count: number };
+    | { readonly type: 'update'; readonly count: number }
+    | { readonly type: 'rollback'; readonly toVersion: number };
 }
 
-export interface PathRequest {
-  readonly leafIndex: number;
-  /** The request field that selects the leaf. Errors name this field, because the index is private. */
-  readonly field: string;
+/** Selects a retained version by number, or the newest one with a root. With neither, it selects the current version. */
+export interface VersionSelector {
+  readonly version?: number | undefined;
+  readonly root?: bigint | undefined;
 }
+
+/** Selects a leaf by its index, or the first leaf with a value. The zero value selects no leaf. */
+export type PathRequest = ({ readonly leafIndex: number } | { readonly leaf: bigint }) & {
+  /** The request field that selects the leaf. Errors name this field, because the index and the value are private. */
+  readonly field: string;
+};
 
 export interface TreePaths {
   readonly treeId: string;
@@ -82,13 +94,25 @@ export interface TreeRetention {
 export type NewTree = Pick<StoredTree, 'name' | 'shape' | 'publicLeaves' | 'provesTransitions' | 'circuitVersions'>;
 
 /** The content of a new version. Appended leaves are 32 bytes each, big-endian. */
-export type LeafChange = {
+export type LeafChange =
+  | { readonly type: 'append'; readonly leaves: Uint8Array }
+  | { readonly type: 'update'; readonly updates: readonly LeafUpdate[] };
+
+export interface ChangeOptions {
   readonly expectedVersion?: number | undefined;
   readonly expectedRoot?: bigint | undefined;
-} & (
-  | { readonly type: 'append'; readonly leaves: Uint8Array }
-  | { readonly type: 'update'; readonly updates: readonly LeafUpdate[] }
-);
+  readonly resultingRoot?: bigint | undefined;
+  /** Defaults to the cursor of the previous version or, for a rollback, of the restored version. */
+  readonly cursor?: string | undefined;
+}
+
+export type ChangeRequest = ChangeOptions & (LeafChange | { readonly type: 'rollback'; readonly toVersion: number });
+
+/** Returns the number of leaves that a change appends or updates. */
+export function changeCount(change: ChangeRequest): number {
+  if (change.type === 'rollback') return 0;
+  return change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
+}
 
 /** The data from which a transition chain is planned: a tree at the first version, its pages and the later changes. */
 export interface TreeHistory {

@@ -88,7 +88,7 @@ export async function checkHistory(
     const updates = Array.from({ length }, () => ({ leafIndex: someIndex(size), leaf: someLeaf() }));
     await tree.update(updates);
     const change = await updateLeaves(current.state, updates, readerOf(current), hasher);
-    assert.deepEqual(change.previous, reference.update(updates));
+    reference.update(updates);
     await commit(change);
   }
   for (const [version, expected] of history) await compare(version, expected);

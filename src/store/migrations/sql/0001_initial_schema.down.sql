@@ -1,5 +1,4 @@
 DROP TABLE owner_storage;
-DROP TABLE tree_lookup;
 DROP TABLE tree_pages;
 DROP TABLE tree_versions;
 DROP TABLE removal_reserves;

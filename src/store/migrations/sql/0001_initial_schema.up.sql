@@ -765,17 +765,23 @@ CREATE TABLE tree_versions (
   version bigint NOT NULL,
   size integer NOT NULL CHECK (size BETWEEN 0 AND 16777216),
   root bytea NOT NULL,
-  change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update')),
+  -- A keyed hash of the root, with which a request can select a version.
+  root_tag bytea,
+  -- The owner's position in the source of the leaves, encrypted.
+  cursor bytea,
+  change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update', 'rollback')),
   change_count integer NOT NULL,
-  -- The sum of change_count over this version and all earlier versions.
+  -- The version that a rollback restored.
+  to_version bigint,
+  -- The sum of change_count over this version and all earlier versions that no rollback has undone.
   sequence bigint NOT NULL,
   -- The chain that was submitted with the change. Not a foreign key: the chain can be deleted.
   transition_id uuid,
   -- True from the submission of that chain until any chain that covers this version has completed.
   needs_proof boolean NOT NULL,
   updates bytea,
-  -- Pages whose previous rows are needed only by earlier versions.
-  replaced_pages integer[] NOT NULL,
+  -- The pages that this version wrote. Their previous rows are needed only by earlier versions.
+  pages integer[] NOT NULL,
   -- Keyed hashes of the idempotency key and of the request.
   key_hash bytea,
   request_hash bytea,
@@ -786,6 +792,7 @@ CREATE TABLE tree_versions (
 );
 ALTER TABLE tree_versions ALTER COLUMN updates SET STORAGE EXTERNAL;
 CREATE UNIQUE INDEX tree_versions_key_hash_key ON tree_versions (key_hash) WHERE key_hash IS NOT NULL;
+CREATE INDEX tree_versions_root_tag_idx ON tree_versions (root_tag, version) WHERE root_tag IS NOT NULL;
 CREATE INDEX tree_versions_pruned_at_idx ON tree_versions (pruned_at) WHERE pruned_at IS NOT NULL;
 CREATE INDEX tree_versions_needs_proof_idx ON tree_versions (tree_id, version) WHERE needs_proof;
 
@@ -802,26 +809,19 @@ END $$;
 CREATE TRIGGER batches_chain_completed AFTER UPDATE OF completed ON batches FOR EACH ROW
   WHEN (NEW.from_version IS NOT NULL AND NEW.completed = NEW.size) EXECUTE FUNCTION zkraft_complete_chain();
 
--- The next two tables have no foreign key, which would add a query for each imported row. Writers lock the tree's row.
--- A page row is valid from its version until the next version of the same page.
+-- This table has no foreign key, which would add a query for each imported row. Writers lock the tree's row.
+-- A page row is valid from its version until the next version of the same page. An empty row ends a page. The rows with
+-- negative IDs are the lookup index, which holds keyed tags of the leaves.
 CREATE TABLE tree_pages (
   tree_id uuid NOT NULL,
   version bigint NOT NULL,
   page_id integer NOT NULL,
+  -- In a row that a rollback copied, the version for which the content was encrypted.
+  origin bigint,
   content bytea NOT NULL,
   PRIMARY KEY (tree_id, page_id, version)
 );
 ALTER TABLE tree_pages ALTER COLUMN content SET STORAGE EXTERNAL;
-
--- Keyed tags of the current leaves, for lookup by value.
-CREATE TABLE tree_lookup (
-  tree_id uuid NOT NULL,
-  bucket smallint NOT NULL,
-  segment smallint NOT NULL,
-  entries bytea NOT NULL CHECK (octet_length(entries) % 8 = 0),
-  PRIMARY KEY (tree_id, bucket, segment)
-);
-ALTER TABLE tree_lookup ALTER COLUMN entries SET STORAGE EXTERNAL;
 
 -- The bytes of each owner's tasks and logs, for the storage quota: the sums of the storage_bytes columns of the tables
 -- below. A constant in such a column stands for the rest of the row and its index entries. An owner's totals are spread
