@@ -1,5 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/circuits and /api/v1/registrations. */
 import Type, { type Static } from 'typebox';
+import { DECLARATIONS_MAX } from '../common/index.ts';
 import { CIRCUIT_ID, PUBLIC_SIGNALS_MAX } from '../prover/index.ts';
 import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/index.ts';
 import {
@@ -96,7 +97,22 @@ const circuit = Type.Object(
     ptau_digest: Type.Optional(
       Type.String({ description: 'SHA-256 of the powers-of-tau file against which the key was verified' }),
     ),
-    public_signals: Type.Array(Type.String(), { description: 'names of the public signals, in order' }),
+    inputs: Type.Optional(
+      Type.Array(
+        Type.Object({
+          name: Type.Optional(Type.String({ description: 'absent if the registration did not supply the name' })),
+          length: Type.Integer({ description: 'number of values' }),
+          dimensions: Type.Optional(
+            Type.Array(Type.Integer(), { description: 'declared sizes of an array, if known' }),
+          ),
+          public: Type.Boolean(),
+        }),
+        { description: 'the signals of a complete input; absent for a built-in circuit, and if they are unknown' },
+      ),
+    ),
+    public_signals: Type.Array(Type.String(), {
+      description: 'names of the public signals, in order; public[N] if the name is unknown',
+    }),
     signals: Type.Array(
       Type.Object({
         position: Type.Integer(),
@@ -168,6 +184,8 @@ const stage = Type.Optional(
   Type.Boolean({ description: 'if true, an existing circuit keeps its default until the new version is activated' }),
 );
 
+const signalName = Type.String({ pattern: '^[A-Za-z_$][A-Za-z0-9_$.\\[\\]]{0,127}$' });
+
 export const addBody = Type.Object(
   {
     circuit_id: Type.String({
@@ -184,8 +202,15 @@ export const addBody = Type.Object(
       },
       { ...closed, description: 'the digests of complete uploads: zkey, wasm, and optionally r1cs and ptau' },
     ),
+    signal_declarations: Type.Optional(
+      Type.Array(signalName, {
+        maxItems: DECLARATIONS_MAX,
+        description:
+          'the signals of the main component in the order of the .sym file (outputs, public inputs, private inputs), each with its array sizes, such as ["out", "grid[2][3]"]',
+      }),
+    ),
     public_inputs: Type.Optional(
-      Type.Array(Type.String({ pattern: '^[A-Za-z_$][A-Za-z0-9_$.\\[\\]]{0,127}$' }), {
+      Type.Array(signalName, {
         maxItems: PUBLIC_SIGNALS_MAX,
         description: 'the names of the public input signals',
       }),
@@ -196,7 +221,8 @@ export const addBody = Type.Object(
         {
           additionalProperties: true,
           'x-sdk-type': 'CircuitInput',
-          description: "a satisfiable input in circom's JSON format, with which time and memory are measured",
+          description:
+            "a satisfiable input in circom's JSON format, which names the inputs, and with which time and memory are measured",
         },
       ),
     ),

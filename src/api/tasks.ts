@@ -205,6 +205,15 @@ const proofFields = {
   public_signals: Type.Optional(
     Type.Array(decimal, { description: 'the public signals, in snarkjs public.json format' }),
   ),
+  named_public_signals: Type.Optional(
+    Type.Unsafe<Record<string, string>>({
+      type: 'object',
+      additionalProperties: decimal,
+      'x-sdk-type': 'Readonly<Record<string, string>>',
+      description:
+        "the same values by name, such as root or out[1]; public[N] if the circuit's name for one is unknown",
+    }),
+  ),
 };
 
 /** Fields present only on a link of a transition chain. */
@@ -267,7 +276,7 @@ const statementFields = {
   ...treeFields,
 };
 
-const completed = { when: { status: ['completed'] }, has: ['proof', 'public_signals'] };
+const completed = { when: { status: ['completed'] }, has: ['proof', 'public_signals', 'named_public_signals'] };
 const failed = { when: { status: ['failed'] }, has: ['error', 'code'] };
 const cancelled = { when: { status: ['cancelled'] }, mayHave: ['error', 'code'] };
 

@@ -20,6 +20,7 @@ import { writeJson, writeOut } from './inputs.ts';
 
 /** Time without a result after which the collector reports why a task waits. Shorter waits are ordinary. */
 const WAITING_CHECK_MS = 5_000;
+const SIGNALS_SHOWN_MAX = 16;
 
 export interface CollectOptions {
   readonly wait: boolean;
@@ -88,7 +89,7 @@ export class ProofCollector {
     const dir = tasks.length === 1 ? (tasks[0] as Task).task_id : '';
     const written = out === undefined || completed === 0 ? '' : ` Written to ${resolve(out, dir)}.`;
     terminal.result({ success, tasks: tasks.map((task, i) => ({ leaf_index: requested[i]?.leafIndex, ...task })) }, [
-      ...tasks.map((task, i) => statusLine(task, requested, i)),
+      ...tasks.flatMap((task, i) => [statusLine(task, requested, i), ...signalLines(task)]),
       `${completed} of ${tasks.length} proved and verified.${written}`,
     ]);
     return success ? 0 : 1;
@@ -248,6 +249,13 @@ type Outcome = Pick<Task, 'task_id' | 'status' | 'error' | 'fault'>;
 function statusLine(outcome: Outcome, requested: readonly RequestedProof[], position: number): string {
   const leafIndex = requested[position]?.leafIndex;
   return outcomeLine(leafIndex === undefined ? `input ${position}` : `leaf ${leafIndex}`, outcome);
+}
+
+/** Lists the public signals of a registered circuit's proof by name. */
+function signalLines({ circuit_type: type, named_public_signals: named = {} }: Task): string[] {
+  const lines = type === 'custom' ? Object.entries(named).map(([name, value]) => `  ${name} = ${value}`) : [];
+  if (lines.length <= SIGNALS_SHOWN_MAX) return lines;
+  return [...lines.slice(0, SIGNALS_SHOWN_MAX), `  and ${lines.length - SIGNALS_SHOWN_MAX} more, which --json prints`];
 }
 
 function outcomeLine(label: string, { task_id: taskId, status, error, fault }: Outcome): string {

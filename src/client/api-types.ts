@@ -24,9 +24,17 @@ export interface AddCircuitBody {
     /** The SHA-256 of the uploaded powers-of-tau file, as 64 lower-case hexadecimal digits. */
     ptau?: string;
   };
+  /**
+   * The signals of the main component in the order of the .sym file (outputs, public inputs, private
+   * inputs), each with its array sizes, such as ["out", "grid[2][3]"].
+   */
+  signal_declarations?: readonly string[];
   /** The names of the public input signals. */
   public_inputs?: readonly string[];
-  /** A satisfiable input in circom's JSON format, with which time and memory are measured. */
+  /**
+   * A satisfiable input in circom's JSON format, which names the inputs, and with which time and memory are
+   * measured.
+   */
   sample_input?: CircuitInput;
   /** If true, an existing circuit keeps its default until the new version is activated. */
   stage?: boolean;
@@ -74,7 +82,17 @@ export interface Circuit {
   contributions?: number;
   /** SHA-256 of the powers-of-tau file against which the key was verified. */
   ptau_digest?: string;
-  /** Names of the public signals, in order. */
+  /** The signals of a complete input; absent for a built-in circuit, and if they are unknown. */
+  inputs?: {
+    /** Absent if the registration did not supply the name. */
+    name?: string;
+    /** Number of values. */
+    length: number;
+    /** Declared sizes of an array, if known. */
+    dimensions?: readonly number[];
+    public: boolean;
+  }[];
+  /** Names of the public signals, in order; public[N] if the name is unknown. */
   public_signals: readonly string[];
   signals: {
     position: number;
@@ -989,6 +1007,8 @@ export type CompletedResult = BatchResultFields & {
   proof: Groth16Proof;
   /** The public signals, in snarkjs public.json format. */
   public_signals: readonly string[];
+  /** The same values by name, such as root or out[1]; public[N] if the circuit's name for one is unknown. */
+  named_public_signals: Readonly<Record<string, string>>;
   error?: undefined;
   code?: undefined;
 };
@@ -998,6 +1018,7 @@ export type FailedResult = BatchResultFields & {
   status: 'failed';
   proof?: undefined;
   public_signals?: undefined;
+  named_public_signals?: undefined;
   /** Human-readable failure reason. */
   error: string;
   /** Error code of the failure. */
@@ -1009,6 +1030,7 @@ export type CancelledResult = BatchResultFields & {
   status: 'cancelled';
   proof?: undefined;
   public_signals?: undefined;
+  named_public_signals?: undefined;
   /** Human-readable failure reason. */
   error?: string;
   /** Error code of the failure. */
@@ -1136,6 +1158,8 @@ export type CompletedTask = TaskOrBatchFields & {
   proof: Groth16Proof;
   /** The public signals, in snarkjs public.json format. */
   public_signals: readonly string[];
+  /** The same values by name, such as root or out[1]; public[N] if the circuit's name for one is unknown. */
+  named_public_signals: Readonly<Record<string, string>>;
   error?: undefined;
   code?: undefined;
   size?: undefined;
@@ -1147,6 +1171,7 @@ export type FailedTask = TaskOrBatchFields & {
   status: 'failed';
   proof?: undefined;
   public_signals?: undefined;
+  named_public_signals?: undefined;
   /** Human-readable failure reason. */
   error: string;
   /** Error code of the failure. */
@@ -1160,6 +1185,7 @@ export type CancelledTask = TaskOrBatchFields & {
   status: 'cancelled';
   proof?: undefined;
   public_signals?: undefined;
+  named_public_signals?: undefined;
   /** Human-readable failure reason. */
   error?: string;
   /** Error code of the failure. */
@@ -1173,6 +1199,7 @@ export type UnfinishedTask = TaskOrBatchFields & {
   status: 'pending' | 'assigned' | 'in_progress';
   proof?: undefined;
   public_signals?: undefined;
+  named_public_signals?: undefined;
   /** Human-readable failure reason. */
   error?: string;
   /** Error code of the failure. */
@@ -1187,6 +1214,7 @@ export type Batch = TaskOrBatchFields & {
   status: TaskStatus;
   proof?: undefined;
   public_signals?: undefined;
+  named_public_signals?: undefined;
   /** Human-readable failure reason. */
   error?: string;
   /** Error code of the failure. */

@@ -1,5 +1,5 @@
 /** The SDK's methods for circuits: registration, versions, keys and files. */
-import { isErrorCode, type VerificationKey, ZkraftError } from '../common/core.ts';
+import { isErrorCode, readDeclarations, type VerificationKey, ZkraftError } from '../common/core.ts';
 import type { Circuit, CircuitPage, CircuitResponse, Registration } from './api-types.ts';
 import {
   callOptions,
@@ -92,9 +92,15 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
   }
 
   const client: CircuitClient = {
-    async addCircuit({ zkey, wasm, r1cs, ptau, ...fields }, options = {}) {
+    async addCircuit({ zkey, wasm, r1cs, ptau, sym, ...fields }, options = {}) {
+      const checkSignal = (): void => {
+        if (options.signal?.aborted) throw cancelled(options.signal);
+      };
       const body = {
         ...fields,
+        ...(sym !== undefined && {
+          signal_declarations: await readDeclarations(await access.open(sym, 'sym'), checkSignal),
+        }),
         sample_input: fields.sample_input === undefined ? undefined : exactJson(fields.sample_input, 'sample_input'),
         files: await uploadAll({ wasm, r1cs, zkey, ptau }, options),
       };

@@ -259,6 +259,8 @@ export interface NewCircuit extends Omit<AddCircuitBody, 'files'> {
   /** circom's witness calculator. */
   readonly wasm: CircuitFile;
   readonly r1cs?: CircuitFile | undefined;
+  /** circom's symbol file, from which the client derives `signal_declarations`. The file is not uploaded. */
+  readonly sym?: CircuitFile | undefined;
   /** The powers-of-tau file against which snarkjs verifies the key. Requires `r1cs`. */
   readonly ptau?: CircuitFile | undefined;
 }

@@ -11,3 +11,4 @@ export * from './field.ts';
 export * from './leaf-text.ts';
 export * from './plural.ts';
 export type * from './snarkjs-json.ts';
+export * from './sym-file.ts';

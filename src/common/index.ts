@@ -23,4 +23,5 @@ export * from './plural.ts';
 export * from './row-file.ts';
 export * from './rows.ts';
 export type * from './snarkjs-json.ts';
+export * from './sym-file.ts';
 export * from './worker-id.ts';

@@ -43,17 +43,20 @@ export interface WireMap {
   readonly packs: Uint32Array;
 }
 
-/**
- * The location of a public input among the public signals. The entry of a circom bus overlaps the entries of the bus's
- * fields.
- */
-export interface PublicInput {
+/** An input signal of a circuit. The entry of a circom bus overlaps the entries of the bus's fields. */
+export interface InputSignal {
   /** The 64-bit FNV-1a hash of the input's name, as 16 hex digits. A witness calculator stores only this hash. */
   readonly nameHash: string;
   readonly name?: string;
-  /** Zero-based index of the input's first value among the public signals. */
+  /**
+   * Zero-based index of the input's first value in circom's order of signals: outputs, public inputs, private inputs.
+   * For a public input, this is also its index among the public signals.
+   */
   readonly position: number;
+  /** Number of values. */
   readonly length: number;
+  /** The declared sizes of an array, if they are known. Their product is `length`. */
+  readonly dimensions?: readonly number[];
 }
 
 /** A file given as a path, a `file:` URL or its contents. */

@@ -20,16 +20,10 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import { type CircuitManifest, PUBLIC_SIGNALS_MAX } from '../prover/artifacts/types.ts';
-import {
-  flattenSignals,
-  proveSequentially,
-  publicInputPositions,
-  publicInputsOf,
-  signalMismatch,
-  signalNameHash,
-} from '../prover/index.ts';
+import { flattenSignals, proveSequentially, signalMismatch, signalNameHash } from '../prover/index.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import type { Fault } from './faults.ts';
+import { type GivenSignal, locateInputs, signalError } from './input-signals.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
 
 /** The public signals that a task binds. */
@@ -60,7 +54,7 @@ const INPUT_NAME = /^[\w$.[\]]{1,256}$/;
 const VALUES_PER_TURN = 1_024;
 
 /** The input signals of one task. Inputs that give the same values to the same names have the same encoding. */
-export type EncodedSignals = readonly { readonly nameHash: string; readonly record: Buffer }[];
+export type EncodedSignals = readonly (GivenSignal & { readonly record: Buffer })[];
 
 /** Values that the public signals must have, by position. A null entry accepts any value. */
 export type ExpectedSignals = readonly (bigint | null)[];
@@ -82,7 +76,7 @@ export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTE
     if (!INPUT_NAME.test(name)) {
       throw invalidInput('a signal name is malformed; use 1 to 256 letters, digits and the characters _ $ . [ ]');
     }
-    if (signals.has(name)) throw invalidInput(`${name} is given twice`);
+    if (signals.has(name)) throw signalError(name, 'is given twice');
     const valuesAt = SIGNAL_HEADER_BYTES + name.length;
     bytes += valuesAt + length * ELEMENT_BYTES;
     if (bytes > limit) {
@@ -95,7 +89,7 @@ export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTE
     record.writeUInt32BE(length, valuesAt - 4);
     for (let i = 0; i < length; i++) {
       record.write(
-        valueAt(i)
+        valueAt(i, 'input.')
           .toString(16)
           .padStart(2 * ELEMENT_BYTES, '0'),
         valuesAt + i * ELEMENT_BYTES,
@@ -103,7 +97,7 @@ export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTE
       );
       if (++converted % VALUES_PER_TURN === 0) await nextTurn();
     }
-    signals.set(name, { nameHash: signalNameHash(name), record });
+    signals.set(name, { name, nameHash: signalNameHash(name), length, record });
     if (++converted % VALUES_PER_TURN === 0) await nextTurn();
   }
   return [...signals].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, signal]) => signal);
@@ -119,8 +113,8 @@ function readRecord(bytes: Buffer, at: number): { name: string; values: Buffer; 
 
 /**
  * Builds the payload and input of a task for a registered circuit. Throws `invalid_input` unless `signals` give each
- * public input exactly once and `expected` has the right length. Throws `public_signals_mismatch` if a public input
- * differs from its value in `expected`.
+ * known input exactly once and `expected` has the right length. Throws `public_signals_mismatch` if a public input
+ * differs from its value in `expected`. An error's `field` begins with `input` or `expected_public_signals`.
  */
 export function circuitTask(
   manifest: CircuitManifest,
@@ -129,11 +123,20 @@ export function circuitTask(
 ): TaskContent<CircuitPayload> {
   const count = manifest.publicSignals.length;
   if (expected !== undefined && expected.length !== count) {
-    throw invalidInput(
+    throw new ZkraftError(
+      'invalid_input',
       `expected_public_signals has ${expected.length} entries, but the circuit has ${count} public signals; list the outputs and then the public inputs, with null for a free position`,
+      { field: 'expected_public_signals' },
     );
   }
-  const inputs = publicInputValues(manifest, signals);
+  const inputs = new Map<number, Uint8Array>();
+  for (const { position, signal } of locateInputs(manifest, signals)) {
+    if (position >= count) break;
+    const { values } = readRecord(signal.record, 0);
+    for (let i = 0; i < signal.length; i++) {
+      inputs.set(position + i, values.subarray(i * ELEMENT_BYTES, (i + 1) * ELEMENT_BYTES));
+    }
+  }
   const bound: BoundSignal[] = [];
   for (let position = 0; position < count; position++) {
     const [given, wanted] = [inputs.get(position), expected?.[position] ?? null];
@@ -162,29 +165,6 @@ export function boundTask<Kind extends string>(
     payload: { kind, ...bindingOf(bound) },
     input: Buffer.concat([header, ...signals.map(({ record }) => record)]),
   };
-}
-
-/** Returns the value of each public input by position. */
-function publicInputValues(manifest: CircuitManifest, signals: EncodedSignals): Map<number, Uint8Array> {
-  const publicInputs = new Map(publicInputsOf(manifest).map((input) => [input.nameHash, input]));
-  const found = new Map<number, Uint8Array>();
-  for (const { nameHash, record } of signals) {
-    const input = publicInputs.get(nameHash);
-    if (input === undefined) continue;
-    const { name, values } = readRecord(record, 0);
-    const length = values.length / ELEMENT_BYTES;
-    if (length !== input.length)
-      throw invalidInput(`${name} has ${length} values; the circuit expects ${input.length}`);
-    for (let i = 0; i < length; i++) {
-      if (found.has(input.position + i))
-        throw invalidInput(`${name} is also given under another name, as part of a bus`);
-      found.set(input.position + i, values.subarray(i * ELEMENT_BYTES, (i + 1) * ELEMENT_BYTES));
-    }
-  }
-  for (const position of publicInputPositions(manifest)) {
-    if (!found.has(position)) throw invalidInput(`the public input ${manifest.publicSignals[position]} is missing`);
-  }
-  return found;
 }
 
 const bindingOf = (bound: readonly BoundSignal[]): Binding => ({

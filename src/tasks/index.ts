@@ -6,6 +6,7 @@ import { type TransitionDescription, type TransitionPayload, transitionOperation
 
 export { circuitTask, type ExpectedSignals, encodeSignals } from './circuit.ts';
 export * from './faults.ts';
+export { inputLength, listInputs } from './input-signals.ts';
 export { type MerklePayload, merkleTask, readMerkleTask } from './merkle.ts';
 export type { TaskContent } from './operations.ts';
 

@@ -181,11 +181,16 @@ const useCircuit: Step = async (tab, { client }) => {
     await tab.see('measured');
     await tab.inspect('circuits');
     await tab.follow('area');
+    await tab.see('Private');
+    await tab.inspect('registered-circuit');
     await tab.click('Submit an input');
-    await tab.page.getByLabel('Input', { exact: true }).fill(JSON.stringify(input));
+    const field = tab.page.getByLabel('Input', { exact: true });
+    assert.deepEqual(JSON.parse(await field.inputValue()), { w: '0', h: '0' });
+    await field.fill(JSON.stringify(input));
     await tab.inspect('submit-input');
     await tab.click('Submit task');
     assert.deepEqual(JSON.parse(await tab.download('public.json')), ['42']);
+    await tab.see('public[0]');
   }
   await tab.follow('Circuits');
   await tab.follow(CIRCUIT);
@@ -195,6 +200,7 @@ const useCircuit: Step = async (tab, { client }) => {
   await tab.inspect('submit-leaves');
   await tab.click('Submit task');
   await seeStatus(tab, 'Completed');
+  await tab.see('externalHash');
 };
 
 const useKeyboard: Step = async (tab) => {

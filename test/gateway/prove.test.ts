@@ -70,7 +70,7 @@ describe('POST /tasks/prove', () => {
       [{}, 'invalid_request', /exactly one of input/],
       [{ input, inputs: [input] }, 'invalid_request', /exactly one of input/],
       [{ input: [SECRET] }, 'invalid_input', /object/],
-      [{ input: { b: SECRET } }, 'invalid_input', /public input a is missing/],
+      [{ input: { b: SECRET } }, 'invalid_input', /^input.a is missing/],
       [{ inputs: [input, { a: [1, 2] }] }, 'invalid_input', /^inputs\[1\]: a has 2 values/],
       [{ input: { a: 1, b: 2 ** 53 } }, 'invalid_input', /not a safe integer/],
       [{ input: { a: 1, b: `${SECRET}x` } }, 'invalid_input', /b is not an integer/],

@@ -220,15 +220,12 @@ export function hostileCircuitTests(size: 'small' | 'full'): void {
     assert.equal((await mallory.getCircuit('retain')).status, 'ready');
   });
 
-  test('a wrong expected signal and an unknown input are input faults that two workers confirm', async () => {
-    for (const [request, location] of [
-      [{ input: BENIGN_INPUT, expected_public_signals: ['43', null] }, /public signal 0/],
-      [{ input: { a: '6', c: '7' } }, /c is not an input/],
-    ] as const) {
-      const { fault, attempt, error } = await prove(alice, { circuit_id: 'honest', ...request });
-      assert.deepEqual([fault, attempt], ['input', 2]);
-      assert.match(error ?? '', location);
-    }
+  test('an unknown input is rejected, and a wrong expected signal is an input fault that two workers confirm', async () => {
+    await assert.rejects(alice.submitProof({ circuit_id: 'honest', input: { a: '6', c: '7' } }), { field: 'input.c' });
+    const request = { circuit_id: 'honest', input: BENIGN_INPUT, expected_public_signals: ['43', null] };
+    const { fault, attempt, error } = await prove(alice, request);
+    assert.deepEqual([fault, attempt], ['input', 2]);
+    assert.match(error ?? '', /public signal 0/);
   });
 
   for (const behaviour of Object.keys(FAULT_CODES) as (keyof typeof FAULT_CODES)[]) {

@@ -562,6 +562,16 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'declarations-trusted',
+    description: "The validator accepts signal names that contradict the calculator's input table.",
+    edits: [{ file: 'src/prover/validation/binding.ts', find: 'if (!fits || ', replace: 'if ((!fits && false) || ' }],
+  },
+  {
+    id: 'source-rotates-key',
+    description: 'Adding an unchanged source again generates a new key, which deployed verifiers reject.',
+    edits: [{ file: 'src/cli/commands/circuits.ts', find: '    if (same) {', replace: '    if (same && stage) {' }],
+  },
+  {
     id: 'cursor-moves-back',
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [

@@ -3,15 +3,15 @@ import { cachedCompile } from './compiled-circuits.ts';
 import { cachedFixture } from './fixture-cache.ts';
 import { inMemory, loadSnarkjs, smallPtau, snarkjsWtns } from './snarkjs-oracle.ts';
 
-const SOURCE = `pragma circom 2.1.6;
+export const AREA_SOURCE = `pragma circom 2.1.6;
 template Area() { signal input w; signal input h; signal output area; area <== w * h; }
 component main = Area();`;
 
 /** Returns the circuit's files. `input` and `wtns` give the public signal 42. The caller must call `closeSnarkjs`. */
 export function areaCircuit() {
   const input = { w: '6', h: '7' };
-  return cachedFixture(['area', SOURCE, input], async () => {
-    const { r1cs, wasm } = await cachedCompile({ text: SOURCE });
+  return cachedFixture(['area', AREA_SOURCE, input], async () => {
+    const { r1cs, wasm } = await cachedCompile({ text: AREA_SOURCE });
     const { zKey } = await loadSnarkjs();
     const [uncontributed, contributed] = [inMemory(), inMemory()];
     await zKey.newZKey(inMemory(r1cs), inMemory(await smallPtau(3)), uncontributed);

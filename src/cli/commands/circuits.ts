@@ -1,8 +1,11 @@
 /** `zkraft circuits`: registers circuits with a network, and manages their versions and keys. */
-import { resolve } from 'node:path';
+import { mkdtemp, rm as remove, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import type { Circuit, CircuitInput, RegisterOptions, Registration } from '../../client/index.ts';
-import { formatDurationMs, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import type { Circuit, CircuitInput, NewCircuit, RegisterOptions, Registration } from '../../client/index.ts';
+import { formatDurationMs, parseDurationMs, sha256Hex, ZkraftError } from '../../common/index.ts';
+import { CircomBuild, DEVELOPMENT_KEYS, INCLUDE_OPTION } from '../circom-build.ts';
 import { commandGroup } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
@@ -22,37 +25,110 @@ const versionArguments = (yargs: Argv<object>) =>
 
 const add = gatewayCommand(
   'add <id>',
-  'Register a circuit; run it again to resume',
+  'Register a circuit from its source or its key',
   (yargs) =>
     circuitArgument(yargs)
-      .option('zkey', required('Groth16 proving key'))
-      .option('wasm', required('Witness calculator'))
+      .option('circom', {
+        ...stringOption('Source file to compile. Generates development keys, unless the constraints are unchanged'),
+        conflicts: ['zkey', 'wasm', 'sym', 'r1cs', 'ptau'],
+      })
+      .option('include', INCLUDE_OPTION)
+      .option('zkey', stringOption('Groth16 proving key'))
+      .option('wasm', stringOption('Witness calculator'))
+      .option('sym', stringOption('Symbol file, which names the inputs and outputs. It is not uploaded'))
       .option('public-inputs', stringOption('Comma-separated names of the public inputs [default: derived]'))
       .option('r1cs', stringOption('Constraint system, which --ptau and zkraft circuits set-key require'))
       .option('ptau', { ...stringOption('Powers-of-tau file against which the key is verified'), implies: 'r1cs' })
       .option('sample-input', stringOption('Input file that validation proves, to measure time and memory'))
       .option('proof-timeout', stringOption("Time limit for one proof [default: derived from the circuit's cost]"))
       .option('stage', STAGE_OPTION)
-      .example('$0 circuits add range --zkey c.zkey --wasm c.wasm', 'Upload the files and wait for their validation'),
+      .check(({ circom, zkey, wasm }) => {
+        if (circom !== undefined || (zkey !== undefined && wasm !== undefined)) return true;
+        throw new ZkraftError('usage', 'specify --circom, or both --zkey and --wasm (see zkraft circuits add --help)');
+      })
+      .example('$0 circuits add range --circom range.circom', 'Compile, generate development keys and register')
+      .example('$0 circuits add range --zkey c.zkey --wasm c.wasm --sym c.sym', 'Upload a key; run it again to resume'),
   async (argv, context) => {
-    const { id: circuitId, zkey, wasm, r1cs, ptau, stage, 'sample-input': sample, 'proof-timeout': timeout } = argv;
+    const { id: circuitId, zkey = '', wasm = '', sym, r1cs, ptau, stage } = argv;
+    const { 'sample-input': sample, 'proof-timeout': timeout } = argv;
     const publicInputs = argv['public-inputs']?.split(/[\s,]+/).filter((name) => name !== '');
     const sampleInput = sample === undefined ? undefined : ((await readJson(sample, 'sample-input')) as CircuitInput);
     const limit = timeout === undefined ? undefined : `${parseDurationMs(timeout, 'proof-timeout')}ms`;
     const circuit = {
       circuit_id: circuitId,
-      zkey,
-      wasm,
-      r1cs,
-      ptau,
       stage,
       public_inputs: publicInputs,
       sample_input: sampleInput,
       timeout: limit,
     };
-    await register(context, (options) => context.client.addCircuit(circuit, options));
+    if (argv.circom !== undefined) return await addSource(argv.circom, argv.include, circuit, context);
+    const files = { zkey, wasm, sym, r1cs, ptau };
+    await register(context, (options) => context.client.addCircuit({ ...circuit, ...files }, options));
   },
 );
+
+/**
+ * Compiles and registers a source file. A new key would invalidate deployed verifiers, so this function reuses the key
+ * of the default or the newest version if that version has the same constraints. It never replaces a ceremony key.
+ */
+async function addSource(
+  file: string,
+  include: readonly string[] | undefined,
+  request: Omit<NewCircuit, 'zkey' | 'wasm'>,
+  context: GatewayContext,
+): Promise<void> {
+  const { client, terminal, signal } = context;
+  const { circuit_id: id, stage } = request;
+  const find = (version?: string): Promise<Circuit | undefined> =>
+    client
+      .getCircuit(id, version, { signal })
+      .catch((error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)));
+  // Report an unusable ID or an unreachable gateway before the slow steps.
+  const { checkCircuitId, reservingFamily } = await import('../../prover/index.ts');
+  checkCircuitId(id);
+  if (reservingFamily(id) !== undefined) {
+    throw new ZkraftError(
+      'invalid_request',
+      `${id} is reserved for built-in circuits; choose an ID with another prefix`,
+    );
+  }
+  await find();
+
+  const directory = await mkdtemp(join(tmpdir(), 'zkraft-circuit-'));
+  try {
+    const build = new CircomBuild(directory, context);
+    const compiled = await build.compile(file, include);
+    const [r1csDigest, wasmDigest] = [sha256Hex(compiled.r1cs), sha256Hex(compiled.wasm)];
+    const current = await find();
+    const newest =
+      current && (await find(current.versions.find(({ status }) => status !== 'retired')?.circuit_version));
+    const same = [current, newest].find((version) =>
+      version?.files.r1cs ? version.files.r1cs.digest === r1csDigest : version?.files.wasm.digest === wasmDigest,
+    );
+    if (current && current.trusted_setup !== 'single-party' && !stage) {
+      if (same !== current || current.files.wasm.digest !== wasmDigest) {
+        const message = `the source differs from the default version of ${id}, whose key is not a development key; add --stage to keep that version as the default, or choose another ID`;
+        throw new ZkraftError('already_set_up', message, { field: 'circom' });
+      }
+      terminal.warn(`${id} already has this source and a key that is not a development key, so nothing was changed`);
+      return printCircuit(terminal, current);
+    }
+    const { verification_key: _, ...files } = build.files;
+    if (same) {
+      terminal.note(`The constraints are unchanged; keeping the key of version ${same.circuit_version}`);
+      await writeFile(files.zkey, client.circuitFile(id, 'zkey', same.circuit_version, { signal }));
+    } else {
+      await build.generateKeys(compiled.r1cs);
+    }
+    await register(context, (options) => client.addCircuit({ ...request, ...files }, options));
+    if ((same?.trusted_setup ?? 'single-party') === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
+    if (current && !same) {
+      terminal.warn('the constraints changed, so this version has a new key, and existing verifiers reject its proofs');
+    }
+  } finally {
+    await remove(directory, { recursive: true, force: true });
+  }
+}
 
 const setKey = gatewayCommand(
   'set-key <id>',
@@ -85,7 +161,7 @@ const ls = gatewayCommand(
 
 const show = gatewayCommand(
   'show <id>',
-  'Show public signals, versions, setup and cost',
+  'Show inputs, public signals, versions and cost',
   (yargs) =>
     circuitArgument(yargs)
       .option('circuit-version', VERSION_OPTION)
@@ -315,6 +391,7 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
   terminal.result({ success: true, ...circuit }, [
     ...table(undefined, facts),
     '',
+    ...inputLines(circuit),
     ...table(
       ['POSITION', 'PUBLIC SIGNAL', 'BINDING'],
       signals.map(({ position, name, bound }) => [String(position), name, bound ? 'bound' : 'unbound']),
@@ -325,6 +402,19 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
     '',
     ...versionLines(circuit),
   ]);
+}
+
+function inputLines({ inputs }: Circuit): string[] {
+  if (inputs === undefined) return [];
+  const rows = inputs.map(({ name = '(unnamed)', dimensions = [], length, public: isPublic }) => [
+    name + dimensions.map((size) => `[${size}]`).join(''),
+    String(length),
+    isPublic ? 'public' : 'private',
+  ]);
+  const advice = inputs.every(({ name }) => name)
+    ? []
+    : ['To name the inputs, add the circuit with --sym or --sample-input.'];
+  return [...table(['INPUT', 'VALUES', 'VISIBILITY'], rows), ...advice, ''];
 }
 
 const printVersions = (terminal: Terminal, circuit: Circuit): void =>

@@ -1,12 +1,12 @@
 /** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file. */
 import { existsSync } from 'node:fs';
-import { mkdir, writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
+import { CircomBuild, DEVELOPMENT_KEYS, INCLUDE_OPTION } from '../circom-build.ts';
 import { defineCommand } from '../command.ts';
 import { connectUnlessDirect } from '../gateway-calls.ts';
-import { parseDepths, writeJson, writeOut } from '../inputs.ts';
+import { parseDepths } from '../inputs.ts';
 import type { NetworkKeys } from '../key-publishing.ts';
 import { type NetworkArgs, networkFlags } from '../network.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
@@ -41,12 +41,7 @@ export const setup = defineCommand(
         describe: 'Also publish the keys to a network: through its gateway, or its database if that is given',
       })
       .option('circom', stringOption('Compile this circom file and generate development keys for it'))
-      .option('include', {
-        ...stringOption('Directory in which --circom looks for included files (repeatable)'),
-        alias: 'l',
-        array: true,
-        implies: 'circom',
-      })
+      .option('include', INCLUDE_OPTION)
       .option('out', stringOption('Directory for the files that --circom generates'))
       .option('json', JSON_OPTION)
       .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
@@ -140,49 +135,28 @@ async function setUpBuiltIns(
 const usageError = (): ZkraftError =>
   new ZkraftError(
     'usage',
-    'specify either --depth or --circuit, optionally with --ptau and --publish, or --circom with --out',
+    'specify either --depth or --circuit, optionally with --ptau and --publish, or --circom with --out; to give a network your own circuit, run zkraft circuits add ID --circom FILE',
   );
 
 /** Compiles a circom file, runs a single-party setup and writes the results to `--out`. */
 async function setUpSource(
   file: string,
-  { out, include = [], depth, circuit, ptau, publish }: Args,
+  { out, include, depth, circuit, ptau, publish }: Args,
   { terminal, signal }: CommandContext,
 ): Promise<number> {
   if (out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) throw usageError();
-  const files = {
-    r1cs: resolve(out, 'circuit.r1cs'),
-    wasm: resolve(out, 'circuit.wasm'),
-    zkey: resolve(out, 'circuit.zkey'),
-    verification_key: resolve(out, 'verification_key.json'),
-  };
+  const build = new CircomBuild(out, { terminal, signal });
+  const { files } = build;
   if (existsSync(files.zkey)) {
     const message = `${files.zkey} already exists; choose another --out, or delete the key if no verifier depends on it`;
     throw new ZkraftError('already_set_up', message, { field: 'out' });
   }
-  const { compileCircuit, singlePartySetup } = await import('../../prover/index.ts');
-  const progress = terminal.progress('Keys');
-  try {
-    progress.update(0, 'compile');
-    const { r1cs, wasm } = await compileCircuit({ file, includePaths: [...include, 'node_modules'] }, { signal });
-    const { zkey, verificationKey } = await singlePartySetup(r1cs, {
-      signal,
-      onProgress: ({ stage, done, total }) => progress.update(total && done / total, stage),
-    });
-    await writeOut(out, async (directory) => {
-      await mkdir(directory, { recursive: true });
-      await writeFile(files.r1cs, r1cs);
-      await writeFile(files.wasm, wasm);
-      await writeJson(files.verification_key, verificationKey);
-      await writeFile(files.zkey, zkey);
-    });
-  } finally {
-    progress.stop();
-  }
-  terminal.result({ success: true, trusted_setup: 'single-party', files }, [
-    ...Object.values(files).map((path) => `Wrote ${path}`),
-    'Use these keys only for development: the machine that runs a single-party setup could forge proofs.',
-  ]);
+  await build.generateKeys((await build.compile(file, include)).r1cs);
+  terminal.result(
+    { success: true, trusted_setup: 'single-party', files },
+    Object.values(files).map((path) => `Wrote ${path}`),
+  );
+  terminal.warn(DEVELOPMENT_KEYS);
   return 0;
 }
 

@@ -163,7 +163,9 @@ function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[
     Metadata: metadataText(task),
     Submitted: task.created_at,
     Finished: task.completed_at,
-    'Public signals': task.public_signals?.join(', '),
+    'Public signals': Object.entries(task.named_public_signals ?? {})
+      .map(([name, value]) => `${name} = ${value}`)
+      .join(', '),
     'Resubmitted from': task.resubmitted_from,
     'Resubmitted as': history?.resubmitted_as.join(', '),
   }).flatMap(([name, value]) => (value ? [[name, value]] : []));

@@ -9,6 +9,7 @@ import { formatBytes, formatCount, formatMs, labelOf, shortId } from '../format.
 import { ActionButton, DialogButton, Field, FileDrop, Form, TextArea } from '../forms.tsx';
 import { circuitPath, taskPath } from '../location.ts';
 import { Setup } from './circuits.tsx';
+import { SignalTable } from './proof.tsx';
 import { ExternalHashField } from './tree.tsx';
 
 const SETUP_CHECKS: Readonly<Record<string, string>> = {
@@ -16,7 +17,8 @@ const SETUP_CHECKS: Readonly<Record<string, string>> = {
   verified: 'Verified against r1cs and ptau',
   unverified: 'Not verified',
 };
-const SIGNALS_SHOWN = 32;
+/** Number of values above which the input dialog is not prefilled. */
+const PREFILLED_VALUES_MAX = 4_096;
 
 export function CircuitView({ circuitId }: { circuitId: string }) {
   const version = useSearchParams()[0].get('version') ?? undefined;
@@ -52,9 +54,11 @@ export function CircuitView({ circuitId }: { circuitId: string }) {
             </div>
             <Downloads {...circuit} />
             <div className="columns">
+              <Inputs {...circuit} />
               <Signals {...circuit} />
-              <Versions {...circuit} />
+              {circuit.inputs === undefined && <Versions {...circuit} />}
             </div>
+            {circuit.inputs !== undefined && <Versions {...circuit} />}
           </>
         )}
       </Loaded>
@@ -128,21 +132,33 @@ function Downloads({ circuit_id: circuitId, circuit_version: circuitVersion, fil
   );
 }
 
-const Signals = ({ signals }: Circuit) => (
-  <Card
-    title="Public signals"
-    note={`${signals.length > SIGNALS_SHOWN ? `first ${SIGNALS_SHOWN} of ` : ''}${formatCount(signals.length)}`}
-  >
-    <Table
-      rows={signals.slice(0, SIGNALS_SHOWN)}
-      keyOf={({ position }) => position}
+const Inputs = ({ inputs }: Circuit) =>
+  inputs && (
+    <SignalTable
+      title="Inputs"
+      rows={inputs}
       columns={[
-        { title: 'Name', cell: ({ name }) => <code>{name}</code> },
-        { title: 'Binding', cell: ({ bound }) => (bound ? 'Bound to the input' : 'Not bound') },
-        { title: 'Position', className: 'number minor', cell: ({ position }) => position },
+        {
+          title: 'Name',
+          cell: ({ name, dimensions = [] }) =>
+            name && <code>{name + dimensions.map((size) => `[${size}]`).join('')}</code>,
+        },
+        { title: 'Visibility', cell: (input) => (input.public ? 'Public' : 'Private') },
+        { title: 'Values', className: 'number minor', cell: ({ length }) => formatCount(length) },
       ]}
     />
-  </Card>
+  );
+
+const Signals = ({ signals }: Circuit) => (
+  <SignalTable
+    title="Public signals"
+    rows={signals}
+    columns={[
+      { title: 'Name', cell: ({ name }) => <code>{name}</code> },
+      { title: 'Binding', cell: ({ bound }) => (bound ? 'Bound to the input' : 'Not bound') },
+      { title: 'Position', className: 'number minor', cell: ({ position }) => position },
+    ]}
+  />
 );
 
 const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
@@ -216,7 +232,19 @@ function MerkleForm({ depth, circuit_version: circuitVersion }: Circuit) {
   );
 }
 
-function InputForm({ circuit_id: circuitId, circuit_version: circuitVersion }: Circuit) {
+/** Returns input JSON with a zero for each value, or undefined if a name is unknown or there are too many values. */
+function blankInput(inputs: Circuit['inputs']): string | undefined {
+  if (!inputs?.every(({ name }) => name)) return undefined;
+  if (inputs.reduce((sum, { length }) => sum + length, 0) > PREFILLED_VALUES_MAX) return undefined;
+  const zeros = ([size, ...rest]: readonly number[]): string =>
+    size === undefined ? '"0"' : `[${new Array(size).fill(zeros(rest)).join(', ')}]`;
+  const lines = inputs.map(
+    ({ name, length, dimensions }) => `  "${name}": ${zeros(dimensions ?? (length > 1 ? [length] : []))}`,
+  );
+  return `{\n${lines.join(',\n')}\n}`;
+}
+
+function InputForm({ circuit_id: circuitId, circuit_version: circuitVersion, inputs }: Circuit) {
   const [file, setFile] = useState<File>();
   async function submit({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
     const input = parseJson<CircuitInput | CircuitInput[]>(
@@ -233,7 +261,14 @@ function InputForm({ circuit_id: circuitId, circuit_version: circuitVersion }: C
   return (
     <Form submitLabel="Submit task" onSubmit={submit}>
       {file === undefined && (
-        <TextArea label="Input" name="input" rows={8} required placeholder='{"a": "3", "b": "11"}' />
+        <TextArea
+          label="Input"
+          name="input"
+          rows={8}
+          required
+          defaultValue={blankInput(inputs)}
+          placeholder='{"SIGNAL": "VALUE"}'
+        />
       )}
       <FileDrop
         prompt="Or drop an input file"

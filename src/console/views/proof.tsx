@@ -11,13 +11,15 @@ import {
 } from '../../client/index.ts';
 import type { ProofLike, ProofVerifier } from '../../prover/verifier/index.ts';
 import type { Action, ActionContext } from '../api.ts';
-import { Card, Notice } from '../components.tsx';
+import { Card, type Column, Notice, Table, Value } from '../components.tsx';
 import { formatJson, parseJson, saveFile } from '../files.ts';
 import { formatCount, plural, shortId } from '../format.ts';
 import { ActionButton, TextArea } from '../forms.tsx';
 
 /** The errors that mean that the proof is invalid, as opposed to a failure of the verifier. */
 const REJECTIONS: ReadonlySet<string> = new Set(['proof_malformed', 'public_signals_malformed', 'invalid_request']);
+
+const SIGNALS_SHOWN = 32;
 
 interface Verdict {
   readonly tone: 'good' | 'bad';
@@ -57,6 +59,35 @@ async function findDefect(
   }
   return undefined;
 }
+
+/** A card that lists the first signals of a circuit or a proof. */
+export function SignalTable<Row>({
+  title,
+  rows,
+  columns,
+}: {
+  title: string;
+  rows: readonly Row[];
+  columns: Column<Row>[];
+}) {
+  const note = `${rows.length > SIGNALS_SHOWN ? `first ${SIGNALS_SHOWN} of ` : ''}${formatCount(rows.length)}`;
+  return (
+    <Card title={title} note={note}>
+      <Table rows={rows.slice(0, SIGNALS_SHOWN)} keyOf={(row) => rows.indexOf(row)} columns={columns} />
+    </Card>
+  );
+}
+
+export const SignalValues = ({ named_public_signals: named }: CompletedTask) => (
+  <SignalTable
+    title="Signal values"
+    rows={Object.entries(named)}
+    columns={[
+      { title: 'Name', cell: ([name]) => <code>{name}</code> },
+      { title: 'Value', cell: ([name, value]) => <Value value={value} label={name} /> },
+    ]}
+  />
+);
 
 export function Proof({
   task_id: taskId,

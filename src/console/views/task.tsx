@@ -28,7 +28,7 @@ import {
 import { formatCount, formatElapsed, labelOf, plural, shortId } from '../format.ts';
 import { ActionButton, DialogButton, Form, Select } from '../forms.tsx';
 import { circuitPath, taskPath, treePath } from '../location.ts';
-import { BatchProofs, Proof } from './proof.tsx';
+import { BatchProofs, Proof, SignalValues } from './proof.tsx';
 import { ErrorSummary, TASK_COLUMNS } from './tasks.tsx';
 
 const STATUS_TONES: Readonly<Record<TaskStatus, Tone>> = {
@@ -89,6 +89,7 @@ export function TaskView({ taskId }: { taskId: string }) {
               </Card>
               {task.counts ? <BatchItems {...task} /> : <Timeline {...task} />}
             </div>
+            {task.proof && <SignalValues {...task} />}
             {task.proof && <Proof {...task} />}
           </>
         )}

@@ -103,6 +103,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     },
     async (request, reply) => {
       const { circuit_id: circuitId, files, public_inputs: names, sample_input: sample, stage, timeout } = request.body;
+      const declarations = request.body.signal_declarations;
       const family = reservingFamily(circuitId);
       if (family !== undefined) {
         throw invalid(
@@ -121,11 +122,12 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
           circuit: { owner: request.owner, circuitId },
           files,
           ...(names && { publicInputNames: names }),
+          ...(declarations && { declarations }),
           isStaged: stage ?? false,
           ...(timeout !== undefined && { timeoutMs: parseTimeout(timeout, deps.circuitLimits.proofTimeoutMsMax) }),
         },
         ...(sample && { sampleInput: JSON.stringify(sample) }),
-        identity: JSON.stringify(['add', files.zkey, files.ptau, files.wasm, files.r1cs, names]),
+        identity: JSON.stringify(['add', files.zkey, files.ptau, files.wasm, files.r1cs, names, declarations]),
       });
     },
   );
@@ -156,6 +158,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified; register the new key with zkraft circuits add ${circuitId} --zkey FILE --wasm FILE`;
         throw new ZkraftError('invalid_request', message, { field: 'id' });
       }
+      const signals = [manifest.publicSignals, manifest.publicInputs, manifest.privateInputs];
       const { zkey, ptau, stage = false } = request.body;
       return register(reply, '', {
         request: {
@@ -167,7 +170,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         },
         // The identity omits `baseDigest`, so that a request repeated after the key rotation still matches. The base of
         // that repeated request is the new version.
-        identity: JSON.stringify(['key', zkey, ptau, wasm.digest, r1cs.digest, manifest.publicSignals]),
+        identity: JSON.stringify(['key', zkey, ptau, wasm.digest, r1cs.digest, signals]),
       });
     },
   );

@@ -9,6 +9,7 @@ import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { publicInputPositions } from '../../prover/index.ts';
 import type { AuditContext, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
+import { listInputs } from '../../tasks/index.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
 
 export interface CircuitRouteDependencies {
@@ -310,6 +311,12 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
   const { circuitId, owner, manifest, cost, suspendedReason, timeoutMs } = circuit;
   const { zkey, wasm, r1cs, vkey } = manifest.files;
   const bound = publicInputPositions(manifest);
+  const inputs = listInputs(manifest)?.map(({ name, length, dimensions, position }) => ({
+    ...(name !== undefined && { name }),
+    length,
+    ...(dimensions && { dimensions: [...dimensions] }),
+    public: bound.has(position),
+  }));
   return {
     circuit_id: circuitId,
     circuit_type: manifest.circuitType,
@@ -322,6 +329,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
     setup_check: manifest.setupCheck,
     ...(manifest.contributions !== undefined && { contributions: manifest.contributions }),
     ...(manifest.ptauDigest !== undefined && { ptau_digest: manifest.ptauDigest }),
+    ...(inputs && { inputs }),
     public_signals: [...manifest.publicSignals],
     signals: manifest.publicSignals.map((name, position) => ({ position, name, bound: bound.has(position) })),
     constraints: manifest.constraints,

@@ -144,7 +144,7 @@ export class Validators {
     const { artifacts, uploads, circuitLimits, validate = validateCircuit } = this.#deps;
     const { lease } = attempt;
     const { signal } = attempt.stop;
-    const { circuit, files, baseDigest, publicInputNames } = lease.request;
+    const { circuit, files, baseDigest, publicInputNames, declarations } = lease.request;
     if (lease.attempt > ATTEMPTS_MAX) throw attemptsExhausted('the gateway stopped or lost its database connection');
     await removeAbandonedDirectories();
     const directory = await mkdtemp(join(tmpdir(), DIRECTORY_PREFIX));
@@ -174,6 +174,7 @@ export class Validators {
       },
       ...(base && { base: base.manifest }),
       ...(publicInputNames && { publicInputNames }),
+      ...(declarations && { declarations }),
       ...(sampleInput !== undefined && { sampleInput: JSON.parse(sampleInput) }),
       memoryBytesMax: this.#deps['circuits.validation_memory_bytes_max'],
       timeoutMs: circuitLimits.validationTimeoutMs,

@@ -1,8 +1,4 @@
-/**
- * The body of `POST /tasks/prove`: its validation and its conversion to tasks for a registered circuit.
- *
- * The gateway never runs a witness calculator, so only a worker can detect a missing or unknown private input.
- */
+/** The body of `POST /tasks/prove`: its validation and its conversion to tasks for a registered circuit. */
 
 import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -107,7 +103,9 @@ async function mapItems<From, To>(
       converted.push(await convert(item, i));
     } catch (error) {
       if (!isBatch || !(error instanceof ZkraftError)) throw error;
-      throw new ZkraftError(error.code, `inputs[${i}]: ${error.message}`, { field: `inputs[${i}]` });
+      const [, list = 'inputs', rest = ''] = /^(?:input|(expected_public_signals))\b(.*)/.exec(error.field ?? '') ?? [];
+      const message = `inputs[${i}]: ${error.message.replace(/^input\./, '')}`;
+      throw new ZkraftError(error.code, message, { field: `${list}[${i}]${rest}` });
     }
     if (performance.now() - turnStartMs < TURN_MS) continue;
     await nextTurn();

@@ -42,7 +42,7 @@ export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, r
     success: true,
     task_id: row.id,
     status: row.status,
-    ...(row.status === 'completed' ? resultOf(row) : {}),
+    ...(row.status === 'completed' ? resultOf(row, circuit) : {}),
     ...statementOf(row),
     ...linkOf(row),
     ...keysOf(circuit),
@@ -108,12 +108,19 @@ export function linkOf({ link, proof }: TaskRow): Pick<TaskResponse, 'link' | 'c
   return { link, ...(proof && { calldata: transitionCalldata(link, decodeProofUnchecked(proof)) }) };
 }
 
-export function resultOf(row: TaskRow): Pick<TaskResponse, 'proof' | 'public_signals'> {
+/** Returns the proof and public signals of a completed task. `circuit`, the task's version, names the signals. */
+export function resultOf(
+  row: TaskRow,
+  circuit?: PinnedCircuit,
+): Pick<TaskResponse, 'proof' | 'public_signals' | 'named_public_signals'> {
   invariant(row.proof && row.publicSignals, 'a completed task must have a proof and public signals');
+  const values = unpackElements(row.publicSignals, 'public_signals').map(String);
+  const names = circuit?.manifest.publicSignals;
   return {
     // The coordinator has verified the proof, so decode it without the elliptic curve subgroup check, which would block
     // this thread for milliseconds. The cast only drops `readonly` from the coordinate tuples.
     proof: decodeProofUnchecked(row.proof) as unknown as NonNullable<TaskResponse['proof']>,
-    public_signals: unpackElements(row.publicSignals, 'public_signals').map(String),
+    public_signals: values,
+    named_public_signals: Object.fromEntries(values.map((value, i) => [names?.[i] ?? `public[${i}]`, value])),
   };
 }

@@ -5,8 +5,9 @@ import { apiErrorResponses, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, noQuery, suc
 import { merkleBody, proveBody, transitionBody } from '../../api/submissions.ts';
 import * as schemas from '../../api/tasks.ts';
 import { errorResponse, type HttpServer } from '../../common/http/index.ts';
-import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
+import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   type BatchRow,
   isTerminal,
@@ -287,8 +288,8 @@ async function findBatch(
   return await longPoll<BatchRow | undefined>(request, deps, current, wait, (row) => !!row && isTerminal(row.status));
 }
 
-/** Number of published leaves at which a page of links ends. The limit keeps a response below about 3 MB. */
-const RESULTS_LEAVES_MAX = 16_384;
+/** Number of published leaves or public signals at which a page ends. It keeps a response below about 5 MB. */
+const RESULTS_VALUES_MAX = 16_384;
 
 /**
  * Adds `GET /tasks/{id}/results`. A page stops at the first unfinished item, so a client that follows `next_after`
@@ -333,29 +334,32 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         }
       }
       if (page === undefined) throw batchNotFound();
-      let leaves = 0;
-      const items = page.items.filter(({ link }) => {
-        if (link?.type === 'append') leaves += link.leaves.length;
-        return leaves <= RESULTS_LEAVES_MAX;
+      let values = 0;
+      const items = page.items.filter(({ link, publicSignals }) => {
+        values += link?.type === 'append' ? link.leaves.length : (publicSignals?.length ?? 0) / ELEMENT_BYTES;
+        return values <= RESULTS_VALUES_MAX;
       });
       const lastPosition = after + items.length;
+      const results = [];
+      // The lookup is cached. The items share one version, except in a transition chain.
+      for (const item of items) results.push(describeBatchItem(item, await deps.circuits.pinnedBy(item)));
       return successBody(request, {
         task_id: id,
         size: page.size,
-        results: items.map(describeBatchItem),
+        results,
         ...(lastPosition >= page.size - 1 ? {} : { next_after: lastPosition }),
       });
     },
   );
 }
 
-function describeBatchItem(row: TaskRow): schemas.BatchResultJson {
+function describeBatchItem(row: TaskRow, circuit: PinnedCircuit | undefined): schemas.BatchResultJson {
   return {
     position: row.batchItem?.position ?? 0,
     ...statementOf(row),
     task_id: row.id,
     status: row.status,
-    ...(row.status === 'completed' ? resultOf(row) : {}),
+    ...(row.status === 'completed' ? resultOf(row, circuit) : {}),
     ...linkOf(row),
     ...failureOf(row),
   };

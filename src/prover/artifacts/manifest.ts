@@ -7,10 +7,10 @@
 import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
 import { signalLengths } from '../circuits/ids.ts';
-import type { PublicInput } from '../types.ts';
+import type { InputSignal } from '../types.ts';
 import { signalNameHash } from '../witness/input.ts';
 import type { CircuitManifest, ManifestFile } from './types.ts';
-import { BLOB_BYTES_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
+import { BLOB_BYTES_MAX, PRIVATE_INPUTS_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
 
 /** Pattern of circuit IDs. An ID has at most 63 characters, so it cannot be mistaken for a 64-character digest. */
 export const CIRCUIT_ID = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
@@ -81,7 +81,7 @@ const KEYS = [
   'wires',
   'files',
 ] as const;
-const OPTIONAL_KEYS = ['depth', 'owner', 'createdAt', 'contributions', 'ptauDigest', 'publicInputs'];
+const OPTIONAL_KEYS = ['depth', 'owner', 'createdAt', 'contributions', 'ptauDigest', 'publicInputs', 'privateInputs'];
 
 function requireFields(json: unknown, path: string, required: readonly string[], optional: readonly string[] = []) {
   if (typeof json !== 'object' || json === null || Array.isArray(json)) fail(`is invalid: ${path} must be an object`);
@@ -119,25 +119,29 @@ function file(json: unknown, path: string): ManifestFile {
   };
 }
 
-function readPublicInputs(json: unknown, signals: number): PublicInput[] {
-  if (!Array.isArray(json) || json.length > PUBLIC_INPUTS_MAX) {
-    fail(`field publicInputs must be an array of at most ${PUBLIC_INPUTS_MAX} entries`);
+/** Reads at most `entriesMax` inputs, which must lie among the first `signals` signals. */
+function readInputs(json: unknown, field: string, entriesMax: number, signals: number): InputSignal[] {
+  if (!Array.isArray(json) || json.length > entriesMax) {
+    fail(`field ${field} must be an array of at most ${entriesMax} entries`);
   }
   return json.map((entry, i) => {
-    const path = `publicInputs[${i}]`;
-    const object = requireFields(entry, path, ['nameHash', 'position', 'length'], ['name']);
+    const path = `${field}[${i}]`;
+    const object = requireFields(entry, path, ['nameHash', 'position', 'length'], ['name', 'dimensions']);
+    const { dimensions } = object;
+    if (dimensions !== undefined && !Array.isArray(dimensions)) fail(`field ${path}.dimensions must be an array`);
     const position = count(object.position, `${path}.position`, signals - 1);
     return {
       nameHash: text(object.nameHash, `${path}.nameHash`, /^[0-9a-f]{16}$/),
       ...(object.name === undefined ? {} : { name: text(object.name, `${path}.name`, SIGNAL_NAME) }),
       position,
       length: count(object.length, `${path}.length`, signals - position),
+      ...(dimensions && { dimensions: dimensions.map((size) => count(size, `${path}.dimensions`, signals)) }),
     };
   });
 }
 
 /** Locates a circuit's public inputs. For a built-in circuit, they follow from its ID. */
-export function publicInputsOf({ circuitId, publicInputs = [] }: CircuitManifest): readonly PublicInput[] {
+export function publicInputsOf({ circuitId, publicInputs = [] }: CircuitManifest): readonly InputSignal[] {
   const builtIn = builtInCircuit(circuitId);
   if (builtIn === undefined) return publicInputs;
   let end = builtIn.outputs?.length ?? 0;
@@ -162,7 +166,7 @@ export function publicInputPositions(manifest: CircuitManifest): Set<number> {
 function validateManifest(json: unknown): CircuitManifest {
   const object = requireFields(json, 'manifest', KEYS, OPTIONAL_KEYS);
   const files = requireFields(object.files, 'files', ['wasm', 'zkey', 'vkey'], ['r1cs', 'wireNames']);
-  const { publicSignals: signals, createdAt, owner, contributions, ptauDigest, publicInputs } = object;
+  const { publicSignals: signals, createdAt, owner, contributions, ptauDigest, publicInputs, privateInputs } = object;
   if (!Array.isArray(signals) || signals.length > PUBLIC_SIGNALS_MAX) {
     fail(`field publicSignals must be an array of at most ${PUBLIC_SIGNALS_MAX} names`);
   }
@@ -182,7 +186,12 @@ function validateManifest(json: unknown): CircuitManifest {
     ...(owner === undefined ? {} : { owner: text(owner, 'owner', /^.{0,128}$/) }),
     ...(contributions === undefined ? {} : { contributions: count(contributions, 'contributions', 2 ** 32) }),
     ...(ptauDigest === undefined ? {} : { ptauDigest: text(ptauDigest, 'ptauDigest', DIGEST_HEX) }),
-    ...(publicInputs === undefined ? {} : { publicInputs: readPublicInputs(publicInputs, signals.length) }),
+    ...(publicInputs === undefined
+      ? {}
+      : { publicInputs: readInputs(publicInputs, 'publicInputs', PUBLIC_INPUTS_MAX, signals.length) }),
+    ...(privateInputs === undefined
+      ? {}
+      : { privateInputs: readInputs(privateInputs, 'privateInputs', PRIVATE_INPUTS_MAX, 2 ** 32) }),
     files: {
       ...(files.r1cs === undefined ? {} : { r1cs: file(files.r1cs, 'files.r1cs') }),
       wasm: file(files.wasm, 'files.wasm'),

@@ -6,7 +6,7 @@
  * manifest.
  */
 
-import type { PublicInput } from '../types.ts';
+import type { InputSignal } from '../types.ts';
 
 /**
  * How a proving key was generated:
@@ -38,6 +38,8 @@ export interface CircuitCost {
 }
 
 export const PUBLIC_SIGNALS_MAX = 1024;
+/** Maximum number of entries in `privateInputs`. It keeps a manifest with the longest names below 1 MiB. */
+export const PRIVATE_INPUTS_MAX = 2048;
 
 export interface CircuitManifest {
   readonly version: 1;
@@ -64,7 +66,9 @@ export interface CircuitManifest {
   /** SHA-256 of the powers-of-tau file against which the key was verified. */
   readonly ptauDigest?: string;
   /** The public inputs of a registered circuit. All other public signals are outputs. */
-  readonly publicInputs?: readonly PublicInput[];
+  readonly publicInputs?: readonly InputSignal[];
+  /** All other inputs of a registered circuit. Absent if they are unknown or more than `PRIVATE_INPUTS_MAX`. */
+  readonly privateInputs?: readonly InputSignal[];
   /** Names of the public signals, in order. If the name of signal i is unknown, the entry is `public[i]`. */
   readonly publicSignals: readonly string[];
   readonly constraints: number;

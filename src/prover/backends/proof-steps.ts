@@ -105,7 +105,7 @@ export const signalMismatch = (position: number): ZkraftError =>
   new ZkraftError(
     'public_signals_mismatch',
     `public signal ${position} differs from its value in expected_public_signals; correct the input or the expected value`,
-    { field: 'expected_public_signals' },
+    { field: `expected_public_signals[${position}]` },
   );
 
 /** Parses a copy of a .wtns file. If the file is rejected, wipes the copy. */

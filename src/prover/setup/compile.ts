@@ -22,7 +22,7 @@ export interface CircomSource {
   /** Path of a .circom file with a `main` component. Specify exactly one of `file` and `text`. */
   readonly file?: string;
   readonly text?: string;
-  /** Additional include directories. circomlib is always on the include path. */
+  /** Additional include directories. After them, `x.circom` and `circomlib/circuits/x.circom` refer to circomlib. */
   readonly includePaths?: readonly string[];
   /**
    * Number of inputs to circomlib's Poseidon, if every use in the circuit has the same number. The compiler then skips
@@ -46,6 +46,8 @@ export interface CompiledCircuit {
 export interface CompileOptions {
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number;
+  /** If set, the .sym file, which can have hundreds of megabytes, is copied to this path, and `symbols` is empty. */
+  readonly symPath?: string;
 }
 
 /** Default time limit for compiling one circuit. The largest built-in circuits take many minutes on a busy machine. */
@@ -66,56 +68,65 @@ export async function compileCircuit(source: CircomSource, options: CompileOptio
       field: 'source',
     });
   }
-  const { signal, timeoutMs = COMPILE_TIMEOUT_MS } = options;
-  return await runInChild<typeof runCompilation>(
-    { moduleUrl: import.meta.url, exportName: 'runCompilation', args: source },
-    { child: 'thread', activity: 'the compilation', signal, timeoutMs },
-  );
+  const { signal, symPath, timeoutMs = COMPILE_TIMEOUT_MS } = options;
+  // This thread owns the directory, because a cancelled thread cannot remove it.
+  const workDir = await fs.promises.mkdtemp(join(tmpdir(), 'zkraft-circom-'));
+  try {
+    return await runInChild<typeof runCompilation>(
+      { moduleUrl: import.meta.url, exportName: 'runCompilation', args: { source, workDir, symPath } },
+      { child: 'thread', activity: 'the compilation', signal, timeoutMs },
+    );
+  } finally {
+    await fs.promises.rm(workDir, { recursive: true, force: true, maxRetries: 3 });
+  }
+}
+
+interface CompileRequest {
+  readonly source: CircomSource;
+  readonly workDir: string;
+  readonly symPath: string | undefined;
 }
 
 /** Implements `compileCircuit` inside its thread, which is blocked while the compiler runs. */
-export async function runCompilation(source: CircomSource): Promise<CompiledCircuit> {
+export async function runCompilation({ source, workDir, symPath }: CompileRequest): Promise<CompiledCircuit> {
   const require = createRequire(import.meta.url);
-  const workDir = fs.mkdtempSync(join(tmpdir(), 'zkraft-circom-'));
-  try {
-    const input = source.file === undefined ? join(workDir, 'main.circom') : resolve(source.file);
-    if (source.text !== undefined) fs.writeFileSync(input, source.text);
-    const outDir = join(workDir, 'out');
-    fs.mkdirSync(outDir);
-    const library = circomlibDir(require);
-    const overrideDir = join(workDir, 'include');
-    fs.mkdirSync(overrideDir);
-    if (source.poseidonInputs !== undefined) {
-      for (const [name, text] of narrowPoseidon(library, source.poseidonInputs))
-        fs.writeFileSync(join(overrideDir, name), text);
-    }
-    const includes = [overrideDir, ...(source.includePaths ?? []), library];
-    const args = [
-      input,
-      '--r1cs',
-      '--wasm',
-      '--sym',
-      `--O${source.simplification ?? 2}`,
-      ...includes.flatMap((path) => ['-l', resolve(path)]),
-      '-o',
-      outDir,
-    ];
-    const output = await runCompiler(args, fs.readFileSync(require.resolve('circom2/circom.wasm')));
-    const name = input.replace(/^.*[\\/]/, '').replace(/\.[^.]*$/, '');
-    const wasmFile = join(outDir, `${name}_js`, `${name}.wasm`);
-    if (!fs.existsSync(wasmFile))
-      throw new ZkraftError(
-        'compile_failed',
-        output || 'the circom compiler produced neither a witness calculator nor an error message',
-      );
-    return {
-      r1cs: readTransferable(join(outDir, `${name}.r1cs`)),
-      wasm: readTransferable(wasmFile),
-      symbols: fs.readFileSync(join(outDir, `${name}.sym`), 'utf8'),
-    };
-  } finally {
-    fs.rmSync(workDir, { recursive: true, force: true });
+  const input = source.file === undefined ? join(workDir, 'main.circom') : resolve(source.file);
+  if (source.text !== undefined) fs.writeFileSync(input, source.text);
+  const outDir = join(workDir, 'out');
+  fs.mkdirSync(outDir);
+  const library = circomlibDir(require);
+  const overrideDir = join(workDir, 'include');
+  fs.mkdirSync(overrideDir);
+  if (source.poseidonInputs !== undefined) {
+    for (const [name, text] of narrowPoseidon(library, source.poseidonInputs))
+      fs.writeFileSync(join(overrideDir, name), text);
   }
+  const includes = [overrideDir, ...(source.includePaths ?? []), library, join(library, '../..')];
+  const args = [
+    input,
+    '--r1cs',
+    '--wasm',
+    '--sym',
+    `--O${source.simplification ?? 2}`,
+    ...includes.flatMap((path) => ['-l', resolve(path)]),
+    '-o',
+    outDir,
+  ];
+  const output = await runCompiler(args, fs.readFileSync(require.resolve('circom2/circom.wasm')));
+  const name = input.replace(/^.*[\\/]/, '').replace(/\.[^.]*$/, '');
+  const wasmFile = join(outDir, `${name}_js`, `${name}.wasm`);
+  if (!fs.existsSync(wasmFile))
+    throw new ZkraftError(
+      'compile_failed',
+      output || 'the circom compiler produced neither a witness calculator nor an error message',
+    );
+  const symFile = join(outDir, `${name}.sym`);
+  if (symPath !== undefined) fs.copyFileSync(symFile, symPath);
+  return {
+    r1cs: readTransferable(join(outDir, `${name}.r1cs`)),
+    wasm: readTransferable(wasmFile),
+    symbols: symPath === undefined ? fs.readFileSync(symFile, 'utf8') : '',
+  };
 }
 
 function circomlibDir(require: NodeJS.Require): string {

@@ -1,17 +1,34 @@
 /**
- * Determines which public signals are inputs, so that a proof can be checked against its task's input. Also names those
- * signals where possible.
+ * Determines a circuit's inputs and which public signals are among them, so that an input can be checked at submission
+ * and a proof against its task. Also names the signals where possible.
+ *
+ * Positions and lengths come from the witness calculator. A name is accepted for an input only if it has the hash that
+ * the calculator holds. Nothing records the names of the outputs, so only their number can be checked.
  */
 import { ZkraftError } from '../../common/index.ts';
 import { SIGNAL_NAME } from '../artifacts/manifest.ts';
-import type { PublicInput } from '../types.ts';
+import { PRIVATE_INPUTS_MAX } from '../artifacts/types.ts';
+import type { CircuitInput, InputSignal } from '../types.ts';
 import type { WitnessCalculator } from '../witness/index.ts';
-import { signalNameHash } from '../witness/input.ts';
+import { readSignals, signalNameHash } from '../witness/input.ts';
 
 export interface Binding {
-  readonly publicInputs: readonly PublicInput[];
+  readonly publicInputs: readonly InputSignal[];
+  readonly privateInputs?: readonly InputSignal[];
   readonly publicSignals: readonly string[];
 }
+
+/** What the owner of a circuit says about its signals. */
+export interface SignalNames {
+  /** Names of all public inputs, in any order. Required only if the calculator's input table cannot be read. */
+  readonly publicInputNames?: readonly string[] | undefined;
+  /** The first signals of the main component in circom's order, each with its dimensions: `out`, `grid[2][3]`. */
+  readonly declarations?: readonly string[] | undefined;
+  /** Confidential input that the calculator accepts. Validation proves it to measure the cost. */
+  readonly sampleInput?: CircuitInput | undefined;
+}
+
+type NamedSignal = InputSignal & { readonly name: string };
 
 const listError = (problem: string): ZkraftError =>
   new ZkraftError(
@@ -24,31 +41,89 @@ const notPublic = (name: string): ZkraftError =>
   listError(`lists ${JSON.stringify(name.slice(0, 128))}, which is not a public input of the circuit`);
 
 /**
- * Locates the public inputs among `publics` public signals. `listed`, if given, must name all public inputs.
- * `otherNames` is used only to label signals. Throws `invalid_request` if `listed` is wrong, or if `listed` is omitted
- * and the calculator's input table cannot be read.
+ * Describes the signals of a circuit with `publics` public signals. Throws `invalid_request` if `publicInputNames` or
+ * `declarations` contradict the calculator, or if `publicInputNames` is omitted and the input table cannot be read.
  */
-export function deriveBinding(
-  calculator: WitnessCalculator,
-  publics: number,
-  listed?: readonly string[],
-  otherNames: Iterable<string> = [],
-): Binding {
-  const located = calculator.publicInputs(publics) ?? locateByName(calculator, publics, listed);
-  if (listed !== undefined) checkList(located, publics, listed);
-  const names = new Map([...otherNames, ...(listed ?? [])].map((name) => [signalNameHash(name), name]));
-  const publicSignals = Array.from({ length: publics }, (_, position) => `public[${position}]`);
-  const publicInputs = located.map((input) => {
-    const { nameHash, position, length } = input;
-    const name = names.get(nameHash);
-    if (name === undefined || !SIGNAL_NAME.test(`${name}[${length}]`)) return input;
-    for (let i = 0; i < length; i++) publicSignals[position + i] = length === 1 ? name : `${name}[${i}]`;
-    return { ...input, name };
+export function deriveBinding(calculator: WitnessCalculator, publics: number, given: SignalNames = {}): Binding {
+  const { publicInputNames: listed, declarations = [], sampleInput } = given;
+  const isPublic = ({ position }: InputSignal): boolean => position < publics;
+  const table = calculator.inputs(publics);
+  const located = table ?? locateByName(calculator, publics, listed);
+  if (listed !== undefined) checkList(located.filter(isPublic), publics, listed);
+  const declared = locateDeclarations(declarations, located, publics);
+  const sample = readSignals(sampleInput ?? {});
+
+  // The name of a bus is the first part of the names of its fields.
+  const names = new Map(
+    [...sample.keys(), ...(listed ?? []), ...declared.map(({ name }) => name)]
+      .flatMap((name) => [name, name.replace(/[.[].*/, '')])
+      .map((name) => [signalNameHash(name), name]),
+  );
+  const shapes = new Map(declared.map(({ nameHash, length, dimensions }) => [`${nameHash} ${length}`, dimensions]));
+  const inputs = (table ?? [...located, ...otherInputs(sample, located, publics)]).map((input): InputSignal => {
+    const [name, dimensions] = [names.get(input.nameHash), shapes.get(`${input.nameHash} ${input.length}`)];
+    if (name === undefined || !SIGNAL_NAME.test(`${name}[${input.length}]`)) return input;
+    return { ...input, name, ...(dimensions && { dimensions }) };
   });
-  return { publicInputs, publicSignals };
+
+  const publicSignals = Array.from({ length: publics }, (_, position) => `public[${position}]`);
+  // A field follows its bus, and a declaration follows both, so the most exact name is written last.
+  for (const { name, position, length, dimensions = length === 1 ? [] : [length] } of [...inputs, ...declared].filter(
+    isPublic,
+  )) {
+    if (name !== undefined) publicSignals.splice(position, length, ...elementNames(name, dimensions));
+  }
+  const privateInputs = inputs.filter((input) => !isPublic(input));
+  const isKnown = (table ?? sampleInput) !== undefined && privateInputs.length <= PRIVATE_INPUTS_MAX;
+  return { publicInputs: inputs.filter(isPublic), ...(isKnown && { privateInputs }), publicSignals };
 }
 
-function locateByName(calculator: WitnessCalculator, publics: number, listed?: readonly string[]): PublicInput[] {
+/** Returns the names of an array's elements in row-major order. */
+const elementNames = (name: string, [size, ...rest]: readonly number[]): string[] =>
+  size === undefined ? [name] : Array.from({ length: size }, (_, i) => elementNames(`${name}[${i}]`, rest)).flat();
+
+/** Returns the signals of a sample that are not public inputs. Their positions are arbitrary, but do not overlap. */
+function otherInputs(sample: ReadonlyMap<string, readonly bigint[]>, located: readonly InputSignal[], publics: number) {
+  const hashes = new Set(located.map(({ nameHash }) => nameHash));
+  let end = publics;
+  return [...sample.keys()].sort().flatMap((name): InputSignal[] => {
+    const [nameHash, length] = [signalNameHash(name), sample.get(name)?.length ?? 0];
+    if (hashes.has(nameHash) || length === 0) return [];
+    end += length;
+    return [{ nameHash, position: end - length, length }];
+  });
+}
+
+/** Assigns consecutive positions to the declarations, and checks each that overlaps `inputs` against them. */
+function locateDeclarations(declarations: readonly string[], inputs: readonly InputSignal[], publics: number) {
+  const byHash = new Map(inputs.map((input) => [input.nameHash, input]));
+  const inputsStart = Math.min(inputs[0]?.position ?? publics, publics);
+  const inputsEnd = inputs.reduce((end, { position, length }) => Math.max(end, position + length), inputsStart);
+  const located = new Map<string, NamedSignal>();
+  let position = 0;
+  for (const declaration of declarations) {
+    const name = declaration.replace(/(?:\[\d+\])+$/, '');
+    const dimensions = Array.from(declaration.slice(name.length).matchAll(/\d+/g), Number);
+    const length = dimensions.reduce((product, size) => product * size, 1);
+    const nameHash = signalNameHash(name);
+    const input = byHash.get(nameHash);
+    const fits = input
+      ? input.position === position && input.length === length
+      : position + length <= inputsStart || position >= inputsEnd;
+    if (!fits || !(length > 0) || located.has(name)) {
+      throw new ZkraftError(
+        'invalid_request',
+        `the .sym file (signal_declarations) does not match the witness calculator at ${declaration}; use files from one compilation`,
+        { field: 'signal_declarations' },
+      );
+    }
+    located.set(name, { nameHash, name, position, length, ...(dimensions.length > 0 && { dimensions }) });
+    position += length;
+  }
+  return [...located.values()];
+}
+
+function locateByName(calculator: WitnessCalculator, publics: number, listed?: readonly string[]): InputSignal[] {
   if (listed === undefined) throw listError("is required, because the witness calculator's input table cannot be read");
   const found = listed.map((name) => {
     const location = calculator.locateInput(name, publics);
@@ -61,7 +136,7 @@ function locateByName(calculator: WitnessCalculator, publics: number, listed?: r
 }
 
 /** Checks that the listed inputs cover each position exactly once, from the first public input to the last signal. */
-function checkList(located: readonly PublicInput[], publics: number, listed: readonly string[]): void {
+function checkList(located: readonly InputSignal[], publics: number, listed: readonly string[]): void {
   const byHash = new Map(located.map((input) => [input.nameHash, input]));
   const inputs = listed.map((name) => {
     const input = byHash.get(signalNameHash(name));

@@ -123,7 +123,7 @@ const withoutSetupDetails = ({ createdAt: _createdAt, ptauDigest: _ptauDigest, .
 
 /** Returns the manifest fields that remain the same when the key is replaced. */
 function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculator: WitnessCalculator) {
-  const { circuitId, owner, paths, publicInputNames, sampleInput = {} } = request;
+  const { circuitId, owner, paths } = request;
   return {
     version: 1,
     circuitId,
@@ -131,7 +131,7 @@ function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculato
     circuitType: 'custom',
     proofSystem: 'groth16',
     curve: 'bn254',
-    ...deriveBinding(calculator, key.header.publics, publicInputNames, readSignals(sampleInput).keys()),
+    ...deriveBinding(calculator, key.header.publics, request),
     constraints: countConstraints(key),
     wires: key.header.wires,
     files: {

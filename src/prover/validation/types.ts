@@ -1,10 +1,10 @@
 /** The request and result of a circuit validation. */
 import type { CircuitCost, CircuitManifest } from '../artifacts/types.ts';
-import type { CircuitInput } from '../types.ts';
+import type { SignalNames } from './binding.ts';
 
 export type ValidationStage = 'files' | 'key' | 'sample' | 'setup';
 
-export interface ValidationRequest {
+export interface ValidationRequest extends SignalNames {
   readonly circuitId: string;
   readonly owner?: string | undefined;
   /** The circuit's files. If `ptau` is given, `r1cs` is required and snarkjs verifies the phase 2 contributions. */
@@ -16,10 +16,6 @@ export interface ValidationRequest {
   };
   /** Manifest of the circuit version whose key is being replaced. Only the key files and setup fields change. */
   readonly base?: CircuitManifest | undefined;
-  /** Names of all public inputs, in any order. Required only if the calculator's input table cannot be read. */
-  readonly publicInputNames?: readonly string[] | undefined;
-  /** Confidential input for a sample proof that measures the cost. The input also supplies the public input names. */
-  readonly sampleInput?: CircuitInput | undefined;
   /** Limit on the resident memory of the child process. */
   readonly memoryBytesMax: number;
   /** Time limit for the entire validation. */

@@ -14,7 +14,7 @@
  */
 import { allocationError, messageOf, R, ZkraftError } from '../../common/index.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES, viewOf, type Witness, witnessValue } from '../formats/index.ts';
-import type { CircuitInput, PublicInput, WitnessLimits } from '../types.ts';
+import type { CircuitInput, InputSignal, WitnessLimits } from '../types.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, collectGarbage, memoryExceeded, withDeadline } from './limits.ts';
@@ -172,10 +172,10 @@ export class WitnessCalculator {
   }
 
   /**
-   * Reads the public inputs of a circuit with `publics` public signals from the calculator's input table, in position
+   * Reads the inputs of a circuit with `publics` public signals from the calculator's input table, in position
    * order. Returns undefined if the table is not recognized.
    */
-  publicInputs(publics: number): PublicInput[] | undefined {
+  inputs(publics: number): InputSignal[] | undefined {
     return this.#withInstance((instance) => readInputTable(instance.image(this.wires), publics));
   }
 

@@ -1,5 +1,5 @@
 /**
- * Reads the positions of a circuit's public inputs from the initial memory of its witness calculator.
+ * Reads the positions and lengths of a circuit's inputs from the initial memory of its witness calculator.
  *
  * circom 2.0 to 2.2 place these structures after the shared RW memory, in this order, with little-endian integers:
  * - a hash table of the inputs, whose slots hold a name hash (u64), a first signal number (u32) and a length (u32)
@@ -9,7 +9,7 @@
  * The table has 256 slots, or a larger power of two since circom 2.2. The calculator does not export that size, so this
  * module takes the first size for which all structures are consistent.
  */
-import type { PublicInput } from '../types.ts';
+import type { InputSignal } from '../types.ts';
 
 /** Distance in bytes from the start of the shared RW memory to the hash table. */
 const TABLE_OFFSET = 40;
@@ -36,8 +36,8 @@ interface TableEntry {
   readonly length: number;
 }
 
-/** Returns the inputs among the first `publics` public signals, or undefined if the memory has an unknown layout. */
-export function readInputTable(image: CalculatorImage, publics: number): PublicInput[] | undefined {
+/** Returns the inputs of a circuit with `publics` public signals, or undefined if the memory has an unknown layout. */
+export function readInputTable(image: CalculatorImage, publics: number): InputSignal[] | undefined {
   const { memory, sharedMemoryAt, wires, inputValues } = image;
   const tableAt = sharedMemoryAt + TABLE_OFFSET;
   for (let slots = SLOTS_MIN; slots <= SLOTS_MAX && tableAt + slots * SLOT_BYTES <= memory.byteLength; slots *= 2) {
@@ -46,10 +46,8 @@ export function readInputTable(image: CalculatorImage, publics: number): PublicI
     if (values === undefined || values !== inputValues) continue;
     const flagsEnd = tableAt + slots * SLOT_BYTES + 4 + 4 * values;
     if (!PADDING_BYTES.some((padding) => isWireList(memory, flagsEnd + padding, wires, publics))) continue;
-    const inputs = entries
-      .filter(({ signal }) => signal <= publics)
-      .map(({ nameHash, signal, length }) => ({ nameHash, position: signal - 1, length }));
-    if (inputs.every(({ position, length }) => position + length <= publics)) return inputs;
+    const inputs = entries.map(({ nameHash, signal, length }) => ({ nameHash, position: signal - 1, length }));
+    if (inputs.every(({ position, length }) => position >= publics || position + length <= publics)) return inputs;
   }
   return undefined;
 }

@@ -76,8 +76,8 @@ export function readSignals(input: CircuitInput): Map<string, bigint[]> {
 export interface FlatSignal {
   readonly name: string;
   readonly length: number;
-  /** Converts one value to a field element. Throws `invalid_input`. */
-  valueAt(i: number): bigint;
+  /** Converts one value to a field element. Throws `invalid_input`, whose `field` begins with `fieldPrefix`. */
+  valueAt(i: number, fieldPrefix?: string): bigint;
 }
 
 /** Yields the signals of an input that consists of plain data, such as parsed JSON. Throws `invalid_input`. */
@@ -96,7 +96,8 @@ function* flattenSignal(name: string, value: unknown): Generator<FlatSignal> {
       else items.push(item);
     };
     append(value);
-    const valueAt = (i: number): bigint => readValue(items[i], Array.isArray(value) ? `${name}[${i}]` : name);
+    const valueAt = (i: number, fieldPrefix = ''): bigint =>
+      readValue(items[i], fieldPrefix + (Array.isArray(value) ? `${name}[${i}]` : name));
     yield { name, length: items.length, valueAt };
   } else if (Array.isArray(value)) {
     for (const [i, item] of value.entries()) yield* flattenSignal(`${name}[${i}]`, item);

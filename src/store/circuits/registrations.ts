@@ -33,6 +33,8 @@ export interface RegistrationRequest {
   /** When only the proving key is replaced, the digest of the version on which the new version is based. */
   readonly baseDigest?: string;
   readonly publicInputNames?: readonly string[];
+  /** The signals from the .sym file. The store erases them when the registration finishes, because they can be large. */
+  readonly declarations?: readonly string[];
   /** Whether to keep the current default version. Ignored if the circuit has no default version. */
   readonly isStaged: boolean;
   readonly timeoutMs?: number;

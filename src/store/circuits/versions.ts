@@ -85,7 +85,8 @@ WITH released AS (
 SELECT FROM released`;
 
 /** Assignments that every statement makes when it finishes a registration. */
-export const FINISH_REGISTRATION = 'finished_at = now(), sample_input = NULL, lease_id = NULL, lease_expires_at = NULL';
+export const FINISH_REGISTRATION = `finished_at = now(), sample_input = NULL, request = request - 'declarations',
+  lease_id = NULL, lease_expires_at = NULL`;
 
 /**
  * Versions of built-in and registered circuits. The methods of `CircuitRegistry` see only the default versions of built-in

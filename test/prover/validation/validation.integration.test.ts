@@ -97,7 +97,12 @@ describe('the validation process', () => {
       name,
       { digest: sha256Hex(bytes), bytes: bytes.length },
     ]);
-    assert.deepEqual(manifest, { ...PRODUCT_MANIFEST, owner: 'alice', files: Object.fromEntries(files) });
+    assert.deepEqual(manifest, {
+      ...PRODUCT_MANIFEST,
+      privateInputs: [{ nameHash: 'af63df4c8601f1a5', name: 'b', position: 2, length: 1 }],
+      owner: 'alice',
+      files: Object.fromEntries(files),
+    });
     assert.deepEqual(JSON.parse(Buffer.from(vkey).toString()), verificationKey);
     assert.deepEqual([...stages], ['files', 'key', 'sample']);
     assert.ok(cost.measured && cost.witnessBytes >= 65_536);

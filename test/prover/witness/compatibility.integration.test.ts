@@ -200,10 +200,13 @@ describe('a witness calculator with buses', () => {
   it('deriveBinding rejects a wrong list of public inputs, and requires a list if the input table is unreadable', () => {
     const calculator = new WitnessCalculator(compiled.wasm);
     const rejects = (names: string[] | undefined, message: RegExp): void =>
-      assert.throws(() => deriveBinding(calculator, 14, names), isCodedError('invalid_request', message));
+      assert.throws(
+        () => deriveBinding(calculator, 14, { publicInputNames: names }),
+        isCodedError('invalid_request', message),
+      );
     rejects(['grid'], /omits the input at public signal 1;/);
     for (const isReadable of [true, false]) {
-      if (!isReadable) calculator.publicInputs = () => undefined;
+      if (!isReadable) calculator.inputs = () => undefined;
       rejects(['shape'], /omits the input at public signal 8;/);
       rejects(['shape', 'grid', 'out'], /"out", which is not a public input/);
       rejects(['shape', 'grid', 'shape.id'], /signal 7 twice/);

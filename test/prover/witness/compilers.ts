@@ -59,8 +59,9 @@ export function assertPublicInputs({ wasm, r1cs, symbols }: Compiled, names: str
       assert.deepEqual([name, input?.position, input?.length], [name, Number(wires[0]?.[1]) - 1, wires.length]);
     }
   };
+  const sampleInput = Object.fromEntries([...names, ...fields].map((name) => [name, 0]));
   const calculator = new WitnessCalculator(wasm, { memoryBytes: 2 ** 26, timeoutMs: 600_000 });
-  check(deriveBinding(calculator, publics, undefined, [...names, ...fields]).publicInputs, [...names, ...fields]);
-  calculator.publicInputs = () => undefined;
-  check(deriveBinding(calculator, publics, names).publicInputs, names);
+  check(deriveBinding(calculator, publics, { sampleInput }).publicInputs, [...names, ...fields]);
+  calculator.inputs = () => undefined;
+  check(deriveBinding(calculator, publics, { publicInputNames: names }).publicInputs, names);
 }

@@ -1,0 +1,64 @@
+/**
+ * Reads the signals of a circuit's main component from circom's .sym file, so that the file need not be uploaded.
+ *
+ * Each line is `signal,wire,component,name`, such as `4,-1,7,main.grid[1][0]`. The lines of the main component come
+ * first: its outputs, public inputs, private inputs and then its other signals. Eliminated signals have wire -1.
+ */
+import { ZkraftError } from './errors.ts';
+
+/** Maximum number of declarations in a registration. It exceeds the number of signals that a manifest can name. */
+export const DECLARATIONS_MAX = 4096;
+
+interface SymFile {
+  readonly bytes: number;
+  read(start: number, end: number): Promise<Uint8Array>;
+}
+
+const CHUNK_BYTES = 64 * 1024;
+/** The gateway accepts declarations of at most this length. */
+const DECLARATION_CHARS_MAX = 128;
+const LINE = /^(\d+),-?\d+,(\d+),main\.([\w$.[\]]+)\r?$/;
+
+/**
+ * Returns the signals of the main component in order, each with its dimensions: `out`, `grid[2][3]`. Stops at the first
+ * signal of another component or with too long a name, and after `DECLARATIONS_MAX` signals. Reads the file in chunks;
+ * `onChunk` may throw to stop it. Rejects with `file_invalid`.
+ */
+export async function readDeclarations(file: SymFile, onChunk: () => void): Promise<string[]> {
+  const declarations: string[] = [];
+  let [lineNumber, main, previous] = [0, '', ''];
+  for await (const lines of readLines(file, onChunk)) {
+    for (const line of lines) {
+      const [, signal, component = '', element = ''] = LINE.exec(line) ?? [];
+      if (Number(signal) !== ++lineNumber) {
+        const message = `line ${lineNumber} of the sym file is not "${lineNumber},wire,component,main.name"; use the .sym file that circom --sym writes`;
+        throw new ZkraftError('file_invalid', message, { field: 'sym' });
+      }
+      main ||= component;
+      if (component !== main) return declarations;
+      // The indices of an array's last element give its dimensions.
+      const name = element.replace(/(?:\[\d+\])+$/, '');
+      const declaration = name + element.slice(name.length).replace(/\d+/g, (index) => String(Number(index) + 1));
+      if (name === previous) declarations.pop();
+      if (declaration.length > DECLARATION_CHARS_MAX || declarations.length === DECLARATIONS_MAX) return declarations;
+      declarations.push(declaration);
+      previous = name;
+    }
+  }
+  return declarations;
+}
+
+/** Yields the lines of each chunk. Yields a line that is longer than a chunk in pieces, which do not parse. */
+async function* readLines(file: SymFile, onChunk: () => void): AsyncGenerator<string[]> {
+  const decoder = new TextDecoder();
+  let rest = '';
+  for (let start = 0; start < file.bytes; start += CHUNK_BYTES) {
+    onChunk();
+    const lines = (rest + decoder.decode(await file.read(start, Math.min(file.bytes, start + CHUNK_BYTES)))).split(
+      '\n',
+    );
+    rest = lines.length > 1 ? (lines.pop() ?? '') : '';
+    yield lines;
+  }
+  if (rest !== '') yield [rest];
+}

@@ -1,0 +1,165 @@
+/** Tests `zkraft circuits add --circom` and the signal names of its circuit on a real network. The tests run in order. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { promisify } from 'node:util';
+import { type Circuit, type Client, createClient } from '../../src/client/node.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { AREA_SOURCE, areaCircuit } from '../support/area-circuit.ts';
+import { type DevProcess, startDev } from '../support/cli.ts';
+import { closeSnarkjs, inMemory, loadSnarkjs } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+const dir = temporaryDirectory('circom');
+const SECRET = '987654321';
+const INPUT = {
+  limit: 1,
+  salt: SECRET,
+  grid: [
+    [1, 2],
+    [3, 4],
+  ],
+};
+let network: DevProcess;
+let client: Client;
+let first: Circuit;
+
+/** Starts the CLI in the test's directory, which has no node_modules. `command` is split at spaces. */
+function run(command: string) {
+  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), '--url', network.gatewayUrl];
+  return promisify(execFile)(process.execPath, args, { cwd: dir, env: { ...process.env, TMPDIR: join(dir, 'tmp') } });
+}
+
+const writeSource = (output: string, factor: number) =>
+  writeFileSync(
+    join(dir, 'tag.circom'),
+    `pragma circom 2.1.0; include "circomlib/circuits/gates.circom"; include "scale.circom";
+    template Tag() {
+      signal input salt; signal input limit; signal input grid[2][2];
+      signal product <== AND()(salt, grid[1][0]);
+      signal output ${output} <== Scale(${factor})(product + limit);
+    }
+    component main {public [limit]} = Tag();`,
+  );
+const ADD = 'circuits add -l lib tag --circom tag.circom';
+
+describe('a circuit that is registered from its source', () => {
+  before(async () => {
+    for (const name of ['lib', 'tmp']) mkdirSync(join(dir, name));
+    const scale = 'pragma circom 2.1.0; template Scale(k) { signal input x; signal output y <== k * x; }';
+    writeFileSync(join(dir, 'lib/scale.circom'), scale);
+    writeFileSync(join(dir, 'input.json'), JSON.stringify(INPUT));
+    writeSource('tag', 1);
+    network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [4]);
+    client = createClient({ url: network.gatewayUrl });
+  });
+  after(() => network?.stop());
+
+  it('an interrupted circuits add --circom registers nothing and leaves no files', async () => {
+    const running = run(ADD);
+    running.child.stderr?.on('data', (text) => String(text).includes('Compiling') && running.child.kill('SIGINT'));
+    await assert.rejects(running, { stderr: /\[cancelled\]/ });
+    await assert.rejects(client.getCircuit('tag'), { code: 'circuit_not_found' });
+    assert.deepEqual(readdirSync(join(dir, 'tmp')), []);
+  });
+
+  it('circuits add --circom needs no sample input, lists the signals and warns about its keys', async () => {
+    const { stdout, stderr } = await run(ADD);
+    assert.match(stdout, /\nlimit +1 +public\nsalt +1 +private\ngrid\[2\]\[2\] +4 +private\n/);
+    assert.match(stdout, /\n0 +tag +unbound\n1 +limit +bound\n/);
+    assert.match(stderr, /Warning: these keys are for development only/);
+    first = await client.getCircuit('tag');
+  });
+
+  it('the gateway rejects a misspelt, missing or short signal by name, without a value', async () => {
+    const { salt, ...withoutSalt } = INPUT;
+    for (const [input, field, message] of [
+      [{ ...withoutSalt, slat: salt }, '.slat', /slat is not an input of this circuit; did you mean salt\?/],
+      [withoutSalt, '.salt', /salt is missing/],
+      [{ ...INPUT, grid: [salt, salt] }, '.grid', /grid has 2 values; the circuit expects 4$/],
+      [{ ...INPUT, grid: [1, 2, `${salt}x`, 4] }, '.grid[2]', /is not an integer/],
+    ] as const) {
+      for (const [request, prefix] of [
+        [{ input }, 'input'],
+        [{ inputs: [INPUT, input] }, 'inputs[1]'],
+      ] as const) {
+        const error = await client.submitProof({ circuit_id: 'tag', ...request }).then(
+          () => assert.fail(field),
+          (e) => e,
+        );
+        assert.deepEqual([error.code, error.field], ['invalid_input', prefix + field]);
+        assert.match(error.message, message);
+        assert.ok(!error.message.includes(SECRET));
+      }
+    }
+    assert.deepEqual((await client.submissions({})).submissions, []);
+  });
+
+  it('tasks, batch results and the CLI name the public signals', async () => {
+    const named = { tag: '2962962964', limit: '1' };
+    const task = await client.prove({ circuit_id: 'tag', input: INPUT });
+    assert.deepEqual([task.named_public_signals, task.public_signals], [named, Object.values(named)]);
+    const batch = await client.submitProof({ circuit_id: 'tag', inputs: [{ ...INPUT, limit: 2 }] });
+    const results = [];
+    for await (const result of client.batchResults(batch.task_id)) results.push(result.named_public_signals);
+    assert.deepEqual(results, [{ tag: '2962962965', limit: '2' }]);
+    assert.match(
+      (await run('submit --circuit tag --input input.json')).stdout,
+      /\n {2}tag = 2962962964\n {2}limit = 1\n/,
+    );
+    assert.match((await run(`tasks show ${task.task_id}`)).stdout, /tag = 2962962964, limit = 1/);
+  });
+
+  it('the key changes only if the constraints change [mutant:source-rotates-key]', async () => {
+    await run(ADD);
+    assert.deepEqual(await client.getCircuit('tag'), first);
+
+    writeSource('label', 1);
+    await run(ADD);
+    const renamed = await client.getCircuit('tag');
+    assert.deepEqual(
+      [renamed.public_signals, renamed.verification_key_id],
+      [['label', 'limit'], first.verification_key_id],
+    );
+    assert.notEqual(renamed.circuit_version, first.circuit_version);
+
+    writeSource('label', 2);
+    assert.match((await run(ADD)).stderr, /Warning: the constraints changed/);
+    assert.notEqual((await client.getCircuit('tag')).verification_key_id, first.verification_key_id);
+  });
+
+  it('circuits add --sym names the signals of a key that was registered without names', async () => {
+    await run('setup --circom tag.circom -l lib --out keys');
+    const files = { circuit_id: 'bare', zkey: join(dir, 'keys/circuit.zkey'), wasm: join(dir, 'keys/circuit.wasm') };
+    const bare = await client.addCircuit(files);
+    assert.deepEqual(
+      bare.inputs?.map(({ name, length }) => name ?? length),
+      [1, 1, 4],
+    );
+    await assert.rejects(client.submitProof({ circuit_id: 'bare', input: { ...INPUT, slat: 1 } }), {
+      field: 'input.slat',
+    });
+    await run('circuits add bare --zkey keys/circuit.zkey --wasm keys/circuit.wasm --sym keys/circuit.sym');
+    const named = await client.getCircuit('bare');
+    assert.deepEqual([named.inputs, named.verification_key_id], [first.inputs, bare.verification_key_id]);
+  });
+
+  it('circuits add --circom does not replace a key that is not a development key', async () => {
+    const { zkey, wasm } = await areaKeyOfTwoParties();
+    const registered = await client.addCircuit({ circuit_id: 'tag', zkey, wasm });
+    await assert.rejects(run(ADD), { stderr: /add --stage.*\[already_set_up\]/ });
+    writeFileSync(join(dir, 'area.circom'), AREA_SOURCE);
+    assert.match((await run('circuits add tag --circom area.circom')).stderr, /nothing was changed/);
+    assert.deepEqual(await client.getCircuit('tag'), registered);
+  });
+});
+
+async function areaKeyOfTwoParties() {
+  const { zkey, wasm } = await areaCircuit();
+  const contributed = inMemory();
+  await (await loadSnarkjs()).zKey.contribute(inMemory(zkey), contributed, 'second', 'more entropy');
+  await closeSnarkjs();
+  return { zkey: contributed.data as Uint8Array, wasm };
+}
