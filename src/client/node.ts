@@ -5,8 +5,16 @@ import type { Client, ClientOptions } from './types.ts';
 
 export { type ExportOptions, type ExportRequest, exportCircuit } from './circuit-files.ts';
 export * from './index.ts';
-export { type JobOptions, type JobRequest, type JobSummary, proveItems } from './job.ts';
-export { JobDirectory, type JobItem, type JobPass, type JobResult, readItems } from './job-files.ts';
+export {
+  type ItemsJobRequest,
+  type JobOptions,
+  type JobSummary,
+  proveItems,
+  proveRows,
+  type RowsJobRequest,
+} from './job.ts';
+export { JobDirectory, type JobPass, type JobResult } from './job-files.ts';
+export { type RowSource, readItems, readTemplate, rowRef, type Template } from './job-rows.ts';
 
 /** Creates a client that also accepts paths as circuit files, and uploads files of any size in bounded memory. */
 export const createClient = (options: ClientOptions): Client => createClientWith(options, NODE_FILES);

@@ -74,7 +74,9 @@ export function exactJson(value: unknown, field: string, depth = 0): unknown {
   const reference = Reference.textOf(value);
   if (reference !== undefined) return reference;
   if (typeof value === 'string' && value.startsWith('$')) {
-    throw invalid('is a string that begins with $; write a reference to a path with ref(pathName, field)');
+    throw invalid(
+      'is a string that begins with $; write a reference to a path with ref(pathName, field), or in the file of zkraft submit --template',
+    );
   }
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
   if (typeof value === 'bigint' || Number.isSafeInteger(value)) return String(value);

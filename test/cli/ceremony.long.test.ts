@@ -74,7 +74,7 @@ describe('the production keys guide', () => {
       proveItems(
         client,
         { ...TREE, items, out: join(dir, 'job') },
-        { batchItems: 2, batchesMax: 1, onProgress: ({ proved }) => assert.ok(proved < crashAt, 'crash') },
+        { batchRows: 2, batchesMax: 1, onProgress: ({ proved }) => assert.ok(proved < crashAt, 'crash') },
       );
     await assert.rejects(runJob(1), /crash/);
     const phases = [await runUnderLoad(stage), await runUnderLoad(activate)];

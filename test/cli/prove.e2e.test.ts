@@ -254,7 +254,7 @@ describe('zkraft prove --items', () => {
     const kept = readLines().slice(0, indices.length - 8);
     assert.ok(kept.length > 0);
     truncateSync(results, kept.join('\n').length + 1);
-    appendFileSync(results, '{"position":');
+    appendFileSync(results, '{"row":');
 
     const otherTree = await zkraft(jobArgs('job', indices, files.file('other.txt', '1\n2\n3\n')));
     assert.match(otherTree.stdout, /holds a different job/);
@@ -262,10 +262,10 @@ describe('zkraft prove --items', () => {
     assert.equal(run.code, 0, run.stdout);
     assert.deepEqual([run.json().resumed, run.json().proved], [kept.length, indices.length]);
     assert.deepEqual(readLines().slice(0, kept.length), kept);
-    const lines = readLines().map((line) => JSON.parse(line) as Line);
+    const lines = readLines().map((line) => JSON.parse(line) as ProofClaim & { row: number });
     assert.deepEqual(
-      lines.map((line) => line.leaf_index),
-      indices,
+      lines.map((line) => line.row),
+      [...indices.keys()],
     );
     const key = JSON.parse(readFileSync(files.pathOf('job/verification_key.json'), 'utf8'));
     for (const [i, { proof }] of lines.entries()) {

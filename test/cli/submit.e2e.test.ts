@@ -28,6 +28,8 @@ test('zkraft submit rejects conflicting or inapplicable flags with exit code 2',
     ['--tree t --index 1 --expected-public-signals f', /require --circuit/],
     ['--path p --index 1', /--path selects its own leaf/],
     ['--tree t --items i --out o --external-hash 1', /omit --external-hash/],
+    ['--circuit c --input i --rows r --out o', /--rows requires --circuit and --template/],
+    ['--circuit c --template t --rows r', /require --out/],
   ] as const) {
     const { code, stderr } = await zkraft(['submit', ...flags.split(' ')]);
     assert.match(stderr, message);

@@ -1,16 +1,13 @@
 /** Tests `zkraft trees`, `zkraft submit` and the SDK's tree methods on a real network, with interrupted requests. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { createServer, request as httpRequest } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { type Client, createClient, proveItems } from '../../src/client/node.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { type DevProcess, startDev } from '../support/cli.ts';
+import { type DevProcess, startDev, zkraftThroughProxy } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -36,21 +33,8 @@ function start(command: string, { url = network.gatewayUrl, stdin = '' } = {}) {
 const cli = async (command: string, options = {}) =>
   JSON.parse((await start(`${command} --json`, options).catch((failure) => failure)).stdout);
 
-/** Runs the CLI through a proxy. `onResponse` runs after the gateway has responded and before the CLI has the response. */
-async function throughProxy(command: string, onResponse: (request: string, kill: () => void) => void) {
-  const proxy = createServer((request, response) => {
-    const { method, url, headers } = request;
-    const upstream = httpRequest(`${network.gatewayUrl}${url}`, { method, headers }, (reply) => {
-      onResponse(`${method} ${url}`, () => running.child.kill('SIGKILL'));
-      reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
-    });
-    response.on('close', () => upstream.destroy());
-    request.pipe(upstream.on('error', () => response.destroy()));
-  });
-  await once(proxy.listen(0, '127.0.0.1'), 'listening');
-  const running = start(command, { url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
-  return await running.finally(() => proxy.close().closeAllConnections());
-}
+const throughProxy = (command: string, onResponse: (exchange: string, kill: () => void) => void) =>
+  zkraftThroughProxy(command, network.gatewayUrl, dir, onResponse);
 
 /** Kills the CLI after the gateway has handled the second request that matches `pattern`. */
 async function killAtSecond(pattern: RegExp, command: string): Promise<void> {
@@ -219,7 +203,10 @@ describe('stored trees', () => {
     // The gateway rejects the first submission because of the removed leaf, and stores the second.
     await killAtSecond(/^POST/, command);
     await client.removeLeaves('job', [9]);
-    await assert.rejects(start(command), { code: 1, stdout: /^3 of 4 proved.*\nFailed positions: 1\n/ });
+    await assert.rejects(start(command), {
+      code: 1,
+      stdout: /^3 of 4 proved.*\nTree .*, version 1, root \d+\nFailed rows: 1\n/,
+    });
     const lines = readFileSync(join(dir, 'job/results.jsonl'), 'utf8').trimEnd().split('\n');
     const root = await referenceRoot(LEAVES.with(2, '0'));
     assert.deepEqual(
@@ -234,7 +221,7 @@ describe('stored trees', () => {
     await client.importLeaves(treeId, LEAVES, { appendLeavesMax: 5 });
     const items = [0, 7, 8].map((leafIndex) => ({ leaf_index: leafIndex, external_hash: 1n }));
     const request = { tree_id: treeId, version: 1, items, out: join(dir, 'old-job') };
-    const { proved, failed } = await proveItems(client, request, { batchItems: 2 });
+    const { proved, failed } = await proveItems(client, request, { batchRows: 2 });
     assert.deepEqual({ proved, failed }, { proved: 1, failed: [1, 2] });
   });
 

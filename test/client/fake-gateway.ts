@@ -14,6 +14,9 @@ interface Batch {
   readonly failing: readonly number[];
 }
 
+const IDENTITY = { owner: 'default', scopes: [] };
+const POINT = ['7'.repeat(76), '8'.repeat(76)];
+
 export async function startFakeGateway(t: TestContext) {
   const gateway = {
     url: '',
@@ -40,17 +43,20 @@ export async function startFakeGateway(t: TestContext) {
     const { pathname, searchParams } = new URL(request.url ?? '', gateway.url);
     const [resource, id, action] = pathname.split('/').slice(3);
     const { batches, version, failing, circuitVersion } = gateway;
+    if (resource === 'identity') return send(IDENTITY);
     if (resource === 'circuits') return send({ protocol: 'groth16', IC: [], version: searchParams.get('version') });
     if (resource === 'trees') {
       const tree = { tree_id: id, kind: 'fixed', depth: 20, size: 2 ** 20, version };
       return send({ ...tree, oldest_version: 0, sequence: 0, storage_bytes: 0, created_at: '' });
     }
-    if (id === 'merkle') {
+    if (id === 'merkle' || id === 'prove') {
       const body = await text(request).catch(() => undefined);
       if (body === undefined) return;
       const code = gateway.rejections.shift();
       if (code !== undefined) return send({ code, error: code }, 429);
-      const submission: Batch & { circuit_version?: string } = JSON.parse(body);
+      const parsed = JSON.parse(body);
+      // An input of a registered circuit must have the fields of an item.
+      const submission: Batch & { circuit_version?: string } = { items: parsed.inputs, version, ...parsed };
       const removed = submission.items.findIndex((item) => gateway.removed.includes(item.leaf_index));
       if (removed >= 0)
         return send({ code: 'invalid_leaf', error: 'zero', field: `items[${removed}].leaf_index` }, 400);
@@ -80,7 +86,7 @@ export async function startFakeGateway(t: TestContext) {
         : {
             status: 'completed',
             // The placeholder has the size of a real proof.
-            proof: { pi_a: [item.external_hash.padEnd(700, '7')] },
+            proof: { pi_a: POINT, pi_b: [POINT, POINT], pi_c: POINT },
             public_signals: [String(batch.version), item.external_hash],
           }),
     }));

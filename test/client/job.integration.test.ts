@@ -1,9 +1,20 @@
-/** Tests item files and resumable proving jobs against a fake gateway. */
+/** Tests the checks of rows and resumable proving jobs against a fake gateway. */
 import assert from 'node:assert/strict';
-import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, createReadStream, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
-import { createClient, JobDirectory, type JobOptions, proveItems, readItems } from '../../src/client/node.ts';
+import {
+  createClient,
+  JobDirectory,
+  type JobOptions,
+  proveItems,
+  proveRows,
+  readItems,
+  readTemplate,
+  ref,
+  rowRef,
+} from '../../src/client/node.ts';
 import { zkraft } from '../support/cli.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -27,7 +38,7 @@ async function setUp(t: TestContext) {
     proveItems(
       client,
       { tree_id: 't', items: itemsOf(20), out, ...request },
-      { batchItems: 3, batchesMax: 2, ...options },
+      { batchRows: 3, batchesMax: 2, ...options },
     );
   /** Runs the job and makes it stop, without cancelling its batches, as soon as `count` items are proved. */
   const crashAt = (count: number) =>
@@ -45,17 +56,91 @@ test('readItems reads JSON, JSON lines and CSV, and reports the position of an i
   };
   const [a, b] = ['{"leaf_index":0,"external_hash":"100"}', '{"leaf_index":1,"external_hash":"0x65"}'];
   const csv = '\uFEFFnote,external_hash,leaf_index\r\n"a,b",100,0\r\n';
-  for (const text of [`[${a},${b}]`, `${a}\n\n${b}`, `${csv}c,"101",1`]) assert.deepEqual(await read(text), itemsOf(2));
+  for (const text of [`[${a},${b}]`, `${a}\n\n${b}`, `${csv}c,"101",1`])
+    assert.deepEqual((await read(text)).items, itemsOf(2));
   for (const [text, expected] of [
-    [`[${a},null]`, /leaf_index of item 1 /],
-    [`${a}\n{"leaf_index":1}`, /external_hash of line 2 /],
-    [`${a}\n{secret}`, /not valid JSON at line 2/],
-    [`${csv}c,1,secret`, /leaf_index of line 3 /],
+    [`[${a},null]`, /^row 1 .*element 1.*column leaf_index/],
+    [`${a}\n{"leaf_index":1}`, /^row 1 .*line 2.*column external_hash/],
+    [`${a}\n{secret}`, /line 2 is not valid JSON/],
+    [`${csv}c,1,secret`, /^row 1 .*line 3.*column leaf_index/],
     [`${csv}c,secret"1,1`, /not valid CSV at line 3/],
-    ['1,secret', /header leaf_index,external_hash/],
-    ['[]', /no items/],
+    ['1,secret', /does not have \(leaf_index\)/],
+    ['[]', /no rows/],
   ] as const) {
     await assert.rejects(read(text), ({ message }: Error) => expected.test(message) && !message.includes('secret'));
+  }
+});
+
+/** Asserts that a job is rejected without contacting a gateway, writing a file or quoting a value. */
+async function assertRefused(template: unknown, rows: string | object[], expected: RegExp): Promise<void> {
+  const dir = temporaryDirectory('rows');
+  const [out, templatePath, rowsPath] = [join(dir, 'out'), join(dir, 'template.json'), join(dir, 'rows')];
+  writeFileSync(templatePath, JSON.stringify(template));
+  if (typeof rows === 'string') writeFileSync(rowsPath, rows);
+  const client = createClient({ url: 'http://127.0.0.1:1', retry: { retriesMax: 0 } });
+  const request = { circuit_id: 'c', rows: typeof rows === 'string' ? rowsPath : rows, out };
+  const job = readTemplate(templatePath).then((read) => proveRows(client, { ...request, template: read }));
+  await assert.rejects(job, ({ message }: Error) => {
+    assert.match(message, expected);
+    assert.doesNotMatch(message, /secret|member\.leaf"/);
+    return true;
+  });
+  assert.ok(!existsSync(out));
+}
+
+const TEMPLATE = { paths: { m: { tree_id: '$row.tree', leaf_index: '$row.i' } }, input: { a: '$row.a' } };
+const GOOD_LINE = '{"tree":"t","i":0,"a":1}\n';
+
+test('a job rejects a row value that begins with $, at any depth and in any column [mutant:row-becomes-reference]', async () => {
+  for (const [rows, column] of [
+    ['tree,i,a\nt,0,1\nt,1,$secret.leaf', 'column a'],
+    ['tree,i,a\nt,0,1\nt,1,$row.secret', 'column a'],
+    ['tree,i,a\nt,0,1\n$secret.leaf,1,1', 'column tree'],
+    [`${GOOD_LINE}{"tree":"t","i":0,"a":[1,{"x":["\\u0024secret.leaf"]}]}`, 'column a'],
+    [`${GOOD_LINE}{"tree":"t","i":0,"a":1,"unused":"$secret.leaf"}`, 'a column'],
+  ] as const) {
+    await assertRefused(TEMPLATE, rows, new RegExp(`^row 1 .*: ${column} has a value that begins with \\$`));
+  }
+  for (const a of ['$secret.leaf', [ref('secret', 'leaf')]]) {
+    await assertRefused(TEMPLATE, [{ tree: 't', i: 0, a }], /begins with \$/);
+  }
+});
+
+test('a template in a program refers to columns and paths only through functions', async (t) => {
+  const { out, gateway, signals } = await setUp(t);
+  const client = createClient({ url: gateway.url });
+  const run = (value: string | ReturnType<typeof rowRef>) =>
+    proveRows(client, { circuit_id: 'c', template: { input: { external_hash: value } }, rows: itemsOf(3), out });
+  await assert.rejects(run('$row.external_hash'), { field: 'template.input.external_hash' });
+  await run(rowRef('external_hash'));
+  assert.deepEqual(signals(), signalsOf(3));
+});
+
+test('a job checks the template and every row first, and names the row and the column', async () => {
+  const csv = `tree,i,a\n${'t,0,1\n'.repeat(3000)}`;
+  const trees = Array.from({ length: 17 }, (_, i) => ({ tree: `t${i}`, i, a: 1 }));
+  for (const [template, rows, expected] of [
+    [TEMPLATE, `${csv}t,0,secret`, /^row 3000 \(.*line 3002\): column a is not a field element/],
+    [TEMPLATE, `${csv}t,0,`, /^row 3000 .*column a is missing or empty/],
+    [TEMPLATE, `${csv}t,0,${2n ** 254n}`, /^row 3000 .*column a is not below r/],
+    [TEMPLATE, `${csv}t,1.5,1`, /^row 3000 .*column i must be a non-negative decimal integer/],
+    [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":[1e30]}`, /^row 1 .*column a is not a field element/],
+    [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":null}`, /^row 1 .*column a is not a field element/],
+    [TEMPLATE, [{ tree: 't', i: 0, a: 2 ** 53 }], /^rows\[0\]\.a is a number but not a safe integer/],
+    [TEMPLATE, 'tree,i,b\nt,0,1', /^input\.a .*\(a\).*the columns tree, i, b$/],
+    [TEMPLATE, 'tree,i,a\n', /has no rows/],
+    [TEMPLATE, trees, /^row 16 .*more than 16 trees/],
+    [{ input: { a: 2 ** 53 } }, csv, /input\.a is a number but not a safe integer/],
+    [{ ...TEMPLATE, paths: { row: TEMPLATE.paths.m } }, csv, /paths\.row .* reserved/],
+    [
+      { ...TEMPLATE, paths: { m: { tree_id: 't', leaf: '$n.root' } } },
+      csv,
+      /paths\.m\.leaf can refer only to a column/,
+    ],
+    [{ ...TEMPLATE, priority: 1 }, csv, /template\.priority is not allowed/],
+    [{ a: '$row.a' }, csv, /must be an object with input/],
+  ] as const) {
+    await assertRefused(template, rows as string, expected);
   }
 });
 
@@ -71,11 +156,11 @@ test('a job retries after backlog_full and rate_limited, and keeps batchesMax ba
 test('a resumed job discards an incomplete result line, keeps its tree version and batch size, and submits no item twice', async (t) => {
   const { gateway, run, crashAt, signals, submitted, resultsPath } = await setUp(t);
   await crashAt(7);
-  appendFileSync(resultsPath, '{"position":7,"sta');
+  appendFileSync(resultsPath, '{"row":7,"sta');
   gateway.version = 4;
   for (let i = 0; i < 2; i++) {
-    const { version, proved } = await run({ batchItems: 5 });
-    assert.deepEqual({ version, proved }, { version: 3, proved: 20 });
+    const { trees, proved } = await run({ batchRows: 5 });
+    assert.deepEqual({ trees, proved }, { trees: [{ tree_id: 't', version: 3 }], proved: 20 });
   }
   assert.deepEqual(signals(), signalsOf(20));
   assert.deepEqual(submitted(), [...Array(20).keys()]);
@@ -124,31 +209,40 @@ test('an aborted job cancels the batches whose results are unread, and submits n
   assert.equal(gateway.batches.length, 3);
 });
 
-test('a job does not resume if the items, tree, tree version or key differ, or if its directory is locked or corrupt', async (t) => {
+test('a job does not resume if the items, tree, tree version, metadata or key differ, or if its directory is locked or corrupt', async (t) => {
   const { out, run, crashAt, resultsPath } = await setUp(t);
   await crashAt(2);
-  for (const request of [{ items: itemsOf(20).reverse() }, { tree_id: 'other' }, { version: 2 }]) {
+  for (const request of [
+    { items: itemsOf(20).reverse() },
+    { tree_id: 'other' },
+    { version: 2 },
+    { metadata: { a: 'b' } },
+  ]) {
     await assert.rejects(run({}, request), { code: 'file_exists' });
   }
   await assert.rejects(run({}, { circuit_version: 'b' }), { code: 'file_exists', message: /"key"/ });
-  const holder = await JobDirectory.open(out, itemsOf(20));
+  const holder = await JobDirectory.open(out, 20, {});
   await assert.rejects(run(), { code: 'already_running' });
   holder.close();
-  writeFileSync(resultsPath, readFileSync(resultsPath, 'utf8').replace('"position":1,', '"position":2,'));
+  writeFileSync(resultsPath, readFileSync(resultsPath, 'utf8').replace('"row":1,', '"row":2,'));
   await assert.rejects(run(), { code: 'file_invalid', message: /line 2 of/ });
 });
 
 if (FULL_SIZE) {
-  test('zkraft submit writes the results of 100,000 items with a heap that is smaller than those results', async (t) => {
-    const { out, gateway, signals, submitted } = await setUp(t);
-    const file = join(out, 'items.csv');
-    const rows = itemsOf(100_000).map(({ leaf_index, external_hash }) => `${leaf_index},${external_hash}\n`);
-    writeFileSync(file, `leaf_index,external_hash\n${rows.join('')}`);
-    const args = ['submit', '--url', gateway.url, '--tree', 't', '--items', file, '--out', out];
-    const { code, stderr } = await zkraft(args, { NODE_OPTIONS: '--max-old-space-size=64' });
+  test('zkraft submit proves a million rows with a heap that is smaller than the rows', async (t) => {
+    const { out, gateway, resultsPath } = await setUp(t);
+    const [rows, template] = [join(out, 'rows.csv'), join(out, 'template.json')];
+    const hashOf = (row: number) => String(2n ** 250n + BigInt(row));
+    writeFileSync(rows, `value\n${Array.from({ length: 1e6 }, (_, row) => hashOf(row)).join('\n')}`);
+    writeFileSync(template, JSON.stringify({ input: { external_hash: '$row.value' } }));
+    const args = ['--url', gateway.url, '--circuit', 'c', '--template', template, '--rows', rows, '--out', out];
+    const { code, stderr } = await zkraft(['submit', ...args], { NODE_OPTIONS: '--max-old-space-size=64' });
     assert.equal(code, 0, stderr);
-    assert.equal(submitted().length, 100_000);
     assert.ok(gateway.unreadMax <= 8);
-    assert.ok(signals().join() === signalsOf(100_000).join(), 'the results must match the items in order');
+    let row = 0;
+    for await (const line of createInterface(createReadStream(resultsPath))) {
+      assert.ok(line.startsWith(`{"row":${row},`) && line.includes(hashOf(row++)), `row ${row}`);
+    }
+    assert.equal(row, 1e6);
   });
 }

@@ -41,6 +41,11 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'row-becomes-reference',
+    description: 'A job accepts a row with a value that begins with $.',
+    edits: [{ file: 'src/client/job-rows.ts', find: 'if (hasDollar(row.value))', replace: 'if (row.number < 0)' }],
+  },
+  {
     id: 'cleanup-trusts-clock',
     description: 'Retention ignores the history of the clock.',
     edits: [{ file: 'src/store/clock.ts', find: "+ interval '1 minute')", replace: "+ interval '100 years')" }],

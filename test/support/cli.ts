@@ -1,6 +1,11 @@
 /** Runs the compiled CLI in child processes. */
 
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, request as httpRequest } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { ZKRAFT_ENCRYPTION_KEY } from './encryption.ts';
 import { type ProcessOptions, TestProcess } from './network/process.ts';
@@ -56,4 +61,29 @@ export async function startDev(dataDir: string, flags: readonly string[] = [], d
   const ports = listeners.flatMap((name) => [`--${name}-port`, '0']);
   const dev = await startService('dev', ['--data-dir', dataDir, '--depths', depths.join(), ...ports, ...flags]);
   return Object.assign(dev, { gatewayUrl: dev.ready.gateway_url as string });
+}
+
+/**
+ * Runs the CLI in `cwd` through a proxy of the gateway, and rejects unless it exits with 0. `command` is split at spaces.
+ * `onResponse` receives `METHOD PATH STATUS` after the gateway has responded and before the CLI has the response.
+ */
+export async function zkraftThroughProxy(
+  command: string,
+  gatewayUrl: string,
+  cwd: string,
+  onResponse: (exchange: string, kill: () => void) => void,
+) {
+  const proxy = createServer((request, response) => {
+    const { method, url, headers } = request;
+    const upstream = httpRequest(`${gatewayUrl}${url}`, { method, headers }, (reply) => {
+      onResponse(`${method} ${url} ${reply.statusCode}`, () => running.child.kill('SIGKILL'));
+      reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
+    });
+    response.on('close', () => upstream.destroy());
+    request.pipe(upstream.on('error', () => response.destroy()));
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  const running = promisify(execFile)(process.execPath, [MAIN, ...command.split(' '), '--url', url], { cwd });
+  return await running.finally(() => proxy.close().closeAllConnections());
 }

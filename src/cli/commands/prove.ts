@@ -289,7 +289,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const { terminal, signal } = context;
   const { checkLeafIndex, checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/index.ts');
   const { JobDirectory, readItems } = await import('../../client/node.ts');
-  const items = await readItems(file);
+  const { items, digest } = await readItems(file);
   const tree = await nonEmptyTree(argv, context);
   items.forEach(({ leaf_index: leafIndex }, position) => {
     const field = `items[${position}].leaf_index`;
@@ -304,7 +304,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   const [out, root] = [resolve(argv.out), String(tree.root)];
-  const job = await JobDirectory.open(out, items, { root, key: circuit.digest });
+  const job = await JobDirectory.open(out, items.length, { rows: digest, root, key: circuit.digest });
   const resumed = job.proved;
   if (resumed > 0) terminal.note(`Resuming: an earlier run proved ${resumed} of ${plural(items.length, 'item')}.`);
   const startedMs = performance.now();
@@ -313,8 +313,8 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
     await job.writeJson('verification_key.json', circuit.verificationKey);
     await using prover = await createProver(proverConfig(argv, context.terminal));
     progress.count(resumed, items.length, 'proofs');
-    await job.run(async ({ positions, done, append }) => {
-      const batch = { tree, items: itemsAt(positions.slice(done)) };
+    await job.run(async ({ rows, done, append }) => {
+      const batch = { tree, items: itemsAt(rows.slice(done)) };
       for await (const item of prover.proveMerkleBatch(circuit, batch, { signal })) {
         append('error' in item ? { code: item.error.code, error: item.error.message } : item.result);
         progress.count(job.proved, items.length, 'proofs');

@@ -1,14 +1,20 @@
 /** `zkraft submit`: submits Merkle tasks or circuit inputs to a gateway and downloads their proofs. */
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import type { CircuitInput, ExpectedSignals, MerkleTaskRequest, TreeSource } from '../../client/index.ts';
-import type { JobRequest } from '../../client/node.ts';
+import type {
+  CircuitInput,
+  CircuitTaskRequest,
+  ExpectedSignals,
+  MerkleTaskRequest,
+  TreeSource,
+} from '../../client/index.ts';
+import type { JobOptions, JobSummary } from '../../client/node.ts';
 import { parseDurationMs, timerMs, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readJson } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
-import { stringOption } from '../options.ts';
+import { METADATA_OPTION, metadataOf, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
 const INLINE_LEAVES_MAX = 1000;
@@ -23,9 +29,17 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one batch (faster per proof)'))
     .option('items', stringOption('File of leaf_index,external_hash pairs to prove as a resumable job'))
-    .option('circuit', stringOption('ID of the circuit to prove with --input or --inputs'))
+    .option('circuit', stringOption('ID of the circuit to prove with --input, --inputs or --template'))
     .option('input', stringOption('File with the input JSON for --circuit'))
     .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
+    .option(
+      'template',
+      stringOption('File with a JSON request for --circuit: paths, input and expected_public_signals'),
+    )
+    .option(
+      'rows',
+      stringOption('CSV or JSON Lines file whose rows fill in $row.COLUMN in --template, as a resumable job'),
+    )
     .option(
       'expected-public-signals',
       stringOption(
@@ -33,6 +47,7 @@ const submitFlags = (yargs: Argv<object>) =>
       ),
     )
     .option('priority', { type: 'number', describe: 'Priority among your tasks, 0 (lowest) to 9 (highest)' })
+    .option('metadata', METADATA_OPTION)
     .option('external-hash', stringOption('Public input that binds the proof to a context, such as a message hash'))
     .option('circuit-version', stringOption('Digest of the circuit version to use'))
     .option('fresh', {
@@ -45,12 +60,10 @@ const submitFlags = (yargs: Argv<object>) =>
       default: true,
       describe: 'Wait for the proofs; --no-wait exits after submitting',
     })
-    .option('timeout', stringOption('Maximum time to wait [default: 10m, or no limit with --items]'))
+    .option('timeout', stringOption('Maximum time to wait [default: 10m, or no limit for a job]'))
     .option(
       'out',
-      stringOption(
-        'Output directory. Proofs go in TASK_ID/, in TASK_ID/N/ for a batch, or in results.jsonl with --items',
-      ),
+      stringOption('Output directory. Proofs go in TASK_ID/, in TASK_ID/N/ for a batch, or in results.jsonl for a job'),
     )
     .showHidden('help-all', 'Show help including advanced options')
     .hide('format')
@@ -63,6 +76,10 @@ const submitFlags = (yargs: Argv<object>) =>
     .hide('wait')
     .check(checkFlags)
     .example('$0 submit --circuit range --input input.json', 'Prove a registered circuit')
+    .example(
+      '$0 submit --circuit claim --template claim.json --rows list.csv --out ./job',
+      'Prove a circuit for each row; run it again to resume',
+    )
     .example('$0 submit --leaves examples/leaves.json --index 3', 'Prove one leaf of a small tree')
     .example('$0 submit --tree members --items items.csv --out ./job', 'Prove many items; run it again to resume');
 
@@ -74,20 +91,20 @@ export const submit = gatewayCommand(
   submitFlags,
   async (argv, context) => {
     const { client, signal } = context;
-    const { items, wait, out, priority, 'circuit-version': circuitVersion } = argv;
+    const { circuit, template, rows, items, wait, out } = argv;
     const timeoutMs = parseDurationMs(argv.timeout ?? '10m', 'timeout');
-    if (items !== undefined && out !== undefined) {
-      const request = { ...(await sourceOf(argv)), items, out, priority, circuit_version: circuitVersion };
-      return await submitJob(context, request, argv.timeout === undefined ? undefined : timeoutMs);
+    if (out !== undefined && (rows ?? items) !== undefined) {
+      const { proveItems, proveRows, readTemplate } = await import('../../client/node.ts');
+      const job = { ...sharedFields(argv), out };
+      return await submitJob(context, argv.timeout === undefined ? undefined : timeoutMs, async (options) =>
+        circuit !== undefined && template !== undefined && rows !== undefined
+          ? proveRows(client, { ...job, circuit_id: circuit, template: await readTemplate(template), rows }, options)
+          : proveItems(client, { ...job, ...(await sourceOf(argv)), items: items ?? '' }, options),
+      );
     }
     const collector = new ProofCollector(context, { wait, timeoutMs, out });
-    if (argv.circuit !== undefined) return await submitInputs(argv.circuit, argv, context, collector);
-    const common = {
-      fresh: argv.fresh,
-      priority,
-      circuit_version: circuitVersion,
-      external_hash: argv['external-hash'],
-    };
+    if (circuit !== undefined) return await submitInputs(circuit, argv, context, collector);
+    const common = { ...sharedFields(argv), fresh: argv.fresh, external_hash: argv['external-hash'] };
     if (argv.indices !== undefined) {
       const request = { ...common, ...(await sourceOf(argv)), leaf_indices: parseIndices(argv.indices, 'indices') };
       const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
@@ -104,27 +121,44 @@ export const submit = gatewayCommand(
   },
 );
 
+const sharedFields = (argv: Args) => ({
+  circuit_version: argv['circuit-version'],
+  priority: argv.priority,
+  metadata: metadataOf(argv.metadata),
+});
+
 function checkFlags(argv: Readonly<Record<string, unknown>>): true {
   const given = (...flags: string[]): number => flags.filter((flag) => argv[flag] !== undefined).length;
   const selections = given('index', 'indices', 'items');
   const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
-    [given('circuit', 'tree', 'leaves', 'path') !== 1, 'specify exactly one of --circuit, --tree, --leaves and --path'],
-    [given('circuit') && given('input', 'inputs') !== 1, '--circuit requires exactly one of --input and --inputs'],
     [
-      given('circuit') && selections + given('external-hash'),
-      '--index, --indices, --items and --external-hash apply only to Merkle tasks, so omit them with --circuit',
+      given('circuit', 'tree', 'leaves', 'path') !== 1,
+      'specify exactly one of --circuit, --tree, --leaves and --path; to use a tree in a circuit, name it in the paths of --template',
     ],
     [
-      !given('circuit') && given('input', 'inputs', 'expected-public-signals'),
-      '--input, --inputs and --expected-public-signals require --circuit',
+      given('circuit') && given('input', 'inputs', 'template') !== 1,
+      '--circuit requires exactly one of --input, --inputs and --template',
+    ],
+    [
+      given('circuit') && selections + given('external-hash'),
+      '--index, --indices, --items and --external-hash apply only to Merkle tasks, so use --template and --rows with --circuit',
+    ],
+    [
+      !given('circuit') && given('input', 'inputs', 'template', 'expected-public-signals'),
+      '--input, --inputs, --template and --expected-public-signals require --circuit',
+    ],
+    [given('rows') && !given('template'), '--rows requires --circuit and --template'],
+    [
+      given('template', 'expected-public-signals') === 2,
+      'put expected_public_signals in the template, and omit --expected-public-signals',
     ],
     [given('path') && selections > 0, '--path selects its own leaf, so omit --index, --indices and --items'],
     [!given('path', 'circuit') && selections !== 1, 'specify exactly one of --index, --indices and --items'],
     [given('tree-version') && !given('tree'), '--tree-version requires --tree'],
     [given('depth') && !given('leaves'), '--depth requires --leaves; a stored tree or a path has its own depth'],
-    [given('items') && !given('out'), '--items requires --out, the directory for the results'],
+    [given('items', 'rows') && !given('out'), '--items and --rows require --out, the directory for the results'],
     [given('items', 'external-hash') === 2, 'each item of --items has its own external hash, so omit --external-hash'],
-    [given('items') && !argv.wait, '--items cannot be used with --no-wait, because a job submits its items gradually'],
+    [given('items', 'rows') && !argv.wait, 'a job submits its rows gradually, so omit --no-wait'],
   ];
   const broken = rules.find(([isBroken]) => isBroken);
   if (broken !== undefined) throw new ZkraftError('usage', `${broken[1]} (see zkraft submit --help)`);
@@ -164,22 +198,17 @@ async function singleRequests(argv: Args, { client, signal }: GatewayContext): P
   return indices.map((leafIndex) => ({ ...source, leaf_index: leafIndex }));
 }
 
-/** Runs or resumes the job for `--items`. Returns the exit code. */
-async function submitJob(context: GatewayContext, request: JobRequest, timeoutMs: number | undefined): Promise<number> {
-  const { client, terminal } = context;
-  const { proveItems } = await import('../../client/node.ts');
+/** Runs or resumes the job for `--rows` or `--items`. Returns the exit code. */
+async function submitJob(
+  context: GatewayContext,
+  timeoutMs: number | undefined,
+  run: (options: JobOptions) => Promise<JobSummary>,
+): Promise<number> {
+  const { terminal } = context;
   const deadline = timeoutMs === undefined ? undefined : AbortSignal.timeout(timerMs(timeoutMs));
   const signal = deadline === undefined ? context.signal : AbortSignal.any([context.signal, deadline]);
   const progress = terminal.progress('Proving');
-  const {
-    total,
-    proved,
-    failed,
-    root,
-    tree_id: treeId,
-    version,
-    resultsPath,
-  } = await proveItems(client, request, {
+  const { total, proved, failed, trees, resultsPath } = await run({
     signal,
     onProgress: (job) => progress.count(job.proved, job.total, 'proofs'),
   })
@@ -192,31 +221,38 @@ async function submitJob(context: GatewayContext, request: JobRequest, timeoutMs
   const success = failed.length === 0;
   const results = resolve(resultsPath);
   const lines = [
-    `${proved} of ${total} proved${root === undefined ? '' : ` for root ${root}`}. Written to ${results}.`,
+    `${proved} of ${total} proved. Written to ${results}.`,
+    ...trees.map(({ tree_id: id, version, root }) => `Tree ${id}, version ${version}${root ? `, root ${root}` : ''}`),
   ];
   if (!success) {
     lines.push(
-      `Failed positions: ${failed.slice(0, FAILURES_SHOWN_MAX).join(', ')}${failed.length > FAILURES_SHOWN_MAX ? ', ...' : ''}`,
-      'The results file gives the reasons. Run the same command to retry the failed items.',
+      `Failed rows: ${failed.slice(0, FAILURES_SHOWN_MAX).join(', ')}${failed.length > FAILURES_SHOWN_MAX ? ', ...' : ''}`,
+      'The results file gives the reasons. Run the same command to retry the failed rows.',
     );
   }
-  terminal.result({ success, total, proved, failed, root, tree_id: treeId, version, results }, lines);
+  terminal.result({ success, total, proved, failed, trees, results }, lines);
   return success ? 0 : 1;
 }
 
-/** Submits `--input` or `--inputs` and returns the exit code. The SDK and the gateway validate the files' contents. */
+/** Submits `--input`, `--inputs` or `--template` and returns the exit code. The SDK and the gateway validate them. */
 async function submitInputs(circuitId: string, argv: Args, context: GatewayContext, collector: ProofCollector) {
   const { client, signal } = context;
   const read = async <T>(flag: 'input' | 'inputs' | 'expected-public-signals') => {
     const path = argv[flag];
     return (path === undefined ? undefined : await readJson(path, flag)) as T;
   };
-  const common = {
-    circuit_id: circuitId,
-    circuit_version: argv['circuit-version'],
-    priority: argv.priority,
-    fresh: argv.fresh,
-  };
+  const common = { ...sharedFields(argv), circuit_id: circuitId, fresh: argv.fresh };
+  if (argv.template !== undefined) {
+    const { readTemplate } = await import('../../client/node.ts');
+    const request = { ...common, ...(await readTemplate(argv.template)) } as CircuitTaskRequest;
+    if (JSON.stringify([request.paths, request.input, request.expected_public_signals]).includes('"$row.')) {
+      throw new ZkraftError('usage', '--template refers to $row, so add --rows FILE and --out DIR', { field: 'rows' });
+    }
+    const requested = Array.isArray(request.expected_public_signals)
+      ? { expected: request.expected_public_signals }
+      : {};
+    return await collector.collectTasks([await client.submitProof(request, { signal })], [requested]);
+  }
   if (argv.inputs === undefined) {
     const expected = await read<ExpectedSignals | undefined>('expected-public-signals');
     const request = { ...common, input: await read<CircuitInput>('input'), expected_public_signals: expected };

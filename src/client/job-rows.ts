@@ -1,0 +1,257 @@
+/**
+ * The rows of a proving job, and the template that turns each row into a request.
+ *
+ * A job reads its rows once to check them and again for each pass, so it holds only the rows of its current batches.
+ * Rows are private and untrusted: errors quote no value, and no value can become a reference.
+ */
+import { createHash } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import {
+  columnLabel,
+  describeJsonError,
+  diskFailure,
+  isRecord,
+  openRowFile,
+  parseElement,
+  type Row,
+  type RowFile,
+  type RowTable,
+  readRows,
+  ZkraftError,
+} from '../common/index.ts';
+import type { PathSelector } from './api-types.ts';
+import { cancelled } from './transport.ts';
+import type { ExpectedSignals, NamedPaths } from './types.ts';
+import { type CircuitInput, exactJson, Reference } from './values.ts';
+
+const ROWS_MAX = 2 ** 20;
+/** Maximum number of trees that the rows of a job can select. The job reads and pins each of them. */
+const TREES_MAX = 16;
+const ROW = '$row.';
+const TEMPLATE_FIELDS = ['paths', 'input', 'expected_public_signals'];
+
+/** A request for one proof, in which `rowRef` may stand for any value or array, and for any field of a path. */
+export interface Template {
+  readonly paths?: Readonly<Record<string, { [Field in keyof PathSelector]: PathSelector[Field] | Reference }>>;
+  readonly input: CircuitInput;
+  readonly expected_public_signals?: ExpectedSignals | Reference;
+}
+
+/** A template with the values of one row. */
+export interface RowRequest {
+  readonly paths?: NamedPaths;
+  readonly input: CircuitInput;
+  readonly expected_public_signals?: ExpectedSignals;
+}
+
+/** The path of a CSV, JSON Lines or JSON file of up to 2^20 rows, or the rows as objects. */
+export type RowSource = string | Iterable<object>;
+
+/** Returns a reference to a column of a job's row, for use in a template. The column `#` is the row's number from 0. */
+export const rowRef = (column: string): Reference => new Reference(ROW + column);
+
+/** Rows that have been checked, each of which converts to an `Item`. */
+export interface Rows<Item> {
+  readonly count: number;
+  /** SHA-256 of the values of all rows. */
+  readonly digest: string;
+  /** Yields the rows with the given ascending numbers. Throws `file_invalid` if the file has changed. */
+  read(numbers: readonly number[]): AsyncGenerator<{ row: number; item: Item }, void>;
+}
+
+export const jsonOf = (value: unknown): string =>
+  JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? String(item) : item));
+
+const invalid = (field: string, problem: string) => new ZkraftError('invalid_input', `${field} ${problem}`, { field });
+
+const hasDollar = (value: unknown): boolean =>
+  typeof value === 'string' ? value.startsWith('$') : Object.values(value ?? {}).some(hasDollar);
+
+/**
+ * Checks every row of `source` with the converter that `bind` returns for its columns. Rejects with `invalid_input` for
+ * a bad row, and with `file_invalid` for a malformed file or an unknown column.
+ */
+export async function checkRows<Item>(
+  source: RowSource,
+  field: string,
+  bind: (table: RowTable) => (row: Row) => Item,
+  signal?: AbortSignal,
+): Promise<Rows<Item>> {
+  const file = typeof source === 'string' ? await openRowFile(source, field) : fileOf(source, field);
+  const table = await readRows(file, { hasColumns: true });
+  const badFile = (problem: string) => new ZkraftError('file_invalid', `${file.name} ${problem}`, { field });
+  if (table.first === undefined) throw badFile('has no rows');
+  const convert = bind(table);
+  const hash = createHash('sha256').update(JSON.stringify(table.columns));
+  let count = 0;
+  for await (const batch of table.batches()) {
+    if (signal?.aborted) throw cancelled(signal);
+    count += batch.length;
+    if (count > ROWS_MAX) throw badFile(`has more than ${ROWS_MAX} rows; split the file`);
+    for (const row of batch) {
+      try {
+        if (hasDollar(row.value)) throw dollarError(table, row);
+        convert(row);
+      } catch (thrown) {
+        const { code, message } = ZkraftError.from(thrown);
+        throw new ZkraftError(code, `row ${row.number} (${table.locate(row)}): ${message}`, { field });
+      }
+    }
+    hash.update(batch.map(({ value }) => `${JSON.stringify(value)}\n`).join(''));
+  }
+  async function* read(numbers: readonly number[]) {
+    let next = 0;
+    for await (const batch of table.batches()) {
+      for (const row of batch) {
+        if (row.number !== numbers[next]) continue;
+        yield { row: row.number, item: convert(row) };
+        if (++next === numbers.length) return;
+      }
+    }
+  }
+  return { count, digest: hash.digest('hex'), read };
+}
+
+function dollarError(table: RowTable, row: Row): ZkraftError {
+  const column = table.columns.find((_, i) => hasDollar(table.column(i + 1, 'a row')(row)));
+  const subject = column === undefined ? 'a column' : `column ${columnLabel(table, column)}`;
+  return invalid(subject, 'has a value that begins with $, which only a template may have; correct or remove it');
+}
+
+/** Presents rows that are in memory as a JSON Lines file. */
+function fileOf(rows: Iterable<object>, field: string): RowFile {
+  const lines = Array.from(rows, (row, i) => JSON.stringify(exactJson(row, `${field}[${i}]`)));
+  async function* chunks() {
+    for (const line of lines) yield Buffer.from(`${line}\n`);
+  }
+  return { name: field, path: `${field}.jsonl`, field, bytes: 0, chunks };
+}
+
+/** Checks a value for one place in a request, and returns it in the form that the gateway expects there. */
+type Check = (value: unknown, name: string) => unknown;
+
+function integer(value: unknown, name: string): number {
+  if (typeof value === 'string' && /^\d{1,15}$/.test(value)) return Number(value);
+  throw invalid(name, 'must be a non-negative decimal integer of at most 15 digits');
+}
+
+function signalValue(value: unknown, name: string): unknown {
+  if (typeof value === 'object' && value !== null) for (const item of Object.values(value)) signalValue(item, name);
+  else if (typeof value !== 'boolean') parseElement(String(value).replace(/^-?0*(?=\d+$)/, ''), name);
+  return value;
+}
+
+function expectedValue(value: unknown, name: string): unknown {
+  if (Array.isArray(value)) return value.map((item) => expectedValue(item, name));
+  return value === null ? null : String(parseElement(value, name));
+}
+
+const element: Check = (value, name) => String(parseElement(value, name));
+
+/** Returns a function that reads and checks a column. `place` is the field that the column's values go into. */
+function columnOf<T>(table: RowTable, column: string, place: string, check: (value: unknown, name: string) => T) {
+  const read = column === '#' ? (row: Row) => String(row.number) : table.column(column, place);
+  const name = `column ${column}`;
+  return (row: Row): T => {
+    const value = read(row);
+    if (value === undefined || value === '') throw invalid(name, `is missing or empty, but ${place} needs it`);
+    return check(value, name);
+  };
+}
+
+/** Returns the converter for the rows of a job of the built-in Merkle circuit. */
+export function bindItems(table: RowTable) {
+  const leafIndex = columnOf(table, 'leaf_index', 'a Merkle job', integer);
+  const externalHash = columnOf(table, 'external_hash', 'a Merkle job', parseElement);
+  return (row: Row) => ({ leaf_index: leafIndex(row), external_hash: externalHash(row) });
+}
+
+/** Reads a file with the columns `leaf_index` and `external_hash` into memory. Errors are those of `checkRows`. */
+export async function readItems(path: string) {
+  const { count, digest, read } = await checkRows(path, 'items', bindItems);
+  const items = [];
+  for await (const { item } of read(Array.from({ length: count }, (_, row) => row))) items.push(item);
+  return { items, digest };
+}
+
+/**
+ * Returns the converter that fills a template with a row. The converter adds the ID or name of each tree to `trees`,
+ * with true if some path uses the tree without naming a version or root.
+ */
+export function bindTemplate(
+  template: Template,
+  table: RowTable,
+  trees: Map<string, boolean>,
+): (row: Row) => RowRequest {
+  type Fill = (row: Row) => unknown;
+  const text: Check = (value, name) => {
+    if (typeof value === 'string') return value;
+    throw invalid(name, 'must be a string');
+  };
+  const pathChecks: Record<string, Check> = { leaf_index: integer, version: integer, pad_to: integer, tree_id: text };
+  function compile(value: unknown, keys: readonly string[]): Fill {
+    const place = keys.join('.');
+    const [section, , field = ''] = keys;
+    const check = { paths: pathChecks[field] ?? element, input: signalValue }[section ?? ''] ?? expectedValue;
+    // After `exactJson`, only the template's own references begin with $.
+    if (typeof value === 'string' && value.startsWith('$')) {
+      if (value.startsWith(ROW)) return columnOf(table, value.slice(ROW.length), place, check);
+      if (section === 'paths') throw invalid(place, 'can refer only to a column, as in $row.COLUMN');
+      const reference = new Reference(value);
+      return () => reference;
+    }
+    if (typeof value !== 'object' || value === null) {
+      const constant = check(value, place);
+      return () => constant;
+    }
+    const parts = Object.entries(value).map(([key, item]) => [key, compile(item, [...keys, key])] as const);
+    if (Array.isArray(value)) return (row) => parts.map(([, fill]) => fill(row));
+    return (row) => Object.fromEntries(parts.map(([key, fill]) => [key, fill(row)]));
+  }
+  const fill = compile(exactJson(checkTemplate(template), 'template'), []);
+  return (row) => {
+    const request = fill(row) as RowRequest;
+    for (const { tree_id, version, root } of Object.values(request.paths ?? {})) {
+      trees.set(tree_id, trees.get(tree_id) || (version ?? root) === undefined);
+    }
+    if (trees.size > TREES_MAX) throw invalid('paths', `select more than ${TREES_MAX} trees; split the rows by tree`);
+    return request;
+  };
+}
+
+function checkTemplate(template: unknown): Template {
+  if (!isRecord(template) || !isRecord(template.input)) {
+    throw invalid('template', 'must be an object with input, and optionally paths and expected_public_signals');
+  }
+  const fields = Object.entries(template).filter(([, value]) => value !== undefined);
+  const [unknown] = fields.find(([field]) => !TEMPLATE_FIELDS.includes(field)) ?? [];
+  if (unknown !== undefined) {
+    throw invalid(`template.${unknown}`, `is not allowed; a template has only ${TEMPLATE_FIELDS.join(', ')}`);
+  }
+  const { paths = {} } = template;
+  if (!isRecord(paths) || !Object.values(paths).every((path) => isRecord(path) && path.tree_id !== undefined)) {
+    throw invalid('template.paths', 'must be an object that maps each name to a path with a tree_id');
+  }
+  if ('row' in paths)
+    throw invalid('template.paths.row', 'has a name that is reserved for $row.COLUMN; rename the path');
+  return Object.fromEntries(fields) as unknown as Template;
+}
+
+/**
+ * Reads a JSON template, in which each string that begins with `$` is a reference. A template can publish the leaves
+ * of your trees, so it must come from a source that you trust. Rejects with `file_not_found`, `file_invalid` or
+ * `invalid_input`.
+ */
+export async function readTemplate(path: string): Promise<Template> {
+  const text = await readFile(path, 'utf8').catch((error: unknown) => {
+    throw diskFailure(error, path, 'file_not_found');
+  });
+  const revive = (_: string, value: unknown) =>
+    typeof value === 'string' && value.startsWith('$') ? new Reference(value) : value;
+  try {
+    return checkTemplate(JSON.parse(text.replace(/^\uFEFF/, ''), revive));
+  } catch (thrown) {
+    if (!(thrown instanceof SyntaxError)) throw thrown;
+    throw new ZkraftError('file_invalid', `${path} is not JSON: ${describeJsonError(thrown)}`, { field: 'template' });
+  }
+}
