@@ -1,7 +1,7 @@
 pragma circom 2.1.6;
 
-include "bitify.circom";
-include "poseidon.circom";
+include "circomlib/circuits/bitify.circom";
+include "circomlib/circuits/poseidon.circom";
 
 // Proves that the value inside a public commitment lies between min and max, inclusive.
 template Range(bits) {

@@ -132,6 +132,9 @@ describe('a circuit that is registered from its source', () => {
 
   it('circuits add --sym names the signals of a key that was registered without names', async () => {
     await run('setup --circom tag.circom -l lib --out keys');
+    await assert.rejects(run('setup --circom tag.circom -l lib --out keys'), {
+      stderr: /circuit\.zkey already exists/,
+    });
     const files = { circuit_id: 'bare', zkey: join(dir, 'keys/circuit.zkey'), wasm: join(dir, 'keys/circuit.wasm') };
     const bare = await client.addCircuit(files);
     assert.deepEqual(

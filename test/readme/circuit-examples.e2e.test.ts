@@ -44,13 +44,9 @@ describe('the examples that need a network', () => {
 
   it('the commands of the range example compile the circom source and produce a valid proof', async (t) => {
     const commands = codeBlock('range', 'sh');
-    assert.match(await shell(commands), /The proof verifies\.\n$/);
+    assert.match(await shell(commands), /\n {2}min = 18\n {2}max = 120\n[\s\S]*The proof verifies\.\n$/);
     const { commitment } = JSON.parse(readFileSync(join(dir, 'examples/range/input.json'), 'utf8'));
     assert.deepEqual(JSON.parse(await shell('cat proofs/range/*/public.json')), [commitment, '18', '120']);
-
-    await t.test('setup --circom does not replace an existing key', async () => {
-      await assert.rejects(shell(commands), { stderr: /circuit\.zkey already exists/ });
-    });
 
     await t.test('the range circuit includes its bounds and rejects other values and wrapped numbers', async () => {
       const inputOf = (min: bigint, value: bigint, max: bigint, committed = value) => ({

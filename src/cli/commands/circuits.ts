@@ -122,8 +122,10 @@ async function addSource(
     }
     await register(context, (options) => client.addCircuit({ ...request, ...files }, options));
     if ((same?.trusted_setup ?? 'single-party') === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
-    if (current && !same) {
-      terminal.warn('the constraints changed, so this version has a new key, and existing verifiers reject its proofs');
+    if (current && current !== same) {
+      terminal.warn(
+        'the constraints changed, so this version has another key, and existing verifiers reject its proofs',
+      );
     }
   } finally {
     await remove(directory, { recursive: true, force: true });
