@@ -22,11 +22,17 @@ import type { Options } from '../options.ts';
 type TreesOptions = Options<'trees'> & { readonly depth: number };
 
 /** Number of latency samples per tree and per run (`--runs`). */
-const SAMPLES = { path: 100, update: 50, task: 10 } as const;
-const TITLES = { path: 'reading one path', update: 'updating one leaf', task: 'proving one leaf' } as const;
+const SAMPLES = { path: 100, update: 50, rollback: 20, task: 10 } as const;
+const TITLES = {
+  path: 'reading one path',
+  update: 'updating one leaf',
+  rollback: 'rolling back ten changes',
+  task: 'proving one leaf',
+} as const;
 const DEPTH = 20;
 /** Number of updates over which disk usage is averaged. */
 const DISK_UPDATES = 200;
+const ROLLBACK_CHANGES = 10;
 const CONNECTIONS = 16;
 const PROVING_MS_MAX = 30 * 60_000;
 const LINES_PER_WRITE = 4_096;
@@ -75,6 +81,7 @@ class TreesBench {
       for (let i = 0; i < DISK_UPDATES; i++) await this.#update(leaves);
       await this.#recordDisk(`one update, ${sizeName(leaves)}`, before, DISK_UPDATES);
     }
+    await this.#latency('rollback', (leaves) => this.#rollback(leaves));
     await this.#latency('task', async (leaves) => {
       const { task_id: taskId } = await this.#client.submitMerkleTask({
         tree_id: treeName(leaves),
@@ -143,13 +150,19 @@ class TreesBench {
     ];
   }
 
-  /** Times `operation` on one tree of each size, if `measure` is selected. */
+  /**
+   * Times `operation` on one tree of each size, if `measure` is selected. An operation that needs untimed
+   * preparation returns its own time in milliseconds.
+   */
   async #latency(measure: keyof typeof SAMPLES, operation: (leaves: number) => Promise<unknown>): Promise<void> {
     if (!this.#options.measures.includes(measure)) return;
     this.#step(TITLES[measure]);
     const { sizes } = this.#options;
     const operations = sizes.map((leaves) => () => operation(leaves));
-    const samples = await interleave(operations, SAMPLES[measure] / 2, SAMPLES[measure] * this.#options.runs);
+    const series = await interleave(operations, SAMPLES[measure] / 2, SAMPLES[measure] * this.#options.runs);
+    const samples = series.map((own) =>
+      own.map(({ wallMs, value }) => ({ wallMs: typeof value === 'number' ? value : wallMs })),
+    );
     const rows = samples.map((own, i) => ({
       name: sizeName(sizes[i] ?? 0),
       figures: timingOf(own, i === 0 ? undefined : samples[0]),
@@ -160,6 +173,16 @@ class TreesBench {
   #update(leaves: number): Promise<unknown> {
     const updates = [{ leaf_index: randomInt(leaves), leaf: randomElement() }];
     return this.#client.updateLeaves(treeName(leaves), updates, { signal: this.#context.signal });
+  }
+
+  /** Updates random leaves, one in each version, and returns the time of the rollback that undoes them. */
+  async #rollback(leaves: number): Promise<number> {
+    const { signal } = this.#context;
+    const { tree_id: treeId, version, root } = await this.#client.getTree(treeName(leaves), { signal });
+    for (let i = 0; i < ROLLBACK_CHANGES; i++) await this.#update(leaves);
+    const startMs = performance.now();
+    await this.#client.rollbackTree(treeId, version, { resulting_root: root ?? undefined, signal });
+    return performance.now() - startMs;
   }
 
   async #queue(): Promise<void> {

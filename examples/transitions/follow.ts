@@ -34,8 +34,9 @@ async function catchUp(): Promise<void> {
   const chains: string[] = [];
   for (let number = tree.version; number >= tree.oldest_version; number--) {
     const { sequence, transition_task_id } = await client.treeVersion(tree_id, number);
-    if (sequence <= applied || transition_task_id === undefined) break;
-    chains.unshift(transition_task_id);
+    if (sequence <= applied) break;
+    // A version that changes only the cursor has no chain.
+    if (transition_task_id !== undefined) chains.unshift(transition_task_id);
   }
   for (const taskId of chains) {
     for await (const { link, calldata, error } of client.batchResults(taskId)) {

@@ -106,6 +106,28 @@ describe('stored trees', () => {
     await assert.rejects(client.deleteTree('crud'), { code: 'tree_not_found' });
   });
 
+  it('trees rollback undoes an append, and path and lookup read an earlier root or version', async () => {
+    const root = '1827964288545250284843299140819229108810328753457865284098308150451142241746';
+    await client.createTree({ name: 'mirror', kind: 'lean' });
+    await client.appendLeaves('mirror', [11n, 22n], { cursor: 'block 1' });
+    await cli('trees append mirror --leaf 33 --cursor 0x2');
+    const [mismatch, ...paths] = await Promise.all([
+      cli(`trees append mirror --leaf 44 --resulting-root ${root}`),
+      cli(`trees path mirror --index 0 --root ${root}`),
+      cli(`trees lookup mirror --leaf 11 --root ${root}`),
+      cli('trees lookup mirror --leaf 11 --tree-version 1'),
+    ]);
+    assert.equal(mismatch.error.code, 'tree_root_mismatch');
+    for (const { siblings } of paths) assert.deepEqual(siblings, ['22']);
+    const { stdout } = await start('trees rollback mirror --to-version 1');
+    assert.match(stdout, new RegExp(`Root +${root}\nCursor +"block 1"`));
+    await cli('trees update mirror --cursor 3');
+    assert.match(
+      (await start('trees versions mirror')).stdout,
+      /cursor .*"3"\n.*rollback to 1 .*"block 1"\n.*append 1 .*"0x2"\n/,
+    );
+  });
+
   it('an import appends nothing from a file that is invalid, too large or modified after validation', async () => {
     await client.createTree({ name: 'small', depth: 2 });
     const command = 'trees import small --append-size 1 --leaves';

@@ -248,6 +248,12 @@ const resumeImport: Step = async (tab, { client }) => {
   await tab.page.getByRole('dialog').waitFor({ state: 'detached' });
   assert.equal(await tab.focused(), 'Add leaves');
 
+  const { version } = await client.updateLeaves('resumed', [], { cursor: 'block 7' });
+  await client.rollbackTree('resumed', version);
+  await tab.see(`Rolled back to v${version}`);
+  await tab.see('Moved the cursor');
+  assert.equal(await tab.card('Root history').getByTitle('block 7').count(), 2);
+
   await tab.click('Delete tree');
   await tab.see('This deletes 3,002 leaves');
   await tab.inspect('delete-tree');

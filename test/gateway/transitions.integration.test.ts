@@ -269,6 +269,44 @@ describe('transition chains', () => {
     assert.equal(await oldestAfterPruning(treeId), 4);
   });
 
+  test('a chain skips changes of the cursor, and continues after a rollback but cannot span it', async () => {
+    const treeId = await createTree();
+    await client.appendLeaves(treeId, [1n]);
+    await client.updateLeaves(treeId, [], { cursor: 'a' });
+    await client.appendLeaves(treeId, [2n]);
+    await client.appendLeaves(treeId, [], { cursor: 'b' });
+    await client.appendLeaves(treeId, [3n, 4n]);
+    await client.rollbackTree(treeId, 4);
+    await client.appendLeaves(treeId, [5n]);
+    const linksOf = async (from: number, to: number) =>
+      (await finish((await prove(treeId, from, to)).task_id)).map(({ link }) => [
+        link?.sequence,
+        link?.old_root,
+        link?.new_root,
+      ]);
+    assert.deepEqual(await linksOf(0, 4), [[0, rootOf([]), rootOf([1n, 2n])]]);
+    assert.deepEqual(await linksOf(6, 7), [[2, rootOf([1n, 2n]), rootOf([1n, 2n, 5n])]]);
+    for (const [from, to] of [
+      [0, 7],
+      [5, 6],
+      [4, 6],
+    ] as const) {
+      await assert.rejects(prove(treeId, from, to), { code: 'invalid_request', message: /version 6 is a rollback/ });
+    }
+    await assert.rejects(prove(treeId, 1, 2), { code: 'invalid_request', message: /nothing to prove/ });
+  });
+
+  test('a tree with prove_transitions accepts a new cursor without a chain, and no rollback', async () => {
+    const treeId = await createTree({ prove_transitions: true });
+    await finish((await client.appendLeaves(treeId, [1n])).transition_task_id);
+    const moved = await client.updateLeaves(treeId, [], { cursor: 'a' });
+    assert.deepEqual([moved.version, moved.transition_task_id], [2, undefined]);
+    await assert.rejects(client.rollbackTree(treeId, 1), { code: 'invalid_request', message: /prove_transitions/ });
+    const [result] = await finish((await client.appendLeaves(treeId, [2n])).transition_task_id);
+    assert.deepEqual([result?.link?.sequence, result?.link?.old_root], [1, rootOf([1n])]);
+    assert.equal(await oldestAfterPruning(treeId), 3);
+  });
+
   test('a change and its chain are stored together or not at all', async (t) => {
     const limited = await startGateway({ 'server.pending_tasks_max': 3, treeLimits: { ownerBytesMax: 20_000 } });
     t.after(limited.close);
