@@ -81,6 +81,7 @@ async function bundleWeb(root, outdir) {
     ],
     outdir,
     bundle: true,
+    alias: { 'csv-parse': 'csv-parse/browser/esm' },
     splitting: true,
     minify: true,
     format: 'esm',

@@ -1,38 +1,56 @@
-/** The flags that select a file of leaves: `--leaves`, `--format` and `--column`. */
+/** The flags that select a file of leaves, its columns and the order of its rows. */
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Argv } from 'yargs';
-import { PACKAGE_ROOT } from '../common/index.ts';
-import type { LeafFile, LeafFileOptions } from '../prover/index.ts';
+import type { Argv, InferredOptionTypes } from 'yargs';
+import { type OnRead, PACKAGE_ROOT, parseElement, ROW_FORMATS } from '../common/index.ts';
+import type { LeafReader } from '../common/index.ts';
+import { parseIndex } from './inputs.ts';
 import { stringOption } from './options.ts';
-
-export interface LeafArgs {
-  readonly leaves?: string | undefined;
-  readonly format?: LeafFileOptions['format'];
-  readonly column?: string | undefined;
-}
+import type { Terminal } from './terminal.ts';
 
 /** The sample file that the examples in the help cite, relative to the root of the package. */
 const SAMPLE_LEAVES = 'examples/leaves.json';
 
-/** Adds `--leaves`, `--format` and `--column`. A command that requires the file also calls `demandOption('leaves')`. */
-export const leafFlags = <T>(yargs: Argv<T>) =>
-  yargs
+const FILE_OPTIONS = {
+  column: stringOption('Column that holds the leaves: a name, or a number starting at 1'),
+  'hash-columns': stringOption('Make each leaf the Poseidon hash of 1 to 16 columns, such as address,amount'),
+  'index-column': stringOption("Column with each leaf's index, so that the rows may be in any order"),
+  'first-index': stringOption("Value of --index-column for a tree's first leaf, 0 or 1 [default: 0]"),
+  'file-order': { type: 'boolean', describe: 'Keep the order of the rows even if a column looks like an index' },
+  'resulting-root': stringOption("Fail unless the tree with the file's leaves has this root"),
+  'leaves-only': { type: 'boolean', describe: 'Ignore the root and the shape in the export of a tree library' },
+  format: { ...stringOption('Format of --leaves [default: detected]'), choices: ROW_FORMATS },
+} as const;
+
+/** The flags that `leafFlags` adds. */
+export const LEAF_FLAGS = ['leaves', ...Object.keys(FILE_OPTIONS)];
+
+export interface LeafArgs extends Partial<InferredOptionTypes<typeof FILE_OPTIONS>> {
+  readonly leaves?: string | undefined;
+}
+
+/**
+ * Adds `--leaves` and the flags that say how to read it. Of those, only `shown` appear in the short help. A command that
+ * requires the file also calls `demandOption('leaves')`.
+ */
+export function leafFlags<T>(yargs: Argv<T>, shown: readonly string[] = ['column']) {
+  const flags = yargs
     .option(
       'leaves',
       stringOption(
-        `File of leaves: a JSON array of strings, one leaf per line, or CSV. ${SAMPLE_LEAVES} falls back to the sample in the package`,
+        `File of leaves: one per line, CSV, JSON or a tree library's export. ${SAMPLE_LEAVES} falls back to the sample in the package`,
       ),
     )
-    .option('format', {
-      ...stringOption('Format of --leaves [default: csv with --column or a .csv file, otherwise detected]'),
-      choices: ['json', 'lines', 'csv'] as const,
-      implies: 'leaves',
-    })
-    .option('column', {
-      ...stringOption('CSV column that holds the leaves: a header name, or a number starting at 1'),
-      implies: 'leaves',
-    });
+    .options(FILE_OPTIONS);
+  for (const flag of Object.keys(FILE_OPTIONS)) {
+    flags.implies(flag, 'leaves');
+    if (!shown.includes(flag)) flags.hide(flag);
+  }
+  return flags;
+}
+
+export const resultingRootOf = ({ 'resulting-root': root }: LeafArgs): bigint | undefined =>
+  root === undefined ? undefined : parseElement(root, '--resulting-root', 'usage');
 
 /**
  * Resolves the path of a file of leaves against the working directory. If the path is `examples/leaves.json` and that
@@ -41,16 +59,23 @@ export const leafFlags = <T>(yargs: Argv<T>) =>
 export const leafPathOf = (path: string): string =>
   path === SAMPLE_LEAVES && !existsSync(path) ? resolve(PACKAGE_ROOT, path) : resolve(path);
 
-/** Returns the file that the flags select. */
-export async function leafFileOf(
-  { leaves, format, column }: LeafArgs & { readonly leaves: string },
-  onRead?: LeafFileOptions['onRead'],
-): Promise<LeafFile> {
-  const { LeafFile } = await import('../prover/index.ts');
-  return new LeafFile(leafPathOf(leaves), {
-    name: `--leaves ${leaves}`,
-    format,
-    column,
-    onRead,
-  });
+/** Returns the file that the flags select. Opening it prints any warning about the file. */
+export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead): LeafReader {
+  async function open(start?: number) {
+    const { LeafFile } = await import('../prover/index.ts');
+    const leaves = await new LeafFile(leafPathOf(argv.leaves ?? ''), {
+      name: `--leaves ${argv.leaves}`,
+      format: argv.format,
+      column: argv.column,
+      hashColumns: argv['hash-columns']?.split(',').map((name) => name.trim()),
+      indexColumn: argv['index-column'],
+      firstIndex: argv['first-index'] === undefined ? undefined : parseIndex(argv['first-index'], 'first-index'),
+      fileOrder: argv['file-order'],
+      leavesOnly: argv['leaves-only'],
+      onRead,
+    }).open(start);
+    if (leaves.warning !== undefined) terminal.warn(leaves.warning);
+    return leaves;
+  }
+  return { open };
 }

@@ -7,7 +7,7 @@ import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '
 import { defineCommand } from './command.ts';
 import { integerFlag } from './gateway-calls.ts';
 import { parseDepth, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
-import { leafFlags, leafPathOf } from './leaf-flags.ts';
+import { LEAF_FLAGS, leafFlags, leafPathOf } from './leaf-flags.ts';
 import { localArtifacts, proverConfig } from './local-prover.ts';
 import { buildTree, type LocalTreeArgs } from './local-trees.ts';
 import { JSON_OPTION, settingsFlags, stringOption } from './options.ts';
@@ -38,9 +38,7 @@ export const LOCAL_CHAIN_FLAGS = [
   'depth',
   'append',
   'changes',
-  'leaves',
-  'format',
-  'column',
+  ...LEAF_FLAGS,
   'sequence',
   'circuits',
   'threads',
@@ -48,7 +46,7 @@ export const LOCAL_CHAIN_FLAGS = [
 ];
 
 export const localChainFlags = <T>(yargs: Argv<T>) =>
-  leafFlags(settingsFlags(yargs, ['data'], []))
+  leafFlags(settingsFlags(yargs, ['data'], []), [])
     .describe('leaves', 'File with the leaves before the changes [default: an empty tree]')
     .option('depth', stringOption('Depth of the tree, 1 to 32'))
     .option('append', { ...stringOption('File of leaves to append'), conflicts: 'changes' })

@@ -1,10 +1,10 @@
 /** Builds a Merkle tree from a file of leaves, for `zkraft prove` and the `zkraft trees` commands that need no network. */
 import { writeFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
-import { parseElement, ZkraftError } from '../common/index.ts';
+import { checkExportedShape, checkRoot, parseElement, type Shape, ZkraftError } from '../common/index.ts';
 import type { MerkleTree, ProverConfig } from '../prover/index.ts';
 import { parseDepth, parseIndex, parseThreads, writeOut } from './inputs.ts';
-import { type LeafArgs, leafFileOf, leafFlags } from './leaf-flags.ts';
+import { LEAF_FLAGS, type LeafArgs, leafFileOf, leafFlags, resultingRootOf } from './leaf-flags.ts';
 import { stringOption } from './options.ts';
 import type { CommandContext } from './run.ts';
 
@@ -25,7 +25,7 @@ export const PRIVATE_FILE = { mode: 0o600 };
 export const INDEX_OPTION = { ...stringOption('Zero-based index of the leaf'), demandOption: true } as const;
 
 /** The flags that `localTreeFlags` adds. */
-export const LOCAL_TREE_FLAGS = ['leaves', 'format', 'column', 'kind', 'depth', 'zero-value', 'threads'];
+export const LOCAL_TREE_FLAGS = [...LEAF_FLAGS, 'kind', 'depth', 'zero-value', 'threads'];
 
 export const localTreeFlags = <T>(yargs: Argv<T>) =>
   leafFlags(yargs)
@@ -37,27 +37,42 @@ export const localTreeFlags = <T>(yargs: Argv<T>) =>
     .option('zero-value', stringOption('Value of the unused positions of a fixed tree [default: 0]'))
     .option('threads', stringOption('Hashing threads; 0 uses the main thread [default: all cores]'));
 
-/** Builds the tree that the flags describe, and shows the progress. Without `--leaves`, the tree is empty. */
+/** Returns the shape that `--kind`, `--depth` and `--zero-value` give, without defaults. */
+export function shapeOf({ kind, depth, 'zero-value': zeroValue }: LocalTreeArgs): Shape {
+  return {
+    kind: kind ?? ((depth ?? zeroValue) === undefined ? undefined : 'fixed'),
+    depth: depth === undefined ? undefined : parseDepth(depth, 'depth'),
+    zeroValue: zeroValue === undefined ? undefined : parseElement(zeroValue, 'zero-value', 'usage'),
+  };
+}
+
+/**
+ * Builds the tree that the flags describe, shows the progress and checks the root. The export of a tree library supplies
+ * the defaults of the shape. Without `--leaves`, the tree is empty.
+ */
 export async function buildTree(
   argv: LocalTreeArgs,
   { terminal, signal }: CommandContext,
   kernel?: ProverConfig['kernel'],
 ): Promise<MerkleTree> {
-  const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
+  const shape = shapeOf(argv);
   const threads = parseThreads(argv.threads);
-  const zeroValue = parseElement(argv['zero-value'] ?? '0', 'zero-value', 'usage');
+  const resultingRoot = resultingRootOf(argv);
   const { MerkleTree } = await import('../prover/index.ts');
   let fractionRead = 0;
   const onRead = (bytes: number, bytesTotal: number): void => {
     fractionRead = bytes / bytesTotal;
   };
-  const leaves = argv.leaves === undefined ? [] : await leafFileOf({ ...argv, leaves: argv.leaves }, onRead);
+  const file = argv.leaves === undefined ? undefined : await leafFileOf(argv, terminal, onRead).open();
+  if (file) checkExportedShape(file, shape);
+  const exported = file?.exported ?? {};
   const progress = terminal.progress('Tree');
-  return await MerkleTree.build({
-    leaves,
-    kind: argv.kind,
-    depth,
-    zeroValue,
+  const tree = await MerkleTree.build({
+    leaves: file ? { open: async () => file } : [],
+    // An export that shows no kind is a full tree, which has the same root as a lean tree.
+    kind: shape.kind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean'),
+    depth: shape.depth ?? exported.depth,
+    zeroValue: shape.zeroValue ?? exported.zeroValue,
     threads,
     kernel,
     signal,
@@ -65,6 +80,18 @@ export async function buildTree(
     onProgress: ({ leavesRead, leavesHashed }) =>
       progress.count(leavesHashed, Math.round(leavesRead / (fractionRead || 1)), 'leaves'),
   }).finally(progress.stop);
+  if (file) checkRoot(file, { ...tree.shape, root: tree.root, size: tree.leafCount }, resultingRoot);
+  return tree;
+}
+
+/** Builds the tree of `--leaves`, and checks that the built-in Merkle circuits can prove its leaves. */
+export async function provableTree(...args: Parameters<typeof buildTree>): Promise<MerkleTree> {
+  const tree = await buildTree(...args);
+  const prover: typeof import('../prover/index.ts') = await import('../prover/index.ts');
+  prover.checkProvableShape(tree.shape, 'leaves');
+  if (tree.leafCount > 0) return tree;
+  const message = `--leaves ${args[0].leaves} must contain at least one leaf`;
+  throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
 }
 
 /** Implements `zkraft trees root --leaves`. Only the root goes to standard output, so that a script can capture it. */

@@ -5,16 +5,33 @@
  * already has at those indices, and appends the rest with `expected_version` and `expected_root`. The tree is
  * therefore the only record of progress: an import needs no local state, and can resume on another machine after any
  * length of time.
+ *
+ * A source that can be read twice is checked completely before the first change.
  */
-import { ZkraftError } from '../common/core.ts';
-import type { Tree } from './api-types.ts';
+import {
+  checkExportedShape,
+  checkRoot,
+  hashRowsInBigInt,
+  isReader,
+  type LeafReader,
+  type OpenLeaves,
+  parseElement,
+  RootBuilder,
+  type Shape,
+  shapeFlags,
+  shapesDiffer,
+  ZkraftError,
+} from '../common/core.ts';
+import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
 import type { CallOptions, ChangeOptions, ImportOptions, ImportResult, LeafSource, TreeClient } from './types.ts';
-import { checkInteger, leafLines } from './values.ts';
+import { checkInteger, type FieldElement, leafLines } from './values.ts';
 
 const APPEND_LEAVES = 2 ** 16;
 const APPEND_LEAVES_MAX = 2 ** 18;
 const TREE_LEAVES_MAX = 2 ** 24;
+const DEPTH_DEFAULT = 20;
+const CHECKED_BATCH_LEAVES = 1024;
 /**
  * Maximum number of times that an append is retried after a version conflict. Each conflict means that another request
  * changed the tree.
@@ -26,27 +43,35 @@ const CONFLICTS_MAX = 20;
  */
 const OUTAGE_RETRIES = 80;
 
-interface ImportTarget extends Pick<TreeClient, 'getTree' | 'treeLeaves'> {
+interface ImportTarget extends Pick<TreeClient, 'createTree' | 'getTree' | 'treeLeaves' | 'treePath'> {
   appendLines(tree: string, lines: readonly string[], options: ChangeOptions): Promise<Tree>;
 }
 
 export async function importLeaves(
   target: ImportTarget,
-  treeIdOrName: string,
-  source: LeafSource,
+  destination: string | NewTree,
+  source: LeafSource | LeafReader,
   options: ImportOptions,
 ): Promise<ImportResult> {
   const { start = 0, appendLeavesMax = APPEND_LEAVES, onProgress } = options;
   checkInteger(appendLeavesMax, 'appendLeavesMax', 1, APPEND_LEAVES_MAX);
+  let root = options.resulting_root === undefined ? undefined : elementOf(options.resulting_root, 'resulting_root');
   // The first request does not use `OUTAGE_RETRIES`, so that a wrong URL is reported promptly.
-  let tree = await target.getTree(treeIdOrName, options);
-  checkInteger(start, 'start', 0, tree.size);
-  checkCapacity(tree, start, options.count ?? (Array.isArray(source) ? source.flat().length : 0));
+  const existing = await findTree(target, destination, options);
+  const shape = shapeOf(existing ?? (destination as NewTree));
+  checkInteger(start, 'start', 0, existing?.size ?? 0);
+  let { count } = options;
+  checkCapacity(shape, start, count ?? 0);
+  const leaves = isReader(source) ? await source.open(start) : Array.isArray(source) ? openArray(source) : undefined;
+  if (leaves) count = await checkLeaves(target, existing, shape, leaves, root, options);
+  root ??= leaves?.exported.root;
+  let tree = existing ?? (await target.createTree(destination as NewTree, callOptions(options)));
+  onProgress?.({ imported: 0, count, tree });
   const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
   let appended = 0;
   let skipped = 0;
 
-  async function store(chunk: readonly string[]): Promise<void> {
+  async function store(chunk: readonly string[], isLast: boolean): Promise<void> {
     let lines = chunk;
     for (let conflicts = 0; ; conflicts++) {
       const offset = appended + skipped;
@@ -63,8 +88,10 @@ export async function importLeaves(
       if (lines.length === 0) break;
       try {
         // Keep the root of a single leaf out of the URL: in a lean tree, it is that leaf.
-        const root = tree.size === 1 || tree.root === null ? {} : { expected_root: tree.root };
-        tree = await target.appendLines(tree.tree_id, lines, { ...call, expected_version: tree.version, ...root });
+        const before = tree.size === 1 || tree.root === null ? {} : { expected_root: tree.root };
+        const after = isLast && !(leaves && tree.size + lines.length === 1) ? { resulting_root: root } : {};
+        const conditions = { expected_version: tree.version, ...before, ...after };
+        tree = await target.appendLines(tree.tree_id, lines, { ...call, ...conditions });
         appended += lines.length;
         break;
       } catch (error) {
@@ -77,27 +104,88 @@ export async function importLeaves(
         tree = current;
       }
     }
-    onProgress?.({ imported: appended + skipped, tree });
+    onProgress?.({ imported: appended + skipped, count, tree });
   }
 
   // Read the next chunk while the gateway stores the current chunk.
   let storing: Promise<void> | undefined;
   try {
-    for await (const chunk of chunksOf(source, appendLeavesMax)) {
+    for await (const { lines, isLast } of chunksOf(leaves?.batches() ?? (source as LeafSource), appendLeavesMax)) {
       await storing;
-      storing = store(chunk);
+      storing = store(lines, isLast);
       storing.catch(() => {});
     }
   } finally {
     await storing;
   }
+  // The gateway has not checked the root if the tree already held the last leaves.
+  if (root !== undefined && tree.root !== null && BigInt(tree.root) !== root) {
+    const later = tree.size - start - appended - skipped;
+    const cause = later > 0 ? `has ${later} more after the source's last leaf` : 'holds the leaves of the source';
+    const message = `the tree already ${cause}, and its root is not the expected one`;
+    throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root' });
+  }
   return { tree, appended, skipped };
 }
 
-function checkCapacity({ kind, depth }: Tree, start: number, count: number): void {
-  const capacity = kind === 'lean' ? TREE_LEAVES_MAX : Math.min(TREE_LEAVES_MAX, 2 ** depth);
+const elementOf = (value: FieldElement, field: string): bigint =>
+  parseElement(typeof value === 'bigint' ? String(value) : value, field, 'invalid_request');
+
+const shapeOf = ({ kind = 'fixed', depth = DEPTH_DEFAULT, zero_value = 0n }: NewTree | Tree): Shape =>
+  kind === 'lean' ? { kind } : { kind, depth, zeroValue: elementOf(zero_value, 'zero_value') };
+
+/** Returns the tree to import into, or undefined if `destination` describes a tree that does not exist yet. */
+async function findTree(target: ImportTarget, destination: string | NewTree, call: CallOptions) {
+  if (typeof destination === 'string') return await target.getTree(destination, call);
+  if (destination.name === undefined) return undefined;
+  const tree = await target.getTree(destination.name, call).catch((error: unknown) => {
+    if (ZkraftError.from(error).code !== 'tree_not_found') throw error;
+  });
+  if (!tree || !shapesDiffer(shapeOf(tree), shapeOf(destination))) return tree ?? undefined;
+  const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree))}); choose another name, or delete the tree`;
+  throw new ZkraftError('invalid_request', message, { field: 'name' });
+}
+
+function openArray(source: LeafSource): OpenLeaves {
+  async function* batches(): AsyncGenerator<bigint[], void> {
+    for await (const { lines } of chunksOf(source, CHECKED_BATCH_LEAVES)) yield lines.map(BigInt);
+  }
+  return { name: 'these leaves', exported: {}, hashRows: hashRowsInBigInt, batches };
+}
+
+/** Validates all leaves, and the capacity and the resulting root of the tree. Returns the number of leaves. */
+async function checkLeaves(
+  target: ImportTarget,
+  tree: Tree | undefined,
+  shape: Shape,
+  leaves: OpenLeaves,
+  resultingRoot: bigint | undefined,
+  { start = 0, ...options }: ImportOptions,
+): Promise<number> {
+  checkExportedShape(leaves, shape);
+  let builder = (resultingRoot ?? leaves.exported.root) === undefined ? undefined : new RootBuilder(leaves.hashRows);
+  if (builder && tree && start > 0) {
+    // The left siblings of the preceding leaf stand for all leaves before it.
+    const path = await target.treePath(tree.tree_id, start - 1, { ...callOptions(options), version: tree.version });
+    const lefts = path.siblings.filter((_, i) => path.path_indices[i] === 1).map(BigInt);
+    builder = new RootBuilder(leaves.hashRows, start - 1, lefts);
+    await builder.add([BigInt(path.leaf)]);
+  }
+  let count = 0;
+  for await (const batch of leaves.batches()) {
+    options.signal?.throwIfAborted();
+    count += batch.length;
+    await builder?.add(batch);
+  }
+  checkCapacity(shape, start, count);
+  if (builder) checkRoot(leaves, { ...shape, root: await builder.root(shape), size: start + count }, resultingRoot);
+  return count;
+}
+
+function checkCapacity({ depth = Number.POSITIVE_INFINITY }: Shape, start: number, count: number): void {
+  const capacity = Math.min(TREE_LEAVES_MAX, 2 ** depth);
   if (start + count <= capacity) return;
-  const remedy = capacity < TREE_LEAVES_MAX ? 'create a deeper tree' : 'divide the leaves among several trees';
+  const remedy = capacity < TREE_LEAVES_MAX ? `use a tree with a depth of at least ${Math.ceil(Math.log2(start + count))}` : 'divide the leaves among several trees';
   throw new ZkraftError(
     'tree_full',
     `${count} leaves starting at index ${start} exceed the tree's capacity of ${capacity} leaves; ${remedy}`,
@@ -137,19 +225,18 @@ async function compare(
 }
 
 /** Validates and formats the leaves of `source`, and yields them in arrays of `size`. The last array may be shorter. */
-async function* chunksOf(source: LeafSource, size: number): AsyncGenerator<string[], void> {
+async function* chunksOf(source: LeafSource, size: number): AsyncGenerator<{ lines: string[]; isLast: boolean }> {
   if (typeof source !== 'object' || source === null) {
     throw new ZkraftError('invalid_leaves', 'leaves must be an array or another iterable object', { field: 'leaves' });
   }
-  let chunk: string[] = [];
+  const chunk: string[] = [];
   let count = 0;
   for await (const entry of source) {
     for (const line of leafLines(Array.isArray(entry) ? entry : [entry], count)) {
       count += 1;
-      if (chunk.push(line) < size) continue;
-      yield chunk;
-      chunk = [];
+      if (chunk.length === size) yield { lines: chunk.splice(0), isLast: false };
+      chunk.push(line);
     }
   }
-  if (chunk.length > 0) yield chunk;
+  if (chunk.length > 0) yield { lines: chunk, isLast: true };
 }

@@ -4,6 +4,7 @@ export {
   type ErrorCode,
   formatCalldata,
   type Groth16Proof,
+  hashLeaf,
   toCalldata,
   type VerificationKey,
   ZkraftError,

@@ -4,7 +4,7 @@
  * Requests and results are the JSON of the HTTP API, in snake_case (see api-types.ts). Options that only the client
  * interprets, such as `signal` and `timeoutMs`, are in camelCase.
  */
-import type { Calldata, VerificationKey, ZkraftError } from '../common/core.ts';
+import type { Calldata, LeafReader, VerificationKey, ZkraftError } from '../common/core.ts';
 import type {
   AddCircuitBody,
   ApiKey,
@@ -453,8 +453,21 @@ export interface ImportOptions extends CallOptions {
   readonly count?: number;
   /** Maximum leaves per append, 1 to 2^18. Default 2^16. */
   readonly appendLeavesMax?: number | undefined;
-  /** Callback that receives the number of source leaves that the tree is known to hold. */
-  readonly onProgress?: (progress: { readonly imported: number; readonly tree: Tree }) => void;
+  /**
+   * The root that the tree must have after the import. For an array or a `LeafFile`, the client computes the root before
+   * it changes anything, which requires the `leaves` scope if `start` is not 0. An array is hashed in BigInt arithmetic,
+   * at a few thousand leaves per second. For any other source, only the gateway checks the root, at the last append.
+   */
+  readonly resulting_root?: FieldElement | undefined;
+  /**
+   * Called before the first append and after each one. `imported` is the number of source leaves that the tree is known
+   * to hold, and `count` is the number of leaves in the source, if known.
+   */
+  readonly onProgress?: (progress: {
+    readonly imported: number;
+    readonly count: number | undefined;
+    readonly tree: Tree;
+  }) => void;
 }
 
 export interface ImportResult {
@@ -492,10 +505,15 @@ export interface TreeClient {
    * Stores the leaves from index `options.start` onwards as a series of appends, and retries each append for long
    * enough to tolerate a gateway restart. If the tree already has leaves at those indices, the client compares them
    * with the source and skips them, so repeating the call resumes the import. The comparison requires the `leaves`
-   * scope. Rejects with `tree_version_conflict` at the first leaf that differs. After any error, including an invalid
-   * leaf, the earlier appends remain.
+   * scope. Rejects with `tree_version_conflict` at the first leaf that differs.
+   *
+   * An array, or a `LeafFile` of `zkraft/prover` (which selects, hashes and orders columns), is validated before the
+   * first change. Any other source is validated as it is read, and the earlier appends remain after an error.
+   *
+   * If `tree` describes a tree, the client creates it after that validation, unless a tree of that name exists. Rejects
+   * with `invalid_request` if the existing tree has another kind, depth or zero value.
    */
-  importLeaves(tree: string, leaves: LeafSource, options?: ImportOptions): Promise<ImportResult>;
+  importLeaves(tree: string | NewTree, leaves: LeafSource | LeafReader, options?: ImportOptions): Promise<ImportResult>;
   /** Yields the leaves of one version in order, in arrays of up to 2^16. The result is a valid `LeafSource`. */
   treeLeaves(tree: string, options?: LeavesOptions): AsyncIterableIterator<string[]>;
   /** Lists one page of the tree's versions and their roots, newest first. */

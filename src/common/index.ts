@@ -14,12 +14,14 @@ export * from './fair-cache.ts';
 export * from './field.ts';
 export * from './files.ts';
 export * from './join-token.ts';
+export * from './leaf-checks.ts';
 export * from './leaf-text.ts';
 // Export only the type, so that threads that do not log avoid loading pino.
 export type { Logger } from './logging/index.ts';
 export * from './network.ts';
 export * from './package.ts';
 export * from './plural.ts';
+export * from './poseidon.ts';
 export * from './row-file.ts';
 export * from './rows.ts';
 export type * from './snarkjs-json.ts';

@@ -1,147 +1,337 @@
-/** Parses the text of leaf files, for the command line and the console. */
+/**
+ * Turns the rows of a file into leaves, for the library, the command line and the console: recognizes the exports of
+ * tree libraries, selects or hashes columns, and puts the rows in order. Errors quote no value.
+ */
 import { ZkraftError } from './errors.ts';
+import { parseElement } from './field.ts';
+import type { OpenLeaves } from './leaf-checks.ts';
+import { type HashRows, POSEIDON_INPUTS_MAX } from './poseidon.ts';
+import {
+  columnLabel,
+  isRecord,
+  type OnRead,
+  type Row,
+  type RowFile,
+  type RowFormat,
+  type RowTable,
+  readRows,
+  type Unwrapped,
+} from './rows.ts';
 
-/** An unvalidated leaf in a file. */
-export interface RawLeaf {
-  readonly leaf: string;
-  readonly line?: number;
+const LEAVES_MAX = 2 ** 24;
+const LEVELS_MAX = 33;
+const PAGE_LEAVES = 1024;
+/** Maximum number of hashed leaves that are kept after a pass over the file, so that the next pass needs no hashing. */
+const KEPT_LEAVES_MAX = 2 ** 20;
+/** Number of leading columns that are examined for an index. */
+const WATCHED_COLUMNS_MAX = 64;
+/** Names that denote the index of a leaf, unlike `log_index` or `transactionIndex`. */
+const INDEX_NAME = /(^|\.)_?((leaf|member|tree|note|commitment|deposit)[_ -]?)?(index|idx|position|pos)$/i;
+
+/** A column is selected by its name, or by its number starting at 1. */
+export interface LeafOptions {
+  /** Default: detected from the extension and the first line. `csv` includes tab- and semicolon-separated values. */
+  readonly format?: RowFormat | undefined;
+  /** The column that holds the leaves. Optional if there is one column. */
+  readonly column?: string | number | undefined;
+  /** Instead of `column`, 1 to 16 columns. Each leaf is `hashLeaf` of their values, in this order. */
+  readonly hashColumns?: readonly (string | number)[] | undefined;
+  /**
+   * The column with each leaf's index in the tree. The rows may then be in any order, and a gap or a duplicate is an
+   * error. Rows that come early wait in memory, which takes at most 33 bytes per leaf.
+   */
+  readonly indexColumn?: string | number | undefined;
+  /** The value of `indexColumn` for the first leaf of a tree: 0 (default) or 1. */
+  readonly firstIndex?: number | undefined;
+  /** Keep the order of the file even if a column looks like an index that contradicts it. By default that is an error. */
+  readonly fileOrder?: boolean | undefined;
+  /** Ignore the root and the shape in the export of a tree library. */
+  readonly leavesOnly?: boolean | undefined;
+  /** Called after each chunk with the bytes read so far and the file size. */
+  readonly onRead?: OnRead | undefined;
 }
 
-/**
- * Maximum number of unparsed characters carried from one file chunk to the next. The limit bounds memory use and far
- * exceeds the length of a leaf.
- */
-const TEXT_CHARS_MAX = 4096;
+/** Reads the start of a file of leaves. Throws `usage`, `file_invalid` or an error of `RowFile.chunks`. */
+export async function openLeaves(
+  file: RowFile,
+  options: LeafOptions,
+  start: number,
+  hashRows: HashRows,
+): Promise<OpenLeaves> {
+  checkOptions(options);
+  const { column, hashColumns, indexColumn, onRead } = options;
+  const { table, exported, warning } = await readLeafTable(file, options);
+  if ((column ?? hashColumns) === undefined && (table.columns.length > 1 || warning)) {
+    const message = `${table.summary}; select the leaves with --column, or hash several columns with --hash-columns`;
+    throw new ZkraftError('file_invalid', message, { field: 'column' });
+  }
+  if (String(column).includes(',') && !table.columns.includes(String(column))) {
+    const message = `--column takes one column; to hash several, use --hash-columns ${column}; ${table.summary}`;
+    throw new ZkraftError('file_invalid', message, { field: 'column' });
+  }
+  const selectors = (hashColumns ?? [column ?? 1]).map(String);
+  const cells = selectors.map((selector) => elementReader(table, selector, hashColumns ? '--hash-columns' : '--column'));
+  const indexOf = indexColumn === undefined ? undefined : table.column(indexColumn, '--index-column');
 
-/** An incremental parser that returns the complete leaves in each chunk. `last` is true at the end of the file. */
-interface LeafParser {
-  parse(text: string, last: boolean): RawLeaf[];
+  async function* read(): AsyncGenerator<bigint[], void> {
+    const sorter = indexOf && new LeafSorter(table, indexOf, options.firstIndex, start);
+    const guard = sorter || options.fileOrder ? undefined : new OrderGuard(table, selectors, start);
+    for await (const rows of table.batches(onRead)) {
+      const values: bigint[] = [];
+      for (const row of rows) for (const cell of cells) values.push(cell(row));
+      const leaves = hashColumns ? await hashRows(values, cells.length) : values;
+      guard?.add(rows);
+      if (sorter) yield* sorter.add(rows, leaves);
+      else if (leaves.length > 0) yield leaves;
+    }
+    (sorter ?? guard)?.finish();
+  }
+  let kept: bigint[][] | undefined;
+  async function* readOnce(): AsyncGenerator<bigint[], void> {
+    if (kept) return yield* kept;
+    const all: bigint[][] = [];
+    let count = 0;
+    for await (const batch of read()) {
+      count += batch.length;
+      if (count <= KEPT_LEAVES_MAX) all.push(batch);
+      yield batch;
+    }
+    if (count <= KEPT_LEAVES_MAX) kept = all;
+  }
+  const batches = hashColumns ? readOnce : read;
+  return { name: file.name, exported: options.leavesOnly ? {} : exported, warning, hashRows, batches };
 }
 
-/**
- * Parses the chunks of a JSON array of strings, or of a text with one leaf per line, and yields the leaves in batches.
- * If `given` names no format, a leading `[` selects JSON. `name` identifies the file in errors.
- */
-export async function* textLeaves(
-  texts: AsyncIterable<string>,
-  name: string,
-  given?: 'json' | 'lines',
-): AsyncGenerator<RawLeaf[], void> {
-  const parserFor = (start: string): LeafParser => {
-    const format = given ?? (start.trimStart().startsWith('[') ? 'json' : 'lines');
-    return format === 'json' ? new JsonParser(name) : new LineParser(name);
+function checkOptions({ format, column, hashColumns, indexColumn, firstIndex, fileOrder }: LeafOptions): void {
+  const arity = hashColumns?.length ?? 1;
+  const rules: readonly (readonly [isBroken: unknown, field: string, problem: string])[] = [
+    [hashColumns && column !== undefined, 'column', 'cannot be used with --hash-columns'],
+    [arity < 1 || arity > POSEIDON_INPUTS_MAX, 'hash-columns', `takes 1 to ${POSEIDON_INPUTS_MAX} columns`],
+    [firstIndex !== undefined && indexColumn === undefined, 'first-index', 'requires --index-column'],
+    [firstIndex && firstIndex !== 1, 'first-index', 'must be 0 or 1'],
+    [fileOrder && indexColumn !== undefined, 'file-order', 'cannot be used with --index-column'],
+    [format === 'lines' && (column ?? indexColumn) !== undefined, 'format', 'lines has no columns'],
+  ];
+  const [, field, problem] = rules.find(([isBroken]) => isBroken) ?? [];
+  if (field !== undefined) throw new ZkraftError('usage', `--${field} ${problem}`, { field });
+}
+
+export type LeafTable = Pick<OpenLeaves, 'exported' | 'warning'> & { readonly table: RowTable };
+
+/** Returns the rows of a file. The rows of a tree library's export are its leaves. */
+export async function readLeafTable(file: RowFile, options: LeafOptions = {}): Promise<LeafTable> {
+  const hasColumns = (options.column ?? options.hashColumns ?? options.indexColumn) !== undefined;
+  let exported: LeafTable['exported'] = {};
+  let warning: string | undefined;
+  function unwrapLevels(levels: readonly unknown[][], zeros?: unknown): Unwrapped {
+    exported = describeLevels(levels, zeros, file.name);
+    return { description: 'the export of a tree library', values: levels[0] as unknown[] };
+  }
+  function unwrap(document: Readonly<Record<string, unknown>>): Unwrapped | undefined {
+    const { format, values, _arity: arity = '2' } = document;
+    if ((format === 'standard-v1' || format === 'simple-v1') && Array.isArray(values)) {
+      warning = `${file.name} is the dump of an OpenZeppelin tree, which uses Keccak; a Poseidon tree of its values has another root and other proofs`;
+      const description = 'the dump of an OpenZeppelin tree (a Keccak tree, whose root no Poseidon tree can match)';
+      return { description, values: values.map((entry) => entry?.value) };
+    }
+    if (arity !== '2') {
+      const message = `${file.name} looks like the export of a tree that is not binary; only binary trees are supported`;
+      throw new ZkraftError('file_invalid', message, { field: file.field });
+    }
+    // fixed-merkle-tree has `_layers` and `_zeros`. The other names are those of @zk-kit.
+    const levels = document._layers ?? document._nodes ?? document.nodes;
+    return isTree(levels) ? unwrapLevels(levels, document._zeros ?? document._zeroes ?? document.zeroes) : undefined;
+  }
+  let table = await readRows(file, { format: options.format, hasColumns, unwrap });
+  // An array of arrays is a list of tuples if a column is selected, and may otherwise be the levels of a tree.
+  if (!hasColumns && !warning && table.format === 'json' && Array.isArray(table.first?.value)) {
+    const levels: unknown[] = [];
+    for await (const rows of table.batches()) if (levels.push(...rows.map(({ value }) => value)) > LEVELS_MAX) break;
+    if (isTree(levels)) table = await readRows(file, { rows: unwrapLevels(levels) });
+  }
+  return { table, exported, warning };
+}
+
+/** Whether a value lists the nodes of a binary tree by level, from the leaves to the root. */
+function isTree(levels: unknown): levels is unknown[][] {
+  if (!Array.isArray(levels) || levels.length > LEVELS_MAX || !levels.every(Array.isArray)) return false;
+  const size = levels[0]?.length ?? Number.NaN;
+  const widthAt = (height: number): number => Math.ceil(size / 2 ** height);
+  return size === 0 || (widthAt(levels.length - 1) === 1 && levels.every(({ length }, i) => length === widthAt(i)));
+}
+
+function describeLevels(levels: readonly unknown[][], zeros: unknown, name: string): OpenLeaves['exported'] {
+  const depth = levels.length - 1;
+  const parse = (value: unknown, what: string) =>
+    value === undefined ? undefined : parseElement(numeralOf(value), `the ${what} in ${name}`, 'file_invalid');
+  const root = parse(levels[depth]?.[0], 'root');
+  if (Array.isArray(zeros)) return { kind: 'fixed', depth, zeroValue: parse(zeros[0], 'zero value'), root };
+  // A lean tree copies a node that has no sibling to the next level. A full tree has the same root in both kinds.
+  const height = levels.slice(0, -1).findIndex(({ length }) => length % 2 === 1 || length === 0);
+  if (height < 0) return { root };
+  const isLean = levels[height]?.at(-1) === levels[height + 1]?.at(-1);
+  return isLean && root !== undefined ? { kind: 'lean', root } : { kind: 'fixed', depth, root };
+}
+
+/** Rewrites the notations of PostgreSQL's bytea and of ethers' BigNumber as `0x` strings. */
+function numeralOf(value: unknown): unknown {
+  if (typeof value === 'string') return value.startsWith('\\') ? value.replace(/^\\\\?x/, '0x') : value;
+  return isRecord(value) && value.type === 'BigNumber' ? value.hex : value;
+}
+
+/** Returns a function that parses a column as a field element, or throws `invalid_leaf`. */
+function elementReader(table: RowTable, selector: string, flag: string): (row: Row) => bigint {
+  const cell = table.column(selector, flag);
+  return (row) => {
+    const value = numeralOf(cell(row));
+    try {
+      return parseElement(value, '');
+    } catch (error) {
+      const field = `leaves[${row.number}]`;
+      const [column, summary] = table.columns.length > 1 ? [`column ${selector} of `, `; ${table.summary}`] : ['', ''];
+      const message = `${column}${field} (${table.locate(row)})${diagnose(value) ?? (error as Error).message}${summary}`;
+      throw new ZkraftError('invalid_leaf', message, { field });
+    }
   };
-  let parser: LeafParser | undefined;
-  let leadingSpace = '';
-  for await (const text of texts) {
-    if (parser !== undefined) yield parser.parse(text, false);
-    else if (text.trim() === '') leadingSpace = carryOver(leadingSpace + text, name);
-    else {
-      parser = parserFor(text);
-      // Include leading blank lines, so that line numbers are correct.
-      yield parser.parse(leadingSpace + text, false);
+}
+
+function diagnose(value: unknown): string | undefined {
+  if (value === undefined || value === null || value === '') return ' is empty';
+  if (typeof value !== 'string') return undefined;
+  if (/^\d+([.,]\d+)?e[+-]?\d{1,3}$/i.test(value)) {
+    return ' is in scientific notation, so a spreadsheet or another program has probably rounded it; export the column again as text';
+  }
+  if (/^\d+([.,]\d+)+$/.test(value)) {
+    return ' has a decimal point or a thousands separator; write it as an integer, such as an amount in the smallest unit of the token';
+  }
+  return /^[0-9a-f]{40,64}$/i.test(value) && /[a-f]/i.test(value) ? ' looks hexadecimal but lacks 0x' : undefined;
+}
+
+/** Returns the value of a cell as an index, or NaN if it is not a non-negative integer. */
+function indexIn(cell: unknown): number {
+  const text = numeralOf(cell);
+  return typeof text === 'string' && /^(\d{1,12}|0x0*[0-9a-f]{1,10})$/i.test(text) ? Number(text) : Number.NaN;
+}
+
+/** Orders leaves by their index column. A leaf is held in memory only until all earlier leaves have arrived. */
+class LeafSorter {
+  readonly #table: RowTable;
+  readonly #indexOf: (row: Row) => unknown;
+  readonly #firstIndex: number | undefined;
+  /** The index that the file's first leaf must have. */
+  readonly #base: number;
+  readonly #pages = new Map<number, { readonly words: BigUint64Array; readonly isSet: Uint8Array }>();
+  #added = 0;
+  #yielded = 0;
+  #lowest = Number.POSITIVE_INFINITY;
+
+  constructor(table: RowTable, indexOf: (row: Row) => unknown, firstIndex: number | undefined, start: number) {
+    this.#table = table;
+    this.#indexOf = indexOf;
+    this.#firstIndex = firstIndex;
+    this.#base = start + (firstIndex ?? 0);
+  }
+
+  /** Takes the leaves of some rows, and yields the leaves that are now in order. */
+  *add(rows: readonly Row[], leaves: readonly bigint[]): Generator<bigint[], void> {
+    for (const [i, row] of rows.entries()) this.#put(row, leaves[i] as bigint);
+    for (;;) {
+      const number = Math.floor(this.#yielded / PAGE_LEAVES);
+      const page = this.#pages.get(number);
+      const ready: bigint[] = [];
+      for (let at = this.#yielded % PAGE_LEAVES; page?.isSet[at]; at++) {
+        ready.push(page.words.subarray(4 * at, 4 * at + 4).reduceRight((high, word) => (high << 64n) | word));
+      }
+      if (ready.length === 0) return;
+      this.#yielded += ready.length;
+      if (this.#yielded % PAGE_LEAVES === 0) this.#pages.delete(number);
+      yield ready;
     }
   }
-  yield (parser ?? parserFor('')).parse('', true);
+
+  #put(row: Row, leaf: bigint): void {
+    const position = indexIn(this.#indexOf(row)) - this.#base;
+    const fail = (problem: string) => this.#invalid(`the index in ${this.#table.locate(row)} ${problem}`);
+    if (!(position < LEAVES_MAX)) throw fail(`is not an integer from 0 to ${LEAVES_MAX}; ${this.#table.summary}`);
+    if (position < 0) throw fail(`is below ${this.#base}, the sum of --first-index and --start`);
+    const number = Math.floor(position / PAGE_LEAVES);
+    const at = position % PAGE_LEAVES;
+    let page = this.#pages.get(number);
+    if (position < this.#yielded || page?.isSet[at]) throw fail('is a duplicate; keep one row per index');
+    if (page === undefined) {
+      page = { words: new BigUint64Array(4 * PAGE_LEAVES), isSet: new Uint8Array(PAGE_LEAVES) };
+      this.#pages.set(number, page);
+    }
+    page.words.set([leaf, leaf >> 64n, leaf >> 128n, leaf >> 192n], 4 * at);
+    page.isSet[at] = 1;
+    this.#added += 1;
+    this.#lowest = Math.min(this.#lowest, position);
+  }
+
+  /** Throws if the indices have a gap. */
+  finish(): void {
+    if (this.#yielded === this.#added) return;
+    let remedy = 'export the missing rows too';
+    if (this.#lowest === 1 && this.#firstIndex === undefined) remedy = 'if the indices count from 1, pass --first-index 1';
+    else if (this.#lowest > 0) remedy += ', or import the file with --start if it continues a stored tree';
+    throw this.#invalid(`--index-column has a gap: no row has the index ${this.#base + this.#yielded}; ${remedy}`);
+  }
+
+  #invalid(message: string): ZkraftError {
+    return new ZkraftError('file_invalid', message, { field: 'index-column' });
+  }
 }
 
 /**
- * Finds the CSV column that holds the leaves. `selected` is a header name or a number starting at 1, and is optional if
- * there is one column. Throws `file_invalid` if the first row has no such column.
+ * Detects a column that looks like an index and contradicts the order of the file. A column that is named like an index
+ * must count the rows. Any other column is suspected only if it holds the row numbers in another order, as far as their
+ * range and sum show.
  */
-export function findLeafColumn(
-  firstRow: readonly string[],
-  selected: string | number | undefined,
-  name: string,
-): { index: number; hasHeader: boolean } {
-  const column = String(selected ?? (firstRow.length === 1 ? 1 : 0));
-  const isNumber = /^\d+$/.test(column);
-  const index = isNumber ? Number(column) - 1 : firstRow.indexOf(column);
-  const value = firstRow[index];
-  if (value === undefined || (!isNumber && firstRow.lastIndexOf(column) !== index)) {
-    const text = `select the column of ${name} that holds the leaves, by a name that occurs once in its first row or by a number from 1 to ${firstRow.length}`;
-    throw new ZkraftError('file_invalid', text, { field: 'column' });
-  }
-  // A malformed number, such as hexadecimal digits without 0x, must be reported and not skipped as a header.
-  return { index, hasHeader: !isNumber || (/^[\p{L}_]/u.test(value) && !/^[0-9a-f]{8,}$/i.test(value)) };
-}
+class OrderGuard {
+  readonly #table: RowTable;
+  readonly #firsts: readonly number[];
+  #columns;
+  #rows = 0;
 
-class LineParser implements LeafParser {
-  readonly #name: string;
-  #rest = '';
-  #line = 0;
-
-  constructor(name: string) {
-    this.#name = name;
+  constructor(table: RowTable, selected: readonly string[], start: number) {
+    this.#table = table;
+    this.#firsts = [0, 1, start, start + 1];
+    this.#columns = table.columns.slice(0, table.columns.length > 1 ? WATCHED_COLUMNS_MAX : 0).flatMap((name, i) => {
+      const isNamed = INDEX_NAME.test(name);
+      const isSelected = selected.includes(name) || selected.includes(String(i + 1));
+      if (isSelected && !isNamed) return [];
+      const cell = table.column(name, '--index-column');
+      return [{ name, isNamed, cell, offset: Number.NaN, counts: true, min: LEAVES_MAX, max: 0, sum: 0 }];
+    });
   }
 
-  parse(text: string, last: boolean): RawLeaf[] {
-    const lines = (this.#rest + text).split('\n');
-    this.#rest = last ? '' : carryOver(lines.pop() ?? '', this.#name);
-    const leaves: RawLeaf[] = [];
-    for (const line of lines) {
-      this.#line += 1;
-      const leaf = line.trim();
-      if (leaf !== '' && !leaf.startsWith('#')) leaves.push({ leaf, line: this.#line });
+  add(rows: readonly Row[]): void {
+    this.#rows += rows.length;
+    for (const column of this.#columns) {
+      for (const row of rows) {
+        const index = indexIn(column.cell(row));
+        column.sum += index;
+        if (Number.isNaN(index)) continue;
+        if (Number.isNaN(column.offset)) column.offset = index - row.number;
+        column.counts &&= index === column.offset + row.number && this.#firsts.includes(column.offset);
+        column.min = Math.min(column.min, index);
+        column.max = Math.max(column.max, index);
+      }
     }
-    return leaves;
-  }
-}
-
-/** A parser for one JSON array of strings. Escape sequences are not supported, because no leaf needs them. */
-class JsonParser implements LeafParser {
-  readonly #name: string;
-  #rest = '';
-  #next: 'open' | 'first' | 'value' | 'comma' | 'end' = 'open';
-  #count = 0;
-
-  constructor(name: string) {
-    this.#name = name;
+    this.#columns = this.#columns.filter(({ isNamed, sum }) => isNamed || !Number.isNaN(sum));
   }
 
-  parse(text: string, last: boolean): RawLeaf[] {
-    const all = this.#rest + text;
-    const leaves: RawLeaf[] = [];
-    let at = 0;
-    for (; at < all.length; at++) {
-      const c = all.charAt(at);
-      if (c === ' ' || c === '\n' || c === '\r' || c === '\t') continue;
-      if (c === '"' && (this.#next === 'first' || this.#next === 'value')) {
-        const end = all.indexOf('"', at + 1);
-        if (end < 0) break;
-        leaves.push({ leaf: all.slice(at + 1, end) });
-        this.#count += 1;
-        this.#next = 'comma';
-        at = end;
-      } else this.#step(c);
-    }
-    this.#rest = carryOver(all.slice(at), this.#name);
-    if (last && this.#next !== 'end') throw this.#syntaxError('it ends in the middle of the array');
-    return leaves;
+  finish(): void {
+    const named = this.#columns.filter(({ isNamed, offset }) => isNamed && !Number.isNaN(offset));
+    const rows = this.#rows;
+    const permuted = this.#columns.filter(
+      ({ min, max, sum }) => this.#firsts.includes(min) && max - min + 1 === rows && 2 * sum === rows * (min + max),
+    );
+    const suspect = (named.length > 0 ? named : permuted).find(({ counts }) => !counts);
+    if (suspect === undefined) return;
+    const label = columnLabel(this.#table, suspect.name);
+    const flags = `--index-column ${label.includes(' ') ? `"${label}"` : label}${suspect.min === 1 ? ' --first-index 1' : ''}`;
+    const message = `column ${label} looks like the index of each leaf, but does not match the order of the rows; pass ${flags} to order the leaves by it, or --file-order to keep the order of the file; ${this.#table.summary}`;
+    throw new ZkraftError('file_invalid', message, { field: 'index-column' });
   }
-
-  #step(c: string): void {
-    if (c === '[' && this.#next === 'open') this.#next = 'first';
-    else if (this.#next === 'open') throw this.#syntaxError('it does not start with [');
-    else if (c === ',' && this.#next === 'comma') this.#next = 'value';
-    else if (c === ']' && (this.#next === 'first' || this.#next === 'comma')) this.#next = 'end';
-    else if (this.#next === 'first' || this.#next === 'value') {
-      const field = `leaves[${this.#count}]`;
-      const text = `${field} (${this.#name}) is not a string; write leaves as strings, such as "7"`;
-      throw new ZkraftError('invalid_leaf', text, { field });
-    } else throw this.#syntaxError(this.#next === 'end' ? 'unexpected text follows the array' : 'a comma is missing');
-  }
-
-  #syntaxError(reason: string): ZkraftError {
-    const text = `${this.#name} is not a JSON array of strings: ${reason} (after ${this.#count} leaves)`;
-    return new ZkraftError('file_invalid', text, { field: 'leaves' });
-  }
-}
-
-/** Returns the text to carry over to the next chunk, or throws `file_invalid` if the text is too long. */
-function carryOver(text: string, name: string): string {
-  if (text.length <= TEXT_CHARS_MAX) return text;
-  throw new ZkraftError('file_invalid', `${name} contains a line or value of more than ${TEXT_CHARS_MAX} characters`, {
-    field: 'leaves',
-  });
 }

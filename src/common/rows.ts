@@ -37,6 +37,8 @@ export interface RowOptions {
   readonly hasColumns?: boolean;
   /** Returns the rows of a JSON object whose layout the caller recognizes, and a description of that layout. */
   readonly unwrap?: (document: Readonly<Record<string, unknown>>) => Unwrapped | undefined;
+  /** Rows that the caller has already extracted from the file. */
+  readonly rows?: Unwrapped;
 }
 
 export interface Unwrapped {
@@ -82,6 +84,7 @@ export interface RowTable {
 
 type Parsed = { readonly value: unknown; readonly line?: number };
 type Parser = (texts: AsyncIterable<string>) => AsyncGenerator<Parsed[], void>;
+type Layout = { readonly format: RowFormat; readonly description: string; readonly parse: Parser };
 
 export const isRecord = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
@@ -91,6 +94,13 @@ const invalid = (file: RowFile, problem: string): ZkraftError =>
 
 /** Whether text is a number, or a malformed one such as hexadecimal digits without 0x. */
 const looksLikeNumber = (text: string): boolean => /^([-+$]?\d[\d.,_ e+-]*$|0x|\\+x|[0-9a-f]{8,}$)/i.test(text);
+
+/**
+ * Whether the first row of a CSV file is a header. A blank cell above a number is a missing value, except in the first
+ * column, which pandas leaves without a name.
+ */
+const isHeader = (cells: readonly string[], next: unknown): boolean =>
+  !cells.some((cell, i) => looksLikeNumber(cell === '' && i > 0 ? ((next as string[])?.[i] ?? '') : cell));
 
 /** Whether a header cell or a JSON key may appear in an error. Some files have addresses or other data there. */
 const isPrintable = (name: string): boolean =>
@@ -114,8 +124,7 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
   const start: Parsed[] = [];
   for await (const batch of parse(textsOf(file))) if (start.push(...batch.slice(0, 2)) >= 2) break;
   const value = start[0]?.value;
-  const header =
-    format === 'csv' && (value as string[])?.some(looksLikeNumber) === false ? (value as string[]) : undefined;
+  const header = format === 'csv' && value && isHeader(value as string[], start[1]?.value) ? (value as string[]) : undefined;
   const members = isRecord(value) ? membersOf(value) : undefined;
   const names = header ?? members?.map(({ path }) => path.join('.'));
   const width = names?.length ?? (Array.isArray(value) ? value.length : Math.min(1, start.length));
@@ -133,8 +142,7 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
   function column(selector: string | number, user: string): (row: Row) => unknown {
     if (width === 0) return () => undefined;
     const at = /^\d+$/.test(String(selector)) ? Number(selector) - 1 : columns.indexOf(String(selector));
-    // A blank header cell could be a missing value in a first row of data. pandas leaves the first name blank.
-    if (at < 0 || at >= width || (at > 0 && header?.[at] === '')) {
+    if (at < 0 || at >= width) {
       const problem = names?.includes(String(selector)) ? 'occurs more than once' : 'the file does not have';
       throw fail(`${user} selects a column that ${problem} (${selector})`);
     }
@@ -179,7 +187,8 @@ function membersOf(object: Record<string, unknown>, parent: string[] = []): { pa
 async function detect(
   file: RowFile,
   options: RowOptions,
-): Promise<{ format: RowFormat; description: string; parse: Parser }> {
+): Promise<Layout> {
+  if (options.rows) return inMemory(options.rows);
   let head = '';
   for await (const text of textsOf(file)) {
     head += text;
@@ -208,11 +217,14 @@ async function detect(
   for await (const more of textsOf(file)) text = boundedJson(text + more, file);
   const document = parseExactly(text);
   if (!isRecord(document)) throw invalid(file, 'is not a valid JSON array or object; it may be truncated');
-  const { description, values } = options.unwrap?.(document) ?? unwrap(document, options, file);
+  return inMemory(options.unwrap?.(document) ?? unwrap(document, options, file));
+}
+
+function inMemory({ description, values }: Unwrapped): Layout {
   async function* parse(): AsyncGenerator<Parsed[], void> {
     yield values.map((value) => ({ value }));
   }
-  return { format, description, parse };
+  return { format: 'json', description, parse };
 }
 
 /** Finds the array of rows in a JSON object, such as the response of an API. An object without one is a single row. */

@@ -1,9 +1,10 @@
 /**
  * The `zkraft/prover` library: proving, verification, Merkle trees and key generation. See README.md.
  *
- * Importing this module loads no GPL package. snarkjs, circomlibjs and circom2 are loaded on first use.
+ * Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
+export { hashLeaf } from '../common/index.ts';
 export * from './artifacts/index.ts';
 export { type ProverSettings, proveSequentially } from './backends/backend.ts';
 export { signalMismatch } from './backends/proof-steps.ts';
@@ -13,7 +14,6 @@ export {
   type BackendName,
   describeBackends,
 } from './backends/registry.ts';
-export { poseidon2 } from './backends/snarkjs/index.ts';
 export type { MsmShape } from './backends/wasm/index.ts';
 export { checkGpu, type GpuSurvey, surveyGpus } from './backends/webgpu/host/index.ts';
 export { type Hash2, verifyGroth16Reference } from './bn254/index.ts';

@@ -280,7 +280,7 @@ async function hashLeaves(leaves: Leaves, start: number, capacity: number, optio
   };
   async function* pieces(): AsyncGenerator<Uint8Array, void> {
     let pending: bigint[] = [];
-    for await (const batch of leafBatches(leaves)) {
+    for await (const batch of leafBatches(leaves, start)) {
       checkCount(start + leavesRead + batch.length, capacity);
       for (const leaf of batch) {
         pending.push(leaf);

@@ -65,7 +65,7 @@ describe('readRows', () => {
       ],
       ['secret,987\n', 'c', /CSV with 2 unnamed columns, numbered from 1 to 2$/],
       ['secret@example.com,abcdef987x\n', 'c', /columns \(number 1\), \(number 2\)$/],
-      ['ann,\nbob,987', '2', /does not have/],
+      ['secret,\nbob,987', 'c', /2 unnamed columns/],
       ['a,a\n987,987', 'a', /occurs more than once/],
       ['{"0x987":"5","total":"987"}', 'c', /one JSON object with the columns \(number 1\), total$/],
       ['{"x":[{"a":987}],"y":[{"a":987}]}', 'a', /several arrays \(x, y\)/],

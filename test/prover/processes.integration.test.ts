@@ -23,10 +23,6 @@ describe('a process that uses the prover', () => {
     for (const closing of ['close', 'leave']) assert.equal(await script('prove-and-exit', keys.dir, closing), 'true\n');
   });
 
-  it('a process loads no native addon when it hashes with circomlibjs', async () => {
-    assert.deepEqual(JSON.parse(await script('loaded-addons')), []);
-  });
-
   it('importing the prover loads neither snarkjs nor the related GPL-licensed packages', async () => {
     const out = await script('loaded-packages');
     const loaded = JSON.parse(out) as string[];

@@ -64,6 +64,7 @@ const ENTRY_POINTS = new Set([
   'src/common/metrics/index.ts',
   'src/common/x509/index.ts',
   'src/common/core.ts',
+  'src/common/leaf-text.ts',
   'src/prover/types.ts',
   'src/prover/backends/registry.ts',
   'src/prover/verifier/index.ts',

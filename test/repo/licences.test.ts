@@ -15,7 +15,7 @@ const GPL = [
 
 /** Pairs the path pattern of each adapter module with the GPL packages that the module may import. */
 const ADAPTERS: readonly (readonly [RegExp, readonly string[]])[] = [
-  [/^src\/prover\/backends\/snarkjs\//, ['snarkjs', 'circomlibjs']],
+  [/^src\/prover\/backends\/snarkjs\//, ['snarkjs']],
   [/^src\/prover\/setup\/(compile|circom2\.d)\.ts$/, ['circom2', 'circomlib']],
   [/^src\/prover\/setup\/phase2[^/]*\.ts$/, ['snarkjs']],
   // The benchmarks compare zkraft's performance with that of the following packages.

@@ -24,7 +24,7 @@ import { type ArgsOf, defineCommand } from '../command.ts';
 import { parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';
 import { leafFlags } from '../leaf-flags.ts';
 import { localArtifacts, proverConfig } from '../local-prover.ts';
-import { buildTree } from '../local-trees.ts';
+import { provableTree } from '../local-trees.ts';
 import {
   ALLOW_INSECURE_KEY_OPTION,
   INSECURE_KEY_WARNING,
@@ -62,7 +62,6 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
     .option('threads', { type: 'number', requiresArg: true, describe: 'Proving threads [default: one per CPU]' })
     .option('json', JSON_OPTION)
-    .hide('format')
     .hide('backend')
     .hide('timeout')
     .hide('bundle')
@@ -193,15 +192,7 @@ async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath> 
     throw new ZkraftError('usage', message, { field: argv.leaves === undefined ? 'leaves' : 'index' });
   }
   const leafIndex = parseIndex(argv.index, 'index');
-  return (await nonEmptyTree(argv, context)).path(leafIndex);
-}
-
-async function nonEmptyTree(argv: Args, context: CommandContext): Promise<MerkleTree> {
-  const tree = await buildTree(argv, context, proverConfig(argv, context.terminal).kernel);
-  if (tree.leafCount > 0) return tree;
-  throw new ZkraftError('invalid_leaves', `--leaves ${argv.leaves} must contain at least one leaf`, {
-    field: 'leaves',
-  });
+  return (await provableTree(argv, context, proverConfig(argv, context.terminal).kernel)).path(leafIndex);
 }
 
 /** Loads a built-in circuit from the data directory, and generates its keys first if necessary. */
@@ -290,7 +281,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const { checkLeafIndex, checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/index.ts');
   const { JobDirectory, readItems } = await import('../../client/node.ts');
   const { items, digest } = await readItems(file);
-  const tree = await nonEmptyTree(argv, context);
+  const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
   items.forEach(({ leaf_index: leafIndex }, position) => {
     const field = `items[${position}].leaf_index`;
     checkLeafIndex(leafIndex, tree.leafCount, field);
@@ -363,7 +354,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   const { checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/index.ts');
   const externalHash = externalHashOf(argv);
   const ranges = selection === 'all' ? undefined : parseRanges(selection, 'indices');
-  const tree = await nonEmptyTree(argv, context);
+  const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
   let count = 0;
   for (const { leafIndex } of selectedItems(tree, ranges, externalHash)) {
     checkProvableLeaf(tree.leaf(leafIndex), `indices[${count++}]`);

@@ -7,7 +7,7 @@ import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from
 import { commandGroup, defineCommand } from '../command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
-import { leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { LEAF_FLAGS, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
 import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
   INDEX_OPTION,
@@ -18,6 +18,7 @@ import {
   printLocalRoot,
   printPath,
   printRoot,
+  shapeOf,
 } from '../local-trees.ts';
 import { METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
@@ -66,7 +67,6 @@ const storedOrLocalTree = (yargs: Argv<object>, ...stored: string[]) =>
   optionalTreeArgument(localTreeFlags(yargs), ['tree-version', ...stored], LOCAL_TREE_FLAGS)
     .option('tree-version', VERSION_OPTION)
     .showHidden('help-all', 'Show help including advanced options')
-    .hide('format')
     .hide('threads')
     .check(({ tree, leaves }) => {
       if ((tree ?? leaves) !== undefined) return true;
@@ -135,58 +135,53 @@ const importFile = gatewayCommand(
   'import <tree>',
   'Add the leaves of a file; run it again to resume',
   (yargs) =>
-    leafFlags(treeArgument(yargs))
+    leafFlags(treeArgument(yargs), LEAF_FLAGS)
       .demandOption('leaves')
+      .option('depth', stringOption('Create a fixed tree of this depth, unless it exists'))
+      .option('kind', { choices: ['fixed', 'lean'] as const, describe: 'Create a tree of this kind, unless it exists' })
+      .option('zero-value', { ...stringOption('Value of the empty leaves [default: 0]'), implies: 'depth' })
       .option('start', stringOption("Index in the tree of the file's first leaf [default: 0]"))
       .option('append-size', stringOption('Maximum leaves per request, up to 262144 [default: 65536]'))
       .example('$0 trees import members --leaves all.txt', 'Append the leaves that the tree still lacks')
-      .example('$0 trees import members --leaves new.txt --start 5000', 'Add a file to a tree that has 5000 leaves'),
+      .example('$0 trees import members --leaves new.txt --start 5000', 'Add a file to a tree that has 5000 leaves')
+      .example(
+        '$0 trees import drop --depth 16 --leaves list.csv --hash-columns address,amount',
+        'Create a tree whose leaves commit to two columns',
+      ),
   async (argv, context) => {
     const { client, terminal, signal } = context;
-    const options = { start: integerFlag(argv, 'start'), appendLeavesMax: integerFlag(argv, 'append-size'), signal };
-    // A failed `stat` does not throw here, because LeafFile reports why the file cannot be read.
-    const fileState = () => stat(argv.leaves).then(({ ino, size, mtimeMs }) => `${ino} ${size} ${mtimeMs}`, String);
-    const validatedState = await fileState();
-    async function checkUnchanged(): Promise<void> {
-      if ((await fileState()) === validatedState) return;
-      const message = `--leaves ${argv.leaves} changed during the import; run the command again when the file is complete`;
-      throw new ZkraftError('file_invalid', message, { field: 'leaves' });
-    }
-    async function* validatedLeaves(): AsyncGenerator<bigint[]> {
-      for await (const batch of (await leafFileOf(argv)).values()) {
-        await checkUnchanged();
-        yield batch;
-      }
-      await checkUnchanged();
-    }
+    const { kind, depth, zeroValue } = shapeOf(argv);
+    const start = integerFlag(argv, 'start') ?? 0;
+    const options = { start, appendLeavesMax: integerFlag(argv, 'append-size'), resulting_root: resultingRootOf(argv) };
     let progress = terminal.progress('Validating');
-    try {
-      let count = 0;
-      const file = await leafFileOf(argv, (bytes, total) =>
-        progress.update(bytes / total, plural(count, 'leaf', 'leaves')),
-      );
-      for await (const batch of file.values()) {
-        signal.throwIfAborted();
-        count += batch.length;
-      }
-      progress.stop();
-      progress = terminal.progress('Importing');
-      const { tree, appended, skipped } = await client.importLeaves(argv.tree, validatedLeaves(), {
+    let isValidated = false;
+    const file = leafFileOf(argv, terminal, (bytes, total) => isValidated || progress.update(bytes / total, ''));
+    const target = kind === undefined ? argv.tree : { name: argv.tree, kind, depth, zero_value: zeroValue };
+    const { tree, appended, skipped } = await client
+      .importLeaves(target, file, {
         ...options,
-        count,
-        onProgress: ({ imported }) => progress.count(imported, count, 'leaves'),
-      });
-      progress.stop();
-      const later = tree.size - (options.start ?? 0) - count;
-      terminal.result({ ...tree, appended, skipped }, [
-        `Leaves appended: ${appended}. Already in the tree: ${skipped}.`,
-        ...(later > 0 ? [`The tree has ${later} more after the file's last leaf.`] : []),
-        ...treeLines(tree),
-      ]);
-      await warnOfMissingKeys(tree, context);
-    } finally {
-      progress.stop();
-    }
+        signal,
+        onProgress({ imported, count = 0 }) {
+          if (!isValidated) {
+            progress.stop();
+            progress = terminal.progress('Importing');
+            isValidated = true;
+          }
+          progress.count(imported, count, 'leaves');
+        },
+      })
+      .catch((error) => {
+        if (error?.code !== 'tree_not_found' || isValidated) throw error;
+        throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add --depth N or --kind lean`);
+      })
+      .finally(() => progress.stop());
+    const later = tree.size - start - appended - skipped;
+    terminal.result({ ...tree, appended, skipped }, [
+      `Leaves appended: ${appended}. Already in the tree: ${skipped}.`,
+      ...(later > 0 ? [`The tree has ${later} more after the file's last leaf.`] : []),
+      ...treeLines(tree),
+    ]);
+    await warnOfMissingKeys(tree, context);
   },
 );
 
@@ -302,8 +297,6 @@ const prove = defineCommand(
       .option('wait', { type: 'boolean', describe: 'Wait for the proofs (default); --no-wait exits after submitting' })
       .option('timeout', stringOption('Maximum time to wait [default: 1h]'))
       .option('out', stringOption('Write the links, proofs and calldata to this file'))
-      .hide('format')
-      .hide('column')
       .hide('sequence')
       .hide('circuits')
       .hide('threads')

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { poseidon2 } from '../../../src/prover/backends/snarkjs/index.ts';
+import { oraclePoseidon } from '../../support/merkle-circuits.ts';
 import { createLaneHash, LaneHasher } from '../../../src/prover/backends/wasm/index.ts';
 import { applyMatrix, Fr, poseidon2Reference, poseidonParameters } from '../../../src/prover/bn254/index.ts';
 import {
@@ -37,7 +37,7 @@ const words = (values: readonly bigint[]): Uint8Array =>
 
 describe('LaneHasher', () => {
   it('LaneHasher matches circomlibjs on edge cases and random pairs with every kernel module', async () => {
-    const oracle = await poseidon2();
+    const oracle = await oraclePoseidon();
     const random = new SeededRandom(3);
     const nodes = EDGES.flatMap((left) => EDGES.flatMap((right) => [left, right]));
     for (let i = 0; i < scaled(1000, 200_000); i++) nodes.push(random.bigintBelow(R));
@@ -195,7 +195,7 @@ describe('the tracing Poseidon kernel', () => {
   });
 
   it('the tracing Poseidon kernel of every module returns the same hashes as circomlibjs on edge cases and random pairs', async () => {
-    const oracle = await poseidon2();
+    const oracle = await oraclePoseidon();
     const random = new SeededRandom(2);
     const pairs = EDGES.flatMap((left) => EDGES.map((right) => [left, right] as const));
     for (let i = 0; i < 500; i++) pairs.push([random.bigintBelow(R), random.bigintBelow(R)]);
@@ -211,7 +211,7 @@ describe('the tracing Poseidon kernel', () => {
   });
 
   it('the BigInt Poseidon with generated parameters matches circomlibjs', async () => {
-    const oracle = await poseidon2();
+    const oracle = await oraclePoseidon();
     for (const left of EDGES) assert.equal(poseidon2Reference(left, 5n), oracle(left, 5n));
   });
 });

@@ -4,7 +4,7 @@ import type { snarkjsCalls } from './index.ts';
 
 export const usesKernels = false;
 
-export const describe = async (): Promise<string> => 'reference backend using snarkjs and circomlibjs (GPL-3.0)';
+export const describe = async (): Promise<string> => 'reference backend using snarkjs (GPL-3.0)';
 
 export const create = async ({ threads }: BackendContext<ReturnType<typeof snarkjsCalls>>): Promise<Backend> => ({
   warm: (circuit, { signal }) => warmThreads(threads, { circuit, verificationKey: circuit.verificationKey }, signal),

@@ -1,6 +1,5 @@
 /**
- * The thread's side of the `snarkjs` backend: Groth16 from snarkjs, and Poseidon from circomlibjs. Both are GPL-3.0 and
- * loaded on first use.
+ * The thread's side of the `snarkjs` backend: Groth16 from snarkjs, which is GPL-3.0 and loaded on first use.
  *
  * By default, snarkjs starts one thread per core and never stops those threads, which prevents the process from
  * exiting. To avoid this, the backend stores a single-threaded curve in `globalThis.curve_bn128`, which snarkjs then
@@ -9,10 +8,8 @@
  */
 
 import { createRequire } from 'node:module';
-import { pathToFileURL } from 'node:url';
 import { LRUCache } from 'lru-cache';
 import { allocationError, messageOf, ZkraftError } from '../../../common/index.ts';
-import type { Hash2 } from '../../bn254/index.ts';
 import {
   encodeWtns,
   isMalformedClaim,
@@ -113,34 +110,10 @@ export const snarkjsVerifier: ThreadVerifier = {
   },
 };
 
-let poseidonLoading: Promise<Hash2> | undefined;
-
 /**
- * Returns circomlib's two-input Poseidon hash function, which runs on the calling thread. The first call loads
- * circomlibjs (GPL-3.0). Every call returns the same function, so the function can serve as a cache key.
- */
-export function poseidon2(): Promise<Hash2> {
-  poseidonLoading ??= loadPoseidon();
-  return poseidonLoading;
-}
-
-async function loadPoseidon(): Promise<Hash2> {
-  // Import only circomlibjs's internal Poseidon module. The package's entry point also loads blake-hash, a native addon
-  // that corrupts memory when two threads load it. The circomlibjs version is pinned so that the internal path stays
-  // valid.
-  const { href } = new URL(
-    '../src/poseidon_wasm.js',
-    pathToFileURL(createRequire(import.meta.url).resolve('circomlibjs')),
-  );
-  const { buildPoseidon } = await loadInThread((): Promise<typeof import('circomlibjs')> => import(href));
-  const poseidon = await buildPoseidon();
-  return (left, right) => poseidon.F.toObject(poseidon([left, right]));
-}
-
-/**
- * Imports snarkjs or circomlibjs safely in a worker thread.
+ * Imports snarkjs safely in a worker thread.
  *
- * Both load the `web-worker` package, which treats every non-main thread as one of its own workers. That package reads
+ * It loads the `web-worker` package, which treats every non-main thread as one of its own workers. That package reads
  * `workerData`, modifies the global object and listens on the parent port forever. To prevent this, `isMainThread` is
  * overridden during the import. The override affects only `require`, and ES module imports still see the real value.
  */

@@ -1,10 +1,10 @@
 /**
- * Two-input Poseidon hashing on the kernels, with one hash per SIMD lane. Each hasher has its own small memory.
+ * Poseidon hashing on the kernels, with one hash per SIMD lane. Each hasher has its own small memory.
  *
  * `hashWords` works on byte arrays and is the fastest interface. Pass many pairs per call where possible, because a
  * single hash costs as much as one hash in every lane.
  */
-import { invariant, R, ZkraftError } from '../../../common/index.ts';
+import { invariant, isFullRound, poseidonParameters, R, ZkraftError } from '../../../common/index.ts';
 import type { Hash2 } from '../../bn254/index.ts';
 import { poseidon2Reference } from '../../bn254/index.ts';
 import {
@@ -17,6 +17,7 @@ import {
   RESERVED_BYTES,
   readWords,
   writeHashParameters,
+  writePacks,
   writeWords,
 } from '../../kernels/index.ts';
 
@@ -116,4 +117,63 @@ export async function createLaneHash(module: KernelModule): Promise<Hash2> {
   const hasher = await LaneHasher.create(module);
   const hash = (left: bigint, right: bigint): bigint => hasher.hashPairs([left, right])[0] as bigint;
   return Object.assign(hash, { pairs: (nodes: readonly bigint[]) => hasher.hashPairs(nodes) });
+}
+
+/** Creates a function that hashes each consecutive group of `arity` field elements, where `arity` is 1 to 16. */
+export async function createRowHash(
+  module: KernelModule,
+  arity: number,
+): Promise<(values: readonly bigint[]) => bigint[]> {
+  if (arity === 2) {
+    const hasher = await LaneHasher.create(module);
+    return (values) => hasher.hashPairs(values);
+  }
+  // No kernel computes the whole permutation for other widths, so call the field operations one at a time.
+  const { roundConstants, matrix } = poseidonParameters(arity);
+  const { lanes, packBytes } = module;
+  const width = arity + 1;
+  const vectorBytes = width * packBytes;
+  const matrixAt = RESERVED_BYTES;
+  const constantsAt = matrixAt + width * vectorBytes;
+  const state = constantsAt + roundConstants.length * vectorBytes;
+  const [boxed, products, words] = [1, 2, 3].map((i) => state + i * vectorBytes) as [number, number, number];
+  const memory = createKernelMemory(Math.ceil((words + lanes * WORDS_BYTES) / 65_536));
+  const kernels = await instantiateKernels(module, memory);
+  writePacks(kernels, matrixAt, [...matrix.flat(), ...roundConstants.flat()]);
+  const { fr_add, fr_mul, fr_mul_n, fr_read, fr_sqr, fr_write } = kernels.exports;
+  const view = new DataView(memory.buffer);
+
+  function permute(): void {
+    for (let round = 0; round < roundConstants.length; round++) {
+      const isFull = isFullRound(round, roundConstants.length);
+      for (let at = 0; at < vectorBytes; at += packBytes) {
+        fr_add(boxed + at, state + at, constantsAt + round * vectorBytes + at);
+        if (at > 0 && !isFull) continue;
+        fr_sqr(products, boxed + at);
+        fr_sqr(products, products);
+        fr_mul(boxed + at, boxed + at, products);
+      }
+      for (let i = 0; i < width; i++) {
+        const sum = state + i * packBytes;
+        fr_mul_n(products, matrixAt + i * vectorBytes, boxed, width);
+        fr_add(sum, products, products + packBytes);
+        for (let j = 2; j < width; j++) fr_add(sum, sum, products + j * packBytes);
+      }
+    }
+  }
+  return (values) => {
+    const hashes: bigint[] = [];
+    for (let from = 0; from < values.length; from += lanes * arity) {
+      for (let i = 0; i < width; i++) {
+        for (let lane = 0; lane < lanes; lane++) {
+          writeWords(view, words + lane * WORDS_BYTES, i === 0 ? 0n : (values[from + lane * arity + i - 1] ?? 0n));
+        }
+        fr_read(state + i * packBytes, words, WORDS_BYTES, kernels.element('fr_plain'));
+      }
+      permute();
+      fr_write(words, WORDS_BYTES, state);
+      for (let lane = 0; lane < lanes; lane++) hashes.push(readWords(view, words + lane * WORDS_BYTES));
+    }
+    return hashes.slice(0, values.length / arity);
+  };
 }

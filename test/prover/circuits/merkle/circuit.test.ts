@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { poseidon2 } from '../../../../src/prover/backends/snarkjs/index.ts';
 import {
   depthFor,
   merkleCircuitDepth,
@@ -8,13 +7,6 @@ import {
   merkleInput,
 } from '../../../../src/prover/circuits/merkle/index.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
-
-describe('poseidon2', () => {
-  it('poseidon2 matches the published circomlib test vector', async () => {
-    const hash = await poseidon2();
-    assert.equal(hash(1n, 2n), 7853200120776062878684798364095072458815029376092732009249414926327459813530n);
-  });
-});
 
 describe('the Merkle circuit interface', () => {
   it('merkleCircuitDepth recognizes only the circuit IDs merkle-1 to merkle-32', () => {

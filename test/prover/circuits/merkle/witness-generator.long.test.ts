@@ -1,6 +1,6 @@
 /** Compares the built-in witness generator with circom's calculator at every depth and with every kernel module. */
 import { before, describe, it } from 'node:test';
-import { poseidon2 } from '../../../../src/prover/backends/snarkjs/index.ts';
+import { oraclePoseidon } from '../../../support/merkle-circuits.ts';
 import type { Hash2 } from '../../../../src/prover/bn254/index.ts';
 import { MERKLE_DEPTH_MAX } from '../../../../src/prover/circuits/merkle/index.ts';
 import {
@@ -18,7 +18,7 @@ let hash: Hash2;
 let generators: readonly NamedGenerator[];
 
 before(async () => {
-  hash = await poseidon2();
+  hash = await oraclePoseidon();
   generators = await allGenerators();
 });
 

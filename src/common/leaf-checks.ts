@@ -1,0 +1,106 @@
+/** Checks the leaves of a file against the root and the shape of the tree that they are meant for. */
+import { ZkraftError } from './errors.ts';
+import type { HashRows } from './poseidon.ts';
+
+export interface Shape {
+  readonly kind?: 'fixed' | 'lean' | undefined;
+  /** Depth of a fixed tree. */
+  readonly depth?: number | undefined;
+  readonly zeroValue?: bigint | undefined;
+}
+
+/** A source of leaves that can be read repeatedly, such as a `LeafFile`. */
+export interface LeafReader {
+  /** `start` is the index in the tree of the first leaf. Default: 0. */
+  open(start?: number): Promise<OpenLeaves>;
+}
+
+export const isReader = (source: unknown): source is LeafReader =>
+  typeof (source as LeafReader | undefined)?.open === 'function' &&
+  // A Node.js file stream also has a method of that name.
+  !(Symbol.asyncIterator in (source as object));
+
+export interface OpenLeaves {
+  /** Name of the source in error messages. */
+  readonly name: string;
+  /** What the export of a tree library says about its tree. Empty for any other source. */
+  readonly exported: Shape & { readonly root?: bigint | undefined };
+  /** A warning about the source that its user should see. */
+  readonly warning?: string | undefined;
+  /** The fastest hash function that is available where the source is read. */
+  readonly hashRows: HashRows;
+  /** Yields the validated leaves in order, from the first. Errors in the order of the rows may come last. */
+  batches(): AsyncIterable<bigint[]>;
+}
+
+/** Returns the flags that create a tree of this shape. */
+export const shapeFlags = ({ kind, depth, zeroValue }: Shape): string =>
+  kind === 'lean' ? '--kind lean' : `--depth ${depth}${zeroValue ? ` --zero-value ${zeroValue}` : ''}`;
+
+/** Whether two shapes differ in a property that both define. */
+export const shapesDiffer = (a: Shape, b: Shape): boolean =>
+  (['kind', 'depth', 'zeroValue'] as const).some((key) => (a[key] ?? b[key]) !== (b[key] ?? a[key]));
+
+/** Throws `invalid_leaves` if the source is the export of a tree with another shape. */
+export function checkExportedShape({ name, exported }: OpenLeaves, shape: Shape): void {
+  if (!shapesDiffer(exported, shape)) return;
+  const message = `${name} is the export of a tree of another shape; use a tree with ${shapeFlags(exported)}, or pass --leaves-only to accept a different root`;
+  throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
+}
+
+/** Throws `tree_root_mismatch` unless the tree with the source's leaves has `resultingRoot` and the exported root. */
+export function checkRoot(
+  { name, exported }: Pick<OpenLeaves, 'name' | 'exported'>,
+  tree: Shape & { readonly root: bigint; readonly size: number },
+  resultingRoot: bigint | undefined,
+): void {
+  const isExportWrong = (exported.root ?? tree.root) !== tree.root;
+  if (!isExportWrong && (resultingRoot ?? tree.root) === tree.root) return;
+  // The root of a lean tree with one leaf is that leaf.
+  const root = tree.size === 1 ? 'a root' : `the root ${tree.root}`;
+  const advice = isExportWrong
+    ? 'the root in that export. The exported tree has another shape or zero value, or a hash other than Poseidon; pass --leaves-only to accept a different root'
+    : "--resulting-root. Check the tree's shape, the columns, the order of the rows (--index-column) and that no row is missing";
+  const message = `with ${name}, a tree with ${shapeFlags(tree)} and size ${tree.size} has ${root}, which differs from ${advice}`;
+  throw new ZkraftError('tree_root_mismatch', message, { field: isExportWrong ? 'leaves' : 'resulting_root' });
+}
+
+/** Computes the root of a stream of leaves, keeping one node per level. */
+export class RootBuilder {
+  readonly #hashRows: HashRows;
+  /** By height, the root of the complete subtree that has no right sibling yet. */
+  readonly #frontier: (bigint | undefined)[];
+
+  /** Continues a tree of `size` leaves. `leftSiblings` are those on the path of the next leaf, from the bottom up. */
+  constructor(hashRows: HashRows, size = 0, leftSiblings: readonly bigint[] = []) {
+    const siblings = [...leftSiblings];
+    this.#hashRows = hashRows;
+    this.#frontier = [...size.toString(2)].reverse().map((bit) => (bit === '1' ? siblings.shift() : undefined));
+  }
+
+  async add(leaves: readonly bigint[]): Promise<void> {
+    for (let height = 0, nodes = leaves; nodes.length > 0; height++) {
+      const left = this.#frontier[height];
+      const level = left === undefined ? [...nodes] : [left, ...nodes];
+      this.#frontier[height] = level.length % 2 === 1 ? level.pop() : undefined;
+      nodes = await this.#hashRows(level, 2);
+    }
+  }
+
+  /** Returns the root of a tree of this shape, which must have room for the leaves. */
+  async root({ kind, depth = 0, zeroValue = 0n }: Shape): Promise<bigint> {
+    const hash = async (left: bigint, right: bigint) => (await this.#hashRows([left, right], 2))[0] as bigint;
+    if (kind === 'lean') {
+      let [node = 0n, ...lefts] = this.#frontier.filter((left) => left !== undefined);
+      for (const left of lefts) node = await hash(left, node);
+      return node;
+    }
+    let node = zeroValue;
+    for (let height = 0, zero = zeroValue; height < depth; height++) {
+      const left = this.#frontier[height];
+      node = await (left === undefined ? hash(node, zero) : hash(left, node));
+      zero = await hash(zero, zero);
+    }
+    return this.#frontier[depth] ?? node;
+  }
+}

@@ -1,0 +1,144 @@
+/**
+ * circomlib's Poseidon over the BN254 scalar field (eprint 2019/458), in BigInt arithmetic. The hash of n inputs is the
+ * first element of the permutation of (0, inputs), which has width n + 1, the S-box x^5 and 8 full rounds. The paper's
+ * Grain generator (appendix F) yields the round constants and then the Cauchy matrix.
+ */
+import { ZkraftError } from './errors.ts';
+import { parseElement, R } from './field.ts';
+
+export const POSEIDON_FULL_ROUNDS = 8;
+/** circomlib's number of partial rounds for 1 to 16 inputs. */
+const PARTIAL_ROUNDS = [56, 57, 56, 60, 60, 63, 64, 63, 60, 66, 60, 65, 70, 60, 64, 68];
+export const POSEIDON_INPUTS_MAX = PARTIAL_ROUNDS.length;
+const FIELD_BITS = 254;
+/** Time for which `hashRowsInBigInt` computes before it yields to the event loop. */
+const SLICE_MS = 100;
+
+export interface PoseidonParameters {
+  /** One vector of constants per round. */
+  readonly roundConstants: readonly (readonly bigint[])[];
+  readonly matrix: readonly (readonly bigint[])[];
+}
+
+/** The Grain LFSR in self-shrinking mode: it outputs the second bit of each pair if the first bit is 1. */
+class Grain {
+  readonly #state: number[];
+
+  constructor(width: number, partialRounds: number) {
+    const fields: readonly (readonly [value: number, bits: number])[] = [
+      [1, 2], // Field type: 1 denotes a prime field.
+      [0, 4], // S-box type: 0 denotes a power map, here x^5.
+      [FIELD_BITS, 12],
+      [width, 12],
+      [POSEIDON_FULL_ROUNDS, 10],
+      [partialRounds, 10],
+      [2 ** 30 - 1, 30],
+    ];
+    this.#state = fields.flatMap(([value, bits]) =>
+      Array.from({ length: bits }, (_, i) => Math.floor(value / 2 ** (bits - 1 - i)) % 2),
+    );
+    for (let i = 0; i < 160; i++) this.#step();
+  }
+
+  #step(): number {
+    const bit = [0, 13, 23, 38, 51, 62].reduce((sum, tap) => sum ^ (this.#state[tap] as number), 0);
+    this.#state.shift();
+    this.#state.push(bit);
+    return bit;
+  }
+
+  #bit(): number {
+    while (this.#step() === 0) this.#step();
+    return this.#step();
+  }
+
+  bits(count: number): bigint {
+    let value = 0n;
+    for (let i = 0; i < count; i++) value = (value << 1n) | BigInt(this.#bit());
+    return value;
+  }
+
+  elementByRejection(): bigint {
+    for (;;) {
+      const value = this.bits(FIELD_BITS);
+      if (value < R) return value;
+    }
+  }
+}
+
+const power = (x: bigint, exponent: bigint): bigint =>
+  exponent === 1n ? x : (power((x * x) % R, exponent >> 1n) * (exponent & 1n ? x : 1n)) % R;
+
+const parametersByInputs: PoseidonParameters[] = [];
+
+/** Returns the parameters for 1 to 16 inputs. */
+export function poseidonParameters(inputs = 2): PoseidonParameters {
+  const known = parametersByInputs[inputs];
+  if (known !== undefined) return known;
+  const width = inputs + 1;
+  const partialRounds = PARTIAL_ROUNDS[inputs - 1] as number;
+  const grain = new Grain(width, partialRounds);
+  const vector = (make: () => bigint): bigint[] => Array.from({ length: width }, make);
+  const rounds = POSEIDON_FULL_ROUNDS + partialRounds;
+  const roundConstants = Array.from({ length: rounds }, () => vector(() => grain.elementByRejection()));
+  // The values that define the Cauchy matrix are reduced modulo the field order, whereas out-of-range round constants
+  // are sampled again. For these parameters the values are distinct, as the matrix requires.
+  const xs = vector(() => grain.bits(FIELD_BITS));
+  const ys = vector(() => grain.bits(FIELD_BITS));
+  const matrix = xs.map((x) => ys.map((y) => power((x + y) % R, R - 2n)));
+  parametersByInputs[inputs] = { roundConstants, matrix };
+  return { roundConstants, matrix };
+}
+
+export const isFullRound = (round: number, rounds: number): boolean =>
+  round < POSEIDON_FULL_ROUNDS / 2 || round >= rounds - POSEIDON_FULL_ROUNDS / 2;
+
+export const applyMatrix = (matrix: readonly (readonly bigint[])[], x: readonly bigint[]): bigint[] =>
+  matrix.map((row) => row.reduce((sum, entry, j) => sum + entry * (x[j] as bigint), 0n) % R);
+
+/** Hashes 1 to 16 field elements, without validating them. */
+export function poseidon(inputs: readonly bigint[]): bigint {
+  const { roundConstants, matrix } = poseidonParameters(inputs.length);
+  let state = [0n, ...inputs];
+  for (const [round, constants] of roundConstants.entries()) {
+    const isFull = isFullRound(round, roundConstants.length);
+    const added = state.map((x, i) => x + (constants[i] as bigint));
+    const boxed = added.map((x, i) => (isFull || i === 0 ? power(x, 5n) : x));
+    state = applyMatrix(matrix, boxed);
+  }
+  return state[0] as bigint;
+}
+
+/**
+ * Returns the leaf that commits to 1 to 16 values: their Poseidon hash, as circomlib's `Poseidon(n)` template and
+ * `zkraft trees import --hash-columns` compute it. The order and the number of the values matter.
+ *
+ * Each value is an element of the BN254 scalar field: a bigint, a safe integer, or a decimal or `0x` string such as an
+ * Ethereum address. Throws `invalid_leaf` for any other value. The function is not constant-time.
+ *
+ * @example
+ * hashLeaf(['0x70997970C51812dc3A010C7d01b50e0d17dc79C8', 250n]); // Poseidon(address, amount)
+ */
+export function hashLeaf(values: readonly (bigint | number | string)[]): bigint {
+  if (!Array.isArray(values) || values.length < 1 || values.length > POSEIDON_INPUTS_MAX) {
+    const message = `values must be an array of 1 to ${POSEIDON_INPUTS_MAX} field elements`;
+    throw new ZkraftError('invalid_leaf', message, { field: 'values' });
+  }
+  const textOf = (value: unknown) => (typeof value === 'bigint' || Number.isSafeInteger(value) ? String(value) : value);
+  return poseidon(Array.from(values, (value, i) => parseElement(textOf(value), `values[${i}]`, 'invalid_leaf')));
+}
+
+/** A function that returns the Poseidon hash of each consecutive group of `arity` field elements. */
+export type HashRows = (values: readonly bigint[], arity: number) => Promise<bigint[]>;
+
+/** The `HashRows` for code that cannot load the WebAssembly kernels. */
+export const hashRowsInBigInt: HashRows = async (values, arity) => {
+  const hashes: bigint[] = [];
+  for (let at = 0, sinceMs = Date.now(); at < values.length; at += arity) {
+    hashes.push(poseidon(values.slice(at, at + arity)));
+    if (Date.now() - sinceMs < SLICE_MS) continue;
+    await new Promise((resolve) => setTimeout(resolve));
+    sinceMs = Date.now();
+  }
+  return hashes;
+};
