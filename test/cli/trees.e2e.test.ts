@@ -4,6 +4,8 @@ import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { IMT } from '@zk-kit/imt';
+import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { promisify } from 'node:util';
 import { type Client, createClient, proveItems } from '../../src/client/node.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
@@ -134,8 +136,74 @@ describe('stored trees', () => {
     assert.match((await cli(`${command} ${file('bad.txt', '1\n2\n\nx\n')}`)).error.message, /line 4/);
     assert.equal((await cli(`${command} leaves.txt`)).error.code, 'tree_full');
     const modified = throughProxy(`${command} ${file('edited.txt', '1\n2\n')}`, () => file('edited.txt', '3\n'));
-    await assert.rejects(modified, /changed during the import/);
+    await assert.rejects(modified, /changed while it was being read/);
     assert.equal((await client.getTree('small')).version, 0);
+  });
+
+  it('an import orders rows by their index column, and refuses to ignore one', async () => {
+    const command = `trees import pool --column leaf --leaves ${file('pool.csv', 'leaf_index,leaf\n2,33\n0,11\n1,22\n')}`;
+    const root = '16127060048284825593061728854900944353039729664315771964025865858524127961853';
+    assert.match((await cli(command)).error.message, /add --depth N or --kind lean/);
+    assert.match((await cli(`${command} --kind lean`)).error.message, /pass --index-column leaf_index .* --file-order/);
+    const unordered = await cli(`${command} --kind lean --file-order --resulting-root ${root}`);
+    assert.match(unordered.error.message, /has the root 8337876497015279002834113676747770943370763619603404378180509146882958346046/);
+    await assert.rejects(client.getTree('pool'), { code: 'tree_not_found' });
+    const ordered = `${command} --index-column leaf_index --resulting-root ${root}`;
+    assert.equal((await cli(`${ordered} --kind lean`)).root, root);
+    assert.equal((await cli(`${ordered} --kind lean`)).skipped, 3);
+    assert.match((await cli(`${ordered} --depth 4`)).error.message, /exists with another shape \(--kind lean\)/);
+  });
+
+  it('import, root and submit hash the same columns and check the same root', async () => {
+    const csv = file('drop.csv', 'address,amount\n0xaB,5\n0xCd,6\n');
+    const root = await referenceRoot([poseidon2([0xab, 5]), poseidon2([0xcd, 6])].map(String));
+    const flags = `--leaves ${csv} --hash-columns address,amount --depth 4 --resulting-root`;
+    for (const command of ['trees import drop', 'trees root', 'submit --index 1']) {
+      assert.equal((await cli(`${command} ${flags} 7`)).error.code, 'tree_root_mismatch', command);
+      const result = await cli(`${command} ${flags} ${root}`);
+      assert.equal(result.root ?? result.tasks[0].public_signals[0], root, command);
+    }
+  });
+
+  it('an import checks the root before its first append, also from a start index and when it resumes [mutant:import-root]', async () => {
+    for (const shape of [{ depth: 4, zero_value: '9' }, { kind: 'lean' }] as const) {
+      const { tree: whole } = await client.importLeaves(shape, LEAVES);
+      const root = whole.root as string;
+      for (const [start, stored] of [[0, 0], [0, 4], [3, 3], [5, 7], [8, 8], [6, 10]] as const) {
+        const { tree } = await client.importLeaves(shape, LEAVES.slice(0, stored));
+        const options = { start, appendLeavesMax: 1, resulting_root: root };
+        const wrong = client.importLeaves(tree.tree_id, LEAVES.with(9, '1').slice(start), options);
+        await assert.rejects(wrong, { code: 'tree_root_mismatch' });
+        assert.equal((await client.getTree(tree.tree_id)).version, tree.version);
+        const right = await client.importLeaves(tree.tree_id, LEAVES.slice(start), { ...options, appendLeavesMax: 4 });
+        assert.equal(right.tree.root, root);
+      }
+      await client.appendLeaves(whole.tree_id, ['5']);
+      await assert.rejects(client.importLeaves(whole.tree_id, LEAVES, { resulting_root: root }), /has 1 more/);
+    }
+  });
+
+  it('the last append of an import fails if another client changed a leaf after the root was checked', async () => {
+    await client.createTree({ name: 'edited', depth: 4 });
+    const racing = interceptingClient(async (send, count) => {
+      if (count === 2) await client.removeLeaves('edited', [0]);
+      return await send();
+    });
+    const options = { appendLeavesMax: 5, resulting_root: await referenceRoot(LEAVES) };
+    await assert.rejects(racing.importLeaves('edited', LEAVES, options), { code: 'tree_root_mismatch' });
+    assert.equal((await client.getTree('edited')).size, 5);
+  });
+
+  it("the export of a tree library supplies a local tree's shape, and must match a stored tree's", async () => {
+    const { _nodes } = new IMT(poseidon2, 3, 9n, 2, [1n, 2n, 3n]) as unknown as { _nodes: bigint[][] };
+    const levels = _nodes.map((level) => level.map(String));
+    const flags = `--leaves ${file('export.json', JSON.stringify({ levels: 3, _zeros: ['9'], _layers: levels }))}`;
+    assert.equal((await cli(`trees root ${flags}`)).root, levels[3]?.[0]);
+    assert.match((await cli(`trees import copy --depth 3 ${flags}`)).error.message, /--depth 3 --zero-value 9/);
+    assert.equal((await cli(`trees import copy --depth 3 --zero-value 9 ${flags}`)).root, levels[3]?.[0]);
+    const bare = `trees import bare --depth 3 --leaves ${file('levels.json', JSON.stringify(levels))}`;
+    assert.equal((await cli(bare)).error.code, 'tree_root_mismatch');
+    assert.equal((await cli(`${bare} --leaves-only`)).root, await referenceRoot(['1', '2', '3'], 3));
   });
 
   it('an import that is killed between a commit and its response resumes without repeating leaves', async () => {

@@ -51,11 +51,28 @@ const importTree: Step = async (tab, { client }) => {
   // Hold back the first append until its progress is visible.
   const shown = tab.see(`Imported 0 of ${LEAVES.length.toLocaleString('en')} leaves`);
   await tab.page.route(/\/leaves\b/, (route) => shown.then(() => route.continue()), { times: 1 });
-  const csv = `name,leaf\n${LEAVES.map((leaf, i) => `"member, ${i}",${leaf}\n`).join('')}`;
+  const rows = LEAVES.map((leaf, i) => `"member, ${i}",${leaf},${i + 1}\n`);
+  const csv = `name,leaf,position\n${rows.reverse().join('')}`;
   await tab.drop('members.txt (', 'members.csv', csv);
-  await tab.page.getByLabel('Column').fill('leaf');
+  const choose = (field: string, label: string) => tab.page.getByLabel(field, { exact: true }).selectOption({ label });
+  await tab.see(`member, ${LEAVES.length - 1}`);
+  await choose('Leaf', 'Column leaf');
   await tab.click('Create tree');
+  await tab.see('column position looks like the index of each leaf');
+  await choose('Order', 'Column position');
+  await choose('First index', '1');
+  await choose('Leaf', 'Poseidon hash of columns');
+  await choose('Hash input 1', 'Column position');
+  await choose('Hash input 2', 'Column leaf');
   const expected = new IMT(poseidon2, DEPTH, 0n, 2, [...LEAVES]);
+  await tab.page.getByLabel('Resulting root').fill(String(expected.root));
+  await tab.click('Create tree');
+  const hashed = LEAVES.map((leaf, i) => poseidon2([i + 1, leaf]));
+  await tab.see(`has the root ${new IMT(poseidon2, DEPTH, 0n, 2, hashed).root}, which differs from "Resulting root"`);
+  assert.deepEqual((await client.trees()).trees, []);
+  await tab.inspect('column-picker');
+  await choose('Leaf', 'Column leaf');
+  await tab.click('Create tree');
   await tab.card('Root history').getByTitle(String(expected.root)).waitFor();
 
   await tab.page.getByLabel('Leaf index').fill('5');

@@ -267,9 +267,9 @@ describe('LeafFile', () => {
       ['abcdef987\n2\n', 1, 'invalid_leaf', /leaves\[0\] \(f, line 1\)/],
       ['a,b\n1,2\n987\n', 'a', 'file_invalid', /not valid CSV at line 3/],
       ['a\n987"\n', 'a', 'file_invalid', /not valid CSV at line 2/],
-      ['987,2\n', 'c', 'file_invalid', /select the column/],
-      ['a,a\n', 'a', 'file_invalid', /occurs once/],
-      ['1,2\n', undefined, 'file_invalid', /from 1 to 2/],
+      ['987,2\n', 'c', 'file_invalid', /2 unnamed columns/],
+      ['a,a\n', 'a', 'file_invalid', /more than once/],
+      ['1,2\n', undefined, 'file_invalid', /from 1 to 2; select the leaves/],
       [Uint8Array.of(0xff), 1, 'file_invalid', /UTF-8/],
     ] as const) {
       const reading = read('a.csv', content, { column, name: 'f' });
@@ -279,7 +279,7 @@ describe('LeafFile', () => {
   });
 
   it('LeafFile skips format detection if the caller specifies a format', async () => {
-    await assert.rejects(read('a', '1\n', { format: 'json' }), isCodedError('file_invalid', /does not start with \[/));
+    await assert.rejects(read('a', '1\n', { format: 'json' }), isCodedError('file_invalid', /not a valid JSON array/));
     await assert.rejects(read('a', '1\n', { format: 'lines', column: 1 }), isCodedError('usage'));
   });
 
@@ -308,15 +308,8 @@ describe('LeafFile', () => {
     );
     await wrong('1\n2\n0x\n', 'invalid_leaf', /leaves\[2\] \(the file, line 3\) is not a field element/, 'leaves[2]');
     await wrong(`1\n${R}`, 'invalid_leaf', /leaves\[1\] \(the file, line 2\) is not below r/, 'leaves[1]');
-    await wrong('["1", "2", "x"]', 'invalid_leaf', /leaves\[2\] \(the file\) is not a field element/, 'leaves[2]');
-    await wrong('["1", 2]', 'invalid_leaf', /leaves\[1\] \(the file\) is not a string/, 'leaves[1]');
-    await wrong('["1" "2"]', 'file_invalid', /comma/);
-    await wrong('["1", "2"', 'file_invalid', /middle/);
-    await wrong('["1", "2', 'file_invalid', /middle/);
-    await wrong('["1"] []', 'file_invalid', /follows/);
-    await wrong('["1",]', 'invalid_leaf', /leaves\[1\]/, 'leaves[1]');
-    await wrong(`["${'1'.repeat(600_000)}"]`, 'file_invalid', /more than 4096/);
-    await wrong('1'.repeat(600_000), 'file_invalid', /more than 4096/);
+    await wrong('["1", 2, "x"]', 'invalid_leaf', /leaves\[2\] \(the file, element 2\) is not a field/, 'leaves[2]');
+    for (const content of ['["1" "2"]', '["1", "2"', '["1", "2']) await wrong(content, 'file_invalid', /syntax error/);
   });
 
   it('LeafFile rejects a missing file, a directory and invalid UTF-8', async () => {

@@ -3,63 +3,54 @@
  * request, so an invalid leaf changes nothing.
  */
 import { useState } from 'react';
-import { type Tree, ZkraftError } from '../../client/index.ts';
+import { type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
 import { type ActionContext, useCircuits } from '../api.ts';
 import { Notice } from '../components.tsx';
-import { isCsv, readLeafFile } from '../files.ts';
-import { formatCount, plural } from '../format.ts';
-import { Field, FileDrop, Form, Select } from '../forms.tsx';
+import { formatCount } from '../format.ts';
+import { Field, Form, Select } from '../forms.tsx';
 import { treePath } from '../location.ts';
-
-export const LEAF_FORMATS = 'One leaf per line, a JSON array of strings, or CSV. Leaves are decimal or 0x numbers.';
+import { useLeafPicker, withLabels } from './leaf-picker.tsx';
 
 const KINDS = { fixed: 'Fixed depth', lean: 'Lean (Semaphore v4)' };
 const DEFAULT_DEPTH = 20;
-/** An import is divided into about this many appends, so that its progress is visible. */
-const APPENDS = 10;
-const APPEND_LEAVES = { min: 2 ** 11, max: 2 ** 16 };
+/** A file of full-length leaves is divided into about ten appends, so that the progress is visible. */
+const APPEND_LEAVES = { min: 2 ** 11, max: 2 ** 16, perFileByte: 1 / 700 };
 
-/** Validates a file, and returns its number of leaves and a function that imports them from index `start`. */
-async function prepareImport({ client, signal, report }: ActionContext, file: File, column: string | undefined) {
-  let count = 0;
-  for await (const batch of readLeafFile(file, column)) {
-    signal.throwIfAborted();
-    count += batch.length;
-    report({ text: `Checking the file: ${plural(count, 'leaf', 'leaves')}` });
-  }
-  if (count === 0) throw new ZkraftError('invalid_leaves', `${file.name} contains no leaves`);
-  const onProgress = ({ imported }: { imported: number }) =>
-    report({ text: `Imported ${formatCount(imported)} of ${formatCount(count)} leaves`, fraction: imported / count });
-  const appendLeavesMax = Math.min(APPEND_LEAVES.max, Math.max(APPEND_LEAVES.min, Math.ceil(count / APPENDS)));
-  async function importInto({ tree_id: treeId }: Tree, start: number): Promise<void> {
-    onProgress({ imported: 0 });
-    await client.importLeaves(treeId, readLeafFile(file, column), {
-      start,
-      count,
-      appendLeavesMax,
-      onProgress,
-      signal,
-    });
-  }
-  return { count, importInto };
+type FieldValue = (name: string) => string | undefined;
+
+/** Imports the chosen file. `onTree` receives the tree as soon as it exists. */
+async function importFile(
+  { client, signal, report }: ActionContext,
+  { file, readerOf }: ReturnType<typeof useLeafPicker>,
+  field: FieldValue,
+  destination: string | NewTree,
+  onTree?: (tree: Tree) => void,
+): Promise<Tree> {
+  if (file === undefined) throw new ZkraftError('invalid_leaves', 'choose a file of leaves');
+  const { min, max, perFileByte } = APPEND_LEAVES;
+  let isChecked = false;
+  report({ text: 'Checking the file' });
+  const leaves = readerOf(file, (bytes, total) => {
+    if (!isChecked) report({ text: 'Checking the file', fraction: bytes / total });
+  });
+  const importing = client.importLeaves(destination, leaves, {
+    start: Number(field('start') ?? 0),
+    resulting_root: field('root'),
+    appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
+    signal,
+    onProgress({ imported, count = 0, tree }) {
+      isChecked = true;
+      onTree?.(tree);
+      report({ text: `Imported ${formatCount(imported)} of ${formatCount(count)} leaves`, fraction: imported / count });
+    },
+  });
+  return (await importing.catch(withLabels)).tree;
 }
 
-const LeafFileFields = ({ file, onFile }: { file: File | undefined; onFile(file: File): void }) => (
-  <>
-    <FileDrop prompt="Drop or choose a file of leaves" hint={LEAF_FORMATS} file={file} onFile={onFile} />
-    {file && isCsv(file) && (
-      <Field
-        label="Column"
-        name="column"
-        hint="A header name, or a number starting at 1. Optional if there is only one."
-      />
-    )}
-  </>
-);
-
 export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
-  const [file, setFile] = useState(dropped);
-  const [kind, setKind] = useState('fixed');
+  const picker = useLeafPicker(dropped);
+  const { file, exported } = picker;
+  const [chosenKind, setKind] = useState<string>();
   const [depthText, setDepthText] = useState<string>();
   // The tree of an interrupted import. Submitting the form again resumes the import.
   const [created, setCreated] = useState<Tree>();
@@ -67,28 +58,31 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const depths = circuits
     .flatMap(({ circuit_type: circuitType, depth }) => (circuitType === 'merkle' && depth ? [depth] : []))
     .sort((a, b) => a - b);
-  const depth = depthText ?? String(depths.includes(DEFAULT_DEPTH) ? DEFAULT_DEPTH : (depths.at(-1) ?? DEFAULT_DEPTH));
+  const usualDepth = depths.includes(DEFAULT_DEPTH) ? DEFAULT_DEPTH : (depths.at(-1) ?? DEFAULT_DEPTH);
+  const kind = chosenKind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean');
+  const depth = depthText ?? String(exported.depth ?? usualDepth);
 
-  async function create(context: ActionContext, field: (name: string) => string | undefined): Promise<string> {
-    const leaves = file && (await prepareImport(context, file, field('column')));
-    if (leaves && kind === 'fixed' && leaves.count > 2 ** Number(depth)) {
-      const needed = Math.ceil(Math.log2(leaves.count));
-      throw new ZkraftError('tree_full', `${formatCount(leaves.count)} leaves need a depth of at least ${needed}`);
+  async function create(context: ActionContext, field: FieldValue): Promise<string> {
+    const { client, signal } = context;
+    const shape = kind === 'fixed' ? { depth: Number(depth), zero_value: exported.zeroValue } : { kind: 'lean' as const };
+    const name = field('name');
+    if (file === undefined) return treePath((await client.createTree({ name, ...shape }, { signal })).tree_id);
+    // The import would add to an existing tree of this name.
+    if (name !== undefined && (await client.getTree(name, { signal }).catch(() => undefined))) {
+      throw new ZkraftError('invalid_request', `a tree named ${name} exists; choose another name`);
     }
-    const shape = kind === 'fixed' ? { depth: Number(depth) } : { kind: 'lean' as const };
-    const tree =
-      created ?? (await context.client.createTree({ name: field('name'), ...shape }, { signal: context.signal }));
+    let started: Tree | undefined;
     try {
-      await leaves?.importInto(tree, 0);
+      const destination = created?.tree_id ?? { name, ...shape };
+      return treePath((await importFile(context, picker, field, destination, (tree) => (started = tree))).tree_id);
     } catch (error) {
-      setCreated(tree);
+      setCreated(started ?? created);
       throw error;
     }
-    return treePath(tree.tree_id);
   }
   return (
     <Form submitLabel={created ? 'Resume import' : 'Create tree'} onSubmit={create}>
-      <LeafFileFields file={file} onFile={setFile} />
+      {picker.fields}
       {created ? (
         <Notice tone="warning" title="The import is incomplete">
           The tree exists and keeps the leaves that were stored.
@@ -131,18 +125,16 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
 }
 
 export function AddLeavesForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
-  const [file, setFile] = useState<File>();
+  const picker = useLeafPicker();
   // Keep the initial size while the tree grows, so that submitting the form again resumes the import.
   const [start] = useState(tree.size);
-  async function add(context: ActionContext, field: (name: string) => string | undefined): Promise<void> {
-    if (file === undefined) throw new ZkraftError('invalid_leaves', 'choose a file of leaves');
-    const { importInto } = await prepareImport(context, file, field('column'));
-    await importInto(tree, Number(field('start')));
+  async function add(context: ActionContext, field: FieldValue): Promise<void> {
+    await importFile(context, picker, field, tree.tree_id);
     onDone();
   }
   return (
     <Form submitLabel="Add leaves" onSubmit={add}>
-      <LeafFileFields file={file} onFile={setFile} />
+      {picker.fields}
       <Field
         label="Index of the file's first leaf"
         name="start"

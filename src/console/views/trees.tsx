@@ -6,7 +6,8 @@ import { Card, Empty, Loaded, Page, Table, Time, usePages, Value } from '../comp
 import { formatBytes, formatCount, shortId } from '../format.ts';
 import { Dialog, FileDrop } from '../forms.tsx';
 import { treePath } from '../location.ts';
-import { LEAF_FORMATS, NewTreeForm } from './leaf-import.tsx';
+import { NewTreeForm } from './leaf-import.tsx';
+import { LEAF_FORMATS } from './leaf-picker.tsx';
 
 export function TreesView() {
   const canCreate = useAccess().can('trees');

@@ -1,0 +1,163 @@
+/** The fields that choose a file of leaves, preview its columns and say how its rows become leaves. */
+import { useEffect, useState } from 'react';
+import { hashRowsInBigInt, type LeafReader, POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core.ts';
+import { type LeafOptions, type LeafTable, openLeaves, readLeafTable } from '../../common/leaf-text.ts';
+import { ErrorNotice, Notice, Table } from '../components.tsx';
+import { rowFileOf } from '../files.ts';
+import { Field, FileDrop, Select } from '../forms.tsx';
+
+export const LEAF_FORMATS = "One leaf per line, CSV, JSON, JSON Lines or a tree library's export.";
+
+const PREVIEW = { rows: 2, columns: 64, chars: 20 };
+/** Values of the lists that denote no column. */
+const [NONE, SPECIAL] = ['none', 'special'];
+/** Prefix of the values that denote a column. It also keeps numbered columns in their place among an object's keys. */
+const COLUMN = 'column ';
+const listValue = (column: string | number | undefined): string => (column === undefined ? NONE : COLUMN + column);
+const columnIn = (value: string) => (value.startsWith(COLUMN) ? value.slice(COLUMN.length) : undefined);
+
+/** The labels of the fields, by the flag that the errors of the shared reader name. */
+const LABELS: Readonly<Record<string, string>> = {
+  '--column': '"Leaf"',
+  '--hash-columns': '"Poseidon hash of columns"',
+  '--index-column': '"Order"',
+  '--first-index': '"First index"',
+  '--file-order': '"As in the file, unchecked"',
+  '--resulting-root': '"Resulting root"',
+  '--leaves-only': '"Use only the leaves"',
+  '--start': `"Index of the file's first leaf"`,
+};
+
+export function withLabels(thrown: unknown): never {
+  if (!(thrown instanceof ZkraftError)) throw thrown;
+  const message = thrown.message.replaceAll(/--[a-z-]+/g, (flag) => LABELS[flag] ?? flag);
+  throw message === thrown.message ? thrown : new ZkraftError(thrown.code, message.replace(/\bpass /g, 'choose '));
+}
+
+interface Preview extends LeafTable {
+  readonly samples: readonly { readonly column: string; readonly values: readonly string[] }[];
+}
+
+async function previewOf(file: File): Promise<Preview> {
+  const found = await readLeafTable(rowFileOf(file));
+  const { table } = found;
+  const rows = ((await table.batches().next()).value ?? []).slice(0, PREVIEW.rows);
+  const samples = table.columns.slice(0, PREVIEW.columns).map((column) => {
+    const values = rows.map(table.column(column, 'the preview')).map((value) => {
+      const text = typeof value === 'string' ? value : (JSON.stringify(value) ?? '');
+      return text.length > PREVIEW.chars ? `${text.slice(0, PREVIEW.chars)}…` : text;
+    });
+    return { column, values };
+  });
+  return { ...found, samples };
+}
+
+/** Returns the fields, the chosen file, what it says about its tree, and a function that returns a reader for it. */
+export function useLeafPicker(dropped?: File) {
+  const [file, setFile] = useState(dropped);
+  const [read, setRead] = useState<{ file: File; preview?: Preview; error?: ZkraftError }>();
+  const [options, setOptions] = useState<LeafOptions>({});
+  useEffect(() => {
+    let isCurrent = true;
+    setOptions({});
+    if (file) {
+      previewOf(file).then(
+        (preview) => isCurrent && setRead({ file, preview }),
+        (error) => isCurrent && setRead({ file, error: ZkraftError.from(error) }),
+      );
+    }
+    return () => {
+      isCurrent = false;
+    };
+  }, [file]);
+  const { preview, error } = (read?.file === file && read) || {};
+  const change = (changed: LeafOptions): void => setOptions({ ...options, ...changed });
+
+  const readerOf = (chosen: File, onRead: LeafOptions['onRead']): LeafReader => ({
+    open: (start = 0) => openLeaves(rowFileOf(chosen), { ...options, onRead }, start, hashRowsInBigInt),
+  });
+  const fields = (
+    <>
+      <FileDrop prompt="Drop or choose a file of leaves" hint={LEAF_FORMATS} file={file} onFile={setFile} />
+      {error && <ErrorNotice error={error} />}
+      {preview?.warning && (
+        <Notice tone="warning" title="The root will differ">
+          {preview.warning}
+        </Notice>
+      )}
+      {preview?.exported.root === undefined ? (
+        preview && <ColumnFields samples={preview.samples} options={options} onChange={change} />
+      ) : (
+        <Select
+          label="Export of a tree"
+          value={options.leavesOnly ? SPECIAL : NONE}
+          options={{ [NONE]: 'Check the root and the shape', [SPECIAL]: 'Use only the leaves' }}
+          onChange={(value) => change({ leavesOnly: value === SPECIAL })}
+        />
+      )}
+      {file && <Field label="Resulting root" name="root" hint="Optional. Nothing is stored unless the root matches." />}
+    </>
+  );
+  return { file, fields, readerOf, exported: (!options.leavesOnly && preview?.exported) || {} };
+}
+
+function ColumnFields(props: Pick<Preview, 'samples'> & { options: LeafOptions; onChange(changed: LeafOptions): void }) {
+  const { samples, options, onChange } = props;
+  const { column, hashColumns, indexColumn, firstIndex = 0, fileOrder } = options;
+  const hasChoice = samples.length > 1;
+  const columns = Object.fromEntries(samples.map(({ column }) => [listValue(column), `Column ${column}`]));
+  // The list of inputs ends with an empty one, which adds a column.
+  const inputs = hashColumns ? [...hashColumns.map(listValue), NONE].slice(0, POSEIDON_INPUTS_MAX) : [];
+  return (
+    <>
+      <div>
+        <Table
+          rows={samples}
+          keyOf={({ column }) => column}
+          columns={[
+            { title: 'Column', cell: ({ column }) => column },
+            { title: 'First values', cell: ({ values }) => <code>{values.join(', ')}</code> },
+          ]}
+        />
+      </div>
+      <Select
+        label="Leaf"
+        value={hashColumns ? SPECIAL : listValue(column)}
+        options={{
+          ...(hasChoice ? { [NONE]: 'Choose…', ...columns } : { [NONE]: 'The value of each row' }),
+          [SPECIAL]: 'Poseidon hash of columns',
+        }}
+        onChange={(value) => onChange({ column: columnIn(value), hashColumns: value === SPECIAL ? [] : undefined })}
+      />
+      {inputs.map((input, i) => (
+        <Select
+          // biome-ignore lint/suspicious/noArrayIndexKey: an input of the hash is identified by its position.
+          key={i}
+          label={`Hash input ${i + 1}`}
+          value={input}
+          options={{ [NONE]: 'None', ...columns }}
+          onChange={(value) => onChange({ hashColumns: inputs.with(i, value).flatMap((chosen) => columnIn(chosen) ?? []) })}
+        />
+      ))}
+      {hasChoice && (
+        <Select
+          label="Order"
+          value={fileOrder ? SPECIAL : listValue(indexColumn)}
+          options={{ [NONE]: 'As in the file', ...columns, [SPECIAL]: 'As in the file, unchecked' }}
+          onChange={(value) =>
+            onChange({ indexColumn: columnIn(value), fileOrder: value === SPECIAL, firstIndex: undefined })
+          }
+          hint="Choose the column with the index of each leaf, if there is one."
+        />
+      )}
+      {indexColumn !== undefined && (
+        <Select
+          label="First index"
+          value={String(firstIndex)}
+          options={{ 0: '0', 1: '1' }}
+          onChange={(value) => onChange({ firstIndex: Number(value) })}
+        />
+      )}
+    </>
+  );
+}
