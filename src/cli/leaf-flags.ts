@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Argv, InferredOptionTypes } from 'yargs';
-import { type OnRead, PACKAGE_ROOT, parseElement, ROW_FORMATS } from '../common/index.ts';
 import type { LeafReader } from '../common/index.ts';
+import { type OnRead, PACKAGE_ROOT, parseElement, ROW_FORMATS } from '../common/index.ts';
 import { parseIndex } from './inputs.ts';
 import { stringOption } from './options.ts';
 import type { Terminal } from './terminal.ts';

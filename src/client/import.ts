@@ -185,7 +185,10 @@ async function checkLeaves(
 function checkCapacity({ depth = Number.POSITIVE_INFINITY }: Shape, start: number, count: number): void {
   const capacity = Math.min(TREE_LEAVES_MAX, 2 ** depth);
   if (start + count <= capacity) return;
-  const remedy = capacity < TREE_LEAVES_MAX ? `use a tree with a depth of at least ${Math.ceil(Math.log2(start + count))}` : 'divide the leaves among several trees';
+  const remedy =
+    capacity < TREE_LEAVES_MAX
+      ? `use a tree with a depth of at least ${Math.ceil(Math.log2(start + count))}`
+      : 'divide the leaves among several trees';
   throw new ZkraftError(
     'tree_full',
     `${count} leaves starting at index ${start} exceed the tree's capacity of ${capacity} leaves; ${remedy}`,

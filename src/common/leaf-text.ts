@@ -70,7 +70,9 @@ export async function openLeaves(
     throw new ZkraftError('file_invalid', message, { field: 'column' });
   }
   const selectors = (hashColumns ?? [column ?? 1]).map(String);
-  const cells = selectors.map((selector) => elementReader(table, selector, hashColumns ? '--hash-columns' : '--column'));
+  const cells = selectors.map((selector) =>
+    elementReader(table, selector, hashColumns ? '--hash-columns' : '--column'),
+  );
   const indexOf = indexColumn === undefined ? undefined : table.column(indexColumn, '--index-column');
 
   async function* read(): AsyncGenerator<bigint[], void> {
@@ -272,7 +274,8 @@ class LeafSorter {
   finish(): void {
     if (this.#yielded === this.#added) return;
     let remedy = 'export the missing rows too';
-    if (this.#lowest === 1 && this.#firstIndex === undefined) remedy = 'if the indices count from 1, pass --first-index 1';
+    if (this.#lowest === 1 && this.#firstIndex === undefined)
+      remedy = 'if the indices count from 1, pass --first-index 1';
     else if (this.#lowest > 0) remedy += ', or import the file with --start if it continues a stored tree';
     throw this.#invalid(`--index-column has a gap: no row has the index ${this.#base + this.#yielded}; ${remedy}`);
   }

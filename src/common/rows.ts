@@ -124,7 +124,8 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
   const start: Parsed[] = [];
   for await (const batch of parse(textsOf(file))) if (start.push(...batch.slice(0, 2)) >= 2) break;
   const value = start[0]?.value;
-  const header = format === 'csv' && value && isHeader(value as string[], start[1]?.value) ? (value as string[]) : undefined;
+  const header =
+    format === 'csv' && value && isHeader(value as string[], start[1]?.value) ? (value as string[]) : undefined;
   const members = isRecord(value) ? membersOf(value) : undefined;
   const names = header ?? members?.map(({ path }) => path.join('.'));
   const width = names?.length ?? (Array.isArray(value) ? value.length : Math.min(1, start.length));
@@ -184,10 +185,7 @@ function membersOf(object: Record<string, unknown>, parent: string[] = []): { pa
   });
 }
 
-async function detect(
-  file: RowFile,
-  options: RowOptions,
-): Promise<Layout> {
+async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
   if (options.rows) return inMemory(options.rows);
   let head = '';
   for await (const text of textsOf(file)) {

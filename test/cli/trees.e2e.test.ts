@@ -4,9 +4,9 @@ import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { promisify } from 'node:util';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
-import { promisify } from 'node:util';
 import { type Client, createClient, proveItems } from '../../src/client/node.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { type DevProcess, startDev, zkraftThroughProxy } from '../support/cli.ts';
@@ -135,9 +135,13 @@ describe('stored trees', () => {
     const command = 'trees import small --append-size 1 --leaves';
     assert.match((await cli(`${command} ${file('bad.txt', '1\n2\n\nx\n')}`)).error.message, /line 4/);
     assert.equal((await cli(`${command} leaves.txt`)).error.code, 'tree_full');
-    const modified = throughProxy(`${command} ${file('edited.txt', '1\n2\n')}`, () => file('edited.txt', '3\n'));
+    // The command creates the tree between the validation and the first append.
+    const modified = throughProxy(
+      `trees import modified --depth 2 --leaves ${file('edited.txt', '1\n2\n')}`,
+      (request) => request.startsWith('POST') && file('edited.txt', '3\n'),
+    );
     await assert.rejects(modified, /changed while it was being read/);
-    assert.equal((await client.getTree('small')).version, 0);
+    for (const name of ['small', 'modified']) assert.equal((await client.getTree(name)).version, 0);
   });
 
   it('an import orders rows by their index column, and refuses to ignore one', async () => {
@@ -146,7 +150,10 @@ describe('stored trees', () => {
     assert.match((await cli(command)).error.message, /add --depth N or --kind lean/);
     assert.match((await cli(`${command} --kind lean`)).error.message, /pass --index-column leaf_index .* --file-order/);
     const unordered = await cli(`${command} --kind lean --file-order --resulting-root ${root}`);
-    assert.match(unordered.error.message, /has the root 8337876497015279002834113676747770943370763619603404378180509146882958346046/);
+    assert.match(
+      unordered.error.message,
+      /has the root 8337876497015279002834113676747770943370763619603404378180509146882958346046/,
+    );
     await assert.rejects(client.getTree('pool'), { code: 'tree_not_found' });
     const ordered = `${command} --index-column leaf_index --resulting-root ${root}`;
     assert.equal((await cli(`${ordered} --kind lean`)).root, root);
@@ -169,7 +176,14 @@ describe('stored trees', () => {
     for (const shape of [{ depth: 4, zero_value: '9' }, { kind: 'lean' }] as const) {
       const { tree: whole } = await client.importLeaves(shape, LEAVES);
       const root = whole.root as string;
-      for (const [start, stored] of [[0, 0], [0, 4], [3, 3], [5, 7], [8, 8], [6, 10]] as const) {
+      for (const [start, stored] of [
+        [0, 0],
+        [0, 4],
+        [3, 3],
+        [5, 7],
+        [8, 8],
+        [6, 10],
+      ] as const) {
         const { tree } = await client.importLeaves(shape, LEAVES.slice(0, stored));
         const options = { start, appendLeavesMax: 1, resulting_root: root };
         const wrong = client.importLeaves(tree.tree_id, LEAVES.with(9, '1').slice(start), options);

@@ -544,6 +544,22 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/store/connection.ts', find: 'b.timeline - a.timeline || ', replace: '' }],
   },
   {
+    id: 'import-root',
+    description: 'An import leaves the resulting root to its last append, after the earlier ones are stored.',
+    edits: [
+      {
+        file: 'src/client/import.ts',
+        find: 'if (builder) checkRoot(',
+        replace: 'if (builder && count < 0) checkRoot(',
+      },
+    ],
+  },
+  {
+    id: 'import-order',
+    description: 'An import keeps the order of a file whose index column contradicts it.',
+    edits: [{ file: 'src/common/leaf-text.ts', find: '(sorter ?? guard)?.finish();', replace: 'sorter?.finish();' }],
+  },
+  {
     id: 'expected-root-ignored',
     description: 'A tree change applies whatever its expected_root is.',
     edits: [

@@ -14,6 +14,7 @@ import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readJson } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { provableTree } from '../local-trees.ts';
 import { METADATA_OPTION, metadataOf, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
@@ -21,7 +22,7 @@ const INLINE_LEAVES_MAX = 1000;
 const FAILURES_SHOWN_MAX = 20;
 
 const submitFlags = (yargs: Argv<object>) =>
-  leafFlags(gatewayFlags(yargs))
+  leafFlags(gatewayFlags(yargs), [])
     .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
     .option('tree', stringOption('ID or name of a stored tree'))
     .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
@@ -66,8 +67,6 @@ const submitFlags = (yargs: Argv<object>) =>
       stringOption('Output directory. Proofs go in TASK_ID/, in TASK_ID/N/ for a batch, or in results.jsonl for a job'),
     )
     .showHidden('help-all', 'Show help including advanced options')
-    .hide('format')
-    .hide('column')
     .hide('depth')
     .hide('tree-version')
     .hide('priority')
@@ -99,14 +98,18 @@ export const submit = gatewayCommand(
       return await submitJob(context, argv.timeout === undefined ? undefined : timeoutMs, async (options) =>
         circuit !== undefined && template !== undefined && rows !== undefined
           ? proveRows(client, { ...job, circuit_id: circuit, template: await readTemplate(template), rows }, options)
-          : proveItems(client, { ...job, ...(await sourceOf(argv)), items: items ?? '' }, options),
+          : proveItems(client, { ...job, ...(await sourceOf(argv, context)), items: items ?? '' }, options),
       );
     }
     const collector = new ProofCollector(context, { wait, timeoutMs, out });
     if (circuit !== undefined) return await submitInputs(circuit, argv, context, collector);
     const common = { ...sharedFields(argv), fresh: argv.fresh, external_hash: argv['external-hash'] };
     if (argv.indices !== undefined) {
-      const request = { ...common, ...(await sourceOf(argv)), leaf_indices: parseIndices(argv.indices, 'indices') };
+      const request = {
+        ...common,
+        ...(await sourceOf(argv, context)),
+        leaf_indices: parseIndices(argv.indices, 'indices'),
+      };
       const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
       return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
     }
@@ -165,11 +168,12 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
   return true;
 }
 
-async function sourceOf(argv: Args): Promise<TreeSource> {
+async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource> {
   if (argv.tree !== undefined) return { tree_id: argv.tree, version: integerFlag(argv, 'tree-version') };
   const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
   const leaves: bigint[] = [];
-  for await (const batch of (await leafFileOf({ ...argv, leaves: argv.leaves ?? '' })).values()) {
+  const file = await leafFileOf(argv, context.terminal).open();
+  for await (const batch of file.batches()) {
     if (leaves.length + batch.length > INLINE_LEAVES_MAX) {
       throw new ZkraftError(
         'invalid_leaves',
@@ -179,18 +183,21 @@ async function sourceOf(argv: Args): Promise<TreeSource> {
     }
     leaves.push(...batch);
   }
-  return { leaves, depth };
+  if ((argv['resulting-root'] ?? file.exported.root) === undefined) return { leaves, depth };
+  // Send the depth at which the root was checked.
+  return { leaves, depth: (await provableTree({ ...argv, threads: 0 }, context)).depth };
 }
 
 /** Returns the requests for `--path` or `--index`. Requests for a stored tree all use the same version. */
-async function singleRequests(argv: Args, { client, signal }: GatewayContext): Promise<MerkleTaskRequest[]> {
+async function singleRequests(argv: Args, context: GatewayContext): Promise<MerkleTaskRequest[]> {
+  const { client, signal } = context;
   if (argv.path !== undefined) {
     const { pathFromJson } = await import('../../prover/index.ts');
     const { leafIndex, ...path } = pathFromJson(await readJson(argv.path, 'path'));
     return [{ path: { ...path, leaf_index: leafIndex } }];
   }
   const indices = parseIndices(argv.index ?? '', 'index');
-  let source = await sourceOf(argv);
+  let source = await sourceOf(argv, context);
   if (source.tree_id !== undefined && source.version === undefined && indices.length > 1) {
     const { tree_id: treeId, version } = await client.getTree(source.tree_id, { signal });
     source = { tree_id: treeId, version };

@@ -64,7 +64,8 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
 
   async function create(context: ActionContext, field: FieldValue): Promise<string> {
     const { client, signal } = context;
-    const shape = kind === 'fixed' ? { depth: Number(depth), zero_value: exported.zeroValue } : { kind: 'lean' as const };
+    const shape =
+      kind === 'fixed' ? { depth: Number(depth), zero_value: exported.zeroValue } : { kind: 'lean' as const };
     const name = field('name');
     if (file === undefined) return treePath((await client.createTree({ name, ...shape }, { signal })).tree_id);
     // The import would add to an existing tree of this name.

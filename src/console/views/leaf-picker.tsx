@@ -101,7 +101,9 @@ export function useLeafPicker(dropped?: File) {
   return { file, fields, readerOf, exported: (!options.leavesOnly && preview?.exported) || {} };
 }
 
-function ColumnFields(props: Pick<Preview, 'samples'> & { options: LeafOptions; onChange(changed: LeafOptions): void }) {
+function ColumnFields(
+  props: Pick<Preview, 'samples'> & { options: LeafOptions; onChange(changed: LeafOptions): void },
+) {
   const { samples, options, onChange } = props;
   const { column, hashColumns, indexColumn, firstIndex = 0, fileOrder } = options;
   const hasChoice = samples.length > 1;
@@ -136,7 +138,9 @@ function ColumnFields(props: Pick<Preview, 'samples'> & { options: LeafOptions; 
           label={`Hash input ${i + 1}`}
           value={input}
           options={{ [NONE]: 'None', ...columns }}
-          onChange={(value) => onChange({ hashColumns: inputs.with(i, value).flatMap((chosen) => columnIn(chosen) ?? []) })}
+          onChange={(value) =>
+            onChange({ hashColumns: inputs.with(i, value).flatMap((chosen) => columnIn(chosen) ?? []) })
+          }
         />
       ))}
       {hasChoice && (

@@ -1,5 +1,11 @@
 /** BN254 field and curve arithmetic in WebAssembly. See README.md. */
-export { HASH_WORK_PACKS, hashParameterBytes, hashParameterList, writeHashParameters, writePacks } from './hash-parameters.ts';
+export {
+  HASH_WORK_PACKS,
+  hashParameterBytes,
+  hashParameterList,
+  writeHashParameters,
+  writePacks,
+} from './hash-parameters.ts';
 export * from './kernels.ts';
 export { findFailingKernel, readWords, writeWords } from './known-answers.ts';
 export { FIELD_CELL_STRIDE, POINT_SCRATCH_PACKS, RESERVED_BYTES, TWIDDLE_BYTES } from './layout-constants.ts';

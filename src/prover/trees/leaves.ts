@@ -86,7 +86,12 @@ export class LeafFile implements LeafReader {
   }
 
   async open(start = 0): Promise<OpenLeaves> {
-    return await openLeaves(await openRowFile(this.#path, 'leaves', this.#options.name), this.#options, start, hashRows);
+    return await openLeaves(
+      await openRowFile(this.#path, 'leaves', this.#options.name),
+      this.#options,
+      start,
+      hashRows,
+    );
   }
 
   /** Reads the file from its start and yields the leaves in batches. */

@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { oraclePoseidon } from '../../support/merkle-circuits.ts';
 import { createLaneHash, LaneHasher } from '../../../src/prover/backends/wasm/index.ts';
 import { applyMatrix, Fr, poseidon2Reference, poseidonParameters } from '../../../src/prover/bn254/index.ts';
 import {
@@ -21,6 +20,7 @@ import {
   writePoseidonParameters,
 } from '../../../src/prover/kernels/index.ts';
 import { allKernels, KERNEL_NAMES, TestMemory } from '../../support/kernels.ts';
+import { oraclePoseidon } from '../../support/merkle-circuits.ts';
 import { scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 

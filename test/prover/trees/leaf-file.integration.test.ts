@@ -36,8 +36,13 @@ describe('hashLeaf', () => {
     for (let arity = 1; arity <= 16; arity++) {
       const rows = [() => 0n, () => R - 1n, () => random.bigintBelow(R)].map((make) => range(arity).map(make));
       const expected = rows.map((row) => circomlib.F.toObject(circomlib(row)));
-      const oracle = lite[`poseidon${arity}` as 'poseidon1'];
-      for (const hash of [oracle, hashLeaf]) assert.deepEqual(rows.map((row) => hash(row)), expected, `arity ${arity}`);
+      const oracle: typeof poseidon2 = Reflect.get(lite, `poseidon${arity}`);
+      for (const hash of [oracle, hashLeaf])
+        assert.deepEqual(
+          rows.map((row) => hash(row)),
+          expected,
+          `arity ${arity}`,
+        );
       for (const { kernel } of kernels) assert.deepEqual((await createRowHash(kernel, arity))(rows.flat()), expected);
     }
   });
@@ -65,7 +70,10 @@ describe('the columns of a LeafFile', () => {
 
   it('orders shuffled rows by their index, across pages', async () => {
     const leaves = range(2500).map(() => random.bigintBelow(R));
-    const rows = (first: number) => range(2500).map((i) => (i * 7) % 2500).map((i) => `${first + i},${leaves[i]}\n`);
+    const rows = (first: number) =>
+      range(2500)
+        .map((i) => (i * 7) % 2500)
+        .map((i) => `${first + i},${leaves[i]}\n`);
     const options = { column: 2, indexColumn: 1 };
     assert.deepEqual(await read(rows(0).join(''), options), leaves);
     assert.deepEqual(await read(rows(41).join(''), { ...options, firstIndex: 1 }, 40), leaves);
@@ -147,8 +155,16 @@ describe('the exports of tree libraries', () => {
   });
 
   it('an OpenZeppelin dump is reported as a Keccak tree, and its values can be hashed', async () => {
-    const values = [{ value: ['0x11', '50'], treeIndex: 2 }, { value: ['0x22', '25'], treeIndex: 1 }];
-    const dump = json({ format: 'standard-v1', leafEncoding: ['address', 'uint256'], tree: ['0x1', '0x2', '0x3'], values });
+    const values = [
+      { value: ['0x11', '50'], treeIndex: 2 },
+      { value: ['0x22', '25'], treeIndex: 1 },
+    ];
+    const dump = json({
+      format: 'standard-v1',
+      leafEncoding: ['address', 'uint256'],
+      tree: ['0x1', '0x2', '0x3'],
+      values,
+    });
     await assert.rejects(read(dump), /Keccak tree.*--hash-columns/);
     const { leaves, warning } = await open(dump, { hashColumns: [1, 2] });
     assert.deepEqual(leaves, [poseidon2([0x11, 50]), poseidon2([0x22, 25])]);

@@ -1,8 +1,8 @@
 /** Compares the built-in witness generator with circom's calculator at every depth and with every kernel module. */
 import { before, describe, it } from 'node:test';
-import { oraclePoseidon } from '../../../support/merkle-circuits.ts';
 import type { Hash2 } from '../../../../src/prover/bn254/index.ts';
 import { MERKLE_DEPTH_MAX } from '../../../../src/prover/circuits/merkle/index.ts';
+import { oraclePoseidon } from '../../../support/merkle-circuits.ts';
 import {
   allGenerators,
   assertMatchesCalculator,
