@@ -26,7 +26,8 @@ function file(name: string, text: string): string {
 
 /** Starts the CLI in the test's directory. `command` is split at spaces. */
 function start(command: string, { url = network.gatewayUrl, stdin = '' } = {}) {
-  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), '--url', url];
+  const target = command.startsWith('trees root --leaves ') ? [] : ['--url', url];
+  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), ...target];
   const running = promisify(execFile)(process.execPath, args, { cwd: dir });
   running.child.stdin?.end(stdin);
   return running;
