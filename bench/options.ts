@@ -97,10 +97,10 @@ export const OPTIONS = {
     depth: optional('Depth of the trees [default: 20, or the largest size if that is greater]', treeDepth),
     measures: option(
       'Measures to take besides the import',
-      'local,path,update,rollback,task,queue',
-      names(['local', 'path', 'update', 'rollback', 'task', 'queue']),
+      'local,path,update,rollback,task,queue,references',
+      names(['local', 'path', 'update', 'rollback', 'task', 'queue', 'references']),
     ),
-    batch: option('Proofs in the queue measure', 200, smallCount),
+    batch: option('Proofs in the queue and references measures', 200, smallCount),
     runs: option('Repetitions of each measure', 3, smallCount),
     threads,
   },

@@ -7,8 +7,17 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Client, createClient } from '../../src/client/index.ts';
+import { isDeepStrictEqual } from 'node:util';
+import {
+  type CircuitBatchRequest,
+  type Client,
+  createClient,
+  ref,
+  type SignalValue,
+  type TreePath,
+} from '../../src/client/index.ts';
 import { ELEMENT_BYTES } from '../../src/common/index.ts';
+import { builtInSource, compileCircuit, singlePartySetup } from '../../src/prover/setup/index.ts';
 import type { BenchDatabase, DiskBytes } from '../cluster/database.ts';
 import { type BenchCluster, withCluster } from '../cluster/launch.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
@@ -90,6 +99,7 @@ class TreesBench {
       await this.#client.waitForTask(taskId, { timeoutMs: PROVING_MS_MAX, signal });
     });
     if (measures.includes('queue')) await this.#queue();
+    if (measures.includes('references')) await this.#references();
     await this.#database.assertNoFailures();
     this.#record('growth of the database', this.#diskRows);
     const usages = this.#cluster.usage();
@@ -212,6 +222,60 @@ class TreesBench {
       { name: 'one batch', figures: timingOf(batches) },
       { name: 'single tasks', figures: timingOf(singles, batches) },
     ]);
+  }
+
+  /**
+   * Times one batch of a registered circuit with literal paths and with references. The leaves are in ascending order,
+   * so that the literal batch shares as much work as the others.
+   */
+  async #references(): Promise<void> {
+    this.#step('proving a batch with literal paths and with references');
+    const { sizes, batch: count, runs, depth, threads } = this.#options;
+    const { signal } = this.#context;
+    const { r1cs, wasm } = await compileCircuit(builtInSource(`merkle-${depth}`), { signal });
+    const { zkey } = await singlePartySetup(r1cs, { threads, signal });
+    const { circuit_id } = await this.#client.addCircuit({ circuit_id: 'membership', zkey, wasm }, { signal });
+    const leaves = Math.max(...sizes);
+    const items: { path: TreePath; externalHash: bigint }[] = [];
+    for (const leafIndex of Uint32Array.from({ length: count }, () => randomInt(leaves)).sort()) {
+      const path = await this.#client.treePath(treeName(leaves), leafIndex, { signal });
+      items.push({ path, externalHash: randomElement() });
+    }
+    const inputsWith = (read: (path: TreePath, field: 'root' | 'leaf' | 'siblings' | 'path_indices') => SignalValue) =>
+      items.map(({ path, externalHash }) => ({
+        root: read(path, 'root'),
+        leaf: read(path, 'leaf'),
+        siblings: read(path, 'siblings'),
+        pathBits: read(path, 'path_indices'),
+        externalHash,
+      }));
+    const selectedBy = (field: 'leaf_index' | 'leaf') => ({
+      paths: items.map(({ path }) => ({ member: { tree_id: path.tree_id, [field]: path[field] } })),
+      inputs: inputsWith((_path, name) => ref('member', name)),
+    });
+    const requests = {
+      'literal inputs': { inputs: inputsWith((path, field) => path[field]) },
+      'references, by index': selectedBy('leaf_index'),
+      'references, by leaf': selectedBy('leaf'),
+    };
+    const prove = async (request: Omit<CircuitBatchRequest, 'circuit_id'>): Promise<string> => {
+      const { task_id: taskId } = await this.#client.submitProof({ circuit_id, fresh: true, ...request }, { signal });
+      await this.#client.waitForTask(taskId, { timeoutMs: PROVING_MS_MAX, signal });
+      return taskId;
+    };
+    const operations = Object.values(requests).map((request) => () => prove(request));
+    const samples = await interleave(operations, 1, runs);
+    for (const { value: taskId } of samples.flat()) {
+      for await (const { position, public_signals: signals } of this.#client.batchResults(taskId, { signal })) {
+        const expected = [items[position]?.path.root, String(items[position]?.externalHash)];
+        if (!isDeepStrictEqual(signals, expected)) throw failure(`item ${position} has no proof of its statement`);
+      }
+    }
+    const rows = Object.keys(requests).map((name, i) => ({
+      name,
+      figures: timingOf(samples[i] ?? [], i === 0 ? undefined : samples[0]),
+    }));
+    this.#record(`proving ${count} inputs of a registered circuit`, rows);
   }
 
   /** Records the growth of the database since `before`, divided by `units`. */

@@ -562,7 +562,11 @@ export interface TaskClient {
    * `batchResults` to stream the proofs, or `waitForTask` to wait for the whole batch.
    */
   submitMerkleBatch(request: MerkleBatchRequest, options?: WriteOptions): Promise<SubmittedTask>;
-  /** Submits a task or batch for a registered circuit. The operator and the workers can read the private inputs. */
+  /**
+   * Submits a task or batch for a registered circuit. The operator and the workers can read the private inputs. With
+   * `paths`, a value can be a `ref`, and the response has the version and root of each tree. Rejects with
+   * `invalid_input` if a value is a string that begins with `$`.
+   */
   submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: WriteOptions): Promise<SubmittedTask>;
   /**
    * Submits a transition chain, which is a batch. `batchResults` yields the links in order, each with `link` and

@@ -103,6 +103,7 @@ export {
   type ListedTree,
   type NewTree,
   type PathRequest,
+  type StoredTree,
   type TreeCaller,
   type TreeHistory,
   type TreePaths,

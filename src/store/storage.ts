@@ -24,6 +24,8 @@ export interface StorageUsage {
 
 /** A task's row with its proof, its event history and their index entries, without the parts whose size varies. */
 const TASK_BYTES = 3_072;
+/** What each tree version after the first adds to a task: its entries in the rows of the task and its batch, and in `task_trees`. */
+const TREE_REFERENCE_BYTES = 384;
 /** The bytes of an audit row, as in the schema. */
 export const AUDIT_BYTES = 512;
 /** What the row of an input adds to the input: 128 bytes as in the schema, the encryption and a remainder. */
@@ -35,12 +37,16 @@ type SizedFields = Pick<Submission, 'resultBytes' | 'metadata'>;
 
 /** Returns a task's `storage_bytes`. They include the result, so that completing a task cannot exceed the quota. */
 export const taskRowBytes = (
-  { payload, link }: Omit<NewBatchItem, 'input'>,
+  { payload, link, trees = [] }: Omit<NewBatchItem, 'input'>,
   { resultBytes = 0, metadata = {} }: SizedFields,
 ): number =>
   Object.entries(metadata).reduce(
     (sum, [key, value]) => sum + METADATA_PAIR_BYTES + key.length + Buffer.byteLength(value),
-    TASK_BYTES + resultBytes + JSON.stringify(payload).length + (link === undefined ? 0 : JSON.stringify(link).length),
+    TASK_BYTES +
+      Math.max(0, trees.length - 1) * TREE_REFERENCE_BYTES +
+      resultBytes +
+      JSON.stringify(payload).length +
+      (link === undefined ? 0 : JSON.stringify(link).length),
   );
 
 /** Returns the bytes that storing these tasks adds at most, without an idempotency key. */

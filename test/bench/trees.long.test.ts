@@ -10,9 +10,14 @@ it('bench trees compares each timing with its reference and gives disk and memor
     imports.map(({ name }) => name),
     ['local root, 16 leaves', 'import, 16 leaves', 'local root, 1,024 leaves', 'import, 1,024 leaves'],
   );
-  const others = [/one path/, /updating/, /rolling back/, /proving one leaf/, /proving 8 leaves/].map((title) =>
-    rowsOf(report, title),
-  );
+  const others = [
+    /one path/,
+    /updating/,
+    /rolling back/,
+    /proving one leaf/,
+    /proving 8 leaves/,
+    /registered circuit/,
+  ].map((title) => rowsOf(report, title));
   for (const rows of [imports.slice(2), ...others]) {
     const [reference = 0, own = 0] = valuesOf(rows, 'wall_ms');
     assert.equal(rows[1]?.figures.ratio_wall, Number((own / reference).toPrecision(4)));

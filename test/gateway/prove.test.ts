@@ -5,7 +5,7 @@ import { parseProveRequest } from '../../src/gateway/tasks/prove-request.ts';
 import type { Submitter } from '../../src/gateway/tasks/submission.ts';
 import type { CircuitVersion } from '../../src/store/index.ts';
 import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
-import { get, type JsonResponse, memoryArtifacts, testGateway } from './support.ts';
+import { get, hasher, type JsonResponse, memoryArtifacts, testGateway } from './support.ts';
 
 const submitter = { owner: 'owner', admission: { reserve: (_bytes: number) => {} } } as Submitter;
 
@@ -14,7 +14,7 @@ const merkle = (await artifacts.circuits.findVersion(undefined, 'merkle-8')) as 
 const product = { ...merkle, circuitId: 'product', digest: 'a'.repeat(64), manifest: PRODUCT_MANIFEST };
 artifacts.circuits.findVersion = async (_owner, id, version) =>
   [merkle, product].find(({ circuitId, digest }) => circuitId === id && digest === (version ?? digest));
-const { gateway } = await testGateway({ artifacts, 'server.body_limit_bytes': 1024 });
+const { gateway, store } = await testGateway({ artifacts, 'server.body_limit_bytes': 1024 });
 after(() => gateway.close());
 
 async function prove(body: object): Promise<JsonResponse> {
@@ -44,7 +44,12 @@ describe('POST /tasks/prove', () => {
   });
 
   it('the idempotency hash depends on the circuit, inputs and expected signals, but not on the notation of the inputs', async () => {
-    const deps = { circuits: { forTask: async () => product }, 'server.body_limit_bytes': 1024 };
+    const deps = {
+      circuits: { forTask: async () => product },
+      trees: store.trees,
+      hasher,
+      'server.body_limit_bytes': 1024,
+    };
     const hashOf = async (body: object) =>
       toHex((await parseProveRequest({ circuit_id: 'product', ...body }, submitter, deps)).hash);
     const bodies = [

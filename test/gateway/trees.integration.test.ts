@@ -132,7 +132,7 @@ describe('stored trees', () => {
     while (await store.trees.prune({ versionsKept, versionRetentionMs }));
   }
   async function pinTask(id: string, version: number) {
-    const { task } = await store.tasks.insert(sampleTask(randomUUID(), { owner, tree: { id, version } }));
+    const { task } = await store.tasks.insert(sampleTask(randomUUID(), { owner, trees: [{ id, version }] }));
     return {
       id: task.id,
       finish: () => sql(`UPDATE tasks SET status = 'cancelled', completed_at = now() WHERE id = $1`, task.id),

@@ -70,6 +70,17 @@ const GATEWAY: readonly Mutant[] = [
     ],
   },
   {
+    id: 'paths-reserve-no-memory',
+    description: 'The paths of a request for a registered circuit reserve no memory.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/references.ts',
+        find: 'admission.reserve(selectors.length * PATH_BYTES +',
+        replace: 'admission.reserve(0 * PATH_BYTES + 0 *',
+      },
+    ],
+  },
+  {
     id: 'gateway-plan-memory',
     description: 'The plan of a transition chain reserves no memory.',
     edits: [
@@ -203,6 +214,24 @@ const GATEWAY: readonly Mutant[] = [
     id: 'metadata-search-unbounded',
     description: 'A search by metadata examines every task that has the pair.',
     edits: [{ file: 'src/store/tasks/metadata.ts', find: 'SEARCH_ROWS_MAX = 1_000', replace: 'SEARCH_ROWS_MAX = 1e9' }],
+  },
+  {
+    id: 'references-expand-unbounded',
+    description: 'References are expanded before their size is checked.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/references.ts',
+        find: 'values > limits.valuesMax',
+        replace: 'values > 1000 * limits.valuesMax',
+      },
+    ],
+  },
+  {
+    id: 'path-sources-unbounded',
+    description: 'Every path of a request can name another tree version.',
+    edits: [
+      { file: 'src/gateway/tasks/references.ts', find: '.size > SOURCES_MAX', replace: '.size > 16 * SOURCES_MAX' },
+    ],
   },
   {
     id: 'gateway-webhook-slots',

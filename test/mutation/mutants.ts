@@ -593,6 +593,81 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/cli/commands/circuits.ts', find: '    if (same) {', replace: '    if (same && stage) {' }],
   },
   {
+    id: 'paths-without-leaves-scope',
+    description: 'A key without the leaves scope can put a leaf into the input of a circuit.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/prove-request.ts',
+        find: "if (body.paths !== undefined) submitter.requireScope('leaves');",
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'paths-replayed-without-scope',
+    description: 'The leaves scope is checked only when paths are resolved, so an idempotency key bypasses it.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/prove-request.ts',
+        find: "if (body.paths !== undefined) submitter.requireScope('leaves');",
+        replace: '',
+      },
+      {
+        file: 'src/gateway/tasks/prove-request.ts',
+        find: 'await paths.read();',
+        replace: "if (body.paths !== undefined) submitter.requireScope('leaves'); await paths.read();",
+      },
+    ],
+  },
+  {
+    id: 'paths-resubmitted-without-scope',
+    description: 'A key without the leaves scope can resubmit a task with paths.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/routes.ts',
+        find: "if (hasPaths(original)) request.requireScope('leaves');",
+        replace: "if (hasPaths(original)) request.requireScope('submit');",
+      },
+    ],
+  },
+  {
+    id: 'paths-deduplicated-with-literals',
+    description: 'A request with literal values reveals whether they equal the leaves in a task with paths.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/submission.ts',
+        find: '[circuit.digest, trees]',
+        replace: '[circuit.digest, trees?.at(1)]',
+      },
+    ],
+  },
+  {
+    id: 'paths-mixed-versions',
+    description: 'A request that gives a tree by name and by ID uses two of its versions.',
+    edits: [{ file: 'src/gateway/tasks/references.ts', find: 'opened.get(current.id) ?? current', replace: 'current' }],
+  },
+  {
+    id: 'paths-first-tree-only',
+    description: 'Only the first tree of a task retains its version and erases its input.',
+    edits: [
+      {
+        file: 'src/store/migrations/sql/0001_initial_schema.up.sql',
+        find: 'jsonb_to_recordset(trees)',
+        replace: "jsonb_to_recordset(jsonb_path_query_array(trees, '$[0]'))",
+      },
+    ],
+  },
+  {
+    id: 'paths-order-reveals-indices',
+    description: 'The IDs of the items of a shuffled batch ascend with their leaf indices.',
+    edits: [{ file: 'src/gateway/tasks/references.ts', find: 'randomInt(2) === 1', replace: 'randomInt(2) === 2' }],
+  },
+  {
+    id: 'sdk-data-becomes-reference',
+    description: 'The SDK sends a plain string that the gateway reads as a reference.',
+    edits: [{ file: 'src/client/values.ts', find: "value.startsWith('$')", replace: "value.startsWith('$$')" }],
+  },
+  {
     id: 'cursor-moves-back',
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [

@@ -159,7 +159,7 @@ function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[
       .join(', '),
     'Item of': task.batch_id && `${task.batch_id}, position ${task.position}`,
     Circuit: task.circuit_id,
-    Tree: task.tree_id && `${task.tree_id}, version ${task.version}`,
+    Tree: (task.tree_id ? [task] : task.trees)?.map((tree) => `${tree.tree_id}, version ${tree.version}`).join('; '),
     Metadata: metadataText(task),
     Submitted: task.created_at,
     Finished: task.completed_at,

@@ -166,14 +166,14 @@ const TaskFacts = (task: TaskOrBatch) => (
     facts={{
       ID: <Value value={task.task_id} label="ID" />,
       Circuit: <Link href={circuitPath(task.circuit_id, task.circuit_version)}>{task.circuit_id}</Link>,
-      Tree: task.tree_id && (
-        <>
-          <Link href={treePath(task.tree_id)}>
-            <code>{shortId(task.tree_id)}</code>
+      Tree: (task.tree_id ? [{ tree_id: task.tree_id, version: task.version }] : task.trees)?.map((tree) => (
+        <div key={`${tree.tree_id} ${tree.version}`}>
+          <Link href={treePath(tree.tree_id)}>
+            <code>{shortId(tree.tree_id)}</code>
           </Link>
-          {task.version !== undefined && `, version ${task.version}`}
-        </>
-      ),
+          , version {tree.version}
+        </div>
+      )),
       'Merkle root': task.merkle_root && <Value value={task.merkle_root} label="Merkle root" />,
       ...(task.link && linkFacts(task.link)),
       Metadata:

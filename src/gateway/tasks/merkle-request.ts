@@ -62,7 +62,7 @@ interface Source {
   /** Canonical form of the source that the client specified. This value is part of the request hash. */
   readonly identity: readonly unknown[];
   /** Returns the path of each selected leaf, and the circuit for the depth of those paths. */
-  read(): Promise<{ circuit: PinnedCircuit; paths: readonly MerklePath[]; tree?: TreeReference }>;
+  read(): Promise<{ circuit: PinnedCircuit; paths: readonly MerklePath[]; trees?: TreeReference[] }>;
 }
 
 export class MerkleRequests {
@@ -165,7 +165,7 @@ export class MerkleRequests {
           hasher,
         );
         checkProvableShape(shape, 'tree_id');
-        return { circuit: await this.#circuit(shape.depth, body), paths, tree: { id: treeId, version } };
+        return { circuit: await this.#circuit(shape.depth, body), paths, trees: [{ id: treeId, version }] };
       },
     };
   }

@@ -2,19 +2,20 @@
 
 import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { ProveBody } from '../../api/submissions.ts';
+import type { NamedPaths, ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
-import { type ErrorCode, parseElement, plural, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, type ErrorCode, parseElement, plural, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
 import { merkleCircuitDepth, transitionCircuit } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
-import { circuitTask, type ExpectedSignals, encodeSignals } from '../../tasks/index.ts';
+import { circuitTask, type ExpectedSignals, encodeSignals, inputLength } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
+import { type ItemValues, PATH_ERRORS, type PathDependencies, RequestPaths } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to requests for registered circuits. */
-export const PROVE_ERRORS: readonly ErrorCode[] = ['invalid_input', 'public_signals_mismatch'];
+export const PROVE_ERRORS: readonly ErrorCode[] = ['invalid_input', 'public_signals_mismatch', ...PATH_ERRORS];
 
 /** Limits for a request body that contains circuit inputs. */
 export const INPUT_JSON_LIMITS: JsonLimits = { keysMax: 4_096, valuesMax: 200_000 };
@@ -37,38 +38,45 @@ const ENCODED_COPIES = 3;
 /** Time after which the conversion of a batch yields to the event loop. */
 const TURN_MS = 5;
 
-export interface ProveDependencies extends Pick<Settings, 'server.body_limit_bytes'> {
+export interface ProveDependencies extends PathDependencies, Pick<Settings, 'server.body_limit_bytes'> {
   readonly circuits: Pick<Circuits, 'forTask'>;
 }
 
 /** Validates a body that matches `proveBody`. A list of inputs is a batch, even if its length is 1. */
 export async function parseProveRequest(
   body: ProveBody,
-  { owner, admission }: Submitter,
+  submitter: Submitter,
   deps: ProveDependencies,
 ): Promise<TaskRequest> {
+  const { owner, admission } = submitter;
+  // A circuit can output its input. The check precedes the replay of an idempotency key, whose response has the roots.
+  if (body.paths !== undefined) submitter.requireScope('leaves');
   const isBatch = body.inputs !== undefined;
   if (isBatch === (body.input !== undefined)) {
     throw requestError('input', 'send exactly one of input (for one proof) and inputs (for a batch)');
   }
   const inputs = body.inputs ?? [body.input as CircuitInput];
-  const lists = isBatch ? body.expected_public_signals : [body.expected_public_signals];
-  if (lists !== undefined && lists.length !== inputs.length) {
-    const message = `expected_public_signals has ${plural(lists.length, 'entry', 'entries')} for ${plural(inputs.length, 'input')}; send one list per input`;
-    throw requestError('expected_public_signals', message);
-  }
-  const hash = createHash('sha256').update(JSON.stringify(['circuit', body.circuit_id, body.circuit_version, isBatch]));
+  const lists = perInput(body, 'expected_public_signals', 'list');
+  const paths = new RequestPaths(perInput(body, 'paths', 'object') as NamedPaths[], isBatch, submitter, deps);
+  const items = inputs.map((input, i): ItemValues => ({ input, expected: lists[i] }));
   let bytes = 0;
-  const parsed = await mapItems(inputs, isBatch, async (input, i) => {
-    const signals = await encodeSignals(input, inputBytesMax(deps));
-    const expected = readExpected(lists?.[i]);
-    const encoded = Buffer.concat(signals.map(({ record }) => record));
-    bytes += encoded.length;
+  const encode = async (item: ItemValues) => {
+    const signals = await encodeSignals(item.input, inputBytesMax(deps));
+    const expected = readExpected(item.expected);
+    // References can make the expected values much larger than their part of the body.
+    const itemBytes = signals.reduce((sum, { record }) => sum + record.length, (expected?.length ?? 0) * ELEMENT_BYTES);
+    bytes += itemBytes;
     if (bytes > BATCH_BYTES_MAX) {
       throw requestError('inputs', `the encoded inputs exceed ${BATCH_BYTES_MAX} bytes; split the batch`);
     }
-    admission.reserve(ENCODED_COPIES * encoded.length);
-    hash.update(JSON.stringify([encoded.length, expected?.map(String)])).update(encoded);
+    admission.reserve(ENCODED_COPIES * itemBytes);
+    return { signals, expected };
+  };
+  const hash = createHash('sha256').update(JSON.stringify(['circuit', body.circuit_id, body.circuit_version, isBatch]));
+  const parsed = await mapItems(items, isBatch, async (item, i) => {
+    const { signals, expected } = await encode(paths.withPlaceholders(item, i));
+    const encoded = Buffer.concat(signals.map(({ record }) => record));
+    hash.update(JSON.stringify([encoded.length, expected?.map(String), paths.identity(i)])).update(encoded);
     return { signals, expected };
   });
   return {
@@ -81,13 +89,37 @@ export async function parseProveRequest(
         const message = `${body.circuit_id} takes its input from a tree; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition`;
         throw requestError('circuit_id', message);
       }
-      const items = await mapItems(parsed, isBatch, ({ signals, expected }) =>
-        circuitTask(manifest, signals, expected),
-      );
+      await paths.read();
+      const limits = {
+        valuesMax: Math.floor(inputBytesMax(deps) / ELEMENT_BYTES),
+        lengthOf: (signal: string) => inputLength(manifest, signal),
+      };
+      bytes = 0;
+      const tasks = await mapItems(parsed, isBatch, async (literal, i) => {
+        const filled = body.paths && paths.withValues(items[i] as ItemValues, i, limits);
+        const { signals, expected } = filled ? await encode(filled) : literal;
+        const task = circuitTask(manifest, signals, expected);
+        if (filled?.unpadded) throw filled.unpadded;
+        return { ...task, trees: paths.treesOf(i) };
+      });
       // The group is constant, because all tasks with the same owner and circuit can share proving work.
-      return { circuit, group: '', content: contentOf(items, isBatch) };
+      return { circuit, group: '', trees: paths.treesOf(), content: contentOf(tasks, isBatch, paths.provingOrder()) };
     },
+    ...(body.paths && { describeTrees: (trees) => paths.describe(trees) }),
   };
+}
+
+/** Returns the entry of each input in a field that is a list in a batch. Returns no entries if the field is absent. */
+function perInput(body: ProveBody, field: 'expected_public_signals' | 'paths', entry: string): readonly unknown[] {
+  const { inputs, [field]: value } = body;
+  if (value === undefined) return [];
+  if (inputs === undefined) {
+    if (field === 'paths' && Array.isArray(value)) throw requestError(field, 'with input, paths must be one object');
+    return [value];
+  }
+  if (Array.isArray(value) && value.length === inputs.length) return value;
+  const has = Array.isArray(value) ? `has ${plural(value.length, 'entry', 'entries')}` : 'is not a list';
+  throw requestError(field, `${field} ${has} for ${plural(inputs.length, 'input')}; send one ${entry} per input`);
 }
 
 /** Converts items in order, yielding to the event loop regularly. In a batch, an error names the failed item. */
@@ -102,7 +134,7 @@ async function mapItems<From, To>(
     try {
       converted.push(await convert(item, i));
     } catch (error) {
-      if (!isBatch || !(error instanceof ZkraftError)) throw error;
+      if (!isBatch || !(error instanceof ZkraftError) || error.field === 'inputs') throw error;
       const [, list = 'inputs', rest = ''] = /^(?:input|(expected_public_signals))\b(.*)/.exec(error.field ?? '') ?? [];
       const message = `inputs[${i}]: ${error.message.replace(/^input\./, '')}`;
       throw new ZkraftError(error.code, message, { field: `${list}[${i}]${rest}` });
@@ -121,7 +153,12 @@ function readExpected(list: unknown): ExpectedSignals | undefined {
     throw requestError(field, `${field} must have a list of at most ${PUBLIC_SIGNALS_MAX} values for each input`);
   }
   return list.map((value, i) =>
-    value === null ? null : parseElement(Number.isSafeInteger(value) ? String(value) : value, `${field}[${i}]`),
+    value === null
+      ? null
+      : parseElement(
+          typeof value === 'bigint' || Number.isSafeInteger(value) ? String(value) : value,
+          `${field}[${i}]`,
+        ),
   );
 }
 

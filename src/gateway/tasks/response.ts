@@ -8,16 +8,21 @@ import type { BatchRow, TaskRow, TaskSummary } from '../../store/index.ts';
 import { kindOf } from '../../tasks/index.ts';
 import { verificationKeyUrl } from '../circuits/cache.ts';
 
-/** Returns the response fields that identify the stored tree and the tree version that a task uses. */
-export const treeOf = ({ tree }: Pick<TaskRow, 'tree'>) =>
+/** Returns the response fields that identify the tree version of a Merkle task or a transition chain. */
+export const treeOf = ({ trees: [tree] = [] }: Pick<TaskRow, 'trees'>) =>
   tree === undefined ? {} : { tree_id: tree.id, version: tree.version };
 
+/** Returns whether a task was submitted with `paths`. */
+export const hasPaths = ({ payload, trees }: Pick<TaskRow, 'payload' | 'trees'>): boolean =>
+  payload.kind === 'circuit' && trees !== undefined;
+
 /** Returns the response fields that describe what a task proves. */
-export const statementOf = (row: Pick<TaskRow, 'payload' | 'input' | 'tree' | 'circuitId' | 'circuitDigest'>) => ({
+export const statementOf = (row: Pick<TaskRow, 'payload' | 'input' | 'trees' | 'circuitId' | 'circuitDigest'>) => ({
   ...kindOf(row.payload).describe(row.payload, row.input),
   circuit_id: row.circuitId,
   circuit_version: row.circuitDigest,
-  ...treeOf(row),
+  // The roots are omitted, because the root of a small tree discloses its leaves.
+  ...(hasPaths(row) ? { trees: (row.trees ?? []).map(({ id, version }) => ({ tree_id: id, version })) } : treeOf(row)),
 });
 
 /** Returns the response fields that describe why a task failed. */

@@ -17,6 +17,7 @@ import {
   type TaskRow,
   type TaskStore,
   type TaskSummary,
+  type TreeStore,
 } from '../../store/index.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
@@ -26,6 +27,7 @@ import {
   describeBatch,
   describeTask,
   failureOf,
+  hasPaths,
   linkOf,
   progressOf,
   resultOf,
@@ -40,6 +42,7 @@ export interface TaskRouteDependencies
     SubmissionDependencies,
     MerkleDependencies,
     Pick<Settings, 'server.body_limit_bytes'> {
+  readonly trees: Pick<TreeStore, 'get' | 'paths'>;
   readonly transitions: Transitions;
   readonly leavesMax: number;
   readonly longPollMaxMs: number;
@@ -122,7 +125,9 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'A proof is accepted only if it has the submitted public inputs and the values in expected_public_signals. The operator ' +
           'and the workers can read the private inputs. Returns 202 once the task is stored. An identical request (same owner, ' +
           'circuit version, input values, expected values and metadata) returns the existing task with 200, unless fresh is true or that task ' +
-          'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope.',
+          'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. With paths, the gateway ' +
+          'replaces each reference $NAME.FIELD at submission, and the response lists the version and root of each tree. Never copy ' +
+          'untrusted strings into such a request. Requires the submit scope, and with paths also the leaves scope.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,
@@ -205,7 +210,7 @@ async function accept(
     task_id: row.id,
     status: row.status,
     message: messageFor(row, created),
-    ...treeOf(row),
+    ...(parsed.describeTrees ? { trees: await parsed.describeTrees(row.trees ?? []) } : treeOf(row)),
   });
 }
 
@@ -517,7 +522,8 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
           'The new task has the same statement, circuit version, priority and metadata, even if its stored tree has changed, and gives the ID of the original task in ' +
           'resubmitted_from. Repeating the request returns the same new task with status 200. A task can be resubmitted only until ' +
           'its private input is erased (server.task_input_retention). A resubmitted link of a transition chain replaces the original in the ' +
-          'results of the chain, and the chain is unfinished until the new task finishes. Requires the submit scope.',
+          'results of the chain, and the chain is unfinished until the new task finishes. Requires the submit scope, ' +
+          'and the leaves scope for a task that was submitted with paths.',
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: noQuery,
@@ -547,8 +553,10 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
       const id = request.params.id.toLowerCase();
       const found = await tasks.resubmit(request.owner, id, request.id, {
         keyId: request.keyId,
-        admit: async ({ owner, circuitId, circuitDigest }, bytes) => {
-          await circuits.forTask(owner, circuitId, circuitDigest);
+        admit: async (original, bytes) => {
+          // The proof can publish leaves that the cancellation or the failure has kept private.
+          if (hasPaths(original)) request.requireScope('leaves');
+          await circuits.forTask(original.owner, original.circuitId, original.circuitDigest);
           await request.admission.reserveQuota(1, bytes);
         },
       });

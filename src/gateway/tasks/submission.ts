@@ -1,6 +1,7 @@
 /** Stores a submission of any task kind, applying idempotency keys, deduplication and the owner's quotas. */
 import { createHash } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
+import type { UsedTree } from '../../api/tasks.ts';
 import { ELEMENT_BYTES, invariant, sha256, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
@@ -13,6 +14,7 @@ import {
   type SubmittedTask,
   submissionBytes,
   type TaskStore,
+  type TreeReference,
 } from '../../store/index.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
 import type { RequestAdmission } from '../admission.ts';
@@ -26,12 +28,14 @@ export interface TaskRequest {
    * retry must find its original task by `hash` even if that data is gone.
    */
   resolve(): Promise<ResolvedRequest>;
+  /** For a request with paths, describes the trees of the accepted task, which an earlier request may have created. */
+  describeTrees?(trees: readonly TreeReference[]): Promise<UsedTree[]>;
 }
 
 /** The parts of an HTTP request that the parsers of submissions use. */
-export type Submitter = Pick<FastifyRequest, 'owner' | 'admission' | 'socket'>;
+export type Submitter = Pick<FastifyRequest, 'owner' | 'admission' | 'socket' | 'requireScope'>;
 
-export interface ResolvedRequest extends Pick<Submission, 'group' | 'tree'> {
+export interface ResolvedRequest extends Pick<Submission, 'group' | 'trees'> {
   readonly circuit: PinnedCircuit;
   readonly content: SingleContent | BatchContent | ChainOutline;
 }
@@ -41,7 +45,7 @@ interface SingleContent {
   readonly task: TaskContent<TaskPayload>;
 }
 
-interface BatchContent extends Pick<NewBatch, 'items'> {
+interface BatchContent extends Pick<NewBatch, 'items' | 'order'> {
   readonly kind: 'batch';
 }
 
@@ -70,10 +74,14 @@ interface Accepted {
 }
 
 /** Returns the content of a request for the given proofs. A list is a batch even if its length is 1. */
-export function contentOf(items: TaskContent<TaskPayload>[], isBatch: boolean): SingleContent | BatchContent {
+export function contentOf(
+  items: NewBatchItem[],
+  isBatch: boolean,
+  order?: readonly number[],
+): SingleContent | BatchContent {
   const [task] = items;
   invariant(task !== undefined, 'a request must have at least one proof');
-  return isBatch ? { kind: 'batch', items } : { kind: 'task', task };
+  return isBatch ? { kind: 'batch', items, order } : { kind: 'task', task };
 }
 
 /** Creates the requested task or batch. For a retried or duplicate request, returns the existing task or batch. */
@@ -138,7 +146,7 @@ export async function submit(
 
 /** Returns the batch to store. Planning a chain is expensive, so reserve the quotas on proofs first. */
 export async function planBatch(submission: Submission, content: BatchContent | ChainOutline): Promise<NewBatch> {
-  if (content.kind === 'batch') return { ...submission, items: content.items };
+  if (content.kind === 'batch') return { ...submission, items: content.items, order: content.order };
   return { ...submission, fromVersion: content.fromVersion, items: await content.plan() };
 }
 
@@ -167,11 +175,12 @@ async function findOriginal(
 }
 
 /**
- * Computes the hash by which submissions are deduplicated. The hash covers the stored tree and its version, so that a
- * returned duplicate reports the tree that was requested. Priority is excluded because it does not affect the proof.
+ * Computes the hash by which submissions are deduplicated. The hash covers the stored trees and their versions, so that
+ * a returned duplicate reports the trees that were requested, and so that a request with literal values cannot test
+ * whether they equal the leaves in a task with paths. Priority is excluded because it does not affect the proof.
  */
-export function contentHash({ circuit, tree, content }: Omit<ResolvedRequest, 'group'>): Uint8Array {
-  const hash = createHash('sha256').update(JSON.stringify([circuit.digest, tree?.id, tree?.version]));
+export function contentHash({ circuit, trees, content }: Omit<ResolvedRequest, 'group'>): Uint8Array {
+  const hash = createHash('sha256').update(JSON.stringify([circuit.digest, trees]));
   // Tree versions are immutable, so the range and the circuits determine the links of a chain.
   if (content.kind === 'chain')
     return hash.update(JSON.stringify([content.fromVersion, content.circuitDigests])).digest();

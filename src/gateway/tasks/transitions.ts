@@ -211,7 +211,7 @@ export class Transitions {
       circuitDigests: links.map((link) => link.digest),
       plan,
     };
-    return { circuit: first, group: tree.id, tree: { id: tree.id, version: toVersion }, content };
+    return { circuit: first, group: tree.id, trees: [{ id: tree.id, version: toVersion }], content };
   }
 
   /** Waits for `provideKeys`, if that option is set and the tree's depth has no keys for this type of change. */

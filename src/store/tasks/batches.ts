@@ -1,9 +1,9 @@
 /**
  * Batch storage. A batch, its items (one task each) and their inputs are inserted in one statement.
  *
- * Item IDs are derived from the batch ID and ascend with the position in the request. Pending tasks of equal priority
- * are ordered by creation time and then ID, so items are scheduled in request order. A trigger counts finished items in
- * the batch row; the full counts by status are computed on demand.
+ * Pending tasks of equal priority are ordered by creation time and then ID, so item IDs are derived from the batch ID
+ * and ascend in the order in which the items should be scheduled. A trigger counts finished items in the batch row; the
+ * full counts by status are computed on demand.
  *
  * A transition chain is a batch whose items (links) have their own circuits. A resubmitted link stays in the chain, so
  * the queries below read only the current item at each position.
@@ -36,7 +36,6 @@ import {
   type TaskRow,
   type TaskStatus,
   taskRowOf,
-  treeReferenceOf,
 } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
@@ -62,7 +61,7 @@ export interface BatchRow
     | 'owner'
     | 'circuitId'
     | 'circuitDigest'
-    | 'tree'
+    | 'trees'
     | 'metadata'
     | 'requestId'
     | 'createdAt'
@@ -119,20 +118,21 @@ const MARK_RETRIES_MAX = 100;
 const INSERT = `
 WITH batch AS (
   INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size,
-                       from_version)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, cardinality($9::uuid[]), $16)
+                       trees, from_version)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, cardinality($9::uuid[]), $13, $16)
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING *
 ), items AS (
   -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
   INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
-                     request_id, group_key, tree_id, tree_version, link, input_bytes, storage_bytes, metadata)
+                     request_id, group_key, trees, link, input_bytes, storage_bytes, metadata)
   SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true,
          coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
-         priority, request_id, $12::bytea, $13::uuid, $14::bigint, given.link, octet_length(given.ciphertext),
-         given.storage_bytes, $22::jsonb
-  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[], $11::bytea[], $21::int[])
-    WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, storage_bytes, number)
+         priority, request_id, $12::bytea, coalesce(given.trees, batch.trees), given.link,
+         octet_length(given.ciphertext), given.storage_bytes, $22::jsonb
+  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[], $11::bytea[], $21::int[],
+                     $14::jsonb[])
+    WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, storage_bytes, trees, number)
 ), inputs AS (
   INSERT INTO task_inputs (owner, task_id, ciphertext, remainder)
   SELECT owner, given.* FROM batch, unnest($9::uuid[], $11::bytea[], $20::bytea[]) AS given (id, ciphertext, remainder)
@@ -153,7 +153,7 @@ const FIND = `
 SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*
 FROM batches
 CROSS JOIN LATERAL (
-  SELECT payload, tree_id, tree_version, metadata FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
+  SELECT payload, metadata FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
 ) AS first_item
 CROSS JOIN LATERAL (
   SELECT ${TASK_STATUSES.map((status) => `count(*) FILTER (WHERE status = '${status}')::int AS count_${status}`).join(', ')},
@@ -374,8 +374,10 @@ async function insertOnce(id: string, batch: NewBatch, key: DataKey, run: Run): 
 }
 
 function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
-  const { items } = batch;
-  const inputs = items.map((item, position) => encryptInput(key, itemId(id, position), item));
+  const { items, order = [...items.keys()] } = batch;
+  const ids: string[] = [];
+  for (const [rank, position] of order.entries()) ids[position] = itemId(id, rank);
+  const inputs = items.map((item, position) => encryptInput(key, ids[position] as string, item));
   return [
     id,
     batch.owner,
@@ -385,12 +387,12 @@ function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
     fromHex(batch.circuitDigest),
     batch.priority,
     batch.requestId,
-    items.map((_, position) => itemId(id, position)),
+    ids,
     items.map(({ payload }) => JSON.stringify(payload)),
     inputs.map(({ ciphertext }) => ciphertext),
     groupKeyOf(key, batch),
-    batch.tree?.id ?? null,
-    batch.tree?.version ?? null,
+    JSON.stringify(batch.trees),
+    items.map(({ trees }) => JSON.stringify(trees)),
     batch.keyId ?? null,
     batch.fromVersion ?? null,
     items.map(({ link }) => link?.circuit_id),
@@ -424,7 +426,7 @@ function batchRowOf(row: Row): BatchRow {
     circuitId: row.circuit_id as string,
     circuitDigest: (row.circuit_digest as Buffer).toString('hex'),
     payload: row.payload,
-    ...treeReferenceOf(row),
+    ...(row.trees && { trees: row.trees }),
     ...(row.metadata && { metadata: row.metadata }),
     ...(row.from_version !== null && { fromVersion: Number(row.from_version) }),
     attempt: row.attempt as number,

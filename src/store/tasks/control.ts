@@ -86,10 +86,9 @@ WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND NOT EXISTS (SELECT FROM r
 
 const RESUBMIT = `
 WITH created AS (
-INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id,
-                   tree_version, priority, request_id, resubmitted_from, link, batch_id, position, input_bytes,
-                   storage_bytes, metadata)
-SELECT $3, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
+INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
+                   priority, request_id, resubmitted_from, link, batch_id, position, input_bytes, storage_bytes, metadata)
+SELECT $3, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
        priority, $4, id, link, CASE WHEN link IS NOT NULL THEN batch_id END, CASE WHEN link IS NOT NULL THEN position END,
        octet_length($7::bytea), storage_bytes, metadata
 FROM tasks WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND status IN ('failed', 'cancelled')

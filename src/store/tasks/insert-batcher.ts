@@ -44,14 +44,14 @@ const NAME = 'insert-tasks';
 const INSERT = `
 WITH given AS (
   SELECT * FROM unnest($1::uuid[], $2::text[], $3::bytea[], $4::boolean[], $5::text[], $6::bytea[], $7::jsonb[],
-                       $8::bytea[], $9::uuid[], $10::bigint[], $11::smallint[], $12::text[], $13::text[], $14::bytea[],
-                       $15::bytea[], $16::int[], $17::jsonb[])
-    AS row (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
+                       $8::bytea[], $9::jsonb[], $10::smallint[], $11::text[], $12::text[], $13::bytea[],
+                       $14::bytea[], $15::int[], $16::jsonb[])
+    AS row (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
             priority, request_id, key_id, ciphertext, remainder, storage_bytes, metadata)
 ), task AS (
-  INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id,
-                     tree_version, priority, request_id, input_bytes, storage_bytes, metadata)
-  SELECT id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, tree_id, tree_version,
+  INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
+                     priority, request_id, input_bytes, storage_bytes, metadata)
+  SELECT id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
          priority, request_id, octet_length(ciphertext), storage_bytes, metadata
   FROM given ORDER BY owner, content_hash
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
@@ -83,8 +83,7 @@ function columnsOf(tasks: readonly EncryptedTask[]): unknown[][] {
     tasks.map(({ task }) => Buffer.from(task.circuitDigest, 'hex')),
     tasks.map(({ task }) => JSON.stringify(task.payload)),
     tasks.map(({ groupKey }) => groupKey),
-    tasks.map(({ task }) => task.tree?.id ?? null),
-    tasks.map(({ task }) => task.tree?.version ?? null),
+    tasks.map(({ task }) => JSON.stringify(task.trees)),
     tasks.map(({ task }) => task.priority),
     tasks.map(({ task }) => task.requestId),
     tasks.map(({ task }) => task.keyId ?? null),

@@ -33,7 +33,7 @@ export interface TaskRow {
    * erased, cannot be decrypted or exceeds about 2 KB. Of a completed task's input, only its kind's remainder is left.
    */
   readonly input?: Uint8Array;
-  readonly tree?: TreeReference;
+  readonly trees?: readonly TreeReference[];
   readonly metadata?: Metadata;
   readonly priority: number;
   readonly attempt: number;
@@ -109,7 +109,7 @@ export interface TaskEvent {
 const COMMON_COLUMNS =
   'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
 export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes, ${IS_DEDICATED} AS is_dedicated`;
-export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, tree_id, tree_version, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from, metadata`;
+export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, trees, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from, metadata`;
 export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals, link`;
 /** A condition on `tasks` that excludes a link of a chain once a resubmission has taken the link's position. */
 export const IS_CURRENT_ITEM = `(tasks.status NOT IN ('failed', 'cancelled') OR NOT EXISTS (
@@ -121,9 +121,6 @@ export const isUuid = (text: string): boolean => UUID.test(text);
 const bytes = (value: unknown): Uint8Array => new Uint8Array(value as Buffer);
 export const optional = <T>(value: unknown, read: (value: unknown) => T): T | undefined =>
   value === null || value === undefined ? undefined : read(value);
-
-export const treeReferenceOf = (row: Row): Pick<TaskRow, 'tree'> =>
-  row.tree_id === null ? {} : { tree: { id: row.tree_id as string, version: Number(row.tree_version) } };
 
 export const lastFaultOf = ({ failures }: Row): Pick<TaskRow, 'fault'> =>
   failures === null ? {} : { fault: failures.recent.at(-1).fault };
@@ -166,7 +163,7 @@ export function taskSummaryOf(row: Row): TaskSummary {
   return {
     status: row.status as TaskStatus,
     ...commonFieldsOf(row),
-    ...treeReferenceOf(row),
+    ...(row.trees && { trees: row.trees }),
     ...(row.metadata && { metadata: row.metadata }),
     workerId: optional(row.worker_id, String),
     errorCode: optional(row.error_code, String),

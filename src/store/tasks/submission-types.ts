@@ -25,7 +25,8 @@ export interface Submission {
   readonly circuitDigest: string;
   /** Tasks with the same owner, circuit and group can share proving work. */
   readonly group: string;
-  readonly tree?: TreeReference;
+  /** The tree versions from which the inputs were read. A Merkle task or a transition chain has at most one. */
+  readonly trees?: readonly TreeReference[] | undefined;
   /** Size of each task's public signals, which counts against the storage quota from the start. Default 0. */
   readonly resultBytes?: number;
   readonly metadata?: Metadata;
@@ -44,13 +45,17 @@ export interface NewBatchItem extends TaskContent<TaskPayload> {
   readonly link?: TransitionLink;
   /** Version of the link's circuit. */
   readonly circuitDigest?: string;
+  /** The tree versions that this item uses. Default: those of the batch. */
+  readonly trees?: readonly TreeReference[] | undefined;
 }
 
 export interface NewBatch extends Submission {
-  /** 1 to `BATCH_SIZE_MAX` items, in the order in which they are scheduled and returned. Duplicates are allowed. */
+  /** 1 to `BATCH_SIZE_MAX` items, in the order in which they are returned. Duplicates are allowed. */
   readonly items: readonly NewBatchItem[];
+  /** The positions of all items, in the order in which they are scheduled. Default: ascending. */
+  readonly order?: readonly number[] | undefined;
   /**
-   * Set for a transition chain, which leads from this version to `tree.version` and has up to `CHAIN_LINKS_MAX` items.
+   * Set for a transition chain, which leads from this version to that in `trees` and has up to `CHAIN_LINKS_MAX` items.
    */
   readonly fromVersion?: number;
 }

@@ -46,7 +46,6 @@ import {
   TERMINAL,
   taskRowOf,
   taskSummaryOf,
-  treeReferenceOf,
 } from './rows.ts';
 import type { NewTask } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
@@ -67,7 +66,7 @@ export interface TaskListQuery {
 }
 
 /** The task fields returned on submission. */
-export type SubmittedTask = Pick<TaskRow, 'id' | 'owner' | 'status' | 'circuitId' | 'tree'>;
+export type SubmittedTask = Pick<TaskRow, 'id' | 'owner' | 'status' | 'circuitId' | 'trees'>;
 
 export interface InsertOutcome {
   readonly task: SubmittedTask;
@@ -87,7 +86,7 @@ const READ = `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("st
 FROM tasks WHERE id = ANY($1::uuid[])`;
 /** Maximum rows per grouped read. A row with a proof and an input takes about 2 KB. */
 const READ_ROWS_MAX = 256;
-const OUTCOME_COLUMNS = 'id, owner, status, circuit_id, tree_id, tree_version';
+const OUTCOME_COLUMNS = 'id, owner, status, circuit_id, trees';
 const FIND_SAME = `SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
 WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
@@ -306,10 +305,10 @@ async function insertOnce(
   insert: () => Promise<boolean>,
   run: Run,
 ): Promise<InsertOutcome> {
-  const { owner, circuitId, tree } = task;
+  const { owner, circuitId, trees } = task;
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     if (await insert())
-      return { task: { id, owner, circuitId, status: 'pending', ...(tree && { tree }) }, created: true };
+      return { task: { id, owner, circuitId, status: 'pending', ...(trees && { trees }) }, created: true };
     const [same] = await run(FIND_SAME, [owner, contentHash]);
     if (same?.is_cancelling === true) throw cancellationPending('task');
     if (same) return duplicateOutcome(same);
@@ -326,7 +325,7 @@ const duplicateOutcome = (row: Row): InsertOutcome => ({
     owner: row.owner as string,
     status: row.status as TaskStatus,
     circuitId: row.circuit_id as string,
-    ...treeReferenceOf(row),
+    ...(row.trees && { trees: row.trees }),
   },
   created: false,
 });

@@ -7,7 +7,6 @@ import type { TreeRetention } from './types.ts';
 
 /** Bytes that each version row counts against the quota, in addition to its encrypted updates and cursor. */
 export const VERSION_BYTES = 256;
-export const UNFINISHED = `status IN ('pending', 'assigned', 'in_progress')`;
 
 const KEY_RETENTION_MS = 24 * 3_600_000;
 const STEP_TREES_MAX = 16;
@@ -20,7 +19,7 @@ const STEP_ROWS_MAX = 2_048;
  */
 const OLDEST_MAX = `least(t.version - $1 + 1,
   (SELECT min(version) - 1 FROM tree_versions WHERE tree_id = t.id AND needs_proof),
-  (SELECT min(tree_version) FROM tasks WHERE tree_id = t.id AND tree_version >= t.oldest_version AND ${UNFINISHED}))`;
+  (SELECT min(retained_version) FROM task_trees WHERE tree_id = t.id AND retained_version >= t.oldest_version))`;
 /** Whether a version replaced its predecessor at an expired time. $2 has the `ExpiryBounds`. */
 const HAS_EXPIRED_PREDECESSOR = isExpired('created_at', '$2');
 
@@ -32,7 +31,7 @@ WHERE deleted_at IS NULL AND version - oldest_version >= $1 AND oldest_version <
 ORDER BY row_number() OVER (PARTITION BY owner), random() LIMIT ${STEP_TREES_MAX}`;
 /** Selects the oldest deleted tree of a random owner. */
 const SELECT_DELETED = `
-SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL
+SELECT id FROM trees WHERE deleted_at IS NOT NULL
 ORDER BY md5(owner || now()), deleted_at LIMIT 1 FOR UPDATE SKIP LOCKED`;
 const SELECT_SUCCESSORS = `
 SELECT t.oldest_version, v.* FROM trees t, LATERAL (
@@ -65,22 +64,16 @@ WITH pages AS (
 )
 UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - bytes FROM freed WHERE id = $1`;
 
-const deleteSome = (table: string, condition: string): string => `
+const deleteSome = (table: string, condition: string, returned = 'true'): string => `
 DELETE FROM ${table} WHERE ctid = ANY (ARRAY(
-  SELECT ctid FROM ${table} WHERE ${condition} LIMIT ${STEP_ROWS_MAX} FOR UPDATE SKIP LOCKED)) RETURNING true`;
+  SELECT ctid FROM ${table} WHERE ${condition} LIMIT ${STEP_ROWS_MAX} FOR UPDATE SKIP LOCKED)) RETURNING ${returned}`;
 
-/**
- * Visits a bounded number of tasks of the deleted tree $1, starting after task ID $2, and erases the inputs of the
- * finished tasks. Returns no row once all tasks have been visited.
- */
+/** Detaches a bounded number of tasks from the deleted tree $1, and erases the inputs of those that have finished. */
 const ERASE_INPUTS = `
-WITH visited AS (
-  SELECT id, status FROM tasks WHERE tree_id = $1 AND id > $2 ORDER BY id LIMIT ${STEP_ROWS_MAX}
-), erased AS (
-  DELETE FROM task_inputs WHERE task_id = ANY (ARRAY(SELECT id FROM visited WHERE NOT ${UNFINISHED}))
+WITH detached AS (${deleteSome('task_trees', 'tree_id = $1', '*')}), erased AS (
+  DELETE FROM task_inputs WHERE task_id = ANY (ARRAY(SELECT task_id FROM detached WHERE retained_version IS NULL))
 )
-UPDATE trees SET erased_through = last.id FROM (SELECT id FROM visited ORDER BY id DESC LIMIT 1) last
-WHERE trees.id = $1 RETURNING true`;
+SELECT FROM detached LIMIT 1`;
 
 /** Removes some expired versions and idempotency records. Returns whether more work may remain. */
 export async function pruneVersions(database: Database, retention: TreeRetention): Promise<boolean> {
@@ -123,13 +116,11 @@ async function pruneTree(run: Run, owner: string, id: string, limits: readonly u
 export function purgeDeleted(database: Database, id?: string): Promise<boolean> {
   return database.transaction('removing a deleted tree', async (run) => {
     const [tree] = await run(
-      id === undefined
-        ? SELECT_DELETED
-        : 'SELECT id, erased_through FROM trees WHERE deleted_at IS NOT NULL AND id = $1 FOR UPDATE',
+      id === undefined ? SELECT_DELETED : 'SELECT id FROM trees WHERE deleted_at IS NOT NULL AND id = $1 FOR UPDATE',
       id === undefined ? [] : [id],
     );
     if (tree === undefined) return false;
-    if ((await run(ERASE_INPUTS, [tree.id, tree.erased_through])).length > 0) return true;
+    if ((await run(ERASE_INPUTS, [tree.id])).length > 0) return true;
     for (const table of ['tree_pages', 'tree_versions']) {
       if ((await run(deleteSome(table, 'tree_id = $1'), [tree.id])).length === STEP_ROWS_MAX) return true;
     }

@@ -24,7 +24,7 @@ import type { DataKey, Keyring } from '../encryption.ts';
 import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
 import { isUuid } from '../tasks/rows.ts';
-import { pruneVersions, purgeDeleted, UNFINISHED, VERSION_BYTES } from './cleanup.ts';
+import { pruneVersions, purgeDeleted, VERSION_BYTES } from './cleanup.ts';
 import { lockTree, treeNotFound } from './lock.ts';
 import { LookupIndex } from './lookup-index.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
@@ -285,7 +285,7 @@ export class TreeStore {
   async delete(caller: TreeCaller, id: string): Promise<void> {
     await this.#writer.transaction('deleting a tree', async (run) => {
       await lockTree(run, caller.owner, id);
-      if ((await run(`SELECT FROM tasks WHERE tree_id = $1 AND ${UNFINISHED} LIMIT 1`, [id])).length > 0) {
+      if ((await run('SELECT FROM task_trees WHERE tree_id = $1 AND retained_version >= 0 LIMIT 1', [id])).length > 0) {
         throw new ZkraftError(
           'tree_in_use',
           'the tree has unfinished tasks; wait for the tasks or cancel them, then delete the tree',

@@ -167,7 +167,9 @@ CREATE TABLE batches (
   request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
   created_at timestamptz(3) NOT NULL DEFAULT now(),
   size integer NOT NULL CHECK (size >= 1),
-  -- Set if the batch is a transition chain, which leads from this tree version to the tree_version of its items. The
+  -- The tree versions that any item uses, in the form of tasks.trees.
+  trees jsonb,
+  -- Set if the batch is a transition chain, which leads from this tree version to the version in the column above. The
   -- items of a chain (its links) have their own circuits, and the circuit columns above describe the first link.
   from_version bigint CHECK (from_version >= 0),
 
@@ -208,9 +210,8 @@ CREATE TABLE tasks (
   -- Size of the ciphertext in task_inputs. It is stored here so that the scheduler reads only this table.
   input_bytes integer NOT NULL DEFAULT 0 CHECK (input_bytes >= 0),
   storage_bytes integer NOT NULL DEFAULT 0 CHECK (storage_bytes >= 0),
-  -- The stored tree version that the input was read from, if any. Not a foreign key: a task can outlive its tree.
-  tree_id uuid,
-  tree_version bigint CHECK (tree_version >= 0),
+  -- The stored tree versions that the input was read from, if any, as [{id, version}]. A task can outlive its trees.
+  trees jsonb CHECK (jsonb_typeof(trees) = 'array'),
   priority smallint NOT NULL CHECK (priority BETWEEN 0 AND 9),
   request_id text NOT NULL CHECK (char_length(request_id) BETWEEN 1 AND 256),
   -- Millisecond precision, so that pagination keys survive conversion to a JavaScript Date exactly.
@@ -252,7 +253,6 @@ CREATE TABLE tasks (
   CONSTRAINT tasks_cancel_request_check CHECK (
     (cancel_requested_at IS NULL) = (cancel_requested_by IS NULL)
     AND (cancel_requested_at IS NULL) = (cancel_request_id IS NULL)),
-  CONSTRAINT tasks_tree_check CHECK ((tree_id IS NULL) = (tree_version IS NULL)),
   CONSTRAINT tasks_status_check CHECK (status IN ('pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled')),
   CONSTRAINT tasks_lease_check CHECK (
     CASE WHEN status IN ('assigned', 'in_progress')
@@ -296,9 +296,16 @@ CREATE UNIQUE INDEX tasks_batch_position_key ON tasks (batch_id, position, coale
 CREATE UNIQUE INDEX tasks_resubmitted_from_key ON tasks (resubmitted_from)
   WHERE resubmitted_from IS NOT NULL AND status NOT IN ('failed', 'cancelled');
 CREATE INDEX tasks_resubmitted_from_idx ON tasks (resubmitted_from) WHERE resubmitted_from IS NOT NULL;
-CREATE INDEX tasks_tree_idx ON tasks (tree_id, id) WHERE tree_id IS NOT NULL;
-CREATE INDEX tasks_live_tree_idx ON tasks (tree_id, tree_version)
-  WHERE tree_id IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress');
+
+-- An index of tasks.trees, which triggers maintain. The pruning and the deletion of a tree find its tasks here.
+CREATE TABLE task_trees (
+  task_id uuid NOT NULL REFERENCES tasks (id) ON DELETE CASCADE,
+  tree_id uuid NOT NULL,
+  -- The oldest version that the task uses, or NULL once the task has finished.
+  retained_version bigint CHECK (retained_version >= 0),
+  PRIMARY KEY (task_id, tree_id)
+);
+CREATE INDEX task_trees_tree_idx ON task_trees (tree_id, retained_version);
 
 -- One row for each pair in the metadata of each task. Row triggers maintain the table, because a foreign key would add a
 -- query to the deletion of every task, with or without metadata.
@@ -490,22 +497,30 @@ BEGIN
 END $$;
 CREATE TRIGGER tasks_check_update BEFORE UPDATE ON tasks FOR EACH ROW EXECUTE FUNCTION zkraft_check_task_update();
 
--- Sends one notification for each owner that has new tasks.
-CREATE FUNCTION zkraft_notify_inserted() RETURNS trigger LANGUAGE plpgsql AS $$
+-- Indexes the trees of new tasks, and sends one notification for each owner that has new tasks.
+CREATE FUNCTION zkraft_add_tasks() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
+  INSERT INTO task_trees SELECT inserted.id, tree.id, min(tree.version)
+  FROM inserted, jsonb_to_recordset(trees) AS tree (id uuid, version bigint) WHERE trees IS NOT NULL GROUP BY 1, 2;
   PERFORM pg_notify('zkraft_task_inserted', owner) FROM (SELECT DISTINCT owner FROM inserted) AS owners;
   RETURN NULL;
 END $$;
 CREATE TRIGGER tasks_inserted AFTER INSERT ON tasks REFERENCING NEW TABLE AS inserted
-  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_notify_inserted();
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_add_tasks();
 
 -- Erases the inputs of the tasks that a statement has completed, and starts the retention time of the remainders and of
--- the inputs of failed and cancelled tasks. A cached plan must not depend on the size of the table.
+-- the inputs of failed and cancelled tasks. Releases the tree versions of all those tasks. A cached plan must not depend
+-- on the size of the table.
 CREATE FUNCTION zkraft_end_inputs() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
   completed uuid[] := ARRAY(SELECT id FROM changed WHERE status = 'completed');
   unsuccessful uuid[] := ARRAY(SELECT id FROM changed WHERE status IN ('failed', 'cancelled'));
+  with_trees uuid[] := ARRAY(
+    SELECT id FROM changed WHERE trees IS NOT NULL AND status IN ('completed', 'failed', 'cancelled'));
 BEGIN
+  IF with_trees <> '{}' THEN
+    UPDATE task_trees SET retained_version = NULL WHERE task_id = ANY (with_trees);
+  END IF;
   IF completed <> '{}' THEN
     DELETE FROM task_inputs WHERE task_id = ANY (completed) AND remainder IS NULL;
     UPDATE task_inputs SET ended_at = now(), ciphertext = NULL WHERE task_id = ANY (completed);
@@ -740,8 +755,6 @@ CREATE TABLE trees (
   created_at timestamptz(3) NOT NULL DEFAULT now(),
   -- A deleted tree has no data key. Its row remains until its other rows and its tasks' inputs have been removed.
   deleted_at timestamptz(3),
-  -- The last task of a deleted tree whose input has been erased.
-  erased_through uuid NOT NULL DEFAULT '00000000-0000-0000-0000-000000000000',
   UNIQUE (owner, name),
   CONSTRAINT trees_shape_check CHECK ((depth IS NULL) = (zero_value IS NULL)),
   CONSTRAINT trees_transitions_check CHECK (public_leaves OR NOT prove_transitions),
@@ -798,12 +811,10 @@ CREATE INDEX tree_versions_needs_proof_idx ON tree_versions (tree_id, version) W
 
 -- Marks the versions that a completed chain covers as proved, which releases them for pruning.
 CREATE FUNCTION zkraft_complete_chain() RETURNS trigger LANGUAGE plpgsql AS $$
-DECLARE
-  target record;
 BEGIN
-  SELECT tree_id, tree_version INTO target FROM tasks WHERE batch_id = NEW.id LIMIT 1;
   UPDATE tree_versions SET needs_proof = false
-  WHERE tree_id = target.tree_id AND version > NEW.from_version AND version <= target.tree_version AND needs_proof;
+  WHERE tree_id = (NEW.trees #>> '{0,id}')::uuid AND needs_proof
+    AND version > NEW.from_version AND version <= (NEW.trees #>> '{0,version}')::bigint;
   RETURN NULL;
 END $$;
 CREATE TRIGGER batches_chain_completed AFTER UPDATE OF completed ON batches FOR EACH ROW

@@ -1,0 +1,356 @@
+/**
+ * The `paths` of a request for a registered circuit, and the references `$NAME.FIELD` to them. See "Paths in a
+ * circuit's input" in docs/design/gateway.md.
+ *
+ * Leaves, leaf indices and roots are private, and a string that looks like a reference may be data. Errors therefore
+ * name a field of the request and never quote its value.
+ */
+import { randomInt } from 'node:crypto';
+import type { NamedPaths, PathSelector } from '../../api/submissions.ts';
+import type { UsedTree } from '../../api/tasks.ts';
+import { type ErrorCode, fromBytesBE, parseElement, sha256, ZkraftError } from '../../common/index.ts';
+import { type TreeHasher, type TreePath, type TreeShape, zeroValueOf } from '../../prover/index.ts';
+import type { CircuitInput } from '../../prover/types.ts';
+import {
+  BATCH_SIZE_MAX,
+  type PathRequest,
+  type StoredTree,
+  type TreeReference,
+  type TreeStore,
+  type VersionSelector,
+} from '../../store/index.ts';
+import type { Submitter } from './submission.ts';
+
+/** Errors of a request with paths. */
+export const PATH_ERRORS: readonly ErrorCode[] = [
+  'invalid_leaf',
+  'invalid_leaf_index',
+  'leaf_not_found',
+  'tree_not_found',
+  'tree_version_not_found',
+  'prover_crashed',
+  'out_of_memory',
+];
+
+export interface PathDependencies {
+  readonly trees: Pick<TreeStore, 'get' | 'paths'>;
+  readonly hasher: TreeHasher;
+}
+
+/** Maximum number of different trees, versions and roots that one request names. Each costs a few queries. */
+const SOURCES_MAX = BATCH_SIZE_MAX;
+/** Maximum number of paths that are read together. Their pages are in memory at the same time. */
+const READ_PATHS_MAX = BATCH_SIZE_MAX;
+/** Memory for a path that has been read, and for the pages of one that is being read. */
+const PATH_BYTES = 3 * 1024;
+const PAGES_BYTES = 16 * 1024;
+/** Bits of a leaf index in a stored tree. */
+const KEY_BITS = 24;
+
+/** One path of one input. */
+interface Selector {
+  readonly name: string;
+  /** The part of the request that selects the path, such as `paths[3].member`. */
+  readonly field: string;
+  readonly tree: string;
+  readonly at: VersionSelector;
+  readonly leaf: PathRequest;
+  readonly padTo: number | undefined;
+}
+
+/** A path that has been read. The paths of one tree version share their `tree` object. */
+interface FoundPath extends TreePath {
+  readonly tree: UsedTree;
+  readonly shape: TreeShape;
+}
+
+type FieldValue = bigint | number | readonly (bigint | number)[];
+
+/** The numeric fields of the path response, and `length`. */
+const FIELDS = new Map<string, (path: FoundPath) => FieldValue | undefined>([
+  ['root', ({ root }) => root],
+  ['leaf', ({ leaf }) => leaf],
+  ['leaf_index', ({ leafIndex }) => leafIndex],
+  ['siblings', ({ siblings }) => siblings],
+  ['path_indices', ({ pathIndices }) => pathIndices],
+  ['index', ({ index }) => index],
+  ['version', ({ tree }) => tree.version],
+  ['zero_value', ({ shape }) => zeroValueOf(shape)],
+  ['length', ({ siblings }) => siblings.length],
+]);
+const FIELD_NAMES = [...FIELDS.keys()];
+
+/** An arbitrary field element that no literal value is close to by accident. */
+const PLACEHOLDER_BASE = fromBytesBE(sha256('reference')) >> 8n;
+
+/** One input of a request with its expected public signals. Neither has been validated. */
+export interface ItemValues {
+  readonly input: CircuitInput;
+  readonly expected: unknown;
+}
+
+/** A reference, and the place at which it stands. */
+interface Reference {
+  readonly selector: Selector;
+  readonly field: string;
+  /** The part of the request, such as `input.points[1].x`. */
+  readonly place: string;
+  /** The qualified name of the signal whose whole value is the reference, if any. */
+  readonly signal: string | undefined;
+}
+
+/** What bounds the values of the references in one input. */
+export interface ExpansionLimits {
+  readonly valuesMax: number;
+  /** Returns the number of values of an input signal, if it is known. */
+  lengthOf(signal: string): number | undefined;
+}
+
+/** The paths of one request. `position` is always that of an input in the request. */
+export class RequestPaths {
+  readonly #items: readonly (readonly Selector[])[];
+  readonly #submitter: Submitter;
+  readonly #deps: PathDependencies;
+  readonly #found = new Map<Selector, FoundPath>();
+  readonly #trees = new Map<string, UsedTree>();
+
+  /** Validates `paths`, which has one entry for each input or is empty. Reads no stored data. */
+  constructor(paths: readonly NamedPaths[], isBatch: boolean, submitter: Submitter, deps: PathDependencies) {
+    this.#items = paths.map((named, position) =>
+      Object.entries(named)
+        .sort(([a], [b]) => (a < b ? -1 : 1))
+        .map(([name, path]) => readSelector(name, path, `paths${isBatch ? `[${position}]` : ''}.${name}`)),
+    );
+    this.#submitter = submitter;
+    this.#deps = deps;
+    if (new Set(this.#items.flat().map(({ tree, at }) => sourceKey(tree, at))).size > SOURCES_MAX) {
+      const problem = `names more than ${SOURCES_MAX} different trees, versions and roots; split the batch`;
+      throw fieldError('paths', problem);
+    }
+  }
+
+  /** Returns the canonical form of an input's paths, for the request hash. */
+  identity(position: number): string[] {
+    return (this.#items[position] ?? []).map(
+      ({ name, tree, at, leaf, padTo }) =>
+        `${name} ${sourceKey(tree, at)} ${'leaf' in leaf ? leaf.leaf : `#${leaf.leafIndex}`} ${padTo}`,
+    );
+  }
+
+  /**
+   * Replaces each reference with a number that identifies it, so that the item can be validated and hashed before any
+   * path is read. Throws `invalid_input` for an unknown reference.
+   */
+  withPlaceholders(item: ItemValues, position: number): ItemValues {
+    const selectors = this.#items[position] ?? [];
+    return replaceReferences(item, selectors, ({ selector, field, signal }) => {
+      const number = selectors.indexOf(selector) * FIELD_NAMES.length + FIELD_NAMES.indexOf(field);
+      return PLACEHOLDER_BASE + BigInt(2 * number + Number(signal !== undefined));
+    });
+  }
+
+  /** Reads all paths. Those of one tree version are read together, so that they share their pages. */
+  async read(): Promise<void> {
+    const { owner, admission } = this.#submitter;
+    const selectors = this.#items.flat();
+    admission.reserve(selectors.length * PATH_BYTES + Math.min(selectors.length, READ_PATHS_MAX) * PAGES_BYTES);
+    // A tree is opened once, whether it is given by name or by ID. That fixes the version of all paths that name none.
+    const opened = new Map<string, StoredTree>();
+    const sources = new Map<string, { tree: StoredTree; at: VersionSelector; selectors: Selector[] }>();
+    for (const selector of selectors) {
+      const current = opened.get(selector.tree) ?? (await within(selector, this.#deps.trees.get(owner, selector.tree)));
+      const tree = opened.get(current.id) ?? current;
+      opened.set(selector.tree, tree).set(tree.id, tree);
+      const { version = tree.version, root } = selector.at;
+      const at = root === undefined || root === tree.root ? { version } : { root };
+      const source = sources.get(sourceKey(tree.id, at)) ?? { tree, at, selectors: [] };
+      sources.set(sourceKey(tree.id, at), source);
+      source.selectors.push(selector);
+    }
+    for (const source of sources.values()) await this.#readSource(source.tree, source.at, source.selectors);
+  }
+
+  async #readSource(stored: StoredTree, first: VersionSelector, selectors: readonly Selector[]): Promise<void> {
+    const { trees, hasher } = this.#deps;
+    for (let from = 0, at = first; from < selectors.length; from += READ_PATHS_MAX) {
+      const group = selectors.slice(from, from + READ_PATHS_MAX);
+      const leaves = group.map(({ leaf }) => leaf);
+      const reading = trees.paths(this.#submitter.owner, stored.id, at, leaves, hasher);
+      const { version, root, shape, paths } = await within(group[0] as Selector, reading);
+      at = { version };
+      const tree = this.#trees.get(sourceKey(stored.id, at)) ?? describeTree({ ...stored, version, root });
+      this.#trees.set(sourceKey(stored.id, at), tree);
+      for (const [i, selector] of group.entries()) {
+        const path = paths[i] as TreePath;
+        if (path.siblings.length > (selector.padTo ?? Infinity)) {
+          throw fieldError(
+            `${selector.field}.pad_to`,
+            'is less than the length of the path; raise it',
+            'invalid_input',
+          );
+        }
+        this.#found.set(selector, { ...path, tree, shape });
+      }
+    }
+  }
+
+  /**
+   * Replaces each reference with its value, after `read`. Throws `invalid_input` if a path does not fit. `unpadded` is
+   * the error for a signal of unknown length, which the caller throws unless the signal turns out not to exist.
+   */
+  withValues(item: ItemValues, position: number, limits: ExpansionLimits): ItemValues & { unpadded?: ZkraftError } {
+    let values = 0;
+    let unpadded: ZkraftError | undefined;
+    const replaced = replaceReferences(item, this.#items[position] ?? [], (reference) => {
+      const { selector, field, place, signal } = reference;
+      const path = this.#found.get(selector) as FoundPath;
+      const value = FIELDS.get(field)?.(path);
+      if (value === undefined) throw inputError(place, 'refers to index, which only a lean tree has; use leaf_index');
+      if (typeof value !== 'object') return value;
+      const isFixed = path.shape.kind === 'fixed';
+      const padded = selector.padTo ?? value.length;
+      const wanted = signal === undefined ? padded : limits.lengthOf(signal);
+      if (wanted === undefined && !isFixed && selector.padTo === undefined) {
+        unpadded ??= inputError(place, `has a length that the circuit does not report; set ${selector.field}.pad_to`);
+      }
+      const length = wanted ?? padded;
+      if (padded > length) {
+        const remedy = value.length > length ? 'use a circuit for a deeper tree' : `lower ${selector.field}.pad_to`;
+        throw inputError(place, `has ${length} values, and the path is longer; ${remedy}`);
+      }
+      if (padded < length && isFixed) {
+        const remedy = `use a tree of that depth, or set ${selector.field}.pad_to if the circuit ignores the padding`;
+        throw inputError(place, `has ${length} values, and the path of the fixed tree is shorter; ${remedy}`);
+      }
+      values += length;
+      if (values > limits.valuesMax) {
+        throw inputError(place, `makes the references stand for more than ${limits.valuesMax} values; use fewer`);
+      }
+      return Array.from({ length }, (_, i) => value[i] ?? 0);
+    });
+    return { ...replaced, ...(unpadded && { unpadded }) };
+  }
+
+  /** Returns the tree versions that one input uses, or that the whole request uses, after `read`. */
+  treesOf(position?: number): TreeReference[] | undefined {
+    const selectors = position === undefined ? this.#items.flat() : (this.#items[position] ?? []);
+    const trees = new Set(selectors.map((selector) => (this.#found.get(selector) as FoundPath).tree));
+    return this.#trees.size === 0 ? undefined : [...trees].map(({ tree_id: id, version }) => ({ id, version }));
+  }
+
+  /**
+   * Returns the positions in an order in which consecutive inputs have the most similar paths, after `read`. Returns
+   * undefined if the request has that order already.
+   */
+  provingOrder(): number[] | undefined {
+    const numbers = new Map([...this.#trees.values()].map((tree, number) => [tree, number]));
+    const bits = (value = 0) => value.toString(2).padStart(KEY_BITS, '0');
+    const length = 2 * KEY_BITS * Math.max(0, ...this.#items.map((selectors) => selectors.length));
+    const keys = this.#items.map((selectors) =>
+      selectors
+        .map((selector) => this.#found.get(selector) as FoundPath)
+        .map(({ tree, leafIndex }) => bits(numbers.get(tree)) + bits(leafIndex))
+        .join('')
+        .padEnd(length, '0'),
+    );
+    return keys.every((key, i) => key >= (keys[i - 1] ?? '')) ? undefined : randomTraversal(keys, [...keys.keys()]);
+  }
+
+  /** Adds names and roots to tree versions. Tasks store no roots, so the versions of an earlier request are read again. */
+  async describe(references: readonly TreeReference[]): Promise<UsedTree[]> {
+    const described: UsedTree[] = [];
+    for (const { id, version } of references) {
+      const ifGone = (error: unknown): UsedTree => {
+        if (!['tree_not_found', 'tree_version_not_found'].includes(ZkraftError.from(error).code)) throw error;
+        return { tree_id: id, version };
+      };
+      described.push(
+        this.#trees.get(sourceKey(id, { version })) ??
+          (await this.#deps.trees.get(this.#submitter.owner, id, version).then(describeTree, ifGone)),
+      );
+    }
+    return described;
+  }
+}
+
+function readSelector(name: string, path: PathSelector, field: string): Selector {
+  if ((path.leaf === undefined) === (path.leaf_index === undefined)) {
+    throw fieldError(field, 'must have exactly one of leaf_index and leaf');
+  }
+  if (path.version !== undefined && path.root !== undefined) {
+    throw fieldError(`${field}.root`, 'and version were sent together; send at most one of them');
+  }
+  const root = path.root === undefined ? undefined : parseElement(path.root, `${field}.root`, 'invalid_request');
+  const leaf =
+    path.leaf_index === undefined
+      ? { leaf: parseElement(path.leaf, `${field}.leaf`, 'invalid_leaf'), field: `${field}.leaf` }
+      : { leafIndex: path.leaf_index, field: `${field}.leaf_index` };
+  return { name, field, tree: path.tree_id, at: { version: path.version, root }, leaf, padTo: path.pad_to };
+}
+
+/** Copies an item, with the result of `valueFor` in place of each string that begins with `$`. */
+function replaceReferences(
+  { input, expected }: ItemValues,
+  selectors: readonly Selector[],
+  valueFor: (reference: Reference) => FieldValue,
+): ItemValues {
+  const isReference = (value: unknown): value is string => typeof value === 'string' && value.startsWith('$');
+  const resolve = (text: string, place: string, signal?: string): FieldValue => {
+    const [name, field = '', ...rest] = text.slice(1).split('.', 3);
+    const selector = selectors.find((candidate) => candidate.name === name);
+    if (selector === undefined) throw inputError(place, 'begins with $, but names no path; add the path to paths');
+    if (FIELDS.has(field) && rest.length === 0) return valueFor({ selector, field, place, signal });
+    throw inputError(place, `refers to an unknown field of a path; use one of ${FIELD_NAMES.join(', ')}`);
+  };
+  const copy = (value: unknown, name: string, isWholeSignal: boolean): unknown => {
+    if (isReference(value)) return resolve(value, `input.${name}`, isWholeSignal ? name : undefined);
+    if (Array.isArray(value)) return value.map((element, i) => copy(element, `${name}[${i}]`, false));
+    return typeof value === 'object' && value !== null ? copyFields(value, `${name}.`) : value;
+  };
+  const copyFields = (bus: object, prefix: string) =>
+    Object.fromEntries(Object.entries(bus).map(([name, value]) => [name, copy(value, prefix + name, true)]));
+  // The public signals are a flat list, so an array takes as many positions as it has values.
+  const list = isReference(expected) ? [expected] : expected;
+  const flatten = (value: unknown, i: number) =>
+    isReference(value) ? resolve(value, `expected_public_signals[${i}]`) : [value];
+  return { input: copyFields(input, '') as CircuitInput, expected: Array.isArray(list) ? list.flatMap(flatten) : list };
+}
+
+/**
+ * Orders positions by a depth-first traversal of the binary trie of their keys, which have equal lengths. Each node's children are visited in
+ * random order. That shares as much work as ascending order, but a task's rank, which its ID shows, is not its leaf
+ * index even if the batch covers the whole tree.
+ */
+function randomTraversal(keys: readonly string[], positions: number[], depth = 0): number[] {
+  if (positions.every((position) => keys[position] === keys[positions[0] as number])) return positions;
+  const halves = ['0', '1'].map((bit) => positions.filter((position) => keys[position]?.[depth] === bit));
+  if (randomInt(2) === 1) halves.reverse();
+  return halves.flatMap((half) => randomTraversal(keys, half, depth + 1));
+}
+
+/** Makes an error about the `tree_id`, `version` or `root` of a path name that field of the request. */
+async function within<T>({ field: prefix }: Selector, work: Promise<T>): Promise<T> {
+  try {
+    return await work;
+  } catch (error) {
+    if (!(error instanceof ZkraftError) || !['tree_id', 'version', 'root'].includes(error.field ?? '')) throw error;
+    const field = `${prefix}.${error.field}`;
+    throw new ZkraftError(error.code, `${field}: ${error.message}`, { field });
+  }
+}
+
+const sourceKey = (tree: string, { version, root }: VersionSelector): string => `${tree} ${version} ${root}`;
+
+const describeTree = ({ id, name, version, root }: StoredTree): UsedTree => ({
+  tree_id: id,
+  ...(name !== null && { name }),
+  version,
+  root: String(root),
+});
+
+/** Creates an error about a reference. Its place contains names that have not been validated, so it is truncated. */
+const inputError = (place: string, problem: string): ZkraftError =>
+  fieldError(place.slice(0, 300), problem, 'invalid_input');
+
+const fieldError = (field: string, problem: string, code: ErrorCode = 'invalid_request'): ZkraftError =>
+  new ZkraftError(code, `${field} ${problem}`, { field });
