@@ -70,13 +70,14 @@ const EXPORTED_NAMES: readonly (readonly [ExportedName, string])[] = [
 /**
  * Writes one version's `circuit.r1cs` (if the network has it), `circuit.wasm`, `circuit.zkey`, `verification_key.json`
  * and `Verifier.sol`, and returns the names of the written files. Existing files are replaced only after all downloads
- * have succeeded. Rejects with `artifact_corrupt` if a download does not match its digest.
+ * have succeeded. Rejects with `artifact_corrupt` if a download does not match its digest. If the circuit has no
+ * usable verifier, the function omits `Verifier.sol` and returns the reason in `warning`.
  */
 export async function exportCircuit(
   client: CircuitClient,
   { circuit_id, circuit_version, out }: ExportRequest,
   options: ExportOptions = {},
-): Promise<{ circuit: Circuit; files: string[] }> {
+): Promise<{ circuit: Circuit; files: string[]; warning?: string }> {
   const circuit = await client.getCircuit(circuit_id, circuit_version, options);
   const published = { ...circuit.files, vkey: { digest: circuit.verification_key_id, bytes: VKEY_BYTES_MAX } };
 
@@ -102,11 +103,18 @@ export async function exportCircuit(
     staging = await mkdtemp(join(out, '.export-'));
     const downloads = EXPORTED_NAMES.filter(([name]) => published[name] !== undefined);
     for (const [name, file] of downloads) await writeFile(join(staging, file), checkedChunks(name, file));
-    const verifier = await client.solidityVerifier(circuit_id, circuit.circuit_version, options);
-    await writeFile(join(staging, 'Verifier.sol'), verifier);
-    const files = [...downloads.map(([, file]) => file), 'Verifier.sol'];
+    const files = downloads.map(([, file]) => file);
+    let warning: string | undefined;
+    try {
+      const verifier = await client.solidityVerifier(circuit_id, circuit.circuit_version, options);
+      await writeFile(join(staging, 'Verifier.sol'), verifier);
+      files.push('Verifier.sol');
+    } catch (error) {
+      if (!(error instanceof ZkraftError) || error.code !== 'verifier_unavailable') throw error;
+      warning = `Verifier.sol was not written: ${error.message}`;
+    }
     for (const file of files) await rename(join(staging, file), join(out, file));
-    return { circuit, files };
+    return { circuit, files, ...(warning && { warning }) };
   } catch (error) {
     throw diskFailure(error, out, 'file_invalid');
   } finally {

@@ -189,6 +189,13 @@ export const ERROR_TABLE = {
     4,
     'The development network is generating the keys of a transition circuit for its first use. Retry shortly.',
   ),
+  verifier_unavailable: row(
+    409,
+    'FAILED_PRECONDITION',
+    false,
+    2,
+    'The Solidity verifier of the circuit could not be compiled or deployed, because of its number of public signals.',
+  ),
   circuit_unavailable: row(
     409,
     'FAILED_PRECONDITION',

@@ -183,7 +183,7 @@ const exportFiles = gatewayCommand(
   async ({ id: circuitId, out, 'circuit-version': circuitVersion }, { client, terminal, signal }) => {
     const { exportCircuit } = await import('../../client/node.ts');
     const progress = terminal.progress('Downloading');
-    const { circuit, files } = await exportCircuit(
+    const { circuit, files, warning } = await exportCircuit(
       client,
       { circuit_id: circuitId, circuit_version: circuitVersion, out },
       { signal, onProgress: ({ file, fraction }) => progress.update(fraction, file) },
@@ -192,7 +192,8 @@ const exportFiles = gatewayCommand(
       { success: true, circuit_id: circuitId, circuit_version: circuit.circuit_version, out: resolve(out), files },
       [`Exported version ${circuit.circuit_version} to ${resolve(out)}:`, ...files.map((file) => `  ${file}`)],
     );
-    terminal.note(LICENCE_NOTE);
+    if (warning === undefined) terminal.note(LICENCE_NOTE);
+    else terminal.warn(warning);
   },
 );
 

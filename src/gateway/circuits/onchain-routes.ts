@@ -23,13 +23,13 @@ export function addOnChainRoutes(
         summary: 'Download the Solidity verifier of a circuit',
         description:
           "The contract is generated from snarkjs's template and is licensed under GPL-3.0. With version, it remains " +
-          'available after the version is retired or the circuit is removed. Requires the read scope.',
+          'available after the version is retired or the circuit is removed. The circuit must have 1 to 243 public signals. Requires the read scope.',
         tags: ['circuits'],
         params: circuitParams,
         querystring: versionQuery,
         response: {
           200: verifierResponse,
-          ...apiErrorResponses('circuit_not_found'),
+          ...apiErrorResponses('circuit_not_found', 'verifier_unavailable'),
         },
       },
     },

@@ -9,7 +9,13 @@
 import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import type { VerificationKey } from '../../common/index.ts';
+import { type VerificationKey, ZkraftError } from '../../common/index.ts';
+
+/**
+ * The most public signals with which the contract fits the 24,576 bytes of EIP-170, with or without solc's optimizer.
+ * Each signal adds 95 bytes.
+ */
+const SIGNALS_MAX = 243;
 
 type Template = (key: VerificationKey) => string;
 
@@ -23,7 +29,19 @@ async function loadTemplate(): Promise<Template> {
 }
 
 /** Returns the text that `snarkjs zkey export solidityverifier` writes for this key. */
-export async function solidityVerifier(key: VerificationKey): Promise<string> {
+export async function renderVerifier(key: VerificationKey): Promise<string> {
   template ??= await loadTemplate();
   return template(key);
+}
+
+/** Like `renderVerifier`, but rejects with `verifier_unavailable` if the contract could not be compiled or deployed. */
+export async function solidityVerifier(key: VerificationKey): Promise<string> {
+  if (key.nPublic >= 1 && key.nPublic <= SIGNALS_MAX) return await renderVerifier(key);
+  throw new ZkraftError(
+    'verifier_unavailable',
+    key.nPublic === 0
+      ? 'the circuit has no public signal, and solc cannot compile a verifier without one; add a public input or an output to the circuit'
+      : `the circuit has ${key.nPublic} public signals, and a verifier with more than ${SIGNALS_MAX} can exceed the EVM's limit of 24,576 bytes of code; ` +
+          'make the signals private and publish their hash, or use snarkjs zkey export solidityverifier for a chain with a higher limit',
+  );
 }

@@ -1,0 +1,91 @@
+/** Holds the limits of the Solidity export against solc and anvil, and tests how each interface reports them. */
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import { after, test } from 'node:test';
+import solc from 'solc';
+import { createClient } from '../../src/client/index.ts';
+import { sha256Hex, type VerificationKey } from '../../src/common/index.ts';
+import { renderVerifier, solidityVerifier } from '../../src/gateway/circuits/solidity-verifier.ts';
+import { Anvil } from '../support/anvil.ts';
+import { zkraft } from '../support/cli.ts';
+import { FULL_SIZE } from '../support/scale.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { get, memoryArtifacts, testGateway } from './support.ts';
+
+const anvil = await Anvil.start();
+after(() => anvil.stop());
+
+/** Returns a key whose coordinates are distinct and have 32 bytes, which gives the largest contract. */
+function keyWith(nPublic: number): VerificationKey {
+  let count = 0;
+  const coordinate = () => String(BigInt(`0x2f${sha256Hex(`${count++}`).slice(2)}`));
+  const g1 = () => [coordinate(), coordinate(), '1'];
+  const g2 = () => [g1(), g1()];
+  const points = { vk_alpha_1: g1(), vk_beta_2: g2(), vk_gamma_2: g2(), vk_delta_2: g2() };
+  return { nPublic, ...points, IC: Array.from({ length: nPublic + 1 }, g1) } as never;
+}
+
+/** Compiles and deploys the verifier. Returns `deployed`, or the error of solc or of the node. */
+async function outcomeOf(nPublic: number, settings: object): Promise<string> {
+  const sources = { main: { content: await renderVerifier(keyWith(nPublic)) } };
+  const outputSelection = { '*': { '*': ['evm.bytecode.object'] } };
+  const request = { language: 'Solidity', sources, settings: { ...settings, outputSelection } };
+  const { contracts, errors } = JSON.parse(solc.compile(JSON.stringify(request)));
+  if (contracts === undefined) return errors[0].message;
+  const bytecode = contracts.main.Groth16Verifier.evm.bytecode.object;
+  return await anvil.deploy({ abi: [], bytecode }).then(() => 'deployed', String);
+}
+
+const optimizer = { enabled: true };
+const LIMITS: [title: string, settings: object, signalsMax: number][] = [
+  ['without the optimizer', {}, 243],
+  ['with the optimizer', { optimizer }, 245],
+];
+if (FULL_SIZE) LIMITS.push(['with the optimizer and viaIR', { optimizer, viaIR: true }, 142]);
+
+for (const [title, settings, signalsMax] of LIMITS) {
+  test(`${title}, a verifier can be deployed if it has 1 to ${signalsMax} public signals`, async () => {
+    assert.match(await outcomeOf(0, settings), /Array with zero length/);
+    for (const count of [1, signalsMax]) assert.equal(await outcomeOf(count, settings), 'deployed');
+    assert.match(await outcomeOf(signalsMax + 1, settings), /size/i);
+  });
+}
+
+test('the export accepts 1 to 243 public signals, and otherwise gives the number and a remedy', async () => {
+  for (const count of [1, 243]) assert.match(await solidityVerifier(keyWith(count)), /contract Groth16Verifier/);
+  const code = 'verifier_unavailable';
+  await assert.rejects(solidityVerifier(keyWith(0)), { code, message: /no public signal.*add a public/ });
+  await assert.rejects(solidityVerifier(keyWith(244)), { code, message: /244 public signals.* 243 .*24,576.*hash/ });
+});
+
+test('HTTP, the SDK and circuits verifier fail, and circuits export warns and writes the other files', async (t) => {
+  const artifacts = memoryArtifacts([8]);
+  const [circuit] = await artifacts.circuits.listDefaults('', undefined, 1);
+  assert.ok(circuit);
+  const vkey = JSON.stringify(keyWith(250));
+  const blobs = new Map([vkey, 'r1cs', 'wasm', 'zkey'].map((text) => [sha256Hex(text), Buffer.from(text)]));
+  Object.assign(circuit.manifest.files, { vkey: { digest: sha256Hex(vkey), bytes: vkey.length } });
+  const read = async (digest: string) => blobs.get(digest) as Buffer;
+  Object.assign(artifacts.blobs, {
+    get: read,
+    read: async function* (digest: string) {
+      yield await read(digest);
+    },
+  });
+  const { gateway } = await testGateway({ artifacts });
+  t.after(() => gateway.close());
+  const { url } = gateway;
+
+  const { status, json } = await get(url, '/api/v1/circuits/merkle-8/verifier.sol');
+  assert.deepEqual([status, json.code], [409, 'verifier_unavailable']);
+  await assert.rejects(createClient({ url }).solidityVerifier('merkle-8'), { code: json.code, message: json.error });
+  const out = temporaryDirectory('verifier');
+  const [printed, exported] = await Promise.all([
+    zkraft(['circuits', 'verifier', 'merkle-8', '--url', url]),
+    zkraft(['circuits', 'export', 'merkle-8', '--out', out, '--url', url]),
+  ]);
+  assert.deepEqual([printed.code, printed.stdout, exported.code], [2, '', 0], exported.stderr);
+  assert.match(printed.stderr, /250 public signals/);
+  assert.match(exported.stderr, /Warning: Verifier\.sol was not written: .*250 public signals/);
+  assert.deepEqual(readdirSync(out).sort(), ['circuit.r1cs', 'circuit.wasm', 'circuit.zkey', 'verification_key.json']);
+});
