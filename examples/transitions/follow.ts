@@ -1,9 +1,10 @@
 /**
- * Keeps a contract synchronized with a stored tree. This example runs only in a clone of the repository, because it uses
- * the EVM of the tests. Start a network with `npm start`, then run `npx tsx examples/transitions/follow.ts`.
+ * Keeps a contract synchronized with a stored tree. Start a network and a development chain (see README.md), then run
+ * `npx tsx examples/transitions/follow.ts`.
  */
 import { createClient } from 'zkraft/client';
-import { deployTransitionTree, LocalChain } from '../../test/support/evm.ts';
+import { Chain } from '../chain.ts';
+import { deployTransitionTree } from './contract.ts';
 
 const client = createClient({ url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080' });
 
@@ -18,7 +19,8 @@ const verifiers: Record<string, string> = {};
 for (const { circuit_id, circuit_version } of circuits) {
   verifiers[circuit_id] = await client.solidityVerifier(circuit_id, circuit_version);
 }
-const contract = await deployTransitionTree(new LocalChain(), verifiers);
+const chain = new Chain();
+const contract = await deployTransitionTree(chain, verifiers);
 await client.setTreeCircuits(
   tree_id,
   circuits.map((each) => each.circuit_version),
@@ -42,7 +44,7 @@ async function catchUp(): Promise<void> {
     for await (const { link, calldata, error } of client.batchResults(taskId)) {
       if (link === undefined || calldata === undefined) throw new Error(`chain ${taskId} has no proof: ${error}`);
       if (link.sequence < applied) continue;
-      await contract.send(calldata);
+      await chain.transact({ to: contract.address, data: calldata });
       const change = link.type === 'append' ? link.leaves : link.updates.map((u) => `${u.leaf_index}=${u.leaf}`);
       console.log(`${link.circuit_id}: ${link.type} ${change.join(' ')}`);
     }

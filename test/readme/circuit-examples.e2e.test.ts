@@ -10,6 +10,8 @@ import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
 import { createClient } from '../../src/client/index.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { openDirectoryArtifacts } from '../../src/prover/index.ts';
+import { Application } from '../package/application.ts';
+import { Anvil } from '../support/anvil.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { isRegistryUnavailable } from '../support/foreign-packages.ts';
 import { putBuiltInKeys } from '../support/shared-keys.ts';
@@ -75,7 +77,7 @@ describe('the examples that need a network', () => {
     });
   });
 
-  it('the transitions example keeps a contract in step, with keys that zkraft dev publishes on first use', async (t) => {
+  it('the transitions example runs from the tarball and keeps a contract in step, with keys that zkraft dev publishes on first use', async (t) => {
     // Put cached keys in the data directory, so that `zkraft dev` only has to publish them.
     const circuitIds = ['merkle-append-4-4', 'merkle-update-4-2'];
     const artifacts = await openDirectoryArtifacts(join(dir, '.zkraft/artifacts'));
@@ -84,7 +86,14 @@ describe('the examples that need a network', () => {
     const published = async () =>
       (await client.circuits()).map((c) => c.circuit_id).filter((id) => circuitIds.includes(id));
     assert.deepEqual(await published(), []);
-    assert.equal(await shell(codeBlock('transitions', 'sh'), PACKAGE_ROOT), codeBlock('transitions', 'text'));
+    const [app, chain] = [new Application(), await Anvil.start()];
+    t.after(() => chain.stop().finally(() => app.remove()));
+    await app.link(['solc']);
+    app.write('package.json', '{"type": "module"}');
+    const preparation = `cp -r node_modules/zkraft/examples .
+      export RPC_URL=${chain.url} PATH="${PACKAGE_ROOT}/node_modules/.bin:$PATH"; npx() { "$@"; }\n`;
+    const output = await shell(preparation + codeBlock('transitions', 'sh'), app.directory);
+    assert.equal(output, codeBlock('transitions', 'text'));
     assert.deepEqual(await published(), circuitIds);
 
     await t.test('trees prove writes one chain for several versions', async () => {

@@ -14,10 +14,11 @@ import { Identity } from '@semaphore-protocol/identity';
 import { packGroth16Proof, verifyProof } from '@semaphore-protocol/proof';
 import { LeanIMT } from '@zk-kit/lean-imt';
 import { SEMAPHORE_DEPTH, semaphorePathSignals } from '../../bench/circuits/semaphore.ts';
+import { compile } from '../../examples/chain.ts';
 import { type BatchResult, createClient, toCalldata } from '../../src/client/node.ts';
 import { R, toBytesBE } from '../../src/common/index.ts';
+import { Anvil } from '../support/anvil.ts';
 import { benchCircuit } from '../support/bench-circuits.ts';
-import { LocalChain } from '../support/evm.ts';
 import { oraclePoseidon } from '../support/merkle-circuits.ts';
 import { RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import { scaled } from '../support/scale.ts';
@@ -153,9 +154,22 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
   });
 
   await t.test('in an EVM, the exported verifier accepts every proof and rejects altered calldata', async () => {
-    const verifier = await new LocalChain().deploy(verifierSource, 'Groth16Verifier');
+    const anvil = await Anvil.start();
+    t.after(() => anvil.stop());
+    const verifier = await anvil.deploy(compile(verifierSource, 'Groth16Verifier'));
+    const accepts = ([a0, a1, b0, b1, b2, b3, c0, c1, ...signals]: bigint[]) =>
+      verifier.call<boolean>(
+        'verifyProof',
+        [a0, a1],
+        [
+          [b0, b1],
+          [b2, b3],
+        ],
+        [c0, c1],
+        signals,
+      );
     const calls = members.map((member, i) => toCalldata(proofOf(i), signalsOf(member)).flat(2).map(BigInt));
-    for (const [i, words] of calls.entries()) assert.equal(await verifier.call('verifyProof', words), 1n, `proof ${i}`);
+    for (const [i, words] of calls.entries()) assert.equal(await accepts(words), true, `proof ${i}`);
     const [first = [], second = []] = calls;
     const altered = [
       ...first.map((word, i) => first.with(i, word + 1n)),
@@ -165,7 +179,7 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
       [...second.slice(0, 8), ...first.slice(8)],
     ];
     for (const [i, words] of altered.entries()) {
-      assert.equal(await verifier.call('verifyProof', words), 0n, `alteration ${i}`);
+      assert.equal(await accepts(words), false, `alteration ${i}`);
     }
   });
 });

@@ -2,11 +2,13 @@
  * A workload of random changes to a tree with `prove_transitions`, and its audit. The audit shares no code with the
  * network: the reference contract runs in an EVM, and @zk-kit/imt computes the expected root with poseidon-lite.
  */
+
 import assert from 'node:assert/strict';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import type { BatchResult, Client, Tree } from '../../src/client/index.ts';
 import { R } from '../../src/common/index.ts';
+import { Anvil } from '../support/anvil.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
 
 /** Everything that `auditTransitions` needs, so that the audit can run after the network has stopped. */
@@ -99,17 +101,22 @@ export async function auditTransitions({
   links,
   verifiers,
 }: TransitionRecord): Promise<bigint> {
-  const { deployTransitionTree, LocalChain } = await import('../support/evm.ts');
-  const contract = await deployTransitionTree(new LocalChain(), verifiers);
-  let gas = 0n;
-  for (const { task_id: taskId, status, error, calldata } of links) {
-    assert.ok(calldata, `link ${taskId} is ${status}: ${error}`);
-    gas += (await contract.send(calldata)).gas;
+  const { deployTransitionTree } = await import('../../examples/transitions/contract.ts');
+  const anvil = await Anvil.start();
+  try {
+    const contract = await deployTransitionTree(anvil, verifiers);
+    let gas = 0n;
+    for (const { task_id: taskId, status, error, calldata } of links) {
+      assert.ok(calldata, `link ${taskId} is ${status}: ${error}`);
+      gas += (await anvil.transact({ to: contract.address, data: calldata })).gas;
+    }
+    const { root } = new IMT(poseidon2, depth, 0n, 2, [...leaves]);
+    assert.deepEqual(
+      [await contract.call('root'), await contract.call('size'), await contract.call('sequence')],
+      [root, BigInt(leaves.length), BigInt(sequence)],
+    );
+    return gas;
+  } finally {
+    await anvil.stop();
   }
-  const { root } = new IMT(poseidon2, depth, 0n, 2, [...leaves]);
-  assert.deepEqual(
-    [await contract.call('root'), await contract.call('size'), await contract.call('sequence')],
-    [root, BigInt(leaves.length), BigInt(sequence)],
-  );
-  return gas;
 }

@@ -1,6 +1,7 @@
 /** The transition circuits at the limits of their parameters, and their cost at depth 20 with 256 leaves. */
 import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
+import { deployTransitionTree } from '../../../../examples/transitions/contract.ts';
 import { R, sha256Hex } from '../../../../src/common/index.ts';
 import { solidityVerifier } from '../../../../src/gateway/circuits/solidity-verifier.ts';
 import {
@@ -13,12 +14,13 @@ import {
   type TreeEdit,
   verifyTransition,
 } from '../../../../src/prover/index.ts';
-import { deployTransitionTree, LocalChain } from '../../../support/evm.ts';
+import { Anvil } from '../../../support/anvil.ts';
 import { ReferenceTree } from '../../../support/reference-trees.ts';
 import { transitionCircuit } from './fixture.ts';
 
 const prover = await createProver({ threads: 1 });
-after(() => prover.close());
+const anvil = await Anvil.start();
+after(() => Promise.all([prover.close(), anvil.stop()]));
 
 const randomLeaves = (length: number): bigint[] =>
   Array.from({ length }, (_, i) => BigInt(`0x${sha256Hex(`${i}`)}`) % R);
@@ -39,12 +41,12 @@ async function proveOnChain(circuitIds: string[], edits: TreeEdit[], leaves: big
     Object.assign(keys, { [id]: circuit.verificationKey });
     Object.assign(sources, { [id]: await solidityVerifier(circuit.verificationKey) });
   }
-  const contract = await deployTransitionTree(new LocalChain(), sources);
+  const contract = await deployTransitionTree(anvil, sources);
   let state = emptyTransitionState(depth);
   const gas: bigint[] = [];
   for await (const proved of proveTransition(prover, planned, (id) => circuits.get(id))) {
     state = await verifyTransition(prover, keys, state, [proved]);
-    gas.push((await contract.send(proved.calldata)).gas);
+    gas.push((await anvil.transact({ to: contract.address, data: proved.calldata })).gas);
   }
   const { root } = await ReferenceTree.create(tree.shape, leaves);
   assert.deepEqual([await contract.call('root'), BigInt(state.root)], [root, root]);

@@ -1,10 +1,12 @@
-/** Gives the same honest and forged links to `verifyTransition` and to TransitionTree.sol in an EVM. */
+/** Gives the same honest and forged links to `verifyTransition` and to TransitionTree.sol on anvil. */
 import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
+import type { Contract, Receipt } from '../../../../examples/chain.ts';
+import { deployTransitionTree, TRANSITION_TREE } from '../../../../examples/transitions/contract.ts';
 import { R, toCalldata } from '../../../../src/common/index.ts';
 import { solidityVerifier } from '../../../../src/gateway/circuits/solidity-verifier.ts';
 import {
@@ -22,15 +24,9 @@ import {
   type TransitionLink,
   verifyTransition,
 } from '../../../../src/prover/verifier/node.ts';
+import { Anvil } from '../../../support/anvil.ts';
 import { zkraft } from '../../../support/cli.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
-import {
-  type Contract,
-  DEFAULT_SENDER,
-  deployTransitionTree,
-  LocalChain,
-  TRANSITION_TREE_SOURCE,
-} from '../../../support/evm.ts';
 import { APPEND, dataDir, transitionCircuit, UPDATE } from './fixture.ts';
 
 const DEPTH = 4;
@@ -40,8 +36,9 @@ const circuits = {
 };
 const keys = { [APPEND]: circuits[APPEND].verificationKey, [UPDATE]: circuits[UPDATE].verificationKey };
 const sources = { [APPEND]: await solidityVerifier(keys[APPEND]), [UPDATE]: await solidityVerifier(keys[UPDATE]) };
-const [prover, verifier, evm] = [await createProver({ threads: 0 }), await createVerifier(), new LocalChain()];
-after(() => prover.close());
+const [prover, verifier, evm] = [await createProver({ threads: 0 }), await createVerifier(), await Anvil.start()];
+after(() => Promise.all([prover.close(), evm.stop()]));
+const [sender, stranger] = await evm.accounts();
 
 const append = (...leaves: bigint[]): TreeEdit => ({ type: 'append', leaves });
 const update = (...updates: [number, bigint][]): TreeEdit => ({
@@ -67,12 +64,12 @@ async function prove(planned: PlannedLink[]): Promise<ProvedLink[]> {
 }
 
 /** Encodes the call without `transitionCalldata`, which does not encode malformed links. */
-function submit(contract: Contract, { link, proof }: LinkClaim): Promise<bigint> {
+function submit(contract: Contract, { link, proof }: LinkClaim): Promise<Receipt> {
   const head = [link.sequence, link.circuit_id.split('-')[3] as string, link.old_root, link.new_root];
-  const points = toCalldata(proof, []);
-  if (link.type === 'append') return contract.call('append', ...head, link.start, { dynamic: link.leaves }, points);
+  const points = toCalldata(proof, []).flat(2);
+  if (link.type === 'append') return contract.send('append', ...head, link.start, link.leaves, points);
   const [indices, leaves] = [link.updates.map((each) => each.leaf_index), link.updates.map((each) => each.leaf)];
-  return contract.call('update', ...head, { dynamic: indices }, { dynamic: leaves }, points);
+  return contract.send('update', ...head, indices, leaves, points);
 }
 
 const stateOf = async (contract: Contract) => ({
@@ -92,7 +89,7 @@ const history = await prove([
 ]);
 const state = await verifyTransition(verifier, keys, emptyTransitionState(DEPTH), history);
 const contract = await deployTransitionTree(evm, sources);
-for (const { calldata } of history) await contract.send(calldata);
+for (const { calldata } of history) await evm.transact({ to: contract.address, data: calldata });
 
 const proveOne = async (...args: Parameters<typeof plan>) => (await prove(await plan(...args)))[0] as ProvedLink;
 const nextAppend = await proveOne(TREE, SEQUENCE, append(7n, 8n));
@@ -207,7 +204,7 @@ describe('an honest chain', () => {
 
     const contract = await deployTransitionTree(evm, sources);
     const lines = (await readFile(file('chain.jsonl'), 'utf8')).trimEnd().split('\n');
-    for (const line of lines) await contract.send(JSON.parse(line).calldata);
+    for (const line of lines) await evm.transact({ to: contract.address, data: JSON.parse(line).calldata });
     assert.deepEqual(await stateOf(contract), state);
   });
 
@@ -216,7 +213,7 @@ describe('an honest chain', () => {
     const expected = { depth: DEPTH, root: String(imtRoot([9n])), size: 1, sequence: 3 };
     assert.deepEqual(await verifyTransition(verifier, keys, emptyTransitionState(DEPTH), chain), expected);
     const contract = await deployTransitionTree(evm, sources);
-    for (const { calldata } of chain) await contract.send(calldata);
+    for (const { calldata } of chain) await evm.transact({ to: contract.address, data: calldata });
     assert.deepEqual(await stateOf(contract), expected);
   });
 
@@ -258,7 +255,10 @@ describe('forged links', () => {
   });
 
   it('the contract rejects another sender, and both verifiers then accept the link that the attacks modified', async () => {
-    await assert.rejects(contract.send(nextAppend.calldata, { from: `0x${'b2'.repeat(20)}` }), /not authorised/);
+    await assert.rejects(
+      evm.transact({ to: contract.address, data: nextAppend.calldata, from: stranger }),
+      /not authorised/,
+    );
     assert.deepEqual(await stateOf(contract), state);
     await verifyTransition(verifier, keys, state, [nextUpdate]);
     await submit(contract, nextAppend);
@@ -280,8 +280,8 @@ describe('the state of the contract', () => {
   it('the contract and emptyTransitionState start from the empty root of @zk-kit/imt at every depth', async () => {
     const { zeroes } = new IMT(poseidon2, 33, 0n, 2);
     for (let depth = 1; depth <= 32; depth++) {
-      const lists = Array(4).fill({ dynamic: [] });
-      const empty = await evm.deploy(TRANSITION_TREE_SOURCE, 'TransitionTree', depth, DEFAULT_SENDER, ...lists);
+      const lists = Array(4).fill([]);
+      const empty = await evm.deploy(TRANSITION_TREE, depth, sender, ...lists);
       assert.deepEqual(
         [await empty.call('root'), BigInt(emptyTransitionState(depth).root)],
         [zeroes[depth], zeroes[depth]],
@@ -297,15 +297,14 @@ describe('the state of the contract', () => {
     const proof = Array(8).fill(0);
     const areRecent = async (...roots: number[]): Promise<string> => {
       let flags = '';
-      for (const root of roots) flags += await tree.call('isRecentRoot', root);
+      for (const root of roots) flags += Number(await tree.call<boolean>('isRecentRoot', root));
       return flags;
     };
     assert.equal(await areRecent(0), '0');
-    for (let i = 0; i < 34; i++)
-      await tree.call('append', i, 1, await tree.call('root'), 101 + i, i, { dynamic: [1] }, proof);
+    for (let i = 0; i < 34; i++) await tree.send('append', i, 1, await tree.call('root'), 101 + i, i, [1], proof);
     assert.equal(await areRecent(101, 102, 103, 133, 134), '00111');
-    await tree.call('update', 34, 16, 134, 200, { dynamic: [0] }, { dynamic: [0] }, proof);
-    await tree.call('append', 35, 1, 200, 201, 34, { dynamic: [1] }, proof);
+    await tree.send('update', 34, 16, 134, 200, [0], [0], proof);
+    await tree.send('append', 35, 1, 200, 201, 34, [1], proof);
     assert.equal(await areRecent(103, 133, 134, 200, 201), '00011');
   });
 });
