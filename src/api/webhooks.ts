@@ -12,6 +12,8 @@ import {
   UUID,
 } from './common.ts';
 
+export const HEADERS_BYTES_MAX = 8_192;
+
 export const createBody = Type.Object(
   {
     url: Type.String({
@@ -19,6 +21,21 @@ export const createBody = Type.Object(
       description: 'the endpoint: an http:// or https:// URL of at most 2048 characters, without credentials',
       examples: ['https://example.com/hooks/zkraft'],
     }),
+    headers: Type.Optional(
+      Type.Unsafe<Readonly<Record<string, string>>>({
+        type: 'object',
+        maxProperties: 16,
+        propertyNames: {
+          pattern: '^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$',
+          description: 'a name has 1 to 64 ASCII letters, digits or characters from _.-',
+        },
+        additionalProperties: Type.String({ pattern: '^[\\x20-\\x7e]*$', description: 'printable ASCII characters' }),
+        'x-sdk-type': 'Readonly<Record<string, string>>',
+        description:
+          `an object of up to 16 headers for every request, such as authorization, with at most ${HEADERS_BYTES_MAX} bytes in ` +
+          'total; the values are stored encrypted and never returned, and a change replaces all headers',
+      }),
+    ),
     event_types: Type.Optional(
       Type.Array(Type.Enum(EVENT_TYPES, { title: 'EventType', description: `one of ${EVENT_TYPES.join(', ')}` }), {
         minItems: 1,
@@ -40,6 +57,7 @@ export const createBody = Type.Object(
 const webhookFields = {
   webhook_id: Type.String({ format: 'uuid' }),
   url: Type.String(),
+  header_names: Type.Array(Type.String(), { description: 'the names of your headers, in lower case' }),
   event_types: Type.Array(Type.Enum(EVENT_TYPES, { title: 'EventType' })),
   description: Type.String(),
   enabled: Type.Boolean(),

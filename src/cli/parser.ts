@@ -17,7 +17,7 @@ const COLUMNS_MAX = 120;
 const EXAMPLE_MARGIN = 4;
 
 /** Flags that may be repeated, in addition to the settings whose values are lists. */
-const LIST_FLAGS = ['l', 'include', 'metadata'];
+const LIST_FLAGS = ['l', 'include', 'metadata', 'header'];
 
 export const commandName = ({ command }: Pick<CommandModule, 'command'>): string =>
   String(command).split(' ')[0] as string;

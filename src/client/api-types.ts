@@ -1585,6 +1585,11 @@ export interface Upload {
 export interface WebhookSettings {
   /** The endpoint: an http:// or https:// URL of at most 2048 characters, without credentials. */
   url: string;
+  /**
+   * An object of up to 16 headers for every request, such as authorization, with at most 8192 bytes in
+   * total; the values are stored encrypted and never returned, and a change replaces all headers.
+   */
+  headers?: Readonly<Record<string, string>>;
   /** The event types to deliver; by default, all task.* and batch.* types. */
   event_types?: readonly EventType[];
   /** A note of at most 256 printable characters. */
@@ -1664,6 +1669,8 @@ export interface WebhookList {
 export interface Webhook {
   webhook_id: string;
   url: string;
+  /** The names of your headers, in lower case. */
+  header_names: readonly string[];
   event_types: readonly EventType[];
   description: string;
   enabled: boolean;
@@ -1688,6 +1695,11 @@ export interface WebhookTest {
 export interface WebhookChanges {
   /** The endpoint: an http:// or https:// URL of at most 2048 characters, without credentials. */
   url?: string;
+  /**
+   * An object of up to 16 headers for every request, such as authorization, with at most 8192 bytes in
+   * total; the values are stored encrypted and never returned, and a change replaces all headers.
+   */
+  headers?: Readonly<Record<string, string>>;
   /** The event types to deliver; by default, all task.* and batch.* types. */
   event_types?: readonly EventType[];
   /** A note of at most 256 printable characters. */

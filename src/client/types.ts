@@ -229,7 +229,7 @@ export interface NotificationClient {
   /** Lists all the caller's webhooks, oldest first. */
   webhooks(options?: CallOptions): Promise<readonly Webhook[]>;
   getWebhook(webhookId: string, options?: CallOptions): Promise<Webhook>;
-  /** Changes the given fields. Pending deliveries use the new URL and secret. */
+  /** Changes the given fields. Pending deliveries use the new URL, headers and secret. */
   updateWebhook(webhookId: string, changes: WebhookChanges, options?: CallOptions): Promise<Webhook>;
   /** Sets a new random secret. For 24 hours, requests are signed with both the new and the previous secret. */
   rotateWebhookSecret(webhookId: string, options?: CallOptions): Promise<WebhookWithSecret>;
@@ -336,7 +336,7 @@ export interface CircuitClient {
   verificationKey(circuitId: string, version?: string, options?: CallOptions): Promise<VerificationKey>;
   /**
    * Returns the source of the `Groth16Verifier` contract, which is generated from snarkjs's template and licensed under
-   * GPL-3.0.
+   * GPL-3.0. Rejects with `verifier_unavailable` unless the circuit has 1 to 243 public signals.
    */
   solidityVerifier(circuitId: string, version?: string, options?: CallOptions): Promise<string>;
   /** Yields the bytes of a file without checking its digest. `exportCircuit` of `zkraft/client/node` checks digests. */

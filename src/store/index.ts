@@ -38,7 +38,13 @@ export { MAINTENANCE_CONNECTION, PROBE_CONNECTION, withConnection } from './conn
 export { type DatabaseOptions, type Host, parseDatabaseOptions } from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
 export { migrate, readSchemaVersion } from './migrations/index.ts';
-export { EVENT_TYPES, type EventStore, type OwnerEvent, POSITION_PATTERN } from './notifications/events.ts';
+export {
+  EVENT_TYPES,
+  type EventStore,
+  mayHaveMore,
+  type OwnerEvent,
+  POSITION_PATTERN,
+} from './notifications/events.ts';
 export type { DeliveryLease } from './notifications/queue.ts';
 export {
   DELIVERY_STATUSES,

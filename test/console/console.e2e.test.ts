@@ -149,7 +149,7 @@ const verifyProof: Step = async (tab, { client }) => {
   }
 };
 
-const filterTasks: Step = async (tab) => {
+const filterTasks: Step = async (tab, { client }) => {
   const rows = tab.page.locator('tbody tr');
   await tab.follow('Tasks');
   await tab.see('1 / 1');
@@ -165,6 +165,22 @@ const filterTasks: Step = async (tab) => {
   await open.fill(shownId);
   await open.press('Enter');
   await tab.see(`Task ${shownId}`);
+
+  await changeWorkers(tab, 'Drain', 'Drained');
+  const tagged = await client.submitMerkleTask({ tree_id: 'members', leaf_index: 1, metadata: { order: MARKUP } });
+  await client.cancelTask(tagged.task_id);
+  await tab.follow('Tasks');
+  const metadata = tab.page.getByLabel('Metadata');
+  await metadata.fill('order=17');
+  await metadata.press('Enter');
+  await tab.see('No matching tasks');
+  await metadata.fill(`order=${MARKUP}`);
+  await metadata.press('Enter');
+  await rows.getByRole('link').click();
+  await seeStatus(tab, 'Cancelled');
+  await tab.see(`order=${MARKUP}`, tab.card('Details'));
+  await client.deleteTask(tagged.task_id);
+  await changeWorkers(tab, 'Release', 'Active');
 };
 
 const killLeader: Step = async (tab, { network }) => {
@@ -401,7 +417,7 @@ const STEPS: Readonly<Record<string, Step>> = {
   'a task stays pending while the workers are drained, and can be cancelled and resubmitted': cancelAndResubmit,
   [`a batch shows its progress, and the browser verifies its ${ITEMS} proofs`]: proveBatch,
   'a proof can be downloaded, and the browser accepts it but rejects altered points and signals': verifyProof,
-  'the task list shows a batch as one row and filters by status': filterTasks,
+  'the task list shows a batch as one row and filters by status and metadata': filterTasks,
   'the overview shows the new leader after the old one is killed, without a reload': killLeader,
   'a circuit page provides the verification key and takes an input': useCircuit,
   'Tab follows the order of the page, and Escape closes a dialog and restores the focus': useKeyboard,

@@ -1,6 +1,7 @@
 /** Tests the event stream and webhooks with PostgreSQL. The tests finish tasks through the projection. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { connect } from 'node:net';
 import { join } from 'node:path';
@@ -13,7 +14,7 @@ import { dumpDatabase, restoreDatabase } from '../../src/backup/database.ts';
 import { type Client, createClient, type Delivery, type EventOptions, type TaskEvent } from '../../src/client/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
-import { newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
+import { mayHaveMore, newApiKey, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
@@ -201,6 +202,26 @@ describe('the event stream', () => {
       stream.events.map(({ data }) => data.task_id),
       [task, ...items, batchId],
     );
+  });
+
+  test('a page of events with large metadata is limited by its size, and the stream continues after it [mutant:event-page-unbounded]', async (t) => {
+    const db = await setUp(t);
+    const metadata = Object.fromEntries(Array.from({ length: 16 }, (_, i) => [`key-${i}`, 'x'.repeat(256)]));
+    await db.store.batches.insertBatch({ ...sampleBatch('batch', Array(80).fill(1)), metadata });
+    const items = await db.sql('SELECT id FROM tasks');
+    await db.project(
+      ...items.map(
+        ({ id }) =>
+          (index: number) =>
+            completed(id, index),
+      ),
+    );
+    const page = await db.store.notifications.events.read('alice', '0', 200);
+    assert.ok(page.length > 0 && JSON.stringify(page).length < 256 * 1024, `${page.length} events`);
+    assert.ok(mayHaveMore(page, 200));
+    const stream = await collect(t, (await db.gateway()).alice, { after: '0' });
+    await until(() => stream.events.length === 81);
+    assert.deepEqual(stream.events.at(-1)?.data.metadata, metadata);
   });
 
   test('an event cannot become visible before an earlier one, and a rollback leaves no gap', async (t) => {
@@ -397,6 +418,85 @@ describe('webhooks', () => {
     assert.deepEqual((await alice.webhookDeliveries(webhookId)).deliveries, []);
   });
 
+  test('events carry metadata, and every attempt carries the headers, which go to no other origin [mutant:webhook-headers-follow-url]', async (t) => {
+    const db = await setUp(t);
+    const { alice } = await db.gateway();
+    const other = await db.receiver();
+    const receiver = await db.receiver((response, _, index) =>
+      response.writeHead(index === 0 ? 307 : 204, { location: other.url }).end(),
+    );
+    const created = await alice.createWebhook({
+      url: receiver.url,
+      headers: { Authorization: 'Bearer example', 'user-agent': 'example' },
+      event_types: ['task.completed'],
+    });
+    const { webhook_id: id } = created;
+    const stream = await collect(t, alice);
+    const metadata = { order: '17' };
+    const task = await alice.submitMerkleTask({ leaves: ['11', '22'], leaf_index: 1, metadata });
+    const batch = await alice.submitMerkleBatch({ leaves: ['11', '22'], leaf_indices: [1], metadata: { order: '18' } });
+    const { tasks: items } = await alice.tasks({ batch_id: batch.task_id });
+    for (const { task_id } of [task, ...items]) await db.project((index) => completed(task_id, index));
+    await until(() => stream.events.length === 3);
+    assert.deepEqual(
+      stream.events.map(({ type, data }) => `${type} ${data.metadata?.order}`),
+      ['task.completed 17', 'item.completed 18', 'batch.completed 18'],
+    );
+    const [delivery] = await settled(alice, id);
+    assert.deepEqual(JSON.parse(receiver.requests[1]?.body ?? '').data.metadata, metadata);
+
+    const moved = await alice.updateWebhook(id, { url: `${receiver.url}/2` });
+    await assert.rejects(alice.updateWebhook(id, { url: other.url }), { code: 'invalid_request', field: 'headers' });
+    await alice.retryDelivery(id, delivery?.delivery_id ?? '');
+    await alice.testWebhook(id);
+    const log = await settled(alice, id, 2);
+    assert.deepEqual(
+      receiver.requests.map(({ headers }) => [headers.authorization, headers['user-agent']]),
+      Array(4).fill(['Bearer example', 'example']),
+    );
+    assert.ok(receiver.requests.every((request) => isSignedWith(created.secret, request)));
+    assert.deepEqual(moved.header_names, ['authorization', 'user-agent']);
+    const stored = await db.sql(
+      `SELECT encode(endpoint, 'escape') FROM webhooks UNION ALL SELECT audit::text FROM audit`,
+    );
+    assert.doesNotMatch(JSON.stringify([created, moved, log, await alice.webhooks(), stored]), /example/);
+
+    await alice.updateWebhook(id, { url: other.url, headers: {} });
+    await alice.testWebhook(id);
+    await settled(alice, id, 3);
+    assert.deepEqual(
+      other.requests.map(({ headers }) => headers.authorization),
+      [undefined],
+    );
+  });
+
+  test('invalid and reserved headers are rejected without their values', async (t) => {
+    const { alice } = await (await setUp(t)).gateway();
+    const url = 'https://hooks.invalid/';
+    const reserved = ['Host', 'Content-Length', 'content-type', 'Transfer-Encoding', 'connection', 'Webhook-Signature'];
+    const cases: [Record<string, string>, string][] = [
+      ...reserved.map((name): (typeof cases)[0] => [{ [name]: 'hidden' }, `headers.${name}`]),
+      [{ a: 'hidden\r\nhost: b' }, 'headers.a'],
+      [{ a: 'hidden\u0100' }, 'headers.a'],
+      [{ a: 'hidden', A: 'hidden' }, 'headers.A'],
+      [{ 'a: hidden': '' }, 'headers'],
+      [{ a: 'hidden'.padEnd(8_192) }, 'headers'],
+      [Object.fromEntries(Array.from({ length: 17 }, (_, i) => [`a${i}`, 'hidden'])), 'headers'],
+    ];
+    for (const [headers, field] of cases) {
+      await assert.rejects(alice.createWebhook({ url, headers }), {
+        code: 'invalid_request',
+        field,
+        message: /^(?!.*hidden)/s,
+      });
+    }
+    await assert.rejects(alice.createWebhook({ url: 'https://a:b@hooks.invalid/' }), /credentials in headers/);
+    const create = (headers: Record<string, string>) =>
+      alice.createWebhook({ url, headers }, { idempotencyKey: 'key' });
+    assert.equal((await create({ a: '1', b: '2' })).webhook_id, (await create({ B: '2', a: '1' })).webhook_id);
+    await assert.rejects(create({ a: '1' }), { code: 'idempotency_conflict' });
+  });
+
   test('a webhook has a warning if its URL names a private address that is not allowed', async (t) => {
     const { alice } = await (await setUp(t)).gateway({
       allowedPrivateAddresses: ['10.0.0.0/24'],
@@ -484,7 +584,14 @@ describe('webhooks', () => {
     const { webhooks, queue } = db.store.notifications;
     const { id } = await webhooks.create(
       { owner: 'alice', requestId: 'test' },
-      { url: 'https://hooks.invalid/', secret: '', eventTypes: ['task.completed'], description: '', enabled: true },
+      {
+        url: 'https://hooks.invalid/',
+        headers: {},
+        secret: '',
+        eventTypes: ['task.completed'],
+        description: '',
+        enabled: true,
+      },
       { webhooksMax: 1 },
     );
     await db.sql(
@@ -595,7 +702,10 @@ describe('webhooks', () => {
     const source = await setUp(t);
     const receiver = await source.receiver((response, _, index) => index > 0 && response.end());
     const first = await source.gateway();
-    const { webhook_id: webhookId, secret } = await first.alice.createWebhook({ url: receiver.url });
+    const { webhook_id: webhookId, secret } = await first.alice.createWebhook({
+      url: receiver.url,
+      headers: { a: '1' },
+    });
     await source.finish();
     await until(() => receiver.requests.length === 1);
     const dir = temporaryDirectory('test-webhooks');
@@ -610,6 +720,7 @@ describe('webhooks', () => {
     const second = await db.gateway();
     await settled(second.alice, webhookId);
     assert.deepEqual(receiver.requests[1]?.headers['webhook-id'], receiver.requests[0]?.headers['webhook-id']);
+    assert.equal(receiver.requests[1]?.headers.a, '1');
 
     await db.sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
                   WHERE datname = current_database() AND application_name = 'zkraft-listen'`);
@@ -653,12 +764,19 @@ describe('webhooks', () => {
     const receiver = await db.receiver();
     const cli = (...args: string[]) => zkraft([...args, '--url', url], { ZKRAFT_API_KEY: 'alice' });
     const task = await db.finish();
-    const created = (await cli('webhooks', 'add', receiver.url, '--types', 'batch.failed', '--json')).json();
+    const file = join(temporaryDirectory('test-headers'), 'headers.txt');
+    writeFileSync(file, 'Authorization: Bearer a:b\r\nb: 2\r\n');
+    const flags = ['--types', 'batch.failed', '--header', `@${file}`, '--header', 'c:3', '--json'];
+    const created = (await cli('webhooks', 'add', receiver.url, ...flags)).json();
     assert.deepEqual(created.event_types, ['batch.failed']);
     const tested = await cli('webhooks', 'test', String(created.webhook_id));
     assert.equal(tested.code, 0, tested.stderr);
     assert.match(tested.stdout, /webhook\.test +succeeded +1 +HTTP 200/);
     assert.ok(receiver.requests[0] && isSignedWith(String(created.secret), receiver.requests[0]));
+    const { authorization, b, c } = receiver.requests[0].headers;
+    assert.deepEqual([authorization, b, c], ['Bearer a:b', '2', '3']);
+    const cleared = await cli('webhooks', 'update', String(created.webhook_id), '--clear-headers', '--json');
+    assert.deepEqual(cleared.json().header_names, []);
     const printed = await cli('tasks', 'watch', '--after', '0', '--count', '1');
     assert.match(printed.stdout, new RegExp(`^\\S+  1-\\d+  task.completed +${task}  merkle-8\\n$`));
   });

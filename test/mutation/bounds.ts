@@ -234,6 +234,13 @@ const GATEWAY: readonly Mutant[] = [
     ],
   },
   {
+    id: 'event-page-unbounded',
+    description: 'Metadata multiplies the memory that a stalled event stream holds.',
+    edits: [
+      { file: 'src/store/notifications/events.ts', find: 'PAGE_BYTES_MAX = 256', replace: 'PAGE_BYTES_MAX = 4096' },
+    ],
+  },
+  {
     id: 'gateway-webhook-slots',
     description: 'One owner can use more than a quarter of the webhook requests.',
     edits: [

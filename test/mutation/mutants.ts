@@ -18,6 +18,17 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/coordinator/state/model.ts', find: '?? !isDedicated', replace: '?? true' }],
   },
   {
+    id: 'webhook-headers-follow-url',
+    description: "A change of a webhook's URL sends its stored headers to another host.",
+    edits: [
+      {
+        file: 'src/store/notifications/webhooks.ts',
+        find: 'new URL(next.url).origin',
+        replace: 'new URL(current.url).origin',
+      },
+    ],
+  },
+  {
     id: 'metadata-not-hashed',
     description: 'A submission with other metadata returns the existing task.',
     edits: [{ file: 'src/gateway/tasks/submission.ts', find: '[...hash], metadata]', replace: '[...hash]]' }],

@@ -17,7 +17,14 @@ async function setUp(t: TestContext) {
   const { webhooks, queue } = store.notifications;
   /** Creates a webhook with `count` due deliveries, and returns its ID. */
   const add = async (owner: string, count: number): Promise<string> => {
-    const settings = { url: 'https://hooks.invalid/', secret: '', eventTypes: [], description: '', enabled: true };
+    const settings = {
+      url: 'https://hooks.invalid/',
+      headers: {},
+      secret: '',
+      eventTypes: [],
+      description: '',
+      enabled: true,
+    };
     const { id } = await webhooks.create({ owner, requestId: 'test' }, settings, { webhooksMax: 1 });
     for (let i = 0; i < count; i++) await webhooks.test(owner, id);
     return id;

@@ -1,10 +1,12 @@
 /** `zkraft webhooks`: manages webhooks and reads their delivery logs. */
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Argv } from 'yargs';
 import type { Delivery, Webhook } from '../../client/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import { commandGroup } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
+import { readBytes } from '../inputs.ts';
 import { PAGE_OPTIONS, stringOption } from '../options.ts';
 import { type Terminal, table } from '../terminal.ts';
 import { eventTypesOf } from './tasks.ts';
@@ -15,7 +17,35 @@ const TEST_WAIT_MS = 60_000;
 const SETTINGS_OPTIONS = {
   types: stringOption('Comma-separated event types [default for a new webhook: all task.* and batch.* types]'),
   description: stringOption('A note about the webhook'),
-};
+  header: {
+    ...stringOption(
+      "'NAME: VALUE' for every request; may be repeated. To keep a value out of the process list, use @FILE or @- (standard input), with one header per line",
+    ),
+    array: true,
+  },
+} as const;
+
+/** Parses the values of `--header`, which have the syntax of curl's. Errors quote no header. */
+async function headersOf(flags: readonly string[] | undefined): Promise<Record<string, string> | undefined> {
+  if (flags === undefined) return undefined;
+  const headers = new Map<string, string>();
+  for (const flag of flags) {
+    let content = flag;
+    if (flag === '@-') content = await text(process.stdin);
+    else if (flag.startsWith('@'))
+      content = new TextDecoder().decode(await readBytes(flag.slice(1), 'header', 2 ** 16));
+    for (const line of content.trim().split(/\s*\n/)) {
+      const [, name, value = ''] = /^([^:]+):(.*)$/.exec(line) ?? [];
+      if (name === undefined || headers.has(name)) {
+        throw new ZkraftError('usage', "each --header must be 'NAME: VALUE' with a different name", {
+          field: 'header',
+        });
+      }
+      headers.set(name, value.trim());
+    }
+  }
+  return Object.fromEntries(headers);
+}
 
 const webhookArgument = (yargs: Argv<object>) =>
   gatewayFlags(yargs).positional('webhook', { type: 'string', demandOption: true, describe: 'Webhook ID' });
@@ -27,9 +57,10 @@ const add = gatewayCommand(
     gatewayFlags(yargs)
       .positional('endpoint', { type: 'string', demandOption: true, describe: 'URL that receives the events' })
       .options(SETTINGS_OPTIONS)
-      .example('$0 webhooks add https://example.com/hooks/zkraft', 'Deliver the events of tasks and batches'),
-  async ({ endpoint, types, description }, { client, terminal, signal }) => {
-    const settings = { url: endpoint, event_types: eventTypesOf(types), description };
+      .example('$0 webhooks add https://example.com/hooks/zkraft', 'Deliver the events of tasks and batches')
+      .example('$0 webhooks add https://example.com/hooks/zkraft --header @headers.txt', 'Also send credentials'),
+  async ({ endpoint, types, description, header }, { client, terminal, signal }) => {
+    const settings = { url: endpoint, headers: await headersOf(header), event_types: eventTypesOf(types), description };
     printWebhook(terminal, await client.createWebhook(settings, { signal }));
   },
 );
@@ -65,10 +96,16 @@ const update = gatewayCommand(
     webhookArgument(yargs)
       .option('endpoint', stringOption('URL that receives the events'))
       .options(SETTINGS_OPTIONS)
+      .option('clear-headers', {
+        type: 'boolean',
+        conflicts: 'header',
+        describe: 'Remove all headers; --header replaces them',
+      })
       .option('enabled', { type: 'boolean', describe: 'Enable the webhook; --no-enabled disables it' })
       .example('$0 webhooks update ID --no-enabled', 'Stop deliveries'),
-  async ({ webhook, endpoint, types, description, enabled }, { client, terminal, signal }) => {
-    const changes = { url: endpoint, event_types: eventTypesOf(types), description, enabled };
+  async ({ webhook, endpoint, types, description, enabled, ...argv }, { client, terminal, signal }) => {
+    const headers = argv['clear-headers'] ? {} : await headersOf(argv.header);
+    const changes = { url: endpoint, headers, event_types: eventTypesOf(types), description, enabled };
     printWebhook(terminal, await client.updateWebhook(webhook, changes, { signal }));
   },
 );
@@ -165,6 +202,7 @@ function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?:
     table(undefined, [
       ['Webhook', webhook.webhook_id],
       ['URL', webhook.url],
+      ...(webhook.header_names.length === 0 ? [] : [['Headers', webhook.header_names.join(', ')]]),
       ['State', stateOf(webhook)],
       ['Events', webhook.event_types.join(', ')],
       ...(webhook.description === '' ? [] : [['Description', webhook.description]]),

@@ -13,7 +13,7 @@ import * as schemas from '../../api/events.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
-import { EVENT_TYPES, type EventStore, type OwnerEvent } from '../../store/index.ts';
+import { EVENT_TYPES, type EventStore, mayHaveMore, type OwnerEvent } from '../../store/index.ts';
 import type { Authenticator } from '../authentication.ts';
 import { Wakeup } from '../wakeup.ts';
 
@@ -28,7 +28,7 @@ const schema = {
   summary: 'Stream the events of your finished tasks and batches',
   description:
     'Sends Server-Sent Events. The name of each event is its type, and its data is JSON: {id, type, timestamp, data: {task_id, status, ' +
-    'circuit_id, batch_id?, position?, code?}}. An event named heartbeat opens the stream and follows at least every 10 seconds; its ID is ' +
+    'circuit_id, batch_id?, position?, code?, metadata?}}. An event named heartbeat opens the stream and follows at least every 10 seconds; its ID is ' +
     'the current position. To resume on any gateway without a gap, send the last ID that you received. Without an ID, the stream starts ' +
     'with the next event. Requires the read scope.',
   headers: schemas.streamHeaders,
@@ -73,7 +73,7 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
       position = page.at(-1)?.id ?? position;
       const wanted = page.filter(({ type }) => types.includes(type));
       if (wanted.length > 0) yield wanted.map((event) => message(event.type, event.id, event)).join('');
-      if (page.length === PAGE_EVENTS) wakeup.wake();
+      if (mayHaveMore(page, PAGE_EVENTS)) wakeup.wake();
       await wakeup.wait(READ_INTERVAL_MS, heartbeatAtMs - performance.now());
     }
   }

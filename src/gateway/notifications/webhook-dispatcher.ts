@@ -164,6 +164,7 @@ export class WebhookDispatcher {
     const { sendWebhook } = await import('./webhook-request.ts');
     const outcome = await sendWebhook({
       url: webhook.url,
+      headers: webhook.headers,
       id,
       body,
       secrets: [webhook.secret, ...(webhook.previousSecret ? [webhook.previousSecret.secret] : [])],

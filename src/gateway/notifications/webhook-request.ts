@@ -17,6 +17,8 @@ const GLOBAL_UNICAST = /^[23][0-9a-f]{3}:/;
 
 export interface WebhookRequest {
   readonly url: string;
+  /** The owner's headers, by their names in lower case. */
+  readonly headers: Readonly<Record<string, string>>;
   /** The message ID, which is the same in every attempt. */
   readonly id: string;
   readonly body: string;
@@ -72,7 +74,7 @@ export async function sendWebhook(request: WebhookRequest): Promise<WebhookOutco
   }
 }
 
-async function post({ url, id, body, secrets, isAllowed }: WebhookRequest, signal: AbortSignal) {
+async function post({ url, headers: own, id, body, secrets, isAllowed }: WebhookRequest, signal: AbortSignal) {
   const { href, hostname, protocol } = new URL(url);
   const resolved = await lookup(hostname.replace(/^\[|\]$/g, ''), { all: true, hints: ADDRCONFIG });
   const addresses = resolved.map(({ address }) => address);
@@ -88,8 +90,9 @@ async function post({ url, id, body, secrets, isAllowed }: WebhookRequest, signa
   };
   const now = new Date();
   const headers = {
-    'content-type': 'application/json',
     'user-agent': `zkraft/${VERSION}`,
+    ...own,
+    'content-type': 'application/json',
     'webhook-id': id,
     'webhook-timestamp': String(Math.floor(now.getTime() / 1_000)),
     'webhook-signature': secrets.map((secret) => new Webhook(secret).sign(id, now, body)).join(' '),

@@ -23,6 +23,9 @@ import { addressMatcher } from '../rate-limit.ts';
 
 const DEFAULT_EVENT_TYPES = EVENT_TYPES.filter((type) => !type.startsWith('item.'));
 const SECRET_BYTES = { min: 24, generated: 32, max: 64 };
+/** Headers that address the request, describe or sign its body, or control the connection (RFC 9110, section 7.6.1). */
+const RESERVED_HEADER =
+  /^((content|proxy|webhook)-.*|host|connection|keep-alive|te|trailer|transfer-encoding|upgrade|expect)$/;
 
 const config = { scope: 'webhooks' } as const;
 const operation = (operationId: string, summary: string, description = '') => ({
@@ -74,6 +77,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
     async (request, reply) => {
       const defaults = {
         url: request.body.url,
+        headers: {},
         eventTypes: DEFAULT_EVENT_TYPES,
         description: '',
         enabled: true,
@@ -129,7 +133,8 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         ...operation(
           'updateWebhook',
           'Change a webhook or rotate its secret',
-          'Omitted fields are unchanged. For 24 hours after the secret changes, requests carry signatures for both secrets.',
+          'Omitted fields are unchanged. For 24 hours after the secret changes, requests carry signatures for both secrets. ' +
+            'If the webhook has headers, a url with another scheme, host or port must be sent together with headers.',
         ),
         params: schemas.params,
         body: schemas.updateBody,
@@ -231,17 +236,22 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
   );
 }
 
-/** Validates the fields that a request sets. Errors quote neither the URL nor the secret. */
+/** Validates the fields that a request sets. Errors quote no URL, header value or secret. */
 function parseSettings(body: schemas.UpdateBody): Partial<WebhookSettings> {
   const { event_types: types, ...others } = body;
   if (body.url !== undefined) {
     const url = URL.canParse(body.url) ? new URL(body.url) : undefined;
-    if (url === undefined || !/^https?:$/.test(url.protocol) || url.username !== '' || url.password !== '') {
-      const message = 'url must be an http:// or https:// URL without a user name or password';
+    if (url === undefined || !/^https?:$/.test(url.protocol)) {
+      throw new ZkraftError('invalid_request', 'url must be an http:// or https:// URL', { field: 'url' });
+    }
+    if (url.username !== '' || url.password !== '') {
+      const message =
+        'url must not contain a user name or password; send credentials in headers (--header in the CLI), as in {"authorization": "Basic BASE64"}';
       throw new ZkraftError('invalid_request', message, { field: 'url' });
     }
     others.url = url.href;
   }
+  if (body.headers !== undefined) others.headers = parseHeaders(body.headers);
   if (body.secret !== undefined) {
     const bytes = Buffer.from(body.secret.slice('whsec_'.length), 'base64');
     const { min, max } = SECRET_BYTES;
@@ -251,6 +261,23 @@ function parseSettings(body: schemas.UpdateBody): Partial<WebhookSettings> {
     }
   }
   return { ...others, ...(types && { eventTypes: EVENT_TYPES.filter((type) => types.includes(type)) }) };
+}
+
+/** Returns the headers by their names in lower case. */
+function parseHeaders(given: WebhookSettings['headers']): WebhookSettings['headers'] {
+  const invalid = (field: string, problem: string) =>
+    new ZkraftError('invalid_request', `${field} ${problem}`, { field });
+  if (Object.entries(given).flat().join('').length > schemas.HEADERS_BYTES_MAX) {
+    throw invalid('headers', `must have at most ${schemas.HEADERS_BYTES_MAX} bytes in total`);
+  }
+  const headers = new Map<string, string>();
+  for (const [name, value] of Object.entries(given)) {
+    const lower = name.toLowerCase();
+    if (RESERVED_HEADER.test(lower)) throw invalid(`headers.${name}`, 'is reserved for the gateway; remove it');
+    if (headers.has(lower)) throw invalid(`headers.${name}`, 'repeats another name in a different case; remove one');
+    headers.set(lower, value);
+  }
+  return Object.fromEntries(headers);
 }
 
 const isPrivate = addressMatcher(
@@ -285,6 +312,7 @@ function warningFor(url: string, isAllowed: (address: string) => boolean): { war
 const describeWebhook = ({ previousSecret, ...row }: WebhookRow) => ({
   webhook_id: row.id,
   url: row.url,
+  header_names: Object.keys(row.headers),
   event_types: [...row.eventTypes],
   description: row.description,
   enabled: row.enabled,

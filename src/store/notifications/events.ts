@@ -39,12 +39,17 @@ export interface OwnerEvent {
 }
 
 const CHANNEL = 'zkraft_event';
+/** Maximum `storage_bytes` of the events of one read. Only events with metadata can reach this limit. */
+const PAGE_BYTES_MAX = 256 * 1024;
 const PRUNE_OWNERS_MAX = 8;
 /** Maximum number of one owner's events that a step examines. */
 const PRUNE_ROWS_MAX = 1_000;
 
 const ID = `seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint AS id`;
-const READ = `SELECT ${ID}, * FROM events WHERE owner = $1 AND seq >= $2 ORDER BY seq LIMIT $3`;
+const READ = `SELECT ${ID}, * FROM (
+  SELECT *, sum(storage_bytes) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS page_bytes FROM events
+  WHERE owner = $1 AND seq >= $2 ORDER BY seq LIMIT $3) AS page
+WHERE page_bytes <= ${PAGE_BYTES_MAX} ORDER BY seq`;
 /**
  * An event is deleted only when its successor is old too, because a client that resumes after the event needs the row.
  * Each owner's newest event therefore remains, and the trigger numbers the next event from it. Events are deleted in the
@@ -133,6 +138,10 @@ export const seqOf = (position: string): number => Number.parseInt(position, 10)
 /** Reads an owner's events in order, starting with number `fromSeq`. */
 export const readEvents = async (run: Run, owner: string, fromSeq: number, limit: number): Promise<OwnerEvent[]> =>
   (await run(READ, [owner, fromSeq, limit])).map(eventOf);
+
+/** Returns whether a read of up to `limit` events may have ended before the newest event. */
+export const mayHaveMore = (page: readonly OwnerEvent[], limit: number): boolean =>
+  page.length === limit || page.some(({ data }) => data.metadata !== undefined);
 
 const eventOf = (row: Row): OwnerEvent => ({
   id: row.id,

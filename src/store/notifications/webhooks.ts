@@ -1,23 +1,26 @@
 /**
- * Webhooks and their deliveries. A webhook's URL and secrets are one record, encrypted with the task key.
+ * Webhooks and their deliveries. A webhook's URL, headers and secrets are one record, encrypted with the task key.
  *
  * Each webhook has a position in its owner's events. One transaction advances that position and creates the deliveries,
  * so each event becomes exactly one delivery. Gateways take the pending deliveries from the queue (queue.ts).
  */
 
 import { randomUUID } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
 import { expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { lockQuota } from '../storage.ts';
-import { type EventType, readEvents, seqOf } from './events.ts';
+import { type EventType, mayHaveMore, readEvents, seqOf } from './events.ts';
 import { announceDeliveries, type DeliveryAttempt } from './queue.ts';
 
 /** The fields of a webhook that its owner sets. */
 export interface WebhookSettings {
   readonly url: string;
+  /** Headers for every request, by their names in lower case. */
+  readonly headers: Readonly<Record<string, string>>;
   /** Signing secret: `whsec_` followed by base64. */
   readonly secret: string;
   readonly eventTypes: readonly EventType[];
@@ -151,8 +154,10 @@ export class WebhookStore {
       const repeated = keyHash && rows.find((row) => row.creation_key_hash?.equals(keyHash));
       if (repeated !== undefined) {
         const existing = webhookOf(key, repeated);
-        if (existing.url === settings.url && `${existing.eventTypes}` === `${settings.eventTypes}`) return existing;
-        const message = 'this Idempotency-Key created a webhook with another URL or other event types; use a new key';
+        const fields = ['url', 'headers', 'eventTypes'] as const;
+        if (fields.every((field) => isDeepStrictEqual(existing[field], settings[field]))) return existing;
+        const message =
+          'this Idempotency-Key created a webhook with another URL, headers or event types; use a new key';
         throw new ZkraftError('idempotency_conflict', message, { field: 'Idempotency-Key' });
       }
       if (rows.length >= webhooksMax) {
@@ -179,12 +184,21 @@ export class WebhookStore {
     return row && (await this.#decrypt(row));
   }
 
-  /** Changes the given fields. A replaced secret continues to sign requests for 24 hours. */
+  /**
+   * Changes the given fields. A replaced secret continues to sign requests for 24 hours. A URL of another origin needs
+   * `headers` if the webhook has any, because the caller could otherwise read the stored values at its own server.
+   */
   async update({ owner, requestId }: WebhookCaller, id: string, changes: Partial<WebhookSettings>) {
     const key = await this.#confirmedKey();
     return await this.#database.transaction('updating a webhook', async (run) => {
       const current = webhookOf(key, found(await run(`${SELECT} FOR UPDATE`, [owner, id]), id));
       const next = { ...current, ...changes };
+      const keepsHeaders = changes.headers === undefined && Object.keys(current.headers).length > 0;
+      if (keepsHeaders && new URL(next.url).origin !== new URL(current.url).origin) {
+        const message =
+          'the stored headers are not sent to another scheme, host or port; send headers together with the new url, or {} to remove them';
+        throw new ZkraftError('invalid_request', message, { field: 'headers' });
+      }
       if (next.secret !== current.secret) {
         next.previousSecret = { secret: current.secret, expiresAtMs: Date.now() + PREVIOUS_SECRET_MS };
       }
@@ -235,7 +249,7 @@ export class WebhookStore {
         const events = await readEvents(run, webhook.owner, Number(webhook.event_seq) + 1, FAN_OUT_EVENTS_MAX);
         const last = events.at(-1);
         if (last === undefined) return;
-        hasMore ||= events.length === FAN_OUT_EVENTS_MAX || behind.length === FAN_OUT_WEBHOOKS_MAX;
+        hasMore ||= mayHaveMore(events, FAN_OUT_EVENTS_MAX) || behind.length === FAN_OUT_WEBHOOKS_MAX;
         const wanted = events.filter(({ type }) => webhook.event_types.includes(type));
         const [firstDeferred] = wanted.splice(capacity);
         // Derive the IDs, so that a receiver can recognize an event that a restored database delivers again.
@@ -306,8 +320,8 @@ async function save(
   webhook: Omit<WebhookRow, 'createdAt'>,
   keyHash?: Uint8Array,
 ) {
-  const { id, url, secret, previousSecret, eventTypes, description, enabled } = webhook;
-  const endpoint = key.encrypt(`webhooks/${id}`, Buffer.from(JSON.stringify({ url, secret, previousSecret })));
+  const { id, url, headers, secret, previousSecret, eventTypes, description, enabled } = webhook;
+  const endpoint = key.encrypt(`webhooks/${id}`, Buffer.from(JSON.stringify({ url, headers, secret, previousSecret })));
   return webhookOf(key, found(await run(SAVE, [owner, id, endpoint, eventTypes, description, enabled, keyHash]), id));
 }
 
@@ -317,10 +331,13 @@ function found([row]: readonly Row[], id: string): Row {
 }
 
 function webhookOf(key: DataKey, row: Row): WebhookRow {
-  const { url, secret, previousSecret } = JSON.parse(key.decrypt(`webhooks/${row.id}`, row.endpoint).toString());
+  const { url, headers, secret, previousSecret } = JSON.parse(
+    key.decrypt(`webhooks/${row.id}`, row.endpoint).toString(),
+  );
   return {
     id: row.id,
     url,
+    headers,
     secret,
     previousSecret: previousSecret?.expiresAtMs > Date.now() ? previousSecret : undefined,
     eventTypes: row.event_types,
