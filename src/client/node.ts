@@ -4,6 +4,8 @@ import { createClientWith } from './client.ts';
 import type { Client, ClientOptions } from './types.ts';
 
 export { type ExportOptions, type ExportRequest, exportCircuit } from './circuit-files.ts';
+export type { ContractEvent, SemaphoreGroup } from './contract-events.ts';
+export { type FollowOptions, type FollowProgress, followTree } from './follow.ts';
 export * from './index.ts';
 export {
   type ItemsJobRequest,

@@ -275,28 +275,27 @@ export class Transport {
 
   async #readBody(response: Response): Promise<string> {
     const bytesMax = this.#options.responseBytesMax ?? 8 * 1024 * 1024;
-    const decoder = new TextDecoder();
-    let text = '';
-    let bytes = 0;
-    const reader = response.body?.getReader();
-    while (reader !== undefined) {
-      const { done, value } = await reader.read();
-      if (done) break;
-      bytes += value.length;
-      if (bytes > bytesMax) {
-        await reader.cancel();
-        throw new Failure(
-          new ZkraftError(
-            'internal',
-            `the gateway's response is larger than the limit of ${bytesMax} bytes; raise the client option responseBytesMax`,
-          ),
-          false,
-        );
-      }
-      text += decoder.decode(value, { stream: true });
-    }
-    return text + decoder.decode();
+    const text = await readText(response, bytesMax);
+    if (text !== undefined) return text;
+    const message = `the gateway's response is larger than the limit of ${bytesMax} bytes; raise the client option responseBytesMax`;
+    throw new Failure(new ZkraftError('internal', message), false);
   }
+}
+
+/** Returns the body of a response, or undefined if it is larger than `bytesMax`. */
+export async function readText(response: Response, bytesMax: number): Promise<string | undefined> {
+  const decoder = new TextDecoder();
+  let text = '';
+  let bytes = 0;
+  const reader = response.body?.getReader();
+  while (reader !== undefined) {
+    const { done, value } = await reader.read();
+    if (done) break;
+    bytes += value.length;
+    if (bytes > bytesMax) return void (await reader.cancel());
+    text += decoder.decode(value, { stream: true });
+  }
+  return text + decoder.decode();
 }
 
 function encodeBody(body: unknown) {
@@ -350,7 +349,7 @@ function parseBaseUrl(text: string): URL {
   return url;
 }
 
-function parseObject(text: string): Record<string, unknown> | undefined {
+export function parseObject(text: string): Record<string, unknown> | undefined {
   try {
     const value: unknown = JSON.parse(text);
     return typeof value === 'object' && value !== null && !Array.isArray(value)
@@ -406,7 +405,7 @@ function codeOfStatus(status: number): ErrorCode {
  * Parses Retry-After (seconds or an HTTP date; RFC 9110, 10.2.3) into milliseconds. Returns 0 if the header is absent
  * or invalid.
  */
-function retryAfterMs(header: string | null): number {
+export function retryAfterMs(header: string | null): number {
   if (header === null) return 0;
   if (/^\d{1,9}$/.test(header)) return Number(header) * 1_000;
   const atMs = Date.parse(header);

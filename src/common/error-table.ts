@@ -235,6 +235,13 @@ export const ERROR_TABLE = {
     2,
     'The change would not give the tree the resulting_root, so nothing was changed.',
   ),
+  tree_diverged: row(
+    409,
+    'FAILED_PRECONDITION',
+    false,
+    3,
+    'The tree cannot follow its contract: an event does not fit the tree, another client changed the tree, or a reorganization is older than the retained versions. The message says where.',
+  ),
   tree_name_taken: row(409, 'ALREADY_EXISTS', false, 2, 'The owner already has a tree with this name.'),
   tree_full: row(
     409,
@@ -401,6 +408,13 @@ export const ERROR_TABLE = {
     true,
     4,
     'The gateway cannot be reached, or the connection was lost. Check the gateway URL and that the gateway is running.',
+  ),
+  rpc_unavailable: row(
+    503,
+    'UNAVAILABLE',
+    true,
+    4,
+    'The JSON-RPC node of the chain that a tree follows is unreachable, is behind, or rejects requests. Check the RPC URL and the limits of its provider.',
   ),
   not_leader: row(
     503,

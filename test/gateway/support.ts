@@ -128,6 +128,7 @@ export interface TestGateway {
   /** Closing the gateway also closes the store. */
   readonly gateway: Gateway;
   readonly store: Store;
+  readonly connectionString: string;
   /** Counts the tasks of all owners, including the items of batches. */
   countTasks(): Promise<number>;
   deleteTasks(): Promise<void>;
@@ -170,6 +171,7 @@ export async function testGateway(options: Partial<GatewayOptions> = {}): Promis
   return {
     gateway: { ...gateway, close, [Symbol.asyncDispose]: close },
     store,
+    connectionString,
     countTasks: async () => (await execute(connectionString, 'SELECT FROM tasks')).length,
     deleteTasks,
     finish,

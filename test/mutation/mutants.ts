@@ -57,6 +57,67 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/client/job-rows.ts', find: 'if (hasDollar(row.value))', replace: 'if (row.number < 0)' }],
   },
   {
+    id: 'follow-root-unchecked',
+    description: 'A follower does not send the root of an event.',
+    edits: [
+      { file: 'src/client/follow.ts', find: 'resulting_root: root?.toString()', replace: 'resulting_root: undefined' },
+    ],
+  },
+  {
+    id: 'follow-foreign-change',
+    description: 'A follower continues a tree that another client changed.',
+    edits: [{ file: 'src/client/follow.ts', find: '!isIntact(current, cursor)', replace: 'false' }],
+  },
+  {
+    id: 'follow-unconditional',
+    description: 'A follower writes without expected_version.',
+    edits: [{ file: 'src/client/follow.ts', find: 'expected_version: version,', replace: '' }],
+  },
+  {
+    id: 'follow-parent-unchecked',
+    description: 'A follower applies a block that does not continue the previous one.',
+    edits: [{ file: 'src/client/follow.ts', find: 'block.hash : block.parentHash', replace: 'block.hash : tip.hash' }],
+  },
+  {
+    id: 'follow-range-unchecked',
+    description: 'A follower applies a range of logs without checking that the tree is still on the chain.',
+    edits: [
+      { file: 'src/client/follow.ts', find: '[logs.at(-1)?.block, this.#tip()]', replace: '[logs.at(-1)?.block]' },
+    ],
+  },
+  {
+    id: 'follow-fight',
+    description: "Followers on different forks undo each other's changes without end.",
+    edits: [
+      {
+        file: 'src/client/follow.ts',
+        find: 'this.#overruledAt === this.#head.hash',
+        replace: "this.#overruledAt === ''",
+      },
+    ],
+  },
+  {
+    id: 'follow-abandoned-fork',
+    description: 'A version from an abandoned fork makes a lagging node look reorganized.',
+    edits: [{ file: 'src/client/follow.ts', find: 'cursor.block.number >= ceiling', replace: 'ceiling < 0' }],
+  },
+  {
+    id: 'follow-empty-logs',
+    description: 'A follower believes a node that returns no logs for a block that it lacks.',
+    edits: [{ file: 'src/client/evm-node.ts', find: 'all?.length === 0', replace: 'all?.length === -1' }],
+  },
+  {
+    id: 'follow-url-leak',
+    description: 'An error quotes the credentials that a provider repeats.',
+    edits: [
+      {
+        file: 'src/client/evm-node.ts',
+        find: "rest.replaceAll(secret, '***')",
+        replace: 'rest.replaceAll(secret, secret)',
+      },
+    ],
+  },
+  {
     id: 'cleanup-trusts-clock',
     description: 'Retention ignores the history of the clock.',
     edits: [{ file: 'src/store/clock.ts', find: "+ interval '1 minute')", replace: "+ interval '100 years')" }],

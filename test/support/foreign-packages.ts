@@ -8,6 +8,7 @@
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type PinnedPackage, unpackPackage } from '../../bench/circuits/npm-package.ts';
+import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
 export const UNIREP: PinnedPackage = {
@@ -70,3 +71,11 @@ export async function foreignPackage(pinned: PinnedPackage): Promise<string> {
     await rm(staging, { recursive: true, force: true });
   }
 }
+
+/** Returns the paths of Semaphore's ceremony key and witness calculator. Rejects like `foreignPackage`. */
+export const semaphoreKeys = () =>
+  downloadSemaphore(join(PACKAGE_ROOT, '.cache', 'semaphore')).catch((cause) => {
+    throw isRegistryUnavailable(cause)
+      ? new RegistryUnavailable('the Semaphore key was not downloaded', { cause })
+      : cause;
+  });

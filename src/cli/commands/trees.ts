@@ -23,6 +23,7 @@ import {
 import { METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 import { type Terminal, table } from '../terminal.ts';
+import { follow } from './follow.ts';
 
 const UPDATES_MAX = 4096;
 const STDIN_CHARS_MAX = 4096;
@@ -493,6 +494,7 @@ export const trees = commandGroup(
     ls,
     show,
     importFile,
+    follow,
     append,
     update,
     remove,

@@ -1,0 +1,78 @@
+/** Tests `zkraft trees follow` with a contract that has its own event and numbers its leaves from 1. */
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Contract } from '../../examples/chain.ts';
+import { type Client, createClient } from '../../src/client/index.ts';
+import { type TestGateway, testGateway } from '../gateway/support.ts';
+import { Anvil } from '../support/anvil.ts';
+import { start, zkraft } from '../support/cli.ts';
+import { until } from '../support/polling.ts';
+import { DEPOSIT, deployPool, POOL_DEPTH } from '../support/pool-contract.ts';
+import { rpcProxy } from '../support/rpc-proxy.ts';
+
+describe('zkraft trees follow', () => {
+  let fixture: TestGateway;
+  let client: Client;
+  let chain: Anvil;
+  let pool: Contract;
+
+  before(async () => {
+    [fixture, chain] = await Promise.all([testGateway(), Anvil.start()]);
+    client = createClient({ url: fixture.gateway.url });
+    pool = await deployPool(chain);
+    await pool.send('deposit', [11, 22, 33]);
+  });
+  after(() => Promise.all([fixture.gateway.close(), chain.stop()]));
+
+  async function command(flags: string, depth = POOL_DEPTH): Promise<string[]> {
+    const { tree_id: tree } = await client.createTree({ depth });
+    const common = `--address ${pool.address} --leaf-arg commitment --confirmations 0 --poll-interval 20ms`;
+    return [...`trees follow ${tree} --url ${fixture.gateway.url} ${common} ${flags}`.split(' '), '--event', DEPOSIT];
+  }
+
+  it("reaches the contract's root with --event alone, and with --first-index in place of a root", async () => {
+    for (const flags of ['--root-arg root', '--first-index 1']) {
+      const { code, stdout } = await zkraft(
+        await command(`--rpc-url ${chain.url} --once --index-arg position ${flags}`),
+      );
+      assert.equal(code, 0);
+      assert.match(stdout, /^Block 0 of 3 \(3 blocks behind\): version 0, 0 leaves/);
+      assert.match(
+        stdout,
+        new RegExp(`Block 3 of 3 \\(caught up\\): version \\d, 3 leaves, root ${await pool.call('root')}\n$`),
+      );
+    }
+  });
+
+  it('exits with code 3 and names the event if the roots differ', async () => {
+    const { code, stderr } = await zkraft(await command(`--rpc-url ${chain.url} --root-arg root`, POOL_DEPTH + 1));
+    assert.equal(code, 3);
+    assert.match(stderr, /^zkraft: .* at block 3, transaction 0x\w{64}, log index 0: .*depth.*\[tree_diverged\]$/m);
+  });
+
+  it('reports progress, failures and rollbacks without the key in ETH_RPC_URL, until it is interrupted', async (t) => {
+    let isFailing = true;
+    const url = await rpcProxy(t, ({ request, to }) =>
+      isFailing ? Promise.reject(new Error(request.url)) : to(chain),
+    );
+    const follower = start(await command('--json'), { ETH_RPC_URL: `${url}/v2/SECRETKEY` });
+    t.after(() => follower.kill());
+    await until(() => follower.stderr.includes('Warning: the RPC node responded to eth_chainId with an error: ***'));
+    isFailing = false;
+    const snapshot = await chain.rpc('evm_snapshot');
+    for (const leaf of [44, 55]) {
+      await pool.send('deposit', [leaf]);
+      const root = await pool.call('root');
+      await until(() => new RegExp(`"lag":0,.*"root":"${root}"`).test(follower.stdout));
+      await chain.rpc('evm_revert', snapshot);
+    }
+    assert.equal(await follower.stop('SIGINT'), 0);
+    const events = follower.stdout.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
+    const rollbacks = events.filter(({ event }) => event === 'rollback');
+    assert.deepEqual(
+      rollbacks.map(({ to_version, version, size }) => [to_version, version, size]),
+      [[1, 3, 3]],
+    );
+    assert.doesNotMatch(follower.stdout + follower.stderr, /SECRETKEY/);
+  });
+});
