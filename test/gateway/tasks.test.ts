@@ -433,6 +433,17 @@ describe('batches', () => {
     assert.equal((await get(url, `${path}?limit=2`)).json.next_after, 1);
   });
 
+  test('a page of results ends early if its items have many public signals', async () => {
+    const { json } = await submit(url, {
+      leaves: ['71', '72'],
+      items: Array.from({ length: 20 }, (_, i) => ({ leaf_index: 0, external_hash: String(i) })),
+    });
+    const result = { ...PROOF, publicSignals: new Uint8Array(1024 * 32) };
+    for (let position = 0; position < 20; position++) await fixture.finishItem(json.task_id, position, result);
+    const page = (await get(url, `/api/v1/tasks/${json.task_id}/results`)).json;
+    assert.deepEqual([page.results.length, page.next_after], [16, 15]);
+  });
+
   test('a batch can be cancelled but not resubmitted', async () => {
     const id = await submitted();
     const cancellation = await post(url, `/api/v1/tasks/${id}/cancel`);

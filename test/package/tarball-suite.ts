@@ -3,12 +3,15 @@
  * install.long.test.ts runs them after a real `npm install`.
  */
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, readdirSync, readFileSync } from 'node:fs';
+import { execFile } from 'node:child_process';
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, it } from 'node:test';
+import { promisify } from 'node:util';
 import { type BuildOptions, buildSync } from 'esbuild';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { Application } from './application.ts';
 
 /** A preload script that prints, at exit, the packages and zkraft files that the main thread has loaded. */
@@ -152,6 +155,18 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
   it('the sample file that the help cites is found from the directory of an application', async () => {
     const args = ['trees', 'root', '--leaves', 'examples/leaves.json', '--depth', '4'];
     assert.match(await app.node('node_modules/zkraft/dist/src/cli/main.js', ...args), /^\d+$/);
+  });
+
+  it("a circom file can include the package's circomlib from a directory that has no node_modules", async () => {
+    const source = 'pragma circom 2.0.0; include "circomlib/circuits/gates.circom"; component main = AND();';
+    const directory = temporaryDirectory('include');
+    writeFileSync(join(directory, 'and.circom'), source);
+    const main = await app.node('-p', "require('path').resolve('node_modules/zkraft/dist/src/cli/main.js')");
+    const args = [main, 'setup', '--circom', 'and.circom', '--out', '.'];
+    assert.match(
+      (await promisify(execFile)(process.execPath, args, { cwd: directory })).stdout,
+      /Wrote .*circuit\.zkey/,
+    );
   });
 
   it('zkraft prove loads one bundle and only three of the direct dependencies', async () => {
