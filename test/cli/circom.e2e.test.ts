@@ -113,6 +113,8 @@ describe('a circuit that is registered from its source', () => {
   });
 
   it('the key changes only if the constraints change [mutant:source-rotates-key]', async () => {
+    // The mutation runner runs this test alone.
+    first ??= await run(ADD).then(() => client.getCircuit('tag'));
     await run(ADD);
     assert.deepEqual(await client.getCircuit('tag'), first);
 
