@@ -1,6 +1,6 @@
 /** An application in a temporary directory that depends on the `npm pack` tarball of this checkout. */
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -22,18 +22,21 @@ export class Application {
 
   /**
    * Unpacks the tarball. Instead of installing `packages` and the tarball's dependencies, creates symbolic links to the
-   * copies in this checkout.
+   * copies in this checkout. `node_modules/.bin` gets `zkraft` and the given `programs`.
    */
-  async link(packages: readonly string[]): Promise<void> {
+  async link(packages: readonly string[], programs: readonly string[] = []): Promise<void> {
     const target = this.path('node_modules/zkraft');
     mkdirSync(target, { recursive: true });
     await this.run('tar', ['-xzf', await this.#pack(), '-C', target, '--strip-components=1']);
-    const { dependencies } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
-    for (const name of [...Object.keys(dependencies), ...packages]) {
+    const { dependencies, bin } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
+    for (const name of new Set([...Object.keys(dependencies), ...packages, ...programs.map((p) => `.bin/${p}`)])) {
       const link = this.path(`node_modules/${name}`);
       mkdirSync(dirname(link), { recursive: true });
       symlinkSync(join(PACKAGE_ROOT, 'node_modules', name), link);
     }
+    mkdirSync(this.path('node_modules/.bin'), { recursive: true });
+    chmodSync(join(target, bin.zkraft), 0o755);
+    symlinkSync(join(target, bin.zkraft), this.path('node_modules/.bin/zkraft'));
   }
 
   path(name: string): string {

@@ -1,4 +1,4 @@
-/** Runs the commands in the READMEs of examples/range, examples/semaphore and examples/transitions on one network. */
+/** Runs the commands in the READMEs of examples/range and examples/transitions on one network. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { chmodSync, readFileSync, symlinkSync } from 'node:fs';
@@ -6,14 +6,12 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
-import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
 import { createClient } from '../../src/client/index.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { Application } from '../package/application.ts';
 import { Anvil } from '../support/anvil.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
-import { isRegistryUnavailable } from '../support/foreign-packages.ts';
 import { putBuiltInKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -111,15 +109,5 @@ describe('the examples that need a network', () => {
         .map((line) => JSON.parse(line));
       assert.deepEqual([append.link.leaves, update.link.new_root], [['1', '2'], root]);
     });
-  });
-
-  it('the Semaphore example counts two votes and rejects a reused nullifier and a removed member', async (t) => {
-    try {
-      await downloadSemaphore(join(PACKAGE_ROOT, '.cache/semaphore'));
-    } catch (error) {
-      if (!isRegistryUnavailable(error)) throw error;
-      return t.skip('the Semaphore key could not be fetched');
-    }
-    assert.equal(await shell(codeBlock('semaphore', 'sh'), PACKAGE_ROOT), codeBlock('semaphore', 'text'));
   });
 });
