@@ -6,8 +6,8 @@
  * - Heartbeats have their own timer and never wait for proofs or reports.
  * - Two consecutive heartbeat failures close the connection, because a deposed or paused leader often keeps its sockets
  *   open.
- * - The reconnect backoff resets only after an acknowledged heartbeat, so a coordinator that accepts and then drops
- *   connections does not cause a tight loop.
+ * - The reconnect backoff resets only after an acknowledged heartbeat or a registration in a later term, so a
+ *   coordinator that accepts and then drops connections does not cause a tight loop.
  * - Messages from an older term than the highest seen since registration are ignored.
  */
 import { type BackoffOptions, backoffMs, type Logger, ZkraftError } from '../common/index.ts';
@@ -293,6 +293,7 @@ export class Link {
       taskKinds: [...TASK_KINDS],
       lostTerm: this.#leaderLost ? this.#term : 0n,
     });
+    if (response.term > this.#term) this.#resetBackoff();
     this.#enterTerm(response);
     this.#watchFollowers(connection, response);
     connection.sessionId = response.sessionId;
@@ -395,9 +396,8 @@ export class Link {
         this.#host.onHeartbeat(lagMs, true);
         if (connection.isClosed || this.#isStale(term)) return;
         this.#heartbeatAcknowledged = true;
-        this.#book.succeeded();
+        this.#resetBackoff();
         this.#setFollowers(followerAddresses);
-        this.#retries = 0;
         if (drop.length > 0) this.#host.onDrop(drop);
         return;
       } catch (thrown) {
@@ -407,6 +407,11 @@ export class Link {
         return;
       }
     }
+  }
+
+  #resetBackoff(): void {
+    this.#book.succeeded();
+    this.#retries = 0;
   }
 
   #wake(): void {
@@ -463,7 +468,7 @@ export class AddressBook {
     return this.#leader ?? (this.#listed[this.#index] as string);
   }
 
-  /** Records a successful heartbeat to the current address, which resets the failure and redirect counts. */
+  /** Records that the current address works, which resets the failure and redirect counts. */
   succeeded(): void {
     this.#failures = 0;
     this.#redirects = 0;

@@ -147,6 +147,19 @@ describe('reconnection', () => {
     assert.deepEqual(delays.slice(0, 2), [2, 4]);
   });
 
+  it('the reconnect backoff resets in a later Raft term, even if no session lasts until a heartbeat', async () => {
+    const leader = await coordinator();
+    leader.heartbeatIntervalMs = 60_000;
+    leader.injectFault = (name) => {
+      if (name !== 'receiveTasks') return undefined;
+      leader.term += 1n;
+      return notLeader();
+    };
+    const delays = await recordBackoff(leader);
+    await leader.until(() => delays.length >= 4, 'the worker has lost four leaders');
+    assert.deepEqual(delays.slice(0, 4), [2, 2, 2, 2]);
+  });
+
   it("a worker that loses its leader sends that leader's Raft term when it registers again", async () => {
     const leader = await coordinator();
     const other = await coordinator();
