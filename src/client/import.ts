@@ -135,10 +135,10 @@ const shapeOf = ({ kind = 'fixed', depth = DEPTH_DEFAULT, zero_value = 0n }: New
   kind === 'lean' ? { kind } : { kind, depth, zeroValue: elementOf(zero_value, 'zero_value') };
 
 /** Returns the tree to import into, or undefined if `destination` describes a tree that does not exist yet. */
-async function findTree(target: ImportTarget, destination: string | NewTree, call: CallOptions) {
-  if (typeof destination === 'string') return await target.getTree(destination, call);
-  if (destination.name === undefined) return undefined;
-  const tree = await target.getTree(destination.name, call).catch((error: unknown) => {
+async function findTree(target: ImportTarget, destination: string | NewTree, options: ImportOptions) {
+  if (typeof destination === 'string') return await target.getTree(destination, options);
+  if (destination.name === undefined || options.mustCreate) return undefined;
+  const tree = await target.getTree(destination.name, options).catch((error: unknown) => {
     if (ZkraftError.from(error).code !== 'tree_not_found') throw error;
   });
   if (!tree || !shapesDiffer(shapeOf(tree), shapeOf(destination))) return tree ?? undefined;

@@ -159,6 +159,7 @@ describe('stored trees', () => {
     const ordered = `${command} --index-column leaf_index --resulting-root ${root}`;
     assert.equal((await cli(`${ordered} --kind lean`)).root, root);
     assert.equal((await cli(`${ordered} --kind lean`)).skipped, 3);
+    await assert.rejects(client.importLeaves({ name: 'pool', kind: 'lean' }, ['11'], { mustCreate: true }), /name/);
     assert.match((await cli(`${ordered} --depth 4`)).error.message, /exists with another shape \(--kind lean\)/);
   });
 

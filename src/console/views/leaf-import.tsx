@@ -36,6 +36,7 @@ async function importFile(
   const importing = client.importLeaves(destination, leaves, {
     start: Number(field('start') ?? 0),
     resulting_root: field('root'),
+    mustCreate: true,
     appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
     signal,
     onProgress({ imported, count = 0, tree }) {
@@ -68,10 +69,6 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
       kind === 'fixed' ? { depth: Number(depth), zero_value: exported.zeroValue } : { kind: 'lean' as const };
     const name = field('name');
     if (file === undefined) return treePath((await client.createTree({ name, ...shape }, { signal })).tree_id);
-    // The import would add to an existing tree of this name.
-    if (name !== undefined && (await client.getTree(name, { signal }).catch(() => undefined))) {
-      throw new ZkraftError('invalid_request', `a tree named ${name} exists; choose another name`);
-    }
     let started: Tree | undefined;
     try {
       const destination = created?.tree_id ?? { name, ...shape };
