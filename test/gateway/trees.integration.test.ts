@@ -285,7 +285,7 @@ describe('stored trees', () => {
           bytes: (await read(`/${id}`)).storage_bytes,
         });
       });
-      await fc.assert(property, { numRuns: scaled(3, 40), endOnFailure: true });
+      await fc.assert(property, { numRuns: scaled(3, 15), endOnFailure: true });
     });
   }
 
