@@ -79,7 +79,7 @@ export async function importLeaves(
       if (present < 0) {
         throw new ZkraftError(
           'tree_version_conflict',
-          'the tree lost leaves during the import, which indicates a database restore; run the import again',
+          'the tree lost leaves during the import, through a rollback or a database restore; run the import again',
         );
       }
       if (present > 0) await compare(target, tree, lines.slice(0, present), start, offset, call);
