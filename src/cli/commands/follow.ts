@@ -83,13 +83,15 @@ export const follow = gatewayCommand(
 
 /** Shows a bar while the tree catches up, and prints a line at intervals and whenever it has caught up with a change. */
 function progressReporter(terminal: Terminal, once: boolean): (progress: FollowProgress) => void {
-  let bar: { readonly display: Progress; readonly firstBlock: number } | undefined;
+  let bar: { readonly display: Progress; readonly firstBlock: number; readonly sinceMs: number } | undefined;
   let printed = { atMs: Number.NEGATIVE_INFINITY, version: -1, lag: 0 };
   return (progress) => {
     const { tree, block, lag } = progress;
     if (lag > 0) {
-      bar ??= { display: terminal.progress('Following'), firstBlock: block };
+      bar ??= { display: terminal.progress('Following'), firstBlock: block, sinceMs: performance.now() };
       bar.display.count(Math.max(0, block - bar.firstBlock), block + lag - bar.firstBlock, 'blocks');
+      // Each new block causes a brief lag, which is not worth a line.
+      if (printed.version >= 0 && performance.now() - bar.sinceMs < REPORT_MS) return;
     } else {
       bar?.display.stop();
       bar = undefined;
