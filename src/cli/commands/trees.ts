@@ -5,6 +5,7 @@ import type { Argv } from 'yargs';
 import type { Batch, LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
 import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
+import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
 import { LEAF_FLAGS, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
@@ -23,7 +24,6 @@ import {
 import { METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 import { type Terminal, table } from '../terminal.ts';
-import { follow } from './follow.ts';
 
 const UPDATES_MAX = 4096;
 const STDIN_CHARS_MAX = 4096;

@@ -1,9 +1,9 @@
 /** `zkraft trees follow`: keeps a stored tree equal to the tree of a contract. */
-import type { FollowOptions, FollowProgress } from '../../client/node.ts';
-import { parseDurationMs, plural, ZkraftError } from '../../common/index.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { stringOption } from '../options.ts';
-import type { Progress, Terminal } from '../terminal.ts';
+import type { FollowOptions, FollowProgress } from '../client/node.ts';
+import { parseDurationMs, plural, ZkraftError } from '../common/index.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from './gateway-calls.ts';
+import { stringOption } from './options.ts';
+import type { Progress, Terminal } from './terminal.ts';
 
 /** Minimum time between two lines of progress. */
 const REPORT_MS = 5_000;
@@ -18,10 +18,7 @@ export const follow = gatewayCommand(
   (yargs) =>
     gatewayFlags(yargs)
       .positional('tree', { type: 'string', demandOption: true, describe: 'Tree ID or name' })
-      .option(
-        'rpc-url',
-        stringOption('JSON-RPC URL of the chain. If it has a key, use the variable [env: ETH_RPC_URL]'),
-      )
+      .option('rpc-url', stringOption('URL of a JSON-RPC node [env: ETH_RPC_URL]'))
       .option('address', { ...stringOption('Address of the contract'), demandOption: true })
       .option('from-block', stringOption('First block to read, unless the tree already follows it [default: 0]'))
       .option('confirmations', stringOption('Blocks that must follow an event before it is applied [default: 12]'))
@@ -47,7 +44,7 @@ export const follow = gatewayCommand(
         'Follow any contract that emits its leaves',
       ),
   async (argv, { client, terminal, signal }) => {
-    const { followTree } = await import('../../client/node.ts');
+    const { followTree } = await import('../client/node.ts');
     const rpcUrl = argv['rpc-url'] ?? process.env.ETH_RPC_URL;
     if (!rpcUrl) throw new ZkraftError('usage', 'specify --rpc-url, or set ETH_RPC_URL', { field: 'rpc-url' });
     const { address, once, preset, group = '', event = '', 'leaf-arg': leafArg = '' } = argv;
