@@ -192,8 +192,8 @@ async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
     head += text;
     if (head.length > ROW_CHARS_MAX) break;
   }
-  const lines = head.trim().split(/\s*[\r\n]\s*/, NAMES_LISTED_MAX);
-  const unquoted = (lines.find((line) => !/^#(?![,;\t])/.test(line)) ?? '').replaceAll(/"[^"]*"/g, '');
+  const lines = head.split(/[\r\n]/).filter((line) => line.trim() !== '');
+  const unquoted = (lines.find((line) => !/^\s*#(?![,;\t])/.test(line)) ?? '').replaceAll(/"[^"]*"/g, '');
   const delimiter = ['\t', ';', ','].find((candidate) => unquoted.includes(candidate));
   function guess(): RowFormat {
     if (/\.(jsonl|ndjson)$/i.test(file.path)) return 'jsonl';
@@ -233,6 +233,9 @@ function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, f
   );
   if (arrays.some(({ name, values }) => name === 'errors' && values.length > 0)) {
     throw invalid(file, 'looks like an API response that reports errors, so its rows may be incomplete');
+  }
+  if (typeof document.next_uri === 'string') {
+    throw invalid(file, 'looks like one page of a longer result (it has a next_uri); export all rows to one file');
   }
   const tables = arrays.filter(({ values }) => values.length === 0 || typeof values[0] === 'object');
   const filled = tables.filter(({ values }) => values.length > 0);

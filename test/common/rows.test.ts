@@ -71,6 +71,7 @@ describe('readRows', () => {
       ['{"x":[{"a":987}],"y":[{"a":987}]}', 'a', /several arrays \(x, y\)/],
       ['{"data":{"x":[{"a":987}]},"errors":[{}]}', 'a', /reports errors/],
       ['{"a":987}\n{"a":987\n', 'a', /line 2 is not valid JSON/],
+      ['{"result":{"rows":[{"a":987}]},"next_uri":"987"}', 'a', /one page/],
       ['{"x":[987', '1', /truncated/],
       ['["987","987",]', '1', /syntax error after element 1/],
       ['["987"] []', '1', /syntax error/],

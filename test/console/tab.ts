@@ -26,10 +26,6 @@ const ALL_DISPLAYS: readonly Display[] = [
 ];
 /** The inspections of the small test. Each takes seconds, so only the full-size test inspects every view and display. */
 const SAMPLED_DISPLAYS: Readonly<Record<string, Display[]>> = {
-  'column-picker': [
-    ['desktop', 'light'],
-    ['phone', 'dark'],
-  ],
   tree: [['phone', 'dark']],
   task: [['desktop', 'dark']],
   overview: [['phone', 'light']],

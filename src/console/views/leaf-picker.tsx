@@ -25,6 +25,9 @@ const LABELS: Readonly<Record<string, string>> = {
   '--file-order': '"As in the file, unchecked"',
   '--resulting-root': '"Resulting root"',
   '--leaves-only': '"Use only the leaves"',
+  '--kind': 'kind',
+  '--depth': 'depth',
+  '--zero-value': 'zero value',
   '--start': `"Index of the file's first leaf"`,
 };
 
