@@ -28,19 +28,13 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
     .option('path', stringOption('File with the path of one leaf, from zkraft trees path'))
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
-    .option('indices', stringOption('Up to 1000 leaf indices to prove as one batch (faster per proof)'))
-    .option('items', stringOption('File of leaf_index,external_hash pairs to prove as a resumable job'))
-    .option('circuit', stringOption('ID of the circuit to prove with --input, --inputs or --template'))
+    .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
+    .option('items', stringOption('File of leaf_index,external_hash rows: a resumable job'))
+    .option('circuit', stringOption('ID of a circuit, with --input, --inputs or --template'))
     .option('input', stringOption('File with the input JSON for --circuit'))
     .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
-    .option(
-      'template',
-      stringOption('File with a JSON request for --circuit: paths, input and expected_public_signals'),
-    )
-    .option(
-      'rows',
-      stringOption('CSV or JSON Lines file whose rows fill in $row.COLUMN in --template, as a resumable job'),
-    )
+    .option('template', stringOption('File with paths, input and expected_public_signals as JSON'))
+    .option('rows', stringOption('CSV or JSON Lines for $row.COLUMN: a resumable job'))
     .option(
       'expected-public-signals',
       stringOption(
@@ -49,7 +43,7 @@ const submitFlags = (yargs: Argv<object>) =>
     )
     .option('priority', { type: 'number', describe: 'Priority among your tasks, 0 (lowest) to 9 (highest)' })
     .option('metadata', METADATA_OPTION)
-    .option('external-hash', stringOption('Public input that binds the proof to a context, such as a message hash'))
+    .option('external-hash', stringOption('Public input that binds the proof, such as a message hash'))
     .option('circuit-version', stringOption('Digest of the circuit version to use'))
     .option('fresh', {
       type: 'boolean',
@@ -70,6 +64,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .hide('depth')
     .hide('tree-version')
     .hide('priority')
+    .hide('circuit-version')
     .hide('fresh')
     .hide('timeout')
     .hide('wait')
