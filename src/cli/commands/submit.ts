@@ -56,10 +56,7 @@ const submitFlags = (yargs: Argv<object>) =>
       describe: 'Wait for the proofs; --no-wait exits after submitting',
     })
     .option('timeout', stringOption('Maximum time to wait [default: 10m, or no limit for a job]'))
-    .option(
-      'out',
-      stringOption('Output directory. Proofs go in TASK_ID/, in TASK_ID/N/ for a batch, or in results.jsonl for a job'),
-    )
+    .option('out', stringOption('Directory for TASK_ID/, or for results.jsonl of a job'))
     .showHidden('help-all', 'Show help including advanced options')
     .hide('depth')
     .hide('tree-version')
