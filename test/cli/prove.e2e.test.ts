@@ -383,7 +383,7 @@ describe('invalid files and arguments', () => {
         2,
       ],
       ['a missing leaves file', merkle(files.pathOf('absent')), 'file_not_found', 2],
-      ['leaves as numbers', merkle(json('l1', [1, 2])), 'invalid_leaf', 2],
+      ['a leaf that is not an integer', merkle(json('l1', [1, 2.5])), 'invalid_leaf', 2],
       ['a removed leaf', merkle(json('l2', ['1', '0']), '1'), 'invalid_leaf', 2],
       ['a leaf equal to the scalar field modulus', merkle(json('l3', [R])), 'invalid_leaf', 2],
       ['no leaves', merkle(json('l4', [])), 'invalid_leaves', 2],
