@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';
 import { type Batch, type Client, createClient, type Metadata } from '../../src/client/index.ts';
+import { readyFromStart } from '../../src/store/index.ts';
 import { storedBytes } from '../../src/store/storage.ts';
 import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
@@ -42,8 +43,8 @@ async function pagesOf(client: Client, list: 'tasks' | 'submissions', query: obj
   return pages;
 }
 
-test('status and lists return the metadata of tasks, batches, items and resubmissions', async (t) => {
-  const { client, fail } = await setUp(t);
+test('status and lists return the metadata of tasks, batches, items and resubmissions, but the scheduler does not read it', async (t) => {
+  const { client, store, fail } = await setUp(t);
   const metadata = { order: '17', constructor: 'Zoë 👩‍💻 "\\ &=%', 'a.b': '' };
   const task = await client.submitMerkleTask({ ...TASK, metadata });
   const batch = await client.submitMerkleBatch({ ...BATCH, metadata });
@@ -60,6 +61,9 @@ test('status and lists return the metadata of tasks, batches, items and resubmis
   const expected = (...list: { task_id: string }[]) => list.map(({ task_id }) => [task_id, metadata]);
   assert.deepEqual(entries((await client.tasks({ metadata })).tasks), expected(copy, ...items.toReversed(), task));
   assert.deepEqual(entries((await client.submissions({ metadata })).submissions), expected(copy, batch, task));
+  const ready = await store.scheduling.readyTasks(readyFromStart('anonymous'), 10);
+  assert.equal(ready.length, 4);
+  assert.doesNotMatch(JSON.stringify(ready), /Zoë/);
 });
 
 test('metadata is part of deduplication and of idempotency, whatever the order of its keys [mutant:metadata-not-hashed]', async (t) => {
