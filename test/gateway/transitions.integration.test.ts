@@ -228,6 +228,21 @@ describe('transition chains', () => {
     assert.equal(await resubmitted, 'task_not_found');
   });
 
+  test('zkraft trees prove --metadata tags a chain, which is still listed once after its first link is resubmitted', async () => {
+    const treeId = await createTree();
+    await client.appendLeaves(treeId, [1n]);
+    const args = ['trees', 'prove', treeId, '--metadata', 'block=7', '--no-wait', '--url', gateway.url];
+    const { code, stderr } = await zkraft(args, { ZKRAFT_API_KEY: 'alice' });
+    assert.equal(code, 0, stderr);
+    const metadata = { block: '7' };
+    const listed = async () => (await client.submissions({ metadata })).submissions.map(({ task_id }) => task_id);
+    const [taskId = ''] = await listed();
+    const [link] = await finish(taskId, [0]);
+    const copy = await client.resubmitTask(link?.task_id ?? '');
+    assert.deepEqual([(await client.getTask(copy.task_id)).metadata, await listed()], [metadata, [taskId]]);
+    await finish(taskId);
+  });
+
   test('zkraft trees prove --task resubmits only the links that have no proof', async () => {
     const treeId = await createTree({ prove_transitions: true });
     const { transition_task_id: taskId = '' } = await client.appendLeaves(treeId, leavesOf(20));
