@@ -334,16 +334,12 @@ class Follower {
     const applied = this.#cursor?.block;
     if (applied !== undefined && shared < applied.number && !(await isShared(applied))) {
       let target: TreeVersion | undefined;
-      let ceiling = applied.number;
+      // The versions of an abandoned fork cannot mislead: the rollback that undid them comes first, with a lower block.
       for await (const version of this.#versions(this.#tree)) {
-        const cursor = parseCursor(version.cursor);
         if (fork > head && this.#tree.version - version.version >= VERSIONS_PER_PAGE) break;
-        if (cursor !== undefined) {
-          // Heights that do not decrease belong to forks that an earlier rollback abandoned.
-          if (cursor.source !== this.#source || !isIntact(version, cursor) || cursor.block.number >= ceiling) continue;
-          ceiling = cursor.block.number;
-          if (!(await isShared(cursor.block))) continue;
-        }
+        const cursor = parseCursor(version.cursor);
+        const isOwn = cursor !== undefined && cursor.source === this.#source && isIntact(version, cursor);
+        if (version.cursor !== null && !(isOwn && (await isShared(cursor.block)))) continue;
         target = version;
         break;
       }

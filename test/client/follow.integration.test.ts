@@ -432,7 +432,7 @@ describe('followTree', () => {
   });
 
   describe('providers', () => {
-    it('waits for a node that is behind, even after an earlier rollback [mutant:follow-abandoned-fork]', async (t) => {
+    it('waits for a node that is behind, even after an earlier rollback [mutant:follow-lag-rolled-back]', async (t) => {
       await deposit([11]);
       const revert = await snapshot();
       await deposit([22]);

@@ -97,9 +97,9 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    id: 'follow-abandoned-fork',
-    description: 'A version from an abandoned fork makes a lagging node look reorganized.',
-    edits: [{ file: 'src/client/follow.ts', find: 'cursor.block.number >= ceiling', replace: 'ceiling < 0' }],
+    id: 'follow-lag-rolled-back',
+    description: 'A follower rolls back for a node that is only behind.',
+    edits: [{ file: 'src/client/follow.ts', find: 'if (fork <= applied.number)', replace: 'if (fork >= 0)' }],
   },
   {
     id: 'follow-empty-logs',
