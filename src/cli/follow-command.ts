@@ -29,7 +29,7 @@ export const follow = gatewayCommand(
       .option('event', { ...stringOption('Solidity declaration of the event that adds leaves'), implies: 'leaf-arg' })
       .option('leaf-arg', argumentOption('Argument with the leaf, or with an array of leaves'))
       .option('index-arg', argumentOption("Argument with the index of the event's first leaf"))
-      .option('root-arg', argumentOption('Argument with the root after the event'))
+      .option('root-arg', argumentOption('Argument with the root after the event; each event is then one request'))
       .option('first-index', {
         ...stringOption("The contract's first index, 0 or 1 [default: 0]"),
         implies: 'index-arg',

@@ -43,6 +43,8 @@ export interface EventDecoder {
   decode(log: Log): LeafEvent;
 }
 
+type EventCoder = { decode(topics: string[], data: string): unknown[]; topics(values: null[]): unknown[] };
+
 /** An event without `leafArg` removes a leaf. */
 type Rule = Partial<ContractEvent> & Pick<ContractEvent, 'event'> & Pick<LeafEvent, 'type'>;
 
@@ -123,16 +125,19 @@ function compile(rule: Rule, abi: typeof import('micro-eth-signer/abi.js')) {
     throw invalidOption(field, `has the type ${input.type}, but must be a uint, bytes32 or address${arrays}`);
   });
   // Without names, the library takes and returns the arguments as a list.
-  const unnamed = { ...item, inputs: inputs.map((input) => ({ ...input, name: '' })) } as typeof item;
-  const found = abi.events([unnamed])[item.name as string];
-  const coder = found as NonNullable<typeof found>;
+  const unnamed = JSON.stringify({ ...item, inputs: inputs.map((input) => ({ ...input, name: '' })) });
+  const coderOf = (json: string) => Object.values(abi.events([JSON.parse(json)]))[0] as EventCoder;
+  const topicOf = (coder: EventCoder) => coder.topics(inputs.map(() => null))[0] as string;
+  // Decode strings as bytes, because the library rejects invalid UTF-8, which any caller of a contract can supply.
+  const coder = coderOf(unnamed.replaceAll('"type":"string', '"type":"bytes'));
+  const topic = topicOf(coder);
   function decode({ topics, data }: Log): LeafEvent {
-    const values = coder.decode([...topics], data) as unknown[];
+    const values = coder.decode([topic, ...topics.slice(1)], data);
     const at = (position: number | undefined) => (position === undefined ? undefined : toBigInt(values[position]));
     const leaves = leafPosition === undefined ? [0n] : [values[leafPosition]].flat().map(toBigInt);
     return { type: rule.type, leaves, index: at(indexPosition), root: at(rootPosition) };
   }
-  return [coder.topics(inputs.map(() => null))[0] as string, { leafPosition, decode }] as const;
+  return [topicOf(coderOf(unnamed)), { leafPosition, decode }] as const;
 }
 
 const toBigInt = (value: unknown): bigint =>

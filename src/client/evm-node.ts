@@ -11,7 +11,7 @@ const RESPONSE_BYTES_MAX = 64 * 2 ** 20;
 const RETRIES_MAX = 3;
 const RETRY_AFTER_MS_MAX = 60_000;
 const QUOTED_CHARS_MAX = 300;
-/** A shorter part of a URL's path or query, such as `v3`, is not a key, and hiding it would garble messages. */
+/** A shorter part of a URL's subdomain, path or query, such as `v3`, is not a key, and hiding it would garble messages. */
 const KEY_CHARS_MIN = 5;
 
 export interface BlockId {
@@ -64,10 +64,10 @@ export class EvmNode {
       const message = 'rpcUrl (--rpc-url) must be a URL that starts with http:// or https://';
       throw new ZkraftError('invalid_request', message, { field: 'rpcUrl' });
     }
-    const { username, password, pathname, search } = url;
+    const { username, password, hostname, pathname, search } = url;
     const basic = Buffer.from(`${unescaped(username)}:${unescaped(password)}`).toString('base64');
     if (username || password) this.#headers.authorization = `Basic ${basic}`;
-    const keys = [pathname + search, ...(pathname + search).split(/[/?&=]/), basic];
+    const keys = [pathname + search, ...(hostname.replace(/\..*/, '') + pathname + search).split(/[/?&=]/), basic];
     this.#secrets = [username, password, ...keys.filter((key) => key.length >= KEY_CHARS_MIN)]
       .flatMap((secret) => (secret === '' ? [] : [secret, unescaped(secret)]))
       .sort((a, b) => b.length - a.length);

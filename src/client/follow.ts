@@ -380,7 +380,7 @@ class Follower {
     if (tip !== undefined && tip.hash !== (tip.number === block.number ? block.hash : block.parentHash)) {
       throw reorganized();
     }
-    await this.#apply(this.#unapplied(await this.#node.blockLogs(this.#decoder.filter, block)));
+    await this.#apply(await this.#node.blockLogs(this.#decoder.filter, block));
     this.#extendTrail(block);
   }
 
@@ -390,7 +390,7 @@ class Follower {
     const blocks = end.number - from + 1;
     let logs: Log[];
     try {
-      logs = this.#unapplied(await this.#node.rangeLogs(this.#decoder.filter, from, end.number));
+      logs = await this.#node.rangeLogs(this.#decoder.filter, from, end.number);
     } catch (error) {
       if (!(error instanceof RpcError) || error.reason === 'throttled' || blocks === 1) throw error;
       this.#rangeBlocks = Math.floor(blocks / 2);
@@ -403,9 +403,8 @@ class Follower {
     for (const block of [logs.at(-1)?.block, this.#tip()]) {
       if (block !== undefined && !(await this.#node.has(block))) throw reorganized();
     }
-    // A node may have cut the list short, so the next read starts at the last event, not at the end of the range.
-    if (logs.length > 0) await this.#apply(logs);
-    else this.#extendTrail(end);
+    // A node may have truncated the list. The next read therefore repeats the last event's block until it yields no more.
+    if (!(await this.#apply(logs))) this.#extendTrail(logs.at(-1)?.block ?? end);
   }
 
   #extendTrail({ number, hash }: BlockId): void {
@@ -413,13 +412,10 @@ class Follower {
     this.#failures = 0;
   }
 
-  #unapplied(logs: readonly Log[]): Log[] {
+  /** Applies the logs after the cursor, and returns whether there were any. Each event with a root is a separate change. */
+  async #apply(read: readonly Log[]): Promise<boolean> {
     const { block, logIndex } = this.#cursor ?? { block: { number: -1 }, logIndex: 0 };
-    return logs.filter((log) => (log.block.number - block.number || log.logIndex - logIndex) > 0);
-  }
-
-  /** Makes a change for each event that has a root, so that the gateway checks it. Other events share a change. */
-  async #apply(logs: readonly Log[]): Promise<void> {
+    const logs = read.filter((log) => (log.block.number - block.number || log.logIndex - logIndex) > 0);
     let leaves: bigint[] = [];
     for (const [i, log] of logs.entries()) {
       const event = this.#decode(log, leaves.length);
@@ -433,6 +429,7 @@ class Follower {
       await this.#write(log, { ...event, leaves });
       leaves = [];
     }
+    return logs.length > 0;
   }
 
   /** Returns the event of `log`, or the reason why it cannot follow the tree's leaves and `pending` others. */

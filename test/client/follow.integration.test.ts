@@ -17,7 +17,7 @@ import { R } from '../../src/common/index.ts';
 import { type TestGateway, testGateway } from '../gateway/support.ts';
 import { Anvil } from '../support/anvil.ts';
 import { until } from '../support/polling.ts';
-import { ANNOUNCED, DEPOSIT, deployPool, POOL_DEPTH } from '../support/pool-contract.ts';
+import { ANNOUNCED, DEPOSIT, deployPool, NOTED, POOL_DEPTH } from '../support/pool-contract.ts';
 import { execute } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { type RpcCall, rpcProxy } from '../support/rpc-proxy.ts';
@@ -140,6 +140,20 @@ describe('followTree', () => {
         await follow({ event, leafArg });
         assert.deepEqual(await leavesOf(), [11, 22], event);
       }
+    });
+
+    it('applies an event whose string argument is not valid UTF-8', async () => {
+      await pool.send('note', 11, new Uint8Array([0xff]));
+      await follow({ event: NOTED, leafArg: 'leaf' });
+      assert.deepEqual(await leavesOf(), [11]);
+    });
+
+    it('applies a history in one version without rootArg, and checks it with the next root', async () => {
+      await deposit([11, 22, 33, 44]);
+      await mine(SETTLED - 1);
+      await follow({ ...CHECKED, rootArg: undefined, confirmations: SETTLED });
+      const { tree: result } = await follow(CHECKED);
+      assert.deepEqual([result.root, result.version], [String(await pool.call('root')), 2]);
     });
 
     it('rejects invalid options, and names the option', async () => {
@@ -276,6 +290,29 @@ describe('followTree', () => {
       await client.rollbackTree(tree, 1);
       await follow();
       assert.deepEqual(await leavesOf(), [11, 22]);
+    });
+
+    it('continues after a database restore, and stops if the tree is replaced by one of the same name', async () => {
+      await deposit([11, 22]);
+      tree = 'restored';
+      const { tree_id: id } = await client.createTree({ name: tree, depth: POOL_DEPTH });
+      const restore = [
+        'DELETE FROM tree_pages WHERE tree_id = $1 AND version > 1',
+        'DELETE FROM tree_versions WHERE tree_id = $1 AND version > 1',
+      ].map((statement, i) => `step${i} AS (${statement})`);
+      let reports = 0;
+      const onProgress = (progress: FollowProgress) => {
+        if (progress.lag === 0 && progress.tree.size === 2) reports++;
+      };
+      const stopped = assert.rejects(follow({ ...CHECKED, once: false, onProgress }), { code: 'tree_not_found' });
+      await until(() => reports > 0);
+      await execute(fixture.connectionString, `WITH ${restore} UPDATE trees SET version = 1 WHERE id = $1`, [id]);
+      await until(async () => (await client.getTree(tree)).version === 2);
+      assert.deepEqual(await leavesOf(), [11, 22]);
+      await client.deleteTree(tree);
+      await client.createTree({ name: tree, depth: POOL_DEPTH });
+      await stopped;
+      assert.deepEqual(await leavesOf(), []);
     });
 
     it('refuses a tree with the cursor of another chain, event or program', async (t) => {
@@ -531,19 +568,30 @@ describe('followTree', () => {
       assert.ok(Math.min(...served) <= 4 && Math.max(...served.slice(-8)) > 10, String(served));
     });
 
+    it('skips no event if a provider cuts its results short at the end of a block', async (t) => {
+      await pool.send('deposit', [11, 22]);
+      await deposit([33]);
+      await mine(SETTLED);
+      const rpcUrl = await rpcProxy(t, async ({ method, to }) =>
+        method === 'eth_getLogs' ? (await to(chain)).slice(0, 2) : to(chain),
+      );
+      await follow({ rpcUrl, confirmations: SETTLED });
+      assert.deepEqual(await leavesOf(), [11, 22, 33]);
+    });
+
     it('sends user information as Basic authentication, and reveals no credential [mutant:follow-url-leak]', async (t) => {
       const seen = new Set<string>();
       const url = await rpcProxy(t, ({ request: { url, headers } }) => {
         seen.add(`${url} ${Buffer.from(headers.authorization?.slice(6) ?? '', 'base64')}`);
-        throw new Error(`bad key PATHKEY, QUERY KEY or p@ss of alice in ${url} with ${headers.authorization}`);
+        throw new Error(`bad key PATHKEY, QUERY KEY or p@ss of alice in localhost${url} with ${headers.authorization}`);
       });
-      const rpcUrl = `${url.replace('//', '//alice:p%40ss@')}/v3/PATHKEY?key=QUERY%20KEY`;
+      const rpcUrl = `${url.replace('//127.0.0.1', '//alice:p%40ss@localhost')}/v3/PATHKEY?key=QUERY%20KEY`;
       const errors: Error[] = [];
       await follow({ rpcUrl, onRetry: (error: Error) => errors.push(error) }).catch((error) => errors.push(error));
       assert.deepEqual([...seen], ['/v3/PATHKEY?key=QUERY%20KEY alice:p@ss']);
       assert.equal(errors.length, 10);
       for (const { message, cause } of errors) {
-        assert.match(message, /with an error: bad key \*{3}, \*{3} or \*{3} of \*{3} in \*{3} with Basic \*{3}$/);
+        assert.match(message, /with an error: bad key \*{3}, \*{3} or \*{3} of \*{3} in \*{6} with Basic \*{3}$/);
         assert.equal(cause, undefined);
       }
     });

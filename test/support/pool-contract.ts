@@ -5,8 +5,9 @@ import { cachedFixture } from './fixture-cache.ts';
 export const POOL_DEPTH = 6;
 export const DEPOSIT = 'event Deposit(bytes32 indexed commitment, uint32 position, address sender, bytes32 root);';
 export const ANNOUNCED = 'event Announced(uint256[] leaves, uint256 index, uint256 root);';
+export const NOTED = 'event Noted(uint256 leaf, string memo);';
 
-/** `deposit` numbers the leaves from 1. `announce` and `flood` emit events without changing the contract's tree. */
+/** `deposit` numbers the leaves from 1. `announce`, `note` and `flood` emit events without changing the contract's tree. */
 const SOURCE = `// SPDX-License-Identifier: MIT
 pragma solidity ^0.8.23;
 import {PoseidonT3} from "poseidon-solidity/PoseidonT3.sol";
@@ -14,6 +15,7 @@ import {PoseidonT3} from "poseidon-solidity/PoseidonT3.sol";
 contract Pool {
     ${DEPOSIT}
     ${ANNOUNCED}
+    ${NOTED}
     uint256[${POOL_DEPTH}] private left;
     uint32 public size;
     uint256 public root;
@@ -35,6 +37,10 @@ contract Pool {
 
     function announce(uint256[] calldata leaves, uint256 index, uint256 claimedRoot) external {
         emit Announced(leaves, index, claimedRoot);
+    }
+
+    function note(uint256 leaf, bytes calldata memo) external {
+        emit Noted(leaf, string(memo));
     }
 
     function flood(uint256 events, uint256 leavesPerEvent) external {
