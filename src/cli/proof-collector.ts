@@ -227,8 +227,9 @@ export class ProofCollector {
     if (proof === undefined || !(await (await this.#verifier).verify(key, proof, publicSignals))) {
       throw invalid("does not verify with the key of the task's circuit version");
     }
-    for (const [position, value] of expected?.entries() ?? []) {
-      // An object is null or a reference, whose value only the gateway knows.
+    // Only the gateway knows the value of a reference, and how many positions a reference to an array takes.
+    if (expected?.length !== publicSignals.length) return;
+    for (const [position, value] of expected.entries()) {
       if (typeof value === 'object' || BigInt(value).toString() === publicSignals[position]) continue;
       throw invalid(`does not have the expected public signal at position ${position}`);
     }

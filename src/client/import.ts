@@ -25,7 +25,7 @@ import {
 import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
 import type { CallOptions, ChangeOptions, ImportOptions, ImportResult, LeafSource, TreeClient } from './types.ts';
-import { checkInteger, type FieldElement, leafLines } from './values.ts';
+import { checkInteger, leafLines } from './values.ts';
 
 const APPEND_LEAVES = 2 ** 16;
 const APPEND_LEAVES_MAX = 2 ** 18;
@@ -53,9 +53,9 @@ export async function importLeaves(
   source: LeafSource | LeafReader,
   options: ImportOptions,
 ): Promise<ImportResult> {
-  const { start = 0, appendLeavesMax = APPEND_LEAVES, onProgress } = options;
+  const { start = 0, appendLeavesMax = APPEND_LEAVES, resulting_root: given, onProgress } = options;
   checkInteger(appendLeavesMax, 'appendLeavesMax', 1, APPEND_LEAVES_MAX);
-  let root = options.resulting_root === undefined ? undefined : elementOf(options.resulting_root, 'resulting_root');
+  let root = given === undefined ? undefined : parseElement(given, 'resulting_root', 'invalid_request');
   // The first request does not use `OUTAGE_RETRIES`, so that a wrong URL is reported promptly.
   const existing = await findTree(target, destination, options);
   const shape = shapeOf(existing ?? (destination as NewTree));
@@ -128,11 +128,8 @@ export async function importLeaves(
   return { tree, appended, skipped };
 }
 
-const elementOf = (value: FieldElement, field: string): bigint =>
-  parseElement(typeof value === 'bigint' ? String(value) : value, field, 'invalid_request');
-
 const shapeOf = ({ kind = 'fixed', depth = DEPTH_DEFAULT, zero_value = 0n }: NewTree | Tree): Shape =>
-  kind === 'lean' ? { kind } : { kind, depth, zeroValue: elementOf(zero_value, 'zero_value') };
+  kind === 'lean' ? { kind } : { kind, depth, zeroValue: parseElement(zero_value, 'zero_value', 'invalid_request') };
 
 /** Returns the tree to import into, or undefined if `destination` describes a tree that does not exist yet. */
 async function findTree(target: ImportTarget, destination: string | NewTree, options: ImportOptions) {

@@ -59,9 +59,6 @@ export interface Rows<Item> {
   read(numbers: readonly number[]): AsyncGenerator<{ row: number; item: Item }, void>;
 }
 
-export const jsonOf = (value: unknown): string =>
-  JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? String(item) : item));
-
 const invalid = (field: string, problem: string) => new ZkraftError('invalid_input', `${field} ${problem}`, { field });
 
 const hasDollar = (value: unknown): boolean =>
@@ -137,16 +134,16 @@ function integer(value: unknown, name: string): number {
 
 function signalValue(value: unknown, name: string): unknown {
   if (typeof value === 'object' && value !== null) for (const item of Object.values(value)) signalValue(item, name);
-  else if (typeof value !== 'boolean') parseElement(String(value).replace(/^-?0*(?=\d+$)/, ''), name);
+  else if (typeof value !== 'boolean') parseElement(String(value).replace(/^-?0*(?=\d{1,78}$)/, ''), name);
   return value;
 }
 
-function expectedValue(value: unknown, name: string): unknown {
-  if (Array.isArray(value)) return value.map((item) => expectedValue(item, name));
-  return value === null ? null : String(parseElement(value, name));
-}
-
 const element: Check = (value, name) => String(parseElement(value, name));
+
+function expectedValue(value: unknown, name: string): unknown {
+  if (Array.isArray(value)) return value.flatMap((item) => expectedValue(item, name));
+  return value === null ? null : element(value, name);
+}
 
 /** Returns a function that reads and checks a column. `place` is the field that the column's values go into. */
 function columnOf<T>(table: RowTable, column: string, place: string, check: (value: unknown, name: string) => T) {
@@ -205,7 +202,8 @@ export function bindTemplate(
       return () => constant;
     }
     const parts = Object.entries(value).map(([key, item]) => [key, compile(item, [...keys, key])] as const);
-    if (Array.isArray(value)) return (row) => parts.map(([, fill]) => fill(row));
+    // The public signals are a flat list, in which an array takes as many positions as it has values.
+    if (Array.isArray(value)) return (row) => parts.map(([, fill]) => fill(row)).flat(section === 'input' ? 0 : 1);
     return (row) => Object.fromEntries(parts.map(([key, fill]) => [key, fill(row)]));
   }
   const fill = compile(exactJson(checkTemplate(template), 'template'), []);
@@ -229,7 +227,8 @@ function checkTemplate(template: unknown): Template {
     throw invalid(`template.${unknown}`, `is not allowed; a template has only ${TEMPLATE_FIELDS.join(', ')}`);
   }
   const { paths = {} } = template;
-  if (!isRecord(paths) || !Object.values(paths).every((path) => isRecord(path) && path.tree_id !== undefined)) {
+  const isPath = (path: unknown) => isRecord(path) && path.tree_id !== undefined;
+  if (!isRecord(paths) || paths instanceof Reference || !Object.values(paths).every(isPath)) {
     throw invalid('template.paths', 'must be an object that maps each name to a path with a tree_id');
   }
   if ('row' in paths)

@@ -15,7 +15,6 @@ import {
   bindItems,
   bindTemplate,
   checkRows,
-  jsonOf,
   type RowRequest,
   type RowSource,
   type Rows,
@@ -23,7 +22,7 @@ import {
 } from './job-rows.ts';
 import { cancelled } from './transport.ts';
 import type { Client, SubmittedTask, TreeSource, WriteOptions } from './types.ts';
-import { checkInteger, leafLines } from './values.ts';
+import { checkInteger, jsonOf, leafLines } from './values.ts';
 
 /**
  * Default number of rows per batch. This value is half of the smallest allowed `server.pending_tasks_max`, so that one

@@ -10,6 +10,7 @@
  */
 import { backoffMs, type ErrorCode, isErrorCode, systemCodeOf, timerMs, ZkraftError } from '../common/core.ts';
 import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './types.ts';
+import { jsonOf } from './values.ts';
 
 const RETRY_AFTER_MS_MAX = 60_000;
 const MESSAGE_CHARS_MAX = 2_000;
@@ -301,8 +302,7 @@ export async function readText(response: Response, bytesMax: number): Promise<st
 function encodeBody(body: unknown) {
   if (typeof body === 'string') return { type: 'text/plain', content: body };
   if (ArrayBuffer.isView(body)) return { type: 'application/octet-stream', content: body as Uint8Array<ArrayBuffer> };
-  const content = JSON.stringify(body, (_key, value) => (typeof value === 'bigint' ? String(value) : value));
-  return { type: 'application/json', content };
+  return { type: 'application/json', content: jsonOf(body) };
 }
 
 export const cancelled = (signal: AbortSignal): ZkraftError =>

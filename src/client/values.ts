@@ -1,5 +1,5 @@
 /** The values that requests accept in place of JSON strings, and their validation. */
-import { parseElement, R, ZkraftError } from '../common/core.ts';
+import { parseElement, ZkraftError } from '../common/core.ts';
 
 /** A field element: a decimal string, a 0x-prefixed hexadecimal string or a bigint. */
 export type FieldElement = string | bigint;
@@ -62,6 +62,10 @@ export type SignalValue =
 /** circom's input JSON: the value of each input signal, by name. */
 export type CircuitInput = Readonly<Record<string, SignalValue>>;
 
+/** Returns JSON in which each bigint is a decimal string. */
+export const jsonOf = (value: unknown): string =>
+  JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? String(item) : item));
+
 const NESTING_MAX = 64;
 
 /**
@@ -102,11 +106,8 @@ export function exactJson(value: unknown, field: string, depth = 0): unknown {
  * is the index of the first leaf in error messages.
  */
 export function leafLines(leaves: readonly unknown[], firstIndex: number): string[] {
-  return Array.from(leaves, (leaf, i) => {
-    if (typeof leaf === 'bigint' && leaf >= 0n && leaf < R) return `0x${leaf.toString(16)}`;
-    const written = typeof leaf === 'bigint' ? String(leaf) : leaf;
-    return `0x${parseElement(written, `leaves[${firstIndex + i}]`, 'invalid_leaf').toString(16)}`;
-  });
+  const parse = (leaf: unknown, i: number) => parseElement(leaf, `leaves[${firstIndex + i}]`, 'invalid_leaf');
+  return Array.from(leaves, (leaf, i) => `0x${parse(leaf, i).toString(16)}`);
 }
 
 export function checkInteger(value: number, field: string, min: number, max: number): void {

@@ -17,19 +17,19 @@ export const Q = 218882428718392752222464057452572750886963111572978236626890378
 const TEXT = /^(?:0|[1-9][0-9]{0,77}|0x[0-9a-fA-F]{1,64})$/;
 
 /**
- * Parses a scalar field element. Throws an error with the given `code` if the text is malformed or the value is not
- * below the field order r. `field` is the name of the input, for the error message. The message never quotes the
- * text, which may be private.
+ * Returns the scalar field element of a string or a bigint. Throws an error with the given `code` if the text is
+ * malformed or the value is not below the field order r. `field` is the name of the input, for the error message. The
+ * message never quotes the value, which may be private.
  */
-export function parseElement(text: unknown, field: string, code: ErrorCode = 'invalid_input'): bigint {
+export function parseElement(given: unknown, field: string, code: ErrorCode = 'invalid_input'): bigint {
+  if (typeof given === 'bigint' && given >= 0n && given < R) return given;
+  const text = typeof given === 'bigint' ? String(given) : given;
   if (typeof text !== 'string' || !TEXT.test(text)) {
     const actual = typeof text === 'string' ? `a string of ${text.length} characters` : `type ${typeof text}`;
     throw new ZkraftError(
       code,
       `${field} is not a field element (got ${actual}); write it as a decimal or 0x string without a sign, spaces or leading zeros, such as "7" or "0x1f"`,
-      {
-        field,
-      },
+      { field },
     );
   }
   const value = BigInt(text);
@@ -37,9 +37,7 @@ export function parseElement(text: unknown, field: string, code: ErrorCode = 'in
     throw new ZkraftError(
       code,
       `${field} is not below r, the order of BN254's scalar field (${R}); hash larger values to a number below r first`,
-      {
-        field,
-      },
+      { field },
     );
   }
   return value;

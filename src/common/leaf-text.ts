@@ -8,7 +8,7 @@ import type { OpenLeaves } from './leaf-checks.ts';
 import { type HashRows, POSEIDON_INPUTS_MAX } from './poseidon.ts';
 import {
   columnLabel,
-  isRecord,
+  numeralOf,
   type OnRead,
   type Row,
   type RowFile,
@@ -175,17 +175,11 @@ function describeLevels(levels: readonly unknown[][], zeros: unknown, name: stri
   return isLean && root !== undefined ? { kind: 'lean', root } : { kind: 'fixed', depth, root };
 }
 
-/** Rewrites the notations of PostgreSQL's bytea and of ethers' BigNumber as `0x` strings. */
-function numeralOf(value: unknown): unknown {
-  if (typeof value === 'string') return value.startsWith('\\') ? value.replace(/^\\\\?x/, '0x') : value;
-  return isRecord(value) && value.type === 'BigNumber' ? value.hex : value;
-}
-
 /** Returns a function that parses a column as a field element, or throws `invalid_leaf`. */
 function elementReader(table: RowTable, selector: string, flag: string): (row: Row) => bigint {
   const cell = table.column(selector, flag);
   return (row) => {
-    const value = numeralOf(cell(row));
+    const value = cell(row);
     try {
       return parseElement(value, '');
     } catch (error) {
@@ -209,11 +203,9 @@ function diagnose(value: unknown): string | undefined {
   return /^[0-9a-f]{40,64}$/i.test(value) && /[a-f]/i.test(value) ? ' looks hexadecimal but lacks 0x' : undefined;
 }
 
-/** Returns the value of a cell as an index, or NaN if it is not a non-negative integer. */
-function indexIn(cell: unknown): number {
-  const text = numeralOf(cell);
-  return typeof text === 'string' && /^(\d{1,12}|0x0*[0-9a-f]{1,10})$/i.test(text) ? Number(text) : Number.NaN;
-}
+/** Returns the value of a cell as an index, or NaN if it is not a non-negative integer. pandas can write `7.0`. */
+const indexIn = (cell: unknown): number =>
+  typeof cell === 'string' && /^(\d{1,12}(\.0)?|0x0*[0-9a-f]{1,10})$/i.test(cell) ? Number(cell) : Number.NaN;
 
 /** Orders leaves by their index column. A leaf is held in memory only until all earlier leaves have arrived. */
 class LeafSorter {

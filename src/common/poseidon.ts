@@ -124,7 +124,7 @@ export function hashLeaf(values: readonly (bigint | number | string)[]): bigint 
     const message = `values must be an array of 1 to ${POSEIDON_INPUTS_MAX} field elements`;
     throw new ZkraftError('invalid_leaf', message, { field: 'values' });
   }
-  const textOf = (value: unknown) => (typeof value === 'bigint' || Number.isSafeInteger(value) ? String(value) : value);
+  const textOf = (value: unknown) => (Number.isSafeInteger(value) ? String(value) : value);
   return poseidon(Array.from(values, (value, i) => parseElement(textOf(value), `values[${i}]`, 'invalid_leaf')));
 }
 

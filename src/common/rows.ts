@@ -33,7 +33,7 @@ export interface RowFile {
 export interface RowOptions {
   /** Default: detected from the extension and the first line. */
   readonly format?: RowFormat | undefined;
-  /** Whether the caller selects columns, so that the file cannot be a plain list of values. */
+  /** Whether the caller selects columns, so that a single column can have a header. */
   readonly hasColumns?: boolean;
   /** Returns the rows of a JSON object whose layout the caller recognizes, and a description of that layout. */
   readonly unwrap?: (document: Readonly<Record<string, unknown>>) => Unwrapped | undefined;
@@ -55,7 +55,7 @@ export interface Row {
   /** Position among the rows, from 0. A header is not a row. */
   readonly number: number;
   /** The line on which the row ends, from 1. Undefined in a JSON array. */
-  readonly line: number | undefined;
+  readonly line?: number | undefined;
 }
 
 export type OnRead = (bytes: number, bytesTotal: number) => void;
@@ -95,12 +95,23 @@ const invalid = (file: RowFile, problem: string): ZkraftError =>
 /** Whether text is a number, or a malformed one such as hexadecimal digits without 0x. */
 const looksLikeNumber = (text: string): boolean => /^([-+$]?\d[\d.,_ e+-]*$|0x|\\+x|[0-9a-f]{8,}$)/i.test(text);
 
-/**
- * Whether the first row of a CSV file is a header. A blank cell above a number is a missing value, except in the first
- * column, which pandas leaves without a name.
- */
-const isHeader = (cells: readonly string[], next: unknown): boolean =>
-  !cells.some((cell, i) => looksLikeNumber(cell === '' && i > 0 ? ((next as string[])?.[i] ?? '') : cell));
+/** How spreadsheets, databases and programs write a missing value. */
+const MISSING = /^(|-|#.+[!?]|#?n\/a|null|nan|none|undefined|\\n)$/i;
+
+/** Whether the first row of a CSV file is a header: it has no number, and no missing value above a number. */
+function isHeader(cells: readonly string[], next: readonly string[] = []): boolean {
+  const isNumeric = next.map(looksLikeNumber);
+  // pandas writes its index as a first column without a name, and numbers the other unnamed columns from 0.
+  const from = cells[0] === '' && isNumeric.includes(true, 1) ? 1 : 0;
+  if (from === 1 && cells.slice(1).every((cell, i) => cell === String(i))) return true;
+  return !cells.some((cell, i) => looksLikeNumber(cell) || (i >= from && isNumeric[i] && MISSING.test(cell)));
+}
+
+/** Rewrites the notations of PostgreSQL's bytea and of ethers' BigNumber as `0x` strings. */
+export function numeralOf(value: unknown): unknown {
+  if (typeof value === 'string') return value.startsWith('\\') ? value.replace(/^\\\\?x/, '0x') : value;
+  return isRecord(value) && value.type === 'BigNumber' ? value.hex : value;
+}
 
 /** Whether a header cell or a JSON key may appear in an error. Some files have addresses or other data there. */
 const isPrintable = (name: string): boolean =>
@@ -115,17 +126,14 @@ function listNames(names: readonly string[]): string {
   return [...listed, ...(names.length > listed.length ? [`and ${names.length - listed.length} more`] : [])].join(', ');
 }
 
-/**
- * Detects the format and the columns of a file. The first row of a CSV file is its header unless one of its cells is a
- * number. Keeps no file open. Throws `file_invalid` or an error of `RowFile.chunks`.
- */
+/** Detects the format and the columns of a file. Keeps no file open. Throws like `RowTable.batches`. */
 export async function readRows(file: RowFile, options: RowOptions = {}): Promise<RowTable> {
   const { format, description, parse } = await detect(file, options);
   const start: Parsed[] = [];
   for await (const batch of parse(textsOf(file))) if (start.push(...batch.slice(0, 2)) >= 2) break;
   const value = start[0]?.value;
-  const header =
-    format === 'csv' && value && isHeader(value as string[], start[1]?.value) ? (value as string[]) : undefined;
+  const [cells, next] = format === 'csv' ? start.map((row) => row.value as string[]) : [];
+  const header = cells && isHeader(cells, next) ? cells : undefined;
   const members = isRecord(value) ? membersOf(value) : undefined;
   const names = header ?? members?.map(({ path }) => path.join('.'));
   const width = names?.length ?? (Array.isArray(value) ? value.length : Math.min(1, start.length));
@@ -147,11 +155,11 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
       const problem = names?.includes(String(selector)) ? 'occurs more than once' : 'the file does not have';
       throw fail(`${user} selects a column that ${problem} (${selector})`);
     }
-    const path = members?.[at]?.path;
-    if (path) return (row) => path.reduce((parent, key) => (isRecord(parent) ? parent[key] : undefined), row.value);
-    if (!Array.isArray(value)) return (row) => row.value;
+    const path = members?.[at]?.path ?? [];
+    const member = (parent: unknown, key: string) => (isRecord(parent) ? parent[key] : undefined);
     return (row) => {
-      if (Array.isArray(row.value) && row.value.length === width) return row.value[at];
+      if (!Array.isArray(value)) return numeralOf(path.reduce(member, row.value));
+      if (Array.isArray(row.value) && row.value.length === width) return numeralOf(row.value[at]);
       throw fail(`${locate(row)} has a different number of columns than the first row`);
     };
   }
@@ -166,15 +174,7 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     }
   }
   const first = start[header ? 1 : 0];
-  return {
-    format,
-    summary,
-    columns,
-    first: first && { line: undefined, ...first, number: 0 },
-    column,
-    locate,
-    batches,
-  };
+  return { format, summary, columns, first: first && { ...first, number: 0 }, column, locate, batches };
 }
 
 /** Lists the members of an object, each followed by its own members if it is an object too. */
@@ -198,7 +198,8 @@ async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
   function guess(): RowFormat {
     if (/\.(jsonl|ndjson)$/i.test(file.path)) return 'jsonl';
     if (/^\s*(\{|\[)/.test(head)) return lines.length > 1 && parseExactly(lines[0] as string) ? 'jsonl' : 'json';
-    return delimiter || options.hasColumns || /\.[ct]sv$/i.test(file.path) ? 'csv' : 'lines';
+    const hasHeader = options.hasColumns && !looksLikeNumber(unquoted.trim());
+    return delimiter || hasHeader || /\.[ct]sv$/i.test(file.path) ? 'csv' : 'lines';
   }
   const format = options.format ?? guess();
   if (format === 'csv') {
@@ -237,9 +238,10 @@ function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, f
   if (typeof document.next_uri === 'string') {
     throw invalid(file, 'looks like one page of a longer result (it has a next_uri); export all rows to one file');
   }
-  const tables = arrays.filter(({ values }) => values.length === 0 || typeof values[0] === 'object');
-  const filled = tables.filter(({ values }) => values.length > 0);
-  const [found, ...others] = filled.length > 0 ? filled : hasColumns ? tables : arrays;
+  const isRow = (value: unknown) => typeof value === 'object' || (!hasColumns && looksLikeNumber(String(value)));
+  const filled = arrays.filter(({ values }) => isRow(values[0]));
+  const rest = hasColumns ? arrays.filter(({ values }) => values.length === 0) : arrays;
+  const [found, ...others] = filled.length > 0 ? filled : rest;
   if (found === undefined) return { description: 'one JSON object', values: [document] };
   if (others.length === 0) return { description: `a JSON array (at ${listNames([found.name])})`, values: found.values };
   const names = listNames([found, ...others].map(({ name }) => name));

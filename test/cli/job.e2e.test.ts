@@ -155,7 +155,7 @@ describe('templates and jobs', () => {
 
   it('JSON Lines rows fill in arrays, indices and large numbers exactly, and a rejected row fails alone', async () => {
     const line = (row: number, index: number, salts: string, tag = leafAt(index) * secretOf(row)) =>
-      `{"at":{"index":${index}},"secret":${secretOf(row)},"salts":${salts},"tag":${tag}}\n`;
+      `{"at":{"index":${index}},"secret":${secretOf(row)},"salts":${salts},"tag":[${tag},null]}\n`;
     const rows = [
       line(0, 1, '[1]'),
       line(1, ROWS, '[1,2]'),
@@ -166,7 +166,7 @@ describe('templates and jobs', () => {
     const template = {
       paths: { member: { tree_id: 'members', leaf_index: rowRef('at.index'), root } },
       input: { ...INPUT, salts: rowRef('salts') },
-      expected_public_signals: [rowRef('tag'), null, root],
+      expected_public_signals: [rowRef('tag'), root],
     };
     const { failed, trees } = await run('lines', template, join(dir, file('rows.jsonl', rows.join(''))));
     assert.deepEqual({ failed, trees }, { failed: [0, 1, 3], trees: [] });
@@ -238,5 +238,15 @@ describe('templates and jobs', () => {
     assert.ok(!existsSync(join(dir, 'one')));
     const [task] = JSON.parse((await submit('--template', template)).stdout).tasks;
     assert.deepEqual([task.public_signals, task.metadata], [signalsOf(3), { a: 'b' }]);
+
+    // A reference to an array takes several positions, so the value after it is not at its position in the list.
+    await client.createTree({ name: 'four', depth: 2 });
+    await client.appendLeaves('four', [1n, 2n, 3n, 4n]);
+    const { code, stdout } = await submit('--template', {
+      paths: { four: { tree_id: 'four', leaf_index: 0 } },
+      input: { root: 7, leaf: 0, siblings: Array(DEPTH).fill(0), secret: 1, salts: [1, 2] },
+      expected_public_signals: [ref('four', 'path_indices'), '7'],
+    });
+    assert.equal(code, 0, stdout);
   });
 });

@@ -121,6 +121,9 @@ test('a job checks the template and every row first, and names the row and the c
   const trees = Array.from({ length: 17 }, (_, i) => ({ tree: `t${i}`, i, a: 1 }));
   for (const [template, rows, expected] of [
     [TEMPLATE, `${csv}t,0,secret`, /^row 3000 \(.*line 3002\): column a is not a field element/],
+    // A pattern that backtracks over the zeros would take minutes.
+    [TEMPLATE, `tree,i,a\nt,0,${'0'.repeat(1e6)}x`, /^row 0 .*column a is not a field element/],
+    [{ ...TEMPLATE, paths: '$row.a' }, csv, /template\.paths must be an object/],
     [TEMPLATE, `${csv}t,0,`, /^row 3000 .*column a is missing or empty/],
     [TEMPLATE, `${csv}t,0,${2n ** 254n}`, /^row 3000 .*column a is not below r/],
     [TEMPLATE, `${csv}t,1.5,1`, /^row 3000 .*column i must be a non-negative decimal integer/],

@@ -20,12 +20,13 @@ describe('field elements', () => {
   it('parseElement accepts canonical decimal and hexadecimal strings', () => {
     assert.equal(parseElement('0', 'x'), 0n);
     assert.equal(parseElement('42', 'x'), 42n);
+    assert.equal(parseElement(42n, 'x'), 42n);
     assert.equal(parseElement('0x2A', 'x'), 42n);
     assert.equal(parseElement(`0x${'0'.repeat(62)}2a`, 'x'), 42n);
     assert.equal(parseElement(String(R - 1n), 'x'), R - 1n);
   });
 
-  it('parseElement rejects malformed text, non-strings and values at or above the scalar field modulus', () => {
+  it('parseElement rejects malformed text, other types and values at or above the scalar field modulus', () => {
     const bad = [
       '',
       ' 1',
@@ -50,7 +51,7 @@ describe('field elements', () => {
         isCodedError('invalid_leaf'),
         JSON.stringify(text),
       );
-    for (const value of [1, 1n, null, undefined, [], {}, true])
+    for (const value of [1, -1n, R, null, undefined, [], {}, true])
       assert.throws(() => parseElement(value, 'x'), isCodedError('invalid_input'));
     assert.throws(
       () => parseElement('9'.repeat(1_000_000), 'x'),

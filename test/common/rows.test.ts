@@ -26,6 +26,8 @@ describe('readRows', () => {
     ['CSV with semicolons', `a;"price, net";b\n1;1,5;${BIG}\n3;2,5;4\n`],
     ['UTF-16', Buffer.from(`\ufeffa\tb\r\n1\t${BIG}\r\n3\t4\r\n`, 'utf16le')],
     ['CSV without a header', `ann,1,${BIG}\nbob,3,4`, ['2', '3']],
+    ['CSV from pandas', `,a,b\n5,1,${BIG}\n2,3,4`],
+    ['CSV from pandas without column names', `,0,1\n0,1,${BIG}\n1,3,4`, ['2', '3']],
     ['JSON Lines', `${objects.replace(',\n', '\r\n\n')}\n`],
     ['a JSON array of objects', `\n[\n${objects}\n]`],
     ['a JSON array of tuples', `[[1,${BIG}],\n["3",4]]`, ['1', '2']],
@@ -43,6 +45,17 @@ describe('readRows', () => {
 
   it('reads one line of JSON as one row if the caller selects columns', async () => {
     assert.deepEqual(await read('{"a":1,"b":[2,3]}\n', ['a', 'b'], { hasColumns: true }), [['1', ['2', '3']]]);
+  });
+
+  it('skips the comments of a list whether or not the caller selects columns, so that rows keep their numbers', async () => {
+    for (const hasColumns of [false, true]) {
+      assert.deepEqual(await read('# a\n# b\n1\n# c\n\n2\n', ['1'], { hasColumns }), [['1'], ['2']]);
+    }
+  });
+
+  it("reads PostgreSQL's bytea and ethers' BigNumber as 0x strings", async () => {
+    const row = '[{"a":"\\\\x0b","b":{"type":"BigNumber","hex":"0x0c"}}]';
+    assert.deepEqual(await read(row, ['a', 'b']), [['0x0b', '0x0c']]);
   });
 
   it('reads a JSON array as JSON.parse does, wherever the chunks end', async () => {

@@ -243,7 +243,8 @@ describe('LeafFile', () => {
 
   const read = async (name: string, content: string | Uint8Array, options: LeafFileOptions = {}): Promise<bigint[]> => {
     const leaves: bigint[] = [];
-    for await (const batch of new LeafFile(file(name, content), options).values()) leaves.push(...batch);
+    for await (const batch of (await new LeafFile(file(name, content), options).open()).batches())
+      leaves.push(...batch);
     return leaves;
   };
 

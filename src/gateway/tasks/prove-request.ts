@@ -153,12 +153,7 @@ function readExpected(list: unknown): ExpectedSignals | undefined {
     throw requestError(field, `${field} must have a list of at most ${PUBLIC_SIGNALS_MAX} values for each input`);
   }
   return list.map((value, i) =>
-    value === null
-      ? null
-      : parseElement(
-          typeof value === 'bigint' || Number.isSafeInteger(value) ? String(value) : value,
-          `${field}[${i}]`,
-        ),
+    value === null ? null : parseElement(Number.isSafeInteger(value) ? String(value) : value, `${field}[${i}]`),
   );
 }
 

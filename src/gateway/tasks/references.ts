@@ -317,9 +317,9 @@ function replaceReferences(
 }
 
 /**
- * Orders positions by a depth-first traversal of the binary trie of their keys, which have equal lengths. Each node's children are visited in
- * random order. That shares as much work as ascending order, but a task's rank, which its ID shows, is not its leaf
- * index even if the batch covers the whole tree.
+ * Orders positions by a depth-first traversal of the binary trie of their keys, which have equal lengths. Each node's
+ * children are visited in random order. That shares as much work as ascending order, but a task's rank, which its ID
+ * shows, is not its leaf index even if the batch covers the whole tree.
  */
 function randomTraversal(keys: readonly string[], positions: number[], depth = 0): number[] {
   if (positions.every((position) => keys[position] === keys[positions[0] as number])) return positions;

@@ -13,7 +13,6 @@ import {
 } from '../../common/index.ts';
 import { createRowHash } from '../backends/wasm/index.ts';
 import { selectKernels } from '../kernels/index.ts';
-import { checkLeaf } from './shape.ts';
 
 /** An element of the BN254 scalar field, as a bigint or a string matching `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. */
 export type Leaf = bigint | string;
@@ -23,11 +22,7 @@ export type Leaves = readonly Leaf[] | Iterable<Leaf> | AsyncIterable<Leaf> | Le
 const BATCH = 1024;
 
 /** Parses and validates a leaf. Throws `invalid_leaf`, naming `field`. */
-export function parseLeaf(leaf: unknown, field: string): bigint {
-  if (typeof leaf !== 'bigint') return parseElement(leaf, field, 'invalid_leaf');
-  checkLeaf(leaf, field);
-  return leaf;
-}
+export const parseLeaf = (leaf: unknown, field: string): bigint => parseElement(leaf, field, 'invalid_leaf');
 
 /**
  * Yields validated leaves in batches. `start` is the index in the tree of the first one. Throws `invalid_leaves` if the
@@ -87,16 +82,7 @@ export class LeafFile implements LeafReader {
   }
 
   async open(start = 0): Promise<OpenLeaves> {
-    return await openLeaves(
-      await openRowFile(this.#path, 'leaves', this.#options.name),
-      this.#options,
-      start,
-      hashRows,
-    );
-  }
-
-  /** Reads the file from its start and yields the leaves in batches. */
-  async *values(): AsyncGenerator<bigint[], void> {
-    yield* (await this.open()).batches();
+    const file = await openRowFile(this.#path, 'leaves', this.#options.name);
+    return await openLeaves(file, this.#options, start, hashRows);
   }
 }
