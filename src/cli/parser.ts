@@ -106,7 +106,8 @@ function usage(message: string, commands: readonly CommandModule[], argv: readon
   if (name === undefined || name.startsWith('-')) return new ZkraftError('usage', message);
   const path = commandPath(commands, argv);
   if (path.length === 0) return new ZkraftError('usage', `unknown command ${name}; see zkraft --help`);
-  return new ZkraftError('usage', `${message} (see zkraft ${path.join(' ')} --help)`);
+  // A misplaced URL can contain a key.
+  return new ZkraftError('usage', `${message.replace(/:\/\/\S+/g, '://***')} (see zkraft ${path.join(' ')} --help)`);
 }
 
 /** Returns the leading arguments that name a command and its subcommands. */

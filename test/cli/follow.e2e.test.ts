@@ -50,6 +50,11 @@ describe('zkraft trees follow', () => {
     assert.match(stderr, /^zkraft: .* at block 3, transaction 0x\w{64}, log index 0: .*depth.*\[tree_diverged\]$/m);
   });
 
+  it('does not print an RPC URL that lacks its flag', async () => {
+    const { code, stderr } = await zkraft(await command('https://node.example/v2/SECRETKEY'));
+    assert.deepEqual([code, /Unknown argument: (\S+)/.exec(stderr)?.[1]], [2, 'https://***']);
+  });
+
   it('reports progress, failures and rollbacks without the key in ETH_RPC_URL, until it is interrupted', async (t) => {
     let isFailing = true;
     const url = await rpcProxy(t, ({ request, to }) =>
