@@ -222,7 +222,7 @@ function addressesOf(network: LocalNetwork): NonNullable<LocalNetwork['running']
 
 function notRunning(network: LocalNetwork, alternative = ''): ZkraftError {
   const start = network.kind === 'dev' ? 'zkraft dev --data-dir' : 'zkraft cluster up --dir';
-  const message = `${describe(network)} is not running; start it with ${start} ${network.dir} and your usual options${alternative}`;
+  const message = `${describe(network)} is not running, or is still starting; start it with ${start} ${network.dir} and your usual options, and wait until it is ready${alternative}`;
   return new ZkraftError('network_not_found', message, { field: 'dir' });
 }
 

@@ -320,7 +320,9 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
         // The gateway reports the first item that fails a check, so an error of every row is reported for item 0.
         if (index === 0 && !rowFaults.has(code + field) && (await rejectsOtherRows(member.item))) {
           const remedy =
-            job.pins.key === undefined ? '. The job proved nothing; check the template, the columns and the trees' : '';
+            job.pins.key === undefined
+              ? ' (the job proved nothing; check the template, the columns and the trees)'
+              : '';
           throw new ZkraftError(
             code,
             `the gateway rejected row ${member.row} and a sample of the other rows: ${error}${remedy}`,

@@ -19,7 +19,19 @@ export interface ErrorOptions {
   readonly cause?: unknown;
 }
 
+const BRAND = Symbol.for('zkraft.error');
+
 export class ZkraftError extends Error {
+  static {
+    Object.defineProperty(ZkraftError.prototype, BRAND, { value: true });
+  }
+
+  /** Each of the package's bundles has a copy of this class. `instanceof ZkraftError` holds for the errors of all copies. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    // biome-ignore lint/complexity/noThisInStatic: subclasses inherit this method, and must keep the usual check.
+    return this === ZkraftError ? BRAND in Object(value) : super[Symbol.hasInstance](value);
+  }
+
   override readonly name = 'ZkraftError';
   readonly code: ErrorCode;
   readonly field: string | undefined;

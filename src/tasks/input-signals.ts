@@ -90,7 +90,9 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
     if (end < input.position + input.length) missing.push(input);
   }
 
-  const remedy = `zkraft circuits show ${manifest.circuitId} lists the inputs`;
+  const remedy = listed.every(({ name }) => name !== undefined)
+    ? `zkraft circuits show ${manifest.circuitId} lists the inputs`
+    : "compare the names with the circuit's source, or register them with --sym or --sample-input of zkraft circuits add";
   if (unknown !== undefined) {
     const nearest = nearestName(unknown, missing);
     throw signalError(unknown, `is not an input of this circuit; ${nearest ? `did you mean ${nearest}?` : remedy}`);

@@ -102,7 +102,10 @@ for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster']
       const restore = 'admin restore --from saved --replace-database zkraft';
       assert.match((await run(restore)).stderr, /must be stopped.*already_running/);
       await network.stop();
-      assert.match((await run('tasks ls')).stderr, /is not running; start it with zkraft .*network_not_found/);
+      assert.match(
+        (await run('tasks ls')).stderr,
+        /is not running, or is still starting; start it with zkraft .*network_not_found/,
+      );
       const restored = await run(restore);
       assert.equal(restored.code, 0, restored.stderr);
       assert.doesNotMatch(restored.stdout + restored.stderr, /Raft/);

@@ -272,7 +272,7 @@ describe('paths in the input of a circuit', () => {
       [{ m: { ...good, pad_to: 2 } }, 'invalid_input', 'paths.m.pad_to'],
       [{ m: { ...good, tree_id: 'fixed' }, input: { x: '$m.index' } }, 'invalid_input', 'input.x', /use leaf_index/],
       [{ input: whole }, 'invalid_input', 'input.siblings', /does not report; set paths.*m.pad_to/],
-      [{ input: whole, circuit_id: 'short' }, 'invalid_input', 'input.siblings', /path is longer/],
+      [{ input: whole, circuit_id: 'short' }, 'invalid_input', 'input.siblings', /paths\S+ is longer/],
       [{ input: { sibling: '$m.siblings' }, circuit_id: 'short' }, 'invalid_input', 'input.sibling', /not an input/],
       [
         { m: { ...good, tree_id: 'fixed' }, input: whole, circuit_id: 'sized' },

@@ -152,6 +152,12 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
     assert.doesNotMatch(listing, /docker\/secrets/);
   });
 
+  it("an error from the prover's bundle is an instance of the client's error class", async () => {
+    const program = `require('zkraft/prover').circuitFromFiles({ zkey: 'absent', wasm: 'absent' })
+      .catch(async (error) => console.log(error instanceof (await import('zkraft/client')).ZkraftError));`;
+    assert.equal(await app.node('-e', program), 'true');
+  });
+
   it('the sample file that the help cites is found from the directory of an application', async () => {
     const args = ['trees', 'root', '--leaves', 'examples/leaves.json', '--depth', '4'];
     assert.match(await app.node('node_modules/zkraft/dist/src/cli/main.js', ...args), /^\d+$/);

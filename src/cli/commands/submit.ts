@@ -226,7 +226,8 @@ async function submitJob(
   if (!success) {
     lines.push(
       `Failed rows: ${failed.slice(0, FAILURES_SHOWN_MAX).join(', ')}${failed.length > FAILURES_SHOWN_MAX ? ', ...' : ''}`,
-      'The results file gives the reasons. Run the same command to retry the failed rows.',
+      'The results file gives the reasons. The same command retries these rows with the same values and tree versions.',
+      'After you correct a row or change a tree, prove those rows in a new job, with another --out.',
     );
   }
   terminal.result({ success, total, proved, failed, trees, results }, lines);

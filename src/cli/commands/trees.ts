@@ -524,8 +524,8 @@ async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, sign
       ? ''
       : `, or create a tree with one of these depths: ${depths.sort((a, b) => a - b).join(', ')}`;
   terminal.warn(
-    `the network has no keys for depth ${depth}, so it cannot prove the leaves of this tree yet. ` +
-      `Run zkraft setup --depth ${depth} --publish (requires the admin scope)${others}.`,
+    `the network has no keys for depth ${depth}, so the built-in Merkle circuit cannot prove this tree's leaves. ` +
+      `If you need that circuit, run zkraft setup --depth ${depth} --publish (requires the admin scope)${others}.`,
   );
 }
 

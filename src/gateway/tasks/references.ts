@@ -214,13 +214,18 @@ export class RequestPaths {
         unpadded ??= inputError(place, `has a length that the circuit does not report; set ${selector.field}.pad_to`);
       }
       const length = wanted ?? padded;
+      // The length of a lean tree's path depends on the leaf's index, which is private.
+      const source = `${selector.field}${isFixed ? `, from a fixed tree of depth ${value.length},` : ''}`;
       if (padded > length) {
-        const remedy = value.length > length ? 'use a circuit for a deeper tree' : `lower ${selector.field}.pad_to`;
-        throw inputError(place, `has ${length} values, and the path is longer; ${remedy}`);
+        const remedy =
+          value.length > length
+            ? `use a circuit for a deeper tree, or a tree of depth ${length}`
+            : `lower ${selector.field}.pad_to`;
+        throw inputError(place, `has ${length} values, and ${source} is longer; ${remedy}`);
       }
       if (padded < length && isFixed) {
-        const remedy = `use a tree of that depth, or set ${selector.field}.pad_to if the circuit ignores the padding`;
-        throw inputError(place, `has ${length} values, and the path of the fixed tree is shorter; ${remedy}`);
+        const remedy = `use a tree of depth ${length}, or set ${selector.field}.pad_to if the circuit ignores the padding`;
+        throw inputError(place, `has ${length} values, and ${source} is shorter; ${remedy}`);
       }
       values += length;
       if (values > limits.valuesMax) {

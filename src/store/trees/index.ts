@@ -414,9 +414,8 @@ export class TreeStore {
         const leafIndices = selection.map(({ field, ...request }) => {
           const leafIndex = 'leaf' in request ? found?.get(request.leaf) : request.leafIndex;
           if (leafIndex === undefined) {
-            throw new ZkraftError('leaf_not_found', `${field} is not in version ${tree.version} of the tree`, {
-              field,
-            });
+            const message = `${field} is not in version ${tree.version} of the tree; check the value, or select a version that has it`;
+            throw new ZkraftError('leaf_not_found', message, { field });
           }
           checkLeafIndex(leafIndex, tree.size, field);
           return leafIndex;
