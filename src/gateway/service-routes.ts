@@ -138,6 +138,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
         'GET /api/v1/trees/{id}/versions/{version}',
         'GET /api/v1/trees/{id}/path',
         'POST /api/v1/trees/{id}/lookup',
+        'POST /api/v1/trees/{id}/rollback',
         'GET /api/v1/circuits',
         'GET /api/v1/circuits/{id}',
         'GET /api/v1/circuits/{id}/verification-key',

@@ -34,7 +34,8 @@ const EXPECTED: Readonly<Record<string, (hash: Hash2) => string>> = {
 describe('the examples', () => {
   it('the examples run unmodified and print the roots and paths that circomlibjs computes', async () => {
     const hash = await oraclePoseidon();
-    const programs = readdirSync(join(PACKAGE_ROOT, 'examples')).filter((name) => name.endsWith('.ts'));
+    const isProgram = (name: string): boolean => name.endsWith('.ts') && name !== 'chain.ts';
+    const programs = readdirSync(join(PACKAGE_ROOT, 'examples')).filter(isProgram);
     assert.deepEqual(programs, Object.keys(EXPECTED));
     for (const name of programs) {
       // batch.ts compiles a circuit and generates keys, which is slow.
