@@ -22,7 +22,7 @@ import {
 import type { PathSelector } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import type { ExpectedSignals, NamedPaths } from './types.ts';
-import { type CircuitInput, exactJson, Reference } from './values.ts';
+import { type CircuitInput, exactJson, NESTING_MAX, Reference } from './values.ts';
 
 const ROWS_MAX = 2 ** 20;
 /** Maximum number of trees that the rows of a job can select. The job reads and pins each of them. */
@@ -61,8 +61,11 @@ export interface Rows<Item> {
 
 const invalid = (field: string, problem: string) => new ZkraftError('invalid_input', `${field} ${problem}`, { field });
 
-const hasDollar = (value: unknown): boolean =>
-  typeof value === 'string' ? value.startsWith('$') : Object.values(value ?? {}).some(hasDollar);
+function hasDollar(value: unknown, depth = 0): boolean {
+  if (typeof value === 'string') return value.startsWith('$');
+  if (depth > NESTING_MAX) throw invalid('a column', `is nested more than ${NESTING_MAX} levels deep; flatten it`);
+  return Object.values(value ?? {}).some((item) => hasDollar(item, depth + 1));
+}
 
 /**
  * Checks every row of `source` with the converter that `bind` returns for its columns. Rejects with `invalid_input` for

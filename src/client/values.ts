@@ -66,7 +66,7 @@ export type CircuitInput = Readonly<Record<string, SignalValue>>;
 export const jsonOf = (value: unknown): string =>
   JSON.stringify(value, (_, item) => (typeof item === 'bigint' ? String(item) : item));
 
-const NESTING_MAX = 64;
+export const NESTING_MAX = 64;
 
 /**
  * Converts the numbers in signal values to decimal strings. Throws for values that JSON might not represent exactly: a

@@ -232,7 +232,7 @@ function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, f
   const arrays = members.flatMap(({ path, value }) =>
     Array.isArray(value) ? [{ name: path.join('.'), values: value }] : [],
   );
-  if (arrays.some(({ name, values }) => name === 'errors' && values.length > 0)) {
+  if (document.error || arrays.some(({ name, values }) => name === 'errors' && values.length > 0)) {
     throw invalid(file, 'looks like an API response that reports errors, so its rows may be incomplete');
   }
   if (typeof document.next_uri === 'string') {

@@ -106,6 +106,11 @@ test('a job rejects a row value that begins with $, at any depth and in any colu
   }
 });
 
+test('a job reports a row that is nested too deeply as a bad row', async () => {
+  const rows = `${GOOD_LINE}{"tree":"t","i":0,"a":${'['.repeat(20_000)}${']'.repeat(20_000)}}`;
+  await assertRefused(TEMPLATE, rows, /^row 1 .*: a column is nested more than 64 levels deep/);
+});
+
 test('a template in a program refers to columns and paths only through functions', async (t) => {
   const { out, gateway, signals } = await setUp(t);
   const client = createClient({ url: gateway.url });

@@ -83,6 +83,7 @@ describe('readRows', () => {
       ['{"0x987":"5","total":"987"}', 'c', /one JSON object with the columns \(number 1\), total$/],
       ['{"x":[{"a":987}],"y":[{"a":987}]}', 'a', /several arrays \(x, y\)/],
       ['{"data":{"x":[{"a":987}]},"errors":[{}]}', 'a', /reports errors/],
+      ['{"error":987}', '1', /reports errors/],
       ['{"a":987}\n{"a":987\n', 'a', /line 2 is not valid JSON/],
       ['{"result":{"rows":[{"a":987}]},"next_uri":"987"}', 'a', /one page/],
       ['{"x":[987', '1', /truncated/],
