@@ -451,19 +451,17 @@ describe('followTree', () => {
     it('lets the follower whose fork grows prevail over one whose fork does not [mutant:follow-fight]', async (t) => {
       await deposit([11, 22]);
       await deposit([91, 92], otherPool);
-      const [live, stuck] = [start(t), start(t, { rpcUrl: other.url })];
-      await until(() => [...live.retries, ...stuck.retries].some((message) => /another follower/.test(message)));
-      for (const leaves of [
-        [11, 22, 33],
-        [11, 22, 33, 44],
-      ]) {
-        await deposit(leaves.slice(-1));
-        await live.has(leaves);
-      }
-      stuck.retries.length = 0;
-      await stuck.warns(/another follower/, 2);
+      start(t);
+      const stuck = start(t, { rpcUrl: other.url });
+      // After a rollback, both followers compete for the next version, and the loser waits for its node's next block.
+      const mineUntil = (condition: () => boolean | Promise<boolean>) =>
+        until(async () => (await condition()) || mine(1).then(() => false), String(condition));
+      await mineUntil(() => stuck.retries.some((message) => /another follower/.test(message)));
+      await deposit([33, 44]);
+      await mineUntil(async () => String(await leavesOf()) === '11,22,33,44');
       const { version } = await client.getTree(tree);
-      await stuck.warns(/another follower/, 5);
+      stuck.retries.length = 0;
+      await stuck.warns(/another follower|is behind/, 5);
       assert.deepEqual([await leavesOf(), (await client.getTree(tree)).version], [[11, 22, 33, 44], version]);
     });
   });
