@@ -75,7 +75,21 @@ export const ERROR_TABLE = {
     'INVALID_ARGUMENT',
     false,
     2,
-    'The tree depth must be from 1 to 32 and large enough to hold the leaves.',
+    'The depth of a fixed tree must be from 1 to 32 and large enough to hold the leaves. The depth of a sparse tree must be from 2 to 254.',
+  ),
+  invalid_entry: row(
+    400,
+    'INVALID_ARGUMENT',
+    false,
+    2,
+    'Each key and value of a sparse tree must be a decimal or 0x string whose value is less than the order of the BN254 scalar field. A change may name each key only once.',
+  ),
+  wrong_tree_kind: row(
+    400,
+    'INVALID_ARGUMENT',
+    false,
+    2,
+    'The operation is for another kind of tree. A sparse tree has entries, which keys select. A fixed or lean tree has leaves, which indices select.',
   ),
   invalid_priority: row(400, 'INVALID_ARGUMENT', false, 2, 'The priority must be an integer from 0 to 9.'),
   invalid_external_hash: row(
@@ -248,7 +262,14 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     2,
-    'The leaves do not fit. A tree holds at most 2^24 leaves, and a fixed tree also holds at most 2^depth.',
+    'The leaves do not fit. A tree holds at most 2^24 leaves, and a fixed tree also holds at most 2^depth. A sparse tree holds at most 2^22 entries.',
+  ),
+  key_collision: row(
+    409,
+    'FAILED_PRECONDITION',
+    false,
+    2,
+    'Two keys are equal in their low depth - 1 bits, so the sparse tree cannot hold both. Nothing was changed. Use a deeper tree.',
   ),
   chain_too_long: row(
     400,
