@@ -4,7 +4,7 @@ import { CIRCUIT_ID } from '../prover/index.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import { BATCH_SIZE_MAX } from '../store/index.ts';
 import { closed, DIGEST, ELEMENT, metadata } from './common.ts';
-import { leaf, params as treeParams } from './trees.ts';
+import { key, leaf, params as treeParams } from './trees.ts';
 
 /** Body fields that a submission of any task kind accepts. */
 const submitFields = {
@@ -170,6 +170,7 @@ const pathSelector = Type.Object(
     ),
     leaf_index: Type.Optional(leafIndexSchema),
     leaf: Type.Optional(leaf),
+    key: Type.Optional(key),
     pad_to: Type.Optional(
       Type.Integer({
         minimum: 1,
@@ -182,7 +183,7 @@ const pathSelector = Type.Object(
     title: 'PathSelector',
     ...closed,
     description:
-      'a Merkle path in a stored tree, selected by either leaf_index or leaf (the first leaf with that value)',
+      'a Merkle path in a stored tree, selected by one of leaf_index, leaf (the first leaf with that value) and, in a sparse tree, key',
   },
 );
 
@@ -209,8 +210,9 @@ const pathsSchema = Type.Unsafe<NamedPaths | readonly NamedPaths[]>({
   'x-sdk-type': 'Readonly<Record<string, PathSelector>> | readonly Readonly<Record<string, PathSelector>>[]',
   description:
     `up to ${PATHS_MAX} Merkle paths by name; with inputs, a list with one such object per input. In input and ` +
-    'expected_public_signals, the string $NAME.FIELD stands for a field of a path: root, leaf, leaf_index, siblings, ' +
-    'path_indices, index (lean trees), version, zero_value or length. Requires the leaves scope',
+    'expected_public_signals, the string $NAME.FIELD stands for a field of a path: root, siblings, version or ' +
+    'length; leaf, leaf_index, path_indices, zero_value or index (lean trees); or, in a sparse tree, key, exists, value, ' +
+    'old_key, old_value, is_old0 or fnc. Requires the leaves scope',
   examples: [{ member: { tree_id: 'group', leaf: '123' } }],
 });
 

@@ -32,15 +32,18 @@ const digits = (options: { description: string }) => Type.String({ pattern: '^[0
 const optionalDigits = (description: string) => Type.Optional(digits({ description }));
 const nullable = (description: string) => Type.Unsafe<string | null>({ type: ['string', 'null'], description });
 
-const kind = Type.Enum(['fixed', 'lean'], {
-  description: 'fixed (default) matches @zk-kit/imt and fixed-merkle-tree, and lean matches @zk-kit/lean-imt',
-});
-export const leaf = Type.String({
-  pattern: ELEMENT,
-  'x-error-code': 'invalid_leaf',
+const kind = Type.Enum(['fixed', 'lean', 'sparse'], {
   description:
-    'a leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or "0x1f"',
+    'fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse matches @iden3/js-merkletree and circomlibjs',
 });
+const element = (noun: string, code: string) =>
+  Type.String({
+    pattern: ELEMENT,
+    'x-error-code': code,
+    description: `${noun} must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or "0x1f"`,
+  });
+export const leaf = element('a leaf', 'invalid_leaf');
+export const key = element('a key of a sparse tree', 'invalid_entry');
 const versionNumber = (description: string) =>
   Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
 const optionalRoot = (effect: string) =>
@@ -89,11 +92,11 @@ export const pathQuery = Type.Object(
   { leaf_index: digits(LEAF_INDEX), version: selectedVersion, root: selectedRoot },
   closed,
 );
-export const leavesQuery = Type.Object(
+export const downloadQuery = Type.Object(
   {
     version: selectedVersion,
-    start: optionalDigits('index of the first leaf (default 0)'),
-    count: optionalDigits('maximum number of leaves (default: all)'),
+    start: optionalDigits('zero-based position of the first leaf or entry (default 0)'),
+    count: optionalDigits('maximum number of leaves or entries (default: all)'),
   },
   closed,
 );
@@ -126,9 +129,9 @@ export const createBody = Type.Object(
     depth: Type.Optional(
       Type.Integer({
         minimum: 1,
-        maximum: 32,
+        maximum: 254,
         'x-error-code': 'invalid_depth',
-        description: `depth of a fixed tree, 1 to 32 (default ${DEPTH_DEFAULT})`,
+        description: `depth of a fixed tree, 1 to 32 (default ${DEPTH_DEFAULT}), or of a sparse tree, 2 to 254 (default 64), whose keys must differ in their low depth - 1 bits`,
       }),
     ),
     zero_value: Type.Optional(
@@ -189,26 +192,54 @@ export const updateBody = Type.Object(
   { title: 'UpdateLeavesBody', ...closed, examples: [{ updates: [{ leaf_index: 1, leaf: '44' }] }] },
 );
 
+export const entriesBody = Type.Object(
+  {
+    set: Type.Optional(
+      Type.Array(
+        Type.Object({ key, value: element('a value', 'invalid_entry') }, { title: 'SparseEntry', ...closed }),
+        {
+          maxItems: UPDATES_MAX,
+          description: `objects of the form {key, value} to insert or replace; set and delete together have at most ${UPDATES_MAX} keys, all different`,
+        },
+      ),
+    ),
+    delete: Type.Optional(
+      Type.Array(key, {
+        maxItems: UPDATES_MAX,
+        description: `up to ${UPDATES_MAX} keys to delete; an absent key is ignored`,
+      }),
+    ),
+    ...changeOptions,
+  },
+  { title: 'ChangeEntriesBody', ...closed, examples: [{ set: [{ key: '2', value: '20' }], delete: ['3'] }] },
+);
+
 export const rollbackBody = Type.Object(
   { to_version: versionNumber('the number of the retained version to restore'), ...changeOptions },
   { title: 'RollbackBody', ...closed, examples: [{ to_version: 1 }] },
 );
 
 export const lookupBody = Type.Object(
-  { leaf, version: Type.Optional(versionNumber(SELECTED_VERSION)), root: selectedRoot },
+  {
+    leaf: Type.Optional(leaf),
+    key: Type.Optional(key),
+    version: Type.Optional(versionNumber(SELECTED_VERSION)),
+    root: selectedRoot,
+  },
   { ...closed, examples: [{ leaf: '33' }] },
 );
 
 const treeId = Type.String({ format: 'uuid' });
-const zeroValue = Type.String({ description: 'value of a removed leaf, in decimal; 0 for a lean tree' });
+const zeroValue = Type.String({ description: 'value of a removed leaf, in decimal; 0 for a lean or sparse tree' });
 const state = {
-  size: Type.Integer({ description: 'number of leaves, including removed leaves' }),
+  size: Type.Integer({ description: 'number of leaves, including removed leaves, or of entries in a sparse tree' }),
   version: Type.Integer(),
   root: nullable(
     'Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without the leaves scope; also null in a list if the stored root is damaged',
   ),
   sequence: Type.Integer({
-    description: 'number of leaves appended and updates applied since the empty tree; a rollback restores it',
+    description:
+      'number of leaves appended, updates applied and keys set or deleted since the empty tree; a rollback restores it',
   }),
   cursor: nullable('the cursor that the changes up to this version have set, or null if none has'),
   transition_task_id: Type.Optional(
@@ -243,10 +274,13 @@ const version = {
   created_at: time('time at which the version was created'),
   change: Type.Object(
     {
-      type: Type.Enum(['create', 'append', 'update', 'rollback']),
+      type: Type.Enum(['create', 'append', 'update', 'entries', 'rollback']),
       start: Type.Optional(Type.Integer({ description: 'index of the first appended leaf' })),
       count: Type.Optional(
-        Type.Integer({ description: 'number of appended leaves or of updates; 0 if only the cursor changed' }),
+        Type.Integer({
+          description:
+            'number of appended leaves, of updates, or of keys in set and delete; 0 if only the cursor changed',
+        }),
       ),
       to_version: Type.Optional(Type.Integer({ description: 'the version that a rollback restored' })),
     },
@@ -257,6 +291,7 @@ const version = {
         CreateChange: { description: 'the creation of the empty tree', when: { type: ['create'] } },
         AppendChange: { description: 'an append', when: { type: ['append'] }, has: ['start', 'count'] },
         UpdateChange: { description: 'a list of updates', when: { type: ['update'] }, has: ['count'] },
+        EntriesChange: { description: 'a change of a sparse tree', when: { type: ['entries'] }, has: ['count'] },
         RollbackChange: { description: 'a rollback', when: { type: ['rollback'] }, has: ['to_version'] },
       }),
     },
@@ -290,32 +325,71 @@ export const versionResponse = successResponse(
         description: 'the updates in request order, if an update created the version',
       }),
     ),
+    set: Type.Optional(
+      Type.Array(Type.Object({ key: decimal, value: decimal }), {
+        description: 'the entries that were set, if a change of entries created the version',
+      }),
+    ),
+    delete: Type.Optional(Type.Array(decimal, { description: 'the keys that the same change deleted' })),
   },
   { title: 'TreeVersionDetails' },
 );
-export const leavesResponse = {
-  description: 'One decimal leaf per line. The X-Tree-Version and X-Tree-Size headers give the version and its size.',
+export const downloadResponse = (line: string) => ({
+  description: `One ${line} per line, in decimal. The X-Tree-Version and X-Tree-Size headers give the version and its size.`,
   content: { 'text/plain': { schema: Type.String() } },
+});
+
+const path = {
+  tree_id: treeId,
+  kind,
+  version: Type.Integer(),
+  root: decimal,
+  siblings: Type.Unsafe<readonly string[]>(
+    Type.Array(decimal, {
+      description:
+        'siblings from the leaf upwards, without absent ones in a lean tree; in a sparse tree, from the root downwards and padded with zeros to its depth',
+    }),
+  ),
 };
-export const pathResponse = successResponse(
-  'The Merkle path.',
+const leafPath = {
+  zero_value: zeroValue,
+  leaf: decimal,
+  leaf_index: Type.Integer(),
+  path_indices: Type.Unsafe<readonly number[]>(
+    Type.Array(Type.Integer(), { description: 'for each sibling, 1 if the sibling is on the left and 0 otherwise' }),
+  ),
+};
+const index = Type.Optional(
+  Type.Integer({ description: 'path_indices as an integer, as in a LeanIMT proof (lean trees only)' }),
+);
+const keyPath = {
+  key: decimal,
+  exists: Type.Boolean({ description: 'whether the tree has the key' }),
+  value: { ...decimal, description: 'the value of the key, or 0 if the key is absent' },
+  old_key: { ...decimal, description: 'the key of the other entry at which the path of an absent key ends, or 0' },
+  old_value: { ...decimal, description: 'the value of that entry, or 0' },
+  is_old0: Type.Integer({ description: '1 if the path ends at an empty subtree, otherwise 0' }),
+  fnc: Type.Integer({ description: 'the function of SMTVerifier: 0 for presence and 1 for absence' }),
+};
+
+export const pathResponse = successResponse('The Merkle path.', { ...path, ...leafPath, index });
+export const lookupResponse = successResponse(
+  'The Merkle path of the leaf or the key.',
+  { ...path, ...Type.Partial(Type.Object({ ...leafPath, ...keyPath })).properties, index },
   {
-    tree_id: treeId,
-    kind,
-    zero_value: zeroValue,
-    version: Type.Integer(),
-    root: decimal,
-    leaf: decimal,
-    leaf_index: Type.Integer(),
-    siblings: Type.Unsafe<readonly string[]>(
-      Type.Array(decimal, { description: 'siblings from the leaf upwards; a lean tree omits absent siblings' }),
-    ),
-    path_indices: Type.Unsafe<readonly number[]>(
-      Type.Array(Type.Integer(), { description: 'for each sibling, 1 if the sibling is on the left and 0 otherwise' }),
-    ),
-    index: Type.Optional(
-      Type.Integer({ description: 'path_indices as an integer, as in a LeanIMT proof (lean trees only)' }),
-    ),
+    title: 'LookupResult',
+    ...variants({
+      TreePath: {
+        description: 'the Merkle path of a leaf',
+        when: { kind: ['fixed', 'lean'] },
+        has: Object.keys(leafPath),
+        mayHave: ['index'],
+      },
+      SparsePath: {
+        description: "the path that shows the presence or absence of a key, as the inputs of circomlib's SMTVerifier",
+        when: { kind: ['sparse'] },
+        has: Object.keys(keyPath),
+      },
+    }),
   },
-  { title: 'TreePath' },
 );

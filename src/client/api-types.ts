@@ -846,8 +846,9 @@ export interface ProveBody {
   inputs?: readonly CircuitInput[];
   /**
    * Up to 16 Merkle paths by name; with inputs, a list with one such object per input. In input and
-   * expected_public_signals, the string $NAME.FIELD stands for a field of a path: root, leaf, leaf_index,
-   * siblings, path_indices, index (lean trees), version, zero_value or length. Requires the leaves scope.
+   * expected_public_signals, the string $NAME.FIELD stands for a field of a path: root, siblings, version or
+   * length; leaf, leaf_index, path_indices, zero_value or index (lean trees); or, in a sparse tree, key,
+   * exists, value, old_key, old_value, is_old0 or fnc. Requires the leaves scope.
    */
   paths?: Readonly<Record<string, PathSelector>> | readonly Readonly<Record<string, PathSelector>>[];
   /**
@@ -871,7 +872,10 @@ export interface ProveBody {
   metadata?: Metadata;
 }
 
-/** A Merkle path in a stored tree, selected by either leaf_index or leaf (the first leaf with that value). */
+/**
+ * A Merkle path in a stored tree, selected by one of leaf_index, leaf (the first leaf with that value)
+ * and, in a sparse tree, key.
+ */
 export interface PathSelector {
   /** The tree_id or the name of a tree. */
   tree_id: string;
@@ -886,6 +890,11 @@ export interface PathSelector {
    * "0x1f".
    */
   leaf?: FieldElement;
+  /**
+   * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
+   * such as "7" or "0x1f".
+   */
+  key?: FieldElement;
   /** The length, 1 to 256, to which siblings and path_indices are padded with zeros. */
   pad_to?: number;
 }
@@ -1297,9 +1306,15 @@ export interface NewTree {
    * with a letter or digit.
    */
   name?: string;
-  /** fixed (default) matches @zk-kit/imt and fixed-merkle-tree, and lean matches @zk-kit/lean-imt. */
-  kind?: 'fixed' | 'lean';
-  /** Depth of a fixed tree, 1 to 32 (default 20). */
+  /**
+   * fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse
+   * matches @iden3/js-merkletree and circomlibjs.
+   */
+  kind?: 'fixed' | 'lean' | 'sparse';
+  /**
+   * Depth of a fixed tree, 1 to 32 (default 20), or of a sparse tree, 2 to 254 (default 64), whose keys must
+   * differ in their low depth - 1 bits.
+   */
   depth?: number;
   /**
    * The field element at empty and removed positions of a fixed tree, as a string (default "0", which the
@@ -1320,27 +1335,105 @@ export interface NewTree {
   circuit_versions?: readonly string[] | null;
 }
 
-/** The Merkle path. */
-export interface TreePath {
+export interface ChangeEntriesBody {
+  /**
+   * Objects of the form {key, value} to insert or replace; set and delete together have at most 4096 keys,
+   * all different.
+   */
+  set?: readonly SparseEntry[];
+  /** Up to 4096 keys to delete; an absent key is ignored. */
+  delete?: readonly FieldElement[];
+  /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
+  expected_version?: number;
+  /**
+   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 409 unless the tree has
+   * this root before the change.
+   */
+  expected_root?: FieldElement;
+  /**
+   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 422 unless it gives the
+   * tree this root.
+   */
+  resulting_root?: FieldElement;
+  /**
+   * An opaque string of at most 256 bytes to store with the new version, such as a position in the source of
+   * the leaves (default: the cursor of the previous or the restored version).
+   */
+  cursor?: string;
+}
+
+export interface SparseEntry {
+  /**
+   * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
+   * such as "7" or "0x1f".
+   */
+  key: FieldElement;
+  /**
+   * A value must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or
+   * "0x1f".
+   */
+  value: FieldElement;
+}
+
+/** The Merkle path of the leaf or the key. */
+export type LookupResult = TreePath | SparsePath;
+
+export interface LookupResultFields {
   success: true;
   tree_id: string;
-  /** fixed (default) matches @zk-kit/imt and fixed-merkle-tree, and lean matches @zk-kit/lean-imt. */
-  kind: 'fixed' | 'lean';
-  /** Value of a removed leaf, in decimal; 0 for a lean tree. */
-  zero_value: string;
   version: number;
   root: string;
+  /**
+   * Siblings from the leaf upwards, without absent ones in a lean tree; in a sparse tree, from the root
+   * downwards and padded with zeros to its depth.
+   */
+  siblings: readonly string[];
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
+/** The Merkle path of a leaf. */
+export type TreePath = LookupResultFields & {
+  kind: 'fixed' | 'lean';
+  /** Value of a removed leaf, in decimal; 0 for a lean or sparse tree. */
+  zero_value: string;
   leaf: string;
   leaf_index: number;
-  /** Siblings from the leaf upwards; a lean tree omits absent siblings. */
-  siblings: readonly string[];
   /** For each sibling, 1 if the sibling is on the left and 0 otherwise. */
   path_indices: readonly number[];
   /** path_indices as an integer, as in a LeanIMT proof (lean trees only). */
   index?: number;
-  /** Request ID, also in the X-Request-ID header and the server log. */
-  request_id: string;
-}
+  key?: undefined;
+  exists?: undefined;
+  value?: undefined;
+  old_key?: undefined;
+  old_value?: undefined;
+  is_old0?: undefined;
+  fnc?: undefined;
+};
+
+/** The path that shows the presence or absence of a key, as the inputs of circomlib's SMTVerifier. */
+export type SparsePath = LookupResultFields & {
+  kind: 'sparse';
+  zero_value?: undefined;
+  leaf?: undefined;
+  leaf_index?: undefined;
+  path_indices?: undefined;
+  index?: undefined;
+  key: string;
+  /** Whether the tree has the key. */
+  exists: boolean;
+  /** The value of the key, or 0 if the key is absent. */
+  value: string;
+  /** The key of the other entry at which the path of an absent key ends, or 0. */
+  old_key: string;
+  /** The value of that entry, or 0. */
+  old_value: string;
+  /** 1 if the path ends at an empty subtree, otherwise 0. */
+  is_old0: number;
+  /** The function of SMTVerifier: 0 for presence and 1 for absence. */
+  fnc: number;
+};
 
 export interface RollbackBody {
   /** The number of the retained version to restore. */
@@ -1386,11 +1479,14 @@ export interface Tree {
   tree_id: string;
   /** Null for an unnamed tree. */
   name: string | null;
-  /** fixed (default) matches @zk-kit/imt and fixed-merkle-tree, and lean matches @zk-kit/lean-imt. */
-  kind: 'fixed' | 'lean';
+  /**
+   * fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse
+   * matches @iden3/js-merkletree and circomlibjs.
+   */
+  kind: 'fixed' | 'lean' | 'sparse';
   /** Tree depth; the depth of a lean tree grows with its size. */
   depth: number;
-  /** Value of a removed leaf, in decimal; 0 for a lean tree. */
+  /** Value of a removed leaf, in decimal; 0 for a lean or sparse tree. */
   zero_value: string;
   /** Whether the leaves are declared public, which transition proofs require. */
   public_leaves: boolean;
@@ -1401,7 +1497,7 @@ export interface Tree {
    * the default versions of all such circuits.
    */
   circuit_versions: readonly string[] | null;
-  /** Number of leaves, including removed leaves. */
+  /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
   version: number;
   /**
@@ -1409,7 +1505,10 @@ export interface Tree {
    * the leaves scope; also null in a list if the stored root is damaged.
    */
   root: string | null;
-  /** Number of leaves appended and updates applied since the empty tree; a rollback restores it. */
+  /**
+   * Number of leaves appended, updates applied and keys set or deleted since the empty tree; a rollback
+   * restores it.
+   */
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;
@@ -1463,7 +1562,7 @@ export interface LeafUpdate {
 /** The version. */
 export interface TreeVersionDetails {
   success: true;
-  /** Number of leaves, including removed leaves. */
+  /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
   version: number;
   /**
@@ -1471,7 +1570,10 @@ export interface TreeVersionDetails {
    * the leaves scope; also null in a list if the stored root is damaged.
    */
   root: string | null;
-  /** Number of leaves appended and updates applied since the empty tree; a rollback restores it. */
+  /**
+   * Number of leaves appended, updates applied and keys set or deleted since the empty tree; a rollback
+   * restores it.
+   */
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;
@@ -1491,12 +1593,19 @@ export interface TreeVersionDetails {
     leaf_index: number;
     leaf: string;
   }[];
+  /** The entries that were set, if a change of entries created the version. */
+  set?: {
+    key: string;
+    value: string;
+  }[];
+  /** The keys that the same change deleted. */
+  delete?: readonly string[];
   /** Request ID, also in the X-Request-ID header and the server log. */
   request_id: string;
 }
 
 /** The change that created a version. */
-export type TreeChange = CreateChange | AppendChange | UpdateChange | RollbackChange;
+export type TreeChange = CreateChange | AppendChange | UpdateChange | EntriesChange | RollbackChange;
 
 /** The creation of the empty tree. */
 export interface CreateChange {
@@ -1511,7 +1620,7 @@ export interface AppendChange {
   type: 'append';
   /** Index of the first appended leaf. */
   start: number;
-  /** Number of appended leaves or of updates; 0 if only the cursor changed. */
+  /** Number of appended leaves, of updates, or of keys in set and delete; 0 if only the cursor changed. */
   count: number;
   to_version?: undefined;
 }
@@ -1520,7 +1629,16 @@ export interface AppendChange {
 export interface UpdateChange {
   type: 'update';
   start?: undefined;
-  /** Number of appended leaves or of updates; 0 if only the cursor changed. */
+  /** Number of appended leaves, of updates, or of keys in set and delete; 0 if only the cursor changed. */
+  count: number;
+  to_version?: undefined;
+}
+
+/** A change of a sparse tree. */
+export interface EntriesChange {
+  type: 'entries';
+  start?: undefined;
+  /** Number of appended leaves, of updates, or of keys in set and delete; 0 if only the cursor changed. */
   count: number;
   to_version?: undefined;
 }
@@ -1545,7 +1663,7 @@ export interface TreeVersionPage {
 }
 
 export interface TreeVersion {
-  /** Number of leaves, including removed leaves. */
+  /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
   version: number;
   /**
@@ -1553,7 +1671,10 @@ export interface TreeVersion {
    * the leaves scope; also null in a list if the stored root is damaged.
    */
   root: string | null;
-  /** Number of leaves appended and updates applied since the empty tree; a rollback restores it. */
+  /**
+   * Number of leaves appended, updates applied and keys set or deleted since the empty tree; a rollback
+   * restores it.
+   */
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;

@@ -129,7 +129,9 @@ export async function importLeaves(
 }
 
 const shapeOf = ({ kind = 'fixed', depth = DEPTH_DEFAULT, zero_value = 0n }: NewTree | Tree): Shape =>
-  kind === 'lean' ? { kind } : { kind, depth, zeroValue: parseElement(zero_value, 'zero_value', 'invalid_request') };
+  kind === 'lean'
+    ? { kind }
+    : { kind: kind as 'fixed', depth, zeroValue: parseElement(zero_value, 'zero_value', 'invalid_request') };
 
 /** Returns the tree to import into, or undefined if `destination` describes a tree that does not exist yet. */
 async function findTree(target: ImportTarget, destination: string | NewTree, options: ImportOptions) {

@@ -1,9 +1,9 @@
 /**
- * The SDK's methods for stored trees. Requests that create a tree or change its leaves carry an idempotency key, so the
+ * The SDK's methods for stored trees. Requests that create a tree or change it carry an idempotency key, so the
  * gateway applies a retried request only once.
  */
 import { ZkraftError } from '../common/core.ts';
-import type { Tree, TreePath } from './api-types.ts';
+import type { LookupResult, Tree } from './api-types.ts';
 import { importLeaves } from './import.ts';
 import {
   callOptions,
@@ -14,11 +14,11 @@ import {
   type Transport,
   withQuery,
 } from './transport.ts';
-import type { ChangeOptions, PathOptions, TreeClient, WriteOptions } from './types.ts';
+import type { ChangeOptions, LeavesOptions, PathOptions, TreeClient, WriteOptions } from './types.ts';
 import { leafLines } from './values.ts';
 
-/** Leaves per download request. A full page of decimal leaves fits in the default response size limit. */
-const PAGE_LEAVES = 2 ** 16;
+/** Lines per download request. A full page fits in the default response size limit. */
+const PAGE_LINES = { leaves: 2 ** 16, entries: 2 ** 15 };
 /**
  * Time per leaf that is added to the client's timeout for an append, because the gateway hashes the leaves before it
  * responds.
@@ -28,7 +28,7 @@ const APPEND_MS_PER_LEAF = 2;
 const JSON_LEAVES_MAX = 1_024;
 
 const TREE: Shape<Tree> = { tree_id: 'string', size: 'number', version: 'number' };
-const PATH: Shape<TreePath> = { root: 'string', siblings: 'array' };
+const PATH: Shape<Pick<LookupResult, 'root' | 'siblings'>> = { root: 'string', siblings: 'array' };
 
 const fieldsOf = ({ expected_version, expected_root, resulting_root, cursor }: ChangeOptions) => ({
   expected_version,
@@ -47,6 +47,31 @@ export function createTreeClient(transport: Transport): TreeClient {
     const timeoutMs = transport.timeoutMs + lines.length * APPEND_MS_PER_LEAF;
     return change({ method: 'POST', path, body: `${lines.join('\n')}\n`, timeoutMs }, options);
   };
+  const lookup = async <Path extends LookupResult>(tree: string, target: object, options: PathOptions | undefined) => {
+    const body = { ...target, ...selectorOf(options) };
+    return (await transport.call({ method: 'POST', path: pathOf(tree, '/lookup'), body }, options, PATH)) as Path;
+  };
+  async function* download(tree: string, content: keyof typeof PAGE_LINES, options: LeavesOptions = {}) {
+    const { version, start = 0, count = Number.POSITIVE_INFINITY } = options;
+    const pageLines = PAGE_LINES[content];
+    // Pin the ID and the version, so that all pages describe the same state of the same tree.
+    const current = await client.getTree(tree, options);
+    let end = start + count;
+    for (let next = start; next < end; next += pageLines) {
+      const query = { version: version ?? current.version, start: next, count: Math.min(pageLines, end - next) };
+      const path = withQuery(pathOf(current.tree_id, `/${content}`), query);
+      const { text, headers } = await transport.send({ method: 'GET', path, isText: true, ...callOptions(options) });
+      end = Math.min(end, Number(headers.get('x-tree-size') ?? Number.NaN));
+      const lines = text.split('\n').slice(0, -1);
+      if (lines.length !== Math.max(0, Math.min(pageLines, end - next))) {
+        throw new ZkraftError(
+          'gateway_unavailable',
+          `the number of downloaded ${content} does not match the X-Tree-Size header; check any proxy in front of the gateway, then retry`,
+        );
+      }
+      if (lines.length > 0) yield lines;
+    }
+  }
 
   const client: TreeClient = {
     createTree: (tree = {}, options) => change({ method: 'POST', path: 'api/v1/trees', body: tree }, options),
@@ -74,28 +99,19 @@ export function createTreeClient(transport: Transport): TreeClient {
       const updates = leafIndices.map((leaf_index) => ({ leaf_index, leaf: zero_value }));
       return await client.updateLeaves(tree_id, updates, options);
     },
+    changeEntries: async (tree, changes, options = {}) => {
+      const body = { set: changes.set, delete: changes.delete, ...fieldsOf(options) };
+      return await change({ method: 'PATCH', path: pathOf(tree, '/entries'), body }, options);
+    },
     rollbackTree: async (tree, toVersion, options = {}) => {
       const body = { to_version: toVersion, ...fieldsOf(options) };
       return await change({ method: 'POST', path: pathOf(tree, '/rollback'), body }, options);
     },
     importLeaves: (tree, leaves, options = {}) => importLeaves({ ...client, appendLines }, tree, leaves, options),
-    async *treeLeaves(tree, { version, start = 0, count = Number.POSITIVE_INFINITY, ...options } = {}) {
-      // Pin the ID and the version, so that all pages describe the same state of the same tree.
-      const current = await client.getTree(tree, options);
-      let end = start + count;
-      for (let next = start; next < end; next += PAGE_LEAVES) {
-        const query = { version: version ?? current.version, start: next, count: Math.min(PAGE_LEAVES, end - next) };
-        const path = withQuery(pathOf(current.tree_id, '/leaves'), query);
-        const { text, headers } = await transport.send({ method: 'GET', path, isText: true, ...callOptions(options) });
-        end = Math.min(end, Number(headers.get('x-tree-size') ?? Number.NaN));
-        const leaves = text.split('\n').slice(0, -1);
-        if (leaves.length !== Math.max(0, Math.min(PAGE_LEAVES, end - next))) {
-          throw new ZkraftError(
-            'gateway_unavailable',
-            'the number of downloaded leaves does not match the X-Tree-Size header; check any proxy in front of the gateway, then retry',
-          );
-        }
-        if (leaves.length > 0) yield leaves;
+    treeLeaves: (tree, options) => download(tree, 'leaves', options),
+    async *treeEntries(tree, options) {
+      for await (const lines of download(tree, 'entries', options)) {
+        yield lines.map((line) => line.split(',')).map(([key = '', value = '']) => ({ key, value }));
       }
     },
     treeVersions: async (tree, options) =>
@@ -108,12 +124,8 @@ export function createTreeClient(transport: Transport): TreeClient {
         options,
         PATH,
       ),
-    lookupLeaf: async (tree, leaf, options) =>
-      await transport.call(
-        { method: 'POST', path: pathOf(tree, '/lookup'), body: { leaf, ...selectorOf(options) } },
-        options,
-        PATH,
-      ),
+    lookupLeaf: (tree, leaf, options) => lookup(tree, { leaf }, options),
+    lookupKey: (tree, key, options) => lookup(tree, { key }, options),
   };
   return client;
 }

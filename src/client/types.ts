@@ -10,6 +10,7 @@ import type {
   ApiKey,
   BatchResult,
   CancelledTask,
+  ChangeEntriesBody,
   Circuit,
   ClusterStatus,
   CompletedTask,
@@ -41,6 +42,7 @@ import type {
   Registration,
   RevokedWorker,
   SetCircuitKeyBody,
+  SparsePath,
   Statistics,
   StatisticsQuery,
   SubmissionPage,
@@ -432,9 +434,9 @@ export interface PathOptions extends VersionOptions {
 }
 
 export interface LeavesOptions extends VersionOptions {
-  /** Index of the first leaf. Default 0. */
+  /** Position of the first leaf or entry. Default 0. */
   readonly start?: number;
-  /** Maximum number of leaves to read. By default, the client reads to the end of the tree. */
+  /** Maximum number of leaves or entries to read. By default, the client reads to the end of the tree. */
   readonly count?: number;
 }
 
@@ -480,8 +482,8 @@ export interface ImportResult {
 }
 
 /**
- * The methods for stored trees. A `tree` argument is a tree's ID or name. Each append, update, removal or
- * rollback atomically creates one version.
+ * The methods for stored trees. A `tree` argument is a tree's ID or name. Each change atomically creates one
+ * version. The methods for leaves reject a sparse tree with `wrong_tree_kind`, as do those for entries any other tree.
  */
 export interface TreeClient {
   createTree(tree?: NewTree, options?: WriteOptions): Promise<Tree>;
@@ -498,6 +500,16 @@ export interface TreeClient {
   updateLeaves(tree: string, updates: readonly LeafUpdate[], options?: ChangeOptions): Promise<Tree>;
   /** Sets 1 to 4096 leaves to the tree's zero value. All other leaves keep their indices. */
   removeLeaves(tree: string, leafIndices: readonly number[], options?: ChangeOptions): Promise<Tree>;
+  /**
+   * Inserts or replaces the entries of `set` and deletes the keys of `delete`: up to 4096 keys in all, or none to change only
+   * `options.cursor`. Rejects with `invalid_entry` if a key occurs twice, and with `key_collision` if two keys of the
+   * tree would have the same low `depth - 1` bits.
+   */
+  changeEntries(
+    tree: string,
+    changes: Pick<ChangeEntriesBody, 'set' | 'delete'>,
+    options?: ChangeOptions,
+  ): Promise<Tree>;
   /**
    * Creates a version with the leaves, size, root and, unless `options.cursor` is given, cursor of the retained version
    * `toVersion`. Rejects with `tree_version_not_found`, or with `invalid_request` for a tree with `prove_transitions`.
@@ -518,13 +530,17 @@ export interface TreeClient {
   importLeaves(tree: string | NewTree, leaves: LeafSource | LeafReader, options?: ImportOptions): Promise<ImportResult>;
   /** Yields the leaves of one version in order, in arrays of up to 2^16. The result is a valid `LeafSource`. */
   treeLeaves(tree: string, options?: LeavesOptions): AsyncIterableIterator<string[]>;
+  /** Yields the entries of one version in path order (by bit 0 of the key, then bit 1), in arrays of up to 2^15. */
+  treeEntries(tree: string, options?: LeavesOptions): AsyncIterableIterator<{ key: string; value: string }[]>;
   /** Lists one page of the tree's versions and their roots, newest first. */
   treeVersions(tree: string, options?: PageQuery & CallOptions): Promise<TreeVersionPage>;
-  /** Returns one version together with its updates. */
+  /** Returns one version together with its updates, or with its `set` and `delete`. */
   treeVersion(tree: string, version: number, options?: CallOptions): Promise<TreeVersionDetails>;
   treePath(tree: string, leafIndex: number, options?: PathOptions): Promise<TreePath>;
   /** Returns the path of the first matching leaf in the selected version, or rejects with `leaf_not_found`. */
   lookupLeaf(tree: string, leaf: FieldElement, options?: PathOptions): Promise<TreePath>;
+  /** Returns the path of a key, whether it is present or absent. The path of an absent key can reveal another entry. */
+  lookupKey(tree: string, key: FieldElement, options?: PathOptions): Promise<SparsePath>;
 }
 
 /** The methods for usage, weights and quotas. A malformed day or setting is rejected with `invalid_request`. */

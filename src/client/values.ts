@@ -16,7 +16,14 @@ export type PathField =
   | 'index'
   | 'version'
   | 'zero_value'
-  | 'length';
+  | 'length'
+  | 'key'
+  | 'exists'
+  | 'value'
+  | 'old_key'
+  | 'old_value'
+  | 'is_old0'
+  | 'fnc';
 
 /** A reference to a field of a path. Its text is private, so that no data, such as parsed JSON, can imitate it. */
 export class Reference {
@@ -39,7 +46,7 @@ export class Reference {
 /**
  * Returns a reference to a field of one of the request's `paths`, for use in an input or in the expected public
  * signals. The gateway replaces it with the field's value. Never pass untrusted data as an argument: a reference to
- * `leaf` or `siblings` in a public signal publishes a leaf.
+ * `leaf`, `siblings` or `old_key` in a public signal publishes a leaf or a key.
  *
  * @example
  * await client.prove({

@@ -131,7 +131,10 @@ describe('paths in the input of a circuit', () => {
     assert.deepEqual(submitted.trees, [{ tree_id: id, name: 'group', version: 1, root: String(reference.root) }]);
     const nested = [1, 3, ...path.siblings];
     const buses = [{ x: 1 }, { x: { y: path.leaf } }];
-    await assertTask(submitted.task_id, { ...fields, nested, buses } as CircuitInput, [null, ...path.siblings]);
+    await assertTask(submitted.task_id, { ...fields, nested, buses } as unknown as CircuitInput, [
+      null,
+      ...path.siblings,
+    ]);
     assert.deepEqual((await client.getTask(submitted.task_id)).trees, [{ tree_id: id, version: 1 }]);
   });
 

@@ -185,7 +185,7 @@ function addWriteRoutes(
         request.body;
       const depth = request.body.depth ?? (kind === 'fixed' ? schemas.DEPTH_DEFAULT : undefined);
       const shape = treeShape({
-        kind,
+        kind: kind as 'fixed',
         ...(depth !== undefined && { depth }),
         ...(zero !== undefined && { zeroValue: parseElement(zero, 'zero_value', 'invalid_request') }),
       });
@@ -441,8 +441,8 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
           'Streams the leaves of one version. A removed leaf appears as the zero value. If an error occurs after the response has started, the gateway aborts the connection. Requires the leaves scope.',
         tags,
         params: schemas.params,
-        querystring: schemas.leavesQuery,
-        response: { 200: schemas.leavesResponse, ...errors(...VERSION_ERRORS) },
+        querystring: schemas.downloadQuery,
+        response: { 200: schemas.downloadResponse('leaf'), ...errors(...VERSION_ERRORS) },
       },
     },
     async (request, reply) => {
