@@ -174,7 +174,7 @@ function validateManifest(json: unknown): CircuitManifest {
     version: oneOf(object.version, 'version', [1]),
     circuitId: text(object.circuitId, 'circuitId', CIRCUIT_ID),
     circuitType: text(object.circuitType, 'circuitType', CIRCUIT_ID),
-    ...(object.depth === undefined ? {} : { depth: count(object.depth, 'depth', 32) }),
+    ...(object.depth === undefined ? {} : { depth: count(object.depth, 'depth', 254) }),
     proofSystem: oneOf(object.proofSystem, 'proofSystem', ['groth16']),
     curve: oneOf(object.curve, 'curve', ['bn254']),
     trustedSetup: oneOf(object.trustedSetup, 'trustedSetup', ['single-party', 'ceremony', 'unknown']),

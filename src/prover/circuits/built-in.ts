@@ -7,9 +7,10 @@ import { ZkraftError } from '../../common/index.ts';
 import type { CircuitDefinition, CircuitFamily } from './family.ts';
 import { parseCircuitId } from './ids.ts';
 import { merkleFamily } from './merkle/family.ts';
+import { sparseFamily } from './sparse.ts';
 import { appendFamily, updateFamily } from './transition/family.ts';
 
-const FAMILIES: readonly CircuitFamily[] = [merkleFamily, appendFamily, updateFamily];
+const FAMILIES: readonly CircuitFamily[] = [merkleFamily, appendFamily, updateFamily, sparseFamily];
 
 export interface BuiltInCircuit extends CircuitDefinition {
   readonly circuitId: string;

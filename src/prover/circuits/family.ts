@@ -8,7 +8,7 @@ export interface CircuitDefinition {
   /** The main component, such as `MerkleInclusion(20)`. */
   readonly main: string;
   /** See `CircomSource.poseidonInputs`. */
-  readonly poseidonInputs?: number;
+  readonly poseidonInputs?: number | readonly number[];
   /** Names of the outputs, in the template's order. An array has one name per element: `y[0]`, `y[1]` and so on. */
   readonly outputs?: readonly string[];
   /** Names of the public inputs, in the same form. */

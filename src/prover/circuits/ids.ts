@@ -9,7 +9,7 @@ export type CircuitParameters<Name extends string> = Readonly<Record<Name, numbe
 export interface CircuitIds<Name extends string = string> {
   /** The prefix of the IDs, and the `circuitType` of their manifests. */
   readonly type: string;
-  /** Names of the parameters, in the order of the ID. A parameter named `depth` is a tree depth of at most 32. */
+  /** Names of the parameters, in the order of the ID. A parameter named `depth` is a tree depth. */
   readonly parameters: readonly Name[];
   /** Describes what `accepts` allows, for error messages. Refers to the parameters in upper case. */
   readonly limits: string;

@@ -25,10 +25,10 @@ export interface CircomSource {
   /** Additional include directories. After them, `x.circom` and `circomlib/circuits/x.circom` refer to circomlib. */
   readonly includePaths?: readonly string[];
   /**
-   * Number of inputs to circomlib's Poseidon, if every use in the circuit has the same number. The compiler then skips
+   * The number of inputs to circomlib's Poseidon, or each such number that the circuit uses. The compiler then skips
    * the constants for other input counts, which halves the compile time of a small circuit.
    */
-  readonly poseidonInputs?: number;
+  readonly poseidonInputs?: number | readonly number[];
   /**
    * Constraint simplification level (circom's --O0, --O1 or --O2). The default, 2, gives the fewest constraints but
    * compiles slowest.
@@ -179,23 +179,26 @@ const CONSTANTS = 'poseidon_constants.circom';
 
 /**
  * Returns smaller versions of circomlib's Poseidon files, keyed by file name. These versions contain only the constants
- * for the given number of inputs, and produce the same constraints.
+ * for the given numbers of inputs, and produce the same constraints.
  *
  * The original files have 2 MB of constants for 1 to 16 inputs, and parsing them dominates the compile time of a small
  * circuit. Returns an empty map if the original files have an unexpected format.
  */
-export function narrowPoseidon(circomlibDir: string, inputs: number): ReadonlyMap<string, string> {
+export function narrowPoseidon(circomlibDir: string, inputs: number | readonly number[]): ReadonlyMap<string, string> {
   const [templates, constants] = [TEMPLATES, CONSTANTS].map((name) => join(circomlibDir, name));
   if (templates === undefined || constants === undefined || !fs.existsSync(constants)) return new Map();
-  // Keep only the branch for the state width t = inputs + 1. Each function in the constants file has the form:
+  // Keep only the branches for the state widths t = inputs + 1. Each function in the constants file has the form:
   // if (t==2) { return [...]; } else if (t==3) { ...
   const [head = '', ...functions] = fs.readFileSync(constants, 'utf8').split(/^(?=function )/m);
   const narrow = functions.map((text) => {
     const name = /^function (\w+)\(t\) \{/.exec(text)?.[1];
-    const value = new RegExp(`if ?\\(t ?== ?${inputs + 1}\\) ?\\{\\s*(return\\s*\\[[^;{}]*\\];)\\s*\\}`).exec(
-      text,
-    )?.[1];
-    return name === undefined || value === undefined ? undefined : `function ${name}(t) {\n    ${value}\n}\n`;
+    const branches = [inputs].flat().map((count, i, { length }) => {
+      const value = new RegExp(`if ?\\(t ?== ?${count + 1}\\) ?\\{\\s*(return\\s*\\[[^;{}]*\\];)\\s*\\}`).exec(
+        text,
+      )?.[1];
+      return value && (i === length - 1 ? value : `if (t == ${count + 1}) { ${value} }`);
+    });
+    return name && branches.every(Boolean) ? `function ${name}(t) {\n    ${branches.join('\n')}\n}\n` : undefined;
   });
   if (narrow.length === 0 || narrow.includes(undefined)) return new Map();
   return new Map([
