@@ -1,5 +1,5 @@
 /**
- * Imports leaves into a stored tree as a resumable series of appends.
+ * Imports leaves or entries into a stored tree as a resumable series of changes.
  *
  * Leaf i of the source belongs at index `start + i`. The importer compares the source with the leaves that the tree
  * already has at those indices, and appends the rest with `expected_version` and `expected_root`. The tree is
@@ -7,10 +7,15 @@
  * length of time.
  *
  * A source that can be read twice is checked completely before the first change.
+ *
+ * Entries are sorted in path order and merged with the tree's own, which shows the entries that remain to be sent.
  */
 import {
+  checkEntryCount,
   checkExportedShape,
   checkRoot,
+  collision,
+  type EntrySource,
   hashRowsInBigInt,
   isReader,
   type LeafReader,
@@ -18,13 +23,16 @@ import {
   parseElement,
   RootBuilder,
   type Shape,
+  SortedEntries,
+  SPARSE_DEPTH_DEFAULT,
+  SPARSE_DEPTH_MAX,
   shapeFlags,
   shapesDiffer,
   ZkraftError,
 } from '../common/core.ts';
 import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
-import type { CallOptions, ChangeOptions, ImportOptions, ImportResult, LeafSource, TreeClient } from './types.ts';
+import type { CallOptions, ChangeOptions, EntryImportOptions, EntryImportResult, ImportOptions, ImportResult, LeafSource, TreeClient } from './types.ts';
 import { checkInteger, leafLines } from './values.ts';
 
 const APPEND_LEAVES = 2 ** 16;
@@ -32,6 +40,11 @@ const APPEND_LEAVES_MAX = 2 ** 18;
 const TREE_LEAVES_MAX = 2 ** 24;
 const DEPTH_DEFAULT = 20;
 const CHECKED_BATCH_LEAVES = 1024;
+const CHANGE_ENTRIES = 4096;
+/** Setting an entry costs about as much as downloading this many, so a larger tree is not compared with the source. */
+const DOWNLOADS_PER_ENTRY = 8;
+/** The errors of a change that a second run of the import would meet again. */
+const REFUSALS = ['key_collision', 'tree_full', 'tree_root_mismatch'];
 /**
  * Maximum number of times that an append is retried after a version conflict. Each conflict means that another request
  * changed the tree.
@@ -59,6 +72,7 @@ export async function importLeaves(
   // The first request does not use `OUTAGE_RETRIES`, so that a wrong URL is reported promptly.
   const existing = await findTree(target, destination, options);
   const shape = shapeOf(existing ?? (destination as NewTree));
+  checkKind(shape, 'leaves');
   checkInteger(start, 'start', 0, existing?.size ?? 0);
   let { count } = options;
   checkCapacity(shape, start, count ?? 0);
@@ -128,13 +142,109 @@ export async function importLeaves(
   return { tree, appended, skipped };
 }
 
-const shapeOf = ({ kind = 'fixed', depth = DEPTH_DEFAULT, zero_value = 0n }: NewTree | Tree): Shape =>
-  kind === 'lean'
-    ? { kind }
-    : { kind: kind as 'fixed', depth, zeroValue: parseElement(zero_value, 'zero_value', 'invalid_request') };
+export async function importEntries(
+  client: TreeClient,
+  given: string | NewTree,
+  source: EntrySource,
+  options: EntryImportOptions,
+): Promise<EntryImportResult> {
+  const { resulting_root: wanted, onProgress } = options;
+  const root = wanted === undefined ? undefined : parseElement(wanted, 'resulting_root', 'invalid_request');
+  const destination = typeof given === 'string' ? given : { ...given, kind: given.kind ?? 'sparse' };
+  const existing = await findTree(client, destination, options);
+  const { kind, depth = SPARSE_DEPTH_DEFAULT } = existing ?? (destination as NewTree);
+  checkKind({ kind }, 'entries');
+  checkInteger(depth, 'depth', 2, SPARSE_DEPTH_MAX);
+  const entries = await SortedEntries.read(source, depth, options.signal);
+  let tree = existing ?? (await client.createTree(destination as NewTree, callOptions(options)));
+  const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
+  // A tree without a root cannot be read with this API key.
+  const isCompared = tree.root !== null && tree.size <= DOWNLOADS_PER_ENTRY * Math.max(entries.size, CHANGE_ENTRIES);
+  const missing = await missingEntries(client, isCompared ? tree : { ...tree, size: 0 }, entries, call);
+  const skipped = entries.size - missing.length;
+  onProgress?.({ imported: skipped, count: entries.size, tree });
+  let changes = 0;
+  /** The version before the first change. It is `tree.version - changes` unless another client has interfered. */
+  let base = tree.version;
+  for (let from = 0; from < missing.length; from += CHANGE_ENTRIES) {
+    const to = Math.min(missing.length, from + CHANGE_ENTRIES);
+    const set = Array.from(missing.subarray(from, to), (i) => ({ key: entries.key(i), value: entries.value(i) }));
+    try {
+      const resulting = to === missing.length ? { resulting_root: root } : {};
+      tree = await client.changeEntries(tree.tree_id, { set }, { ...call, ...resulting });
+    } catch (thrown) {
+      const { code, message, field } = ZkraftError.from(thrown);
+      if (!REFUSALS.includes(code)) throw thrown;
+      const undo = () => client.rollbackTree(tree.tree_id, base, { ...call, expected_version: base + changes });
+      const failure = changes === 0 ? undefined : await undo().then(() => undefined, ZkraftError.from);
+      const outcome = failure
+        ? `The import's changes after version ${base} remain, because the rollback failed with ${failure.code}`
+        : 'The tree has the same entries as before the import';
+      const located = message.replaceAll(/set\[(\d+)\]\S*/g, (_, i) => entries.locate(missing[from + Number(i)] ?? 0));
+      throw new ZkraftError(code, `${located}. ${outcome}`, { field: field?.startsWith('set') ? 'entries' : field });
+    }
+    if (changes++ === 0) base = tree.version - 1;
+    onProgress?.({ imported: skipped + to, count: entries.size, tree });
+  }
+  if (changes === 0 && root !== undefined && tree.root !== String(root)) {
+    const message = `the tree already holds the ${skipped} entries of the source and ${tree.size - skipped} others, and its root is not the expected one`;
+    throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root' });
+  }
+  const isDisturbed = tree.version !== base + changes && tree.root !== null;
+  if (isDisturbed && (await missingEntries(client, tree, entries, call)).length > 0) {
+    const message = 'imported entries were replaced or lost, through another client or a database restore; run the import again';
+    throw new ZkraftError('tree_version_conflict', message);
+  }
+  return { tree, written: missing.length, skipped, repeated: entries.repeated };
+}
+
+/**
+ * Returns the positions of the entries that the tree lacks or has with another value. Throws `key_collision` or
+ * `tree_full` if the tree cannot take them.
+ */
+async function missingEntries(
+  client: TreeClient,
+  { tree_id, version, depth, size }: Tree,
+  entries: SortedEntries,
+  call: CallOptions,
+): Promise<Uint32Array> {
+  const missing = new Uint32Array(entries.size);
+  let [next, count, shared] = [0, 0, 0];
+  for await (const page of size === 0 ? [] : client.treeEntries(tree_id, { ...call, version })) {
+    for (const stored of page) {
+      const key = BigInt(stored.key);
+      for (; next < entries.size; next++) {
+        const difference = key ^ entries.key(next);
+        const lowest = difference & -difference;
+        if (lowest >> BigInt(depth - 1) > 0n) {
+          throw collision(`${entries.locate(next)} and of a stored entry`, lowest.toString(2).length - 1, depth);
+        }
+        // The stored key comes first if it has a 0 in the lowest bit that differs.
+        if (difference !== 0n && (key & lowest) === 0n) break;
+        if (difference === 0n) shared += 1;
+        if (difference !== 0n || entries.value(next) !== BigInt(stored.value)) missing[count++] = next;
+      }
+    }
+  }
+  while (next < entries.size) missing[count++] = next++;
+  checkEntryCount(size + entries.size - shared);
+  return missing.subarray(0, count);
+}
+
+function checkKind({ kind }: Shape, field: 'leaves' | 'entries'): void {
+  if ((kind === 'sparse') === (field === 'entries')) return;
+  const other = kind === 'sparse' ? 'entries' : 'leaves';
+  const message = `a ${kind} tree has ${other}, not ${field}; import them with --${other}, or with ${kind === 'sparse' ? 'importEntries' : 'importLeaves'} in the SDK`;
+  throw new ZkraftError('wrong_tree_kind', message, { field });
+}
+
+function shapeOf({ kind = 'fixed', depth, zero_value = 0n }: NewTree | Tree): Shape {
+  if (kind !== 'fixed') return kind === 'lean' ? { kind } : { kind, depth };
+  return { kind, depth: depth ?? DEPTH_DEFAULT, zeroValue: parseElement(zero_value, 'zero_value', 'invalid_request') };
+}
 
 /** Returns the tree to import into, or undefined if `destination` describes a tree that does not exist yet. */
-async function findTree(target: ImportTarget, destination: string | NewTree, options: ImportOptions) {
+async function findTree(target: Pick<TreeClient, 'getTree'>, destination: string | NewTree, options: ImportOptions) {
   if (typeof destination === 'string') return await target.getTree(destination, options);
   if (destination.name === undefined || options.mustCreate) return undefined;
   const tree = await target.getTree(destination.name, options).catch((error: unknown) => {

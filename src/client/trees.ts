@@ -3,6 +3,7 @@
  * gateway applies a retried request only once.
  */
 import { ZkraftError } from '../common/core.ts';
+    importEntries: (tree, entries, options = {}) => importEntries(client, tree, entries, options),
 import type { LookupResult, Tree } from './api-types.ts';
 import { importLeaves } from './import.ts';
 import {
@@ -108,6 +109,7 @@ export function createTreeClient(transport: Transport): TreeClient {
       return await change({ method: 'POST', path: pathOf(tree, '/rollback'), body }, options);
     },
     importLeaves: (tree, leaves, options = {}) => importLeaves({ ...client, appendLines }, tree, leaves, options),
+    importEntries: (tree, entries, options = {}) => importEntries(client, tree, entries, options),
     treeLeaves: (tree, options) => download(tree, 'leaves', options),
     async *treeEntries(tree, options) {
       for await (const lines of download(tree, 'entries', options)) {

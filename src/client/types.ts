@@ -4,7 +4,7 @@
  * Requests and results are the JSON of the HTTP API, in snake_case (see api-types.ts). Options that only the client
  * interprets, such as `signal` and `timeoutMs`, are in camelCase.
  */
-import type { Calldata, LeafReader, VerificationKey, ZkraftError } from '../common/core.ts';
+import type { Calldata, EntrySource, LeafReader, VerificationKey, ZkraftError } from '../common/core.ts';
 import type {
   AddCircuitBody,
   ApiKey,
@@ -481,6 +481,21 @@ export interface ImportResult {
   readonly skipped: number;
 }
 
+export interface EntryImportOptions extends CallOptions, Pick<ImportOptions, 'mustCreate' | 'onProgress'> {
+  /** The root that the tree must have after the import. The gateway checks it at the last change. */
+  readonly resulting_root?: FieldElement | undefined;
+}
+
+export interface EntryImportResult {
+  readonly tree: Tree;
+  /** Number of entries that were sent to the gateway. */
+  readonly written: number;
+  /** Number of entries that were not sent, because the tree already held them. */
+  readonly skipped: number;
+  /** Number of rows of the source that repeat both the key and the value of another row. */
+  readonly repeated: number;
+}
+
 /**
  * The methods for stored trees. A `tree` argument is a tree's ID or name. Each change atomically creates one
  * version. The methods for leaves reject a sparse tree with `wrong_tree_kind`, as do those for entries any other tree.
@@ -528,6 +543,17 @@ export interface TreeClient {
    * with `invalid_request` if the existing tree has another kind, depth or zero value.
    */
   importLeaves(tree: string | NewTree, leaves: LeafSource | LeafReader, options?: ImportOptions): Promise<ImportResult>;
+  /**
+   * Sets up to 2^22 entries of a sparse tree, as a series of changes with the retries of `importLeaves`. The tree keeps
+   * its other entries. Repeating the call resumes the import. `tree` can describe a new tree, as in `importLeaves`.
+   *
+   * The source, such as an array or an `EntryFile` of `zkraft/prover`, is sorted in memory and validated before the first
+   * change. Rejects with `invalid_entry` (also for a key with two values), `key_collision`, `tree_full`,
+   * `wrong_tree_kind` or `tree_root_mismatch`. If the gateway finds such an error, the client rolls its earlier changes
+   * back, unless another client has changed the tree meanwhile. Rejects with `tree_version_conflict` if entries were
+   * replaced or lost during the import.
+   */
+  importEntries(tree: string | NewTree, entries: EntrySource, options?: EntryImportOptions): Promise<EntryImportResult>;
   /** Yields the leaves of one version in order, in arrays of up to 2^16. The result is a valid `LeafSource`. */
   treeLeaves(tree: string, options?: LeavesOptions): AsyncIterableIterator<string[]>;
   /** Yields the entries of one version in path order (by bit 0 of the key, then bit 1), in arrays of up to 2^15. */

@@ -12,4 +12,5 @@ export * from './leaf-checks.ts';
 export * from './plural.ts';
 export * from './poseidon.ts';
 export type * from './snarkjs-json.ts';
+export * from './sorted-entries.ts';
 export * from './sym-file.ts';

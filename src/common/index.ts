@@ -25,5 +25,6 @@ export * from './poseidon.ts';
 export * from './row-file.ts';
 export * from './rows.ts';
 export type * from './snarkjs-json.ts';
+export * from './sorted-entries.ts';
 export * from './sym-file.ts';
 export * from './worker-id.ts';

@@ -3,8 +3,8 @@ import { ZkraftError } from './errors.ts';
 import type { HashRows } from './poseidon.ts';
 
 export interface Shape {
-  readonly kind?: 'fixed' | 'lean' | undefined;
-  /** Depth of a fixed tree. */
+  readonly kind?: 'fixed' | 'lean' | 'sparse' | undefined;
+  /** Depth of a fixed or sparse tree. */
   readonly depth?: number | undefined;
   readonly zeroValue?: bigint | undefined;
 }
@@ -35,7 +35,7 @@ export interface OpenLeaves {
 
 /** Returns the flags that create a tree of this shape. */
 export const shapeFlags = ({ kind, depth, zeroValue }: Shape): string =>
-  kind === 'lean' ? '--kind lean' : `--depth ${depth}${zeroValue ? ` --zero-value ${zeroValue}` : ''}`;
+  kind === 'lean' ? '--kind lean' : `${kind === 'sparse' ? '--kind sparse ' : ''}--depth ${depth}${zeroValue ? ` --zero-value ${zeroValue}` : ''}`;
 
 /** Whether two shapes differ in a property that both define. */
 export const shapesDiffer = (a: Shape, b: Shape): boolean =>

@@ -1,6 +1,6 @@
 /**
- * Turns the rows of a file into leaves, for the library, the command line and the console: recognizes the exports of
- * tree libraries, selects or hashes columns, and puts the rows in order. Errors quote no value.
+ * Turns the rows of a file into leaves or entries, for the library, the command line and the console: recognizes the
+ * exports of tree libraries, selects or hashes columns, and puts leaves in order. Errors quote no value.
  */
 import { ZkraftError } from './errors.ts';
 import { parseElement } from './field.ts';
@@ -8,6 +8,7 @@ import type { OpenLeaves } from './leaf-checks.ts';
 import { type HashRows, POSEIDON_INPUTS_MAX } from './poseidon.ts';
 import {
   columnLabel,
+  isRecord,
   numeralOf,
   type OnRead,
   type Row,
@@ -17,6 +18,7 @@ import {
   readRows,
   type Unwrapped,
 } from './rows.ts';
+import type { OpenEntries } from './sorted-entries.ts';
 
 const LEAVES_MAX = 2 ** 24;
 const LEVELS_MAX = 33;
@@ -118,6 +120,53 @@ function checkOptions({ format, column, hashColumns, indexColumn, firstIndex, fi
   if (field !== undefined) throw new ZkraftError('usage', `--${field} ${problem}`, { field });
 }
 
+export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead'> {
+  /**
+   * The column that holds the keys. Optional for a single column, for columns named `key` and `value`, and for two
+   * columns without a header, as in the export of a tree. In the last two cases, the values are read too.
+   */
+  readonly keyColumn?: string | number | undefined;
+  /** The column that holds the values. Requires `keyColumn`. Default: every value is 1. */
+  readonly valueColumn?: string | number | undefined;
+}
+
+/** Reads the start of a file of entries. Throws `file_invalid` or an error of `RowFile.chunks`. */
+export async function openEntries(file: RowFile, options: EntryOptions = {}): Promise<OpenEntries> {
+  const { format, keyColumn, valueColumn } = options;
+  const hasColumns = (keyColumn ?? valueColumn) !== undefined;
+  const table = await readRows(file, { format, hasColumns });
+  const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
+  if (keys === undefined) {
+    const message = `${table.summary}; select the keys with --key-column, and the values with --value-column unless every value is 1`;
+    throw new ZkraftError('file_invalid', message, { field: 'key-column' });
+  }
+  const reader = (selector: string | number, part: 'key' | 'value') =>
+    elementReader(table, String(selector), `--${part}-column`, part);
+  const keyOf = reader(keys, 'key');
+  const valueIn = values === undefined ? () => 1n : reader(values, 'value');
+  const ignored = values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== keys);
+  return {
+    warning: ignored ? `every value will be 1; to use the column ${ignored}, pass --value-column ${ignored}` : undefined,
+    locate: (place) => table.locate({ value: undefined, number: place, line: table.first?.line && place }),
+    async *batches() {
+      for await (const rows of table.batches(options.onRead)) {
+        yield rows.map((row) => ({ key: keyOf(row), value: valueIn(row), place: row.line ?? row.number }));
+      }
+    },
+  };
+}
+
+/** Returns the columns of the keys and of the values if a file leaves no doubt about them, and otherwise no column. */
+export function entryColumnsOf({ columns, first }: RowTable): [keys?: string, values?: string] {
+  const [keys, values] = ['key', 'value'].map((name) => columns.find((column) => column.toLowerCase() === name));
+  if (keys !== undefined && values !== undefined) return [keys, values];
+  // The members of such an object are not columns: it maps keys to values.
+  if (isRecord(first?.value) && /^\d/.test(columns[0] ?? '')) return [];
+  if (columns.length < 2) return ['1'];
+  // A decimal number followed by a hexadecimal one is more probably a row number and an address.
+  return columns.join() === '1,2' && !/^\d+,0x/i.test(String(first?.value)) ? ['1', '2'] : [];
+}
+
 export type LeafTable = Pick<OpenLeaves, 'exported' | 'warning'> & { readonly table: RowTable };
 
 /** Returns the rows of a file. The rows of a tree library's export are its leaves. */
@@ -175,18 +224,19 @@ function describeLevels(levels: readonly unknown[][], zeros: unknown, name: stri
   return isLean && root !== undefined ? { kind: 'lean', root } : { kind: 'fixed', depth, root };
 }
 
-/** Returns a function that parses a column as a field element, or throws `invalid_leaf`. */
-function elementReader(table: RowTable, selector: string, flag: string): (row: Row) => bigint {
+/** Returns a function that parses a column, and throws `invalid_leaf` or, for a `part` of an entry, `invalid_entry`. */
+function elementReader(table: RowTable, selector: string, flag: string, part?: 'key' | 'value'): (row: Row) => bigint {
   const cell = table.column(selector, flag);
   return (row) => {
     const value = cell(row);
     try {
       return parseElement(value, '');
     } catch (error) {
-      const field = `leaves[${row.number}]`;
+      const field = part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`;
       const [column, summary] = table.columns.length > 1 ? [`column ${selector} of `, `; ${table.summary}`] : ['', ''];
-      const message = `${column}${field} (${table.locate(row)})${diagnose(value) ?? (error as Error).message}${summary}`;
-      throw new ZkraftError('invalid_leaf', message, { field });
+      const remedy = part === 'value' ? '; to give every key the value 1, pass only --key-column' : '';
+      const message = `${column}${field} (${table.locate(row)})${diagnose(value) ?? (error as Error).message}${summary}${remedy}`;
+      throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', message, { field });
     }
   };
 }

@@ -4,7 +4,7 @@
  * Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
-export { hashLeaf } from '../common/index.ts';
+export { type Entry, type EntrySource, hashLeaf } from '../common/index.ts';
 export * from './artifacts/index.ts';
 export { type ProverSettings, proveSequentially } from './backends/backend.ts';
 export { signalMismatch } from './backends/proof-steps.ts';
@@ -79,7 +79,7 @@ export {
   singlePartySetup,
 } from './setup/index.ts';
 export { allowedThreads } from './threads/thread-count.ts';
-export { type Leaf, LeafFile, type LeafFileOptions, type Leaves } from './trees/leaves.ts';
+export { EntryFile, type EntryFileOptions, type Leaf, LeafFile, type LeafFileOptions, type Leaves } from './trees/leaves.ts';
 export {
   appendLeaves,
   emptyTree,

@@ -1,11 +1,15 @@
-/** Reads and validates leaves from arrays, iterables, async iterables and files. */
+/** Reads and validates leaves from arrays, iterables, async iterables and files, and entries from files. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import {
+  type EntryOptions,
+  type EntryReader,
   type HashRows,
   isReader,
   type LeafOptions,
   type LeafReader,
+  type OpenEntries,
   type OpenLeaves,
+  openEntries,
   openLeaves,
   openRowFile,
   parseElement,
@@ -84,5 +88,19 @@ export class LeafFile implements LeafReader {
   async open(start = 0): Promise<OpenLeaves> {
     const file = await openRowFile(this.#path, 'leaves', this.#options.name);
     return await openLeaves(file, this.#options, start, hashRows);
+  }
+}
+
+export type EntryFileOptions = EntryOptions & Pick<LeafFileOptions, 'name'>;
+
+/**
+ * A file of entries in any format of `LeafFile` except a library's export, for `SparseTree` and for `importEntries` of
+ * `zkraft/client`. Reading throws `file_not_found`, `file_invalid`, `invalid_entry` or any error from `onRead`.
+ */
+export class EntryFile implements EntryReader {
+  readonly open: () => Promise<OpenEntries>;
+
+  constructor(path: string, options: EntryFileOptions = {}) {
+    this.open = async () => await openEntries(await openRowFile(path, 'entries', options.name), options);
   }
 }
