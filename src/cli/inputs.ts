@@ -1,7 +1,7 @@
 /** Reads input files, parses numeric arguments and writes `--out` files. */
 import { readFile, stat, writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import { describeJsonError, ZkraftError } from '../common/index.ts';
+import { describeJsonError, SPARSE_DEPTH_MAX, ZkraftError } from '../common/index.ts';
 
 const TEXT_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_BYTES_MAX = 2 * 1024 * 1024 * 1024;
@@ -40,10 +40,13 @@ export async function readJson(path: string, flag: string): Promise<unknown> {
   }
 }
 
-/** Parses one tree depth from 1 to 32. */
-export function parseDepth(text: string, flag: string): number {
-  if (/^([1-9]|[12][0-9]|3[0-2])$/.test(text)) return Number(text);
-  throw new ZkraftError('invalid_depth', `--${flag} must be an integer from 1 to 32, got ${text}`, { field: flag });
+/** Parses one tree depth: from 2 to 254 if `kind` is sparse, and otherwise from 1 to 32. */
+export function parseDepth(text: string, flag: string, kind?: string): number {
+  const [min, max] = kind === 'sparse' ? [2, SPARSE_DEPTH_MAX] : [1, 32];
+  if (/^[1-9]\d*$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+  throw new ZkraftError('invalid_depth', `--${flag} must be an integer from ${min} to ${max}, got ${text}`, {
+    field: flag,
+  });
 }
 
 /** Parses `--threads`, if it is present. */

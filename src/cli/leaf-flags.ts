@@ -1,9 +1,17 @@
-/** The flags that select a file of leaves, its columns and the order of its rows. */
+/** The flags that select a file of leaves or entries, its columns and the order of its rows. */
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Argv, InferredOptionTypes } from 'yargs';
-import type { LeafReader } from '../common/index.ts';
-import { type OnRead, PACKAGE_ROOT, parseElement, ROW_FORMATS } from '../common/index.ts';
+import type { EntryReader, LeafReader } from '../common/index.ts';
+import {
+  type OnRead,
+  openEntries,
+  openRowFile,
+  PACKAGE_ROOT,
+  parseElement,
+  ROW_FORMATS,
+  ZkraftError,
+} from '../common/index.ts';
 import { parseIndex } from './inputs.ts';
 import { stringOption } from './options.ts';
 import type { Terminal } from './terminal.ts';
@@ -17,21 +25,37 @@ const FILE_OPTIONS = {
   'index-column': stringOption("Column with each leaf's index, so that the rows may be in any order"),
   'first-index': stringOption("Value of --index-column for a tree's first leaf, 0 or 1 [default: 0]"),
   'file-order': { type: 'boolean', describe: 'Keep the order of the rows even if a column looks like an index' },
-  'resulting-root': stringOption("Fail unless the tree with the file's leaves has this root"),
+  'resulting-root': stringOption('Fail unless the resulting tree has this root'),
   'leaves-only': { type: 'boolean', describe: 'Ignore the root and the shape in the export of a tree library' },
-  format: { ...stringOption('Format of --leaves [default: detected]'), choices: ROW_FORMATS },
+  format: { ...stringOption('Format of the file [default: detected]'), choices: ROW_FORMATS },
 } as const;
+
+const ENTRY_OPTIONS = {
+  entries: {
+    ...stringOption('File of entries for a sparse tree: one key per line, CSV or JSON'),
+    conflicts: ['leaves', 'zero-value'],
+  },
+  'key-column': {
+    ...stringOption('Column that holds the keys: a name, or a number starting at 1'),
+    implies: 'entries',
+  },
+  'value-column': {
+    ...stringOption('Column that holds the values [default: every value is 1]'),
+    implies: 'key-column',
+  },
+};
 
 /** The flags that `leafFlags` adds. */
 export const LEAF_FLAGS = ['leaves', ...Object.keys(FILE_OPTIONS)];
+/** The flags that `entryFlags` adds. */
+export const ENTRY_FLAGS = [...Object.keys(ENTRY_OPTIONS), 'kind'];
 
-export interface LeafArgs extends Partial<InferredOptionTypes<typeof FILE_OPTIONS>> {
+export interface LeafArgs extends Partial<InferredOptionTypes<typeof FILE_OPTIONS & typeof ENTRY_OPTIONS>> {
   readonly leaves?: string | undefined;
 }
 
 /**
- * Adds `--leaves` and the flags that say how to read it. Of those, only `shown` appear in the short help. A command that
- * requires the file also calls `demandOption('leaves')`.
+ * Adds `--leaves` and the flags that say how to read it. Of those, only `shown` appear in the short help.
  */
 export function leafFlags<T>(yargs: Argv<T>, shown: readonly string[] = ['column']) {
   const flags = yargs
@@ -43,11 +67,29 @@ export function leafFlags<T>(yargs: Argv<T>, shown: readonly string[] = ['column
     )
     .options(FILE_OPTIONS);
   for (const flag of Object.keys(FILE_OPTIONS)) {
-    flags.implies(flag, 'leaves');
     if (!shown.includes(flag)) flags.hide(flag);
   }
-  return flags;
+  return flags.check((argv) => {
+    const isForEntries = (flag: string) => argv.entries !== undefined && ['format', 'resulting-root'].includes(flag);
+    const flag = Object.keys(FILE_OPTIONS).find((name) => argv[name] !== undefined && !isForEntries(name));
+    if (flag === undefined || argv.leaves !== undefined) return true;
+    const hint =
+      argv.entries === undefined ? '' : '; select the columns of --entries with --key-column and --value-column';
+    throw new ZkraftError('usage', `--${flag} requires --leaves${hint}`, { field: flag });
+  });
 }
+
+/** Adds `--entries`, its columns and `--kind` to a command that has the `leafFlags`. */
+export const entryFlags = <T>(yargs: Argv<T>, kindHelp: string) =>
+  yargs
+    .options(ENTRY_OPTIONS)
+    .option('kind', { ...stringOption(kindHelp), choices: ['fixed', 'lean', 'sparse'] as const })
+    .check(({ kind, entries, leaves }) => {
+      if (kind === undefined || (kind === 'sparse' ? leaves : entries) === undefined) return true;
+      const [right, wrong] = kind === 'sparse' ? ['entries', 'leaves'] : ['leaves', 'entries'];
+      const message = `a ${kind} tree has ${right}, not ${wrong}; pass the file with --${right}, or change --kind`;
+      throw new ZkraftError('wrong_tree_kind', message, { field: wrong });
+    });
 
 export const resultingRootOf = ({ 'resulting-root': root }: LeafArgs): bigint | undefined =>
   root === undefined ? undefined : parseElement(root, '--resulting-root', 'usage');
@@ -76,6 +118,18 @@ export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead):
     }).open(start);
     if (leaves.warning !== undefined) terminal.warn(leaves.warning);
     return leaves;
+  }
+  return { open };
+}
+
+/** Returns the file of `--entries`. Opening it prints any warning about the file. */
+export function entryFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead): EntryReader {
+  const { entries: path = '', format, 'key-column': keyColumn, 'value-column': valueColumn } = argv;
+  async function open() {
+    const file = await openRowFile(resolve(path), 'entries', `--entries ${path}`);
+    const entries = await openEntries(file, { format, keyColumn, valueColumn, onRead });
+    if (entries.warning !== undefined) terminal.warn(entries.warning);
+    return entries;
   }
   return { open };
 }

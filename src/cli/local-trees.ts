@@ -9,7 +9,7 @@ import { stringOption } from './options.ts';
 import type { CommandContext } from './run.ts';
 
 export interface LocalTreeArgs extends LeafArgs {
-  readonly kind?: 'fixed' | 'lean' | undefined;
+  readonly kind?: Shape['kind'];
   readonly 'zero-value'?: string | undefined;
   readonly depth?: string | undefined;
   readonly threads?: string | number | undefined;
@@ -38,10 +38,11 @@ export const localTreeFlags = <T>(yargs: Argv<T>) =>
     .option('threads', stringOption('Hashing threads; 0 uses the main thread [default: all cores]'));
 
 /** Returns the shape that `--kind`, `--depth` and `--zero-value` give, without defaults. */
-export function shapeOf({ kind, depth, 'zero-value': zeroValue }: LocalTreeArgs): Shape {
+export function shapeOf({ kind, depth, 'zero-value': zeroValue, entries }: LocalTreeArgs): Shape {
+  const implied = entries === undefined ? 'fixed' : 'sparse';
   return {
-    kind: kind ?? ((depth ?? zeroValue) === undefined ? undefined : 'fixed'),
-    depth: depth === undefined ? undefined : parseDepth(depth, 'depth'),
+    kind: kind ?? ((depth ?? zeroValue) === undefined ? undefined : implied),
+    depth: depth === undefined ? undefined : parseDepth(depth, 'depth', kind ?? implied),
     zeroValue: zeroValue === undefined ? undefined : parseElement(zeroValue, 'zero-value', 'usage'),
   };
 }
@@ -70,7 +71,7 @@ export async function buildTree(
   const tree = await MerkleTree.build({
     leaves: file ? { open: async () => file } : [],
     // An export that shows no kind is a full tree, which has the same root as a lean tree.
-    kind: shape.kind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean'),
+    kind: (shape.kind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean')) as 'fixed' | 'lean',
     depth: shape.depth ?? exported.depth,
     zeroValue: shape.zeroValue ?? exported.zeroValue,
     threads,

@@ -32,7 +32,16 @@ import {
 } from '../common/core.ts';
 import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
-import type { CallOptions, ChangeOptions, EntryImportOptions, EntryImportResult, ImportOptions, ImportResult, LeafSource, TreeClient } from './types.ts';
+import type {
+  CallOptions,
+  ChangeOptions,
+  EntryImportOptions,
+  EntryImportResult,
+  ImportOptions,
+  ImportResult,
+  LeafSource,
+  TreeClient,
+} from './types.ts';
 import { checkInteger, leafLines } from './values.ts';
 
 const APPEND_LEAVES = 2 ** 16;
@@ -192,7 +201,8 @@ export async function importEntries(
   }
   const isDisturbed = tree.version !== base + changes && tree.root !== null;
   if (isDisturbed && (await missingEntries(client, tree, entries, call)).length > 0) {
-    const message = 'imported entries were replaced or lost, through another client or a database restore; run the import again';
+    const message =
+      'imported entries were replaced or lost, through another client or a database restore; run the import again';
     throw new ZkraftError('tree_version_conflict', message);
   }
   return { tree, written: missing.length, skipped, repeated: entries.repeated };

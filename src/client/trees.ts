@@ -3,9 +3,8 @@
  * gateway applies a retried request only once.
  */
 import { ZkraftError } from '../common/core.ts';
-    importEntries: (tree, entries, options = {}) => importEntries(client, tree, entries, options),
 import type { LookupResult, Tree } from './api-types.ts';
-import { importLeaves } from './import.ts';
+import { importEntries, importLeaves } from './import.ts';
 import {
   callOptions,
   idempotencyHeader,

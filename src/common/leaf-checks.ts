@@ -35,7 +35,9 @@ export interface OpenLeaves {
 
 /** Returns the flags that create a tree of this shape. */
 export const shapeFlags = ({ kind, depth, zeroValue }: Shape): string =>
-  kind === 'lean' ? '--kind lean' : `${kind === 'sparse' ? '--kind sparse ' : ''}--depth ${depth}${zeroValue ? ` --zero-value ${zeroValue}` : ''}`;
+  kind === 'lean'
+    ? '--kind lean'
+    : `${kind === 'sparse' ? '--kind sparse ' : ''}--depth ${depth}${zeroValue ? ` --zero-value ${zeroValue}` : ''}`;
 
 /** Whether two shapes differ in a property that both define. */
 export const shapesDiffer = (a: Shape, b: Shape): boolean =>

@@ -146,7 +146,9 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
   const valueIn = values === undefined ? () => 1n : reader(values, 'value');
   const ignored = values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== keys);
   return {
-    warning: ignored ? `every value will be 1; to use the column ${ignored}, pass --value-column ${ignored}` : undefined,
+    warning: ignored
+      ? `every value will be 1; to use the column ${ignored}, pass --value-column ${ignored}`
+      : undefined,
     locate: (place) => table.locate({ value: undefined, number: place, line: table.first?.line && place }),
     async *batches() {
       for await (const rows of table.batches(options.onRead)) {

@@ -79,7 +79,14 @@ export {
   singlePartySetup,
 } from './setup/index.ts';
 export { allowedThreads } from './threads/thread-count.ts';
-export { EntryFile, type EntryFileOptions, type Leaf, LeafFile, type LeafFileOptions, type Leaves } from './trees/leaves.ts';
+export {
+  EntryFile,
+  type EntryFileOptions,
+  type Leaf,
+  LeafFile,
+  type LeafFileOptions,
+  type Leaves,
+} from './trees/leaves.ts';
 export {
   appendLeaves,
   emptyTree,

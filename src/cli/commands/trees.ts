@@ -2,13 +2,13 @@
 import { rename, rm, stat, writeFile } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
-import type { Batch, LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
+import type { Batch, ImportOptions, LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
 import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
-import { LEAF_FLAGS, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
+import { entryFileOf, entryFlags, LEAF_FLAGS, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
 import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
   INDEX_OPTION,
@@ -134,52 +134,69 @@ const show = gatewayCommand(
 
 const importFile = gatewayCommand(
   'import <tree>',
-  'Add the leaves of a file; run it again to resume',
+  'Add the leaves or entries of a file; run it again to resume',
   (yargs) =>
-    leafFlags(treeArgument(yargs), LEAF_FLAGS)
-      .demandOption('leaves')
-      .option('depth', stringOption('Create a fixed tree of this depth, unless it exists'))
-      .option('kind', { choices: ['fixed', 'lean'] as const, describe: 'Create a tree of this kind, unless it exists' })
+    entryFlags(leafFlags(treeArgument(yargs), LEAF_FLAGS), 'Create a tree of this kind, unless it exists')
+      .option('depth', stringOption('Create a tree of this depth, unless it exists'))
       .option('zero-value', { ...stringOption('Value of the empty leaves [default: 0]'), implies: 'depth' })
       .option('start', stringOption("Index in the tree of the file's first leaf [default: 0]"))
       .option('append-size', stringOption('Maximum leaves per request, up to 262144 [default: 65536]'))
+      .conflicts('entries', ['start', 'append-size'])
+      .check(({ leaves, entries }) => {
+        if ((leaves ?? entries) !== undefined) return true;
+        const message = 'specify a file with --leaves or, for a sparse tree, with --entries';
+        throw new ZkraftError('usage', message, { field: 'leaves' });
+      })
       .example('$0 trees import members --leaves all.txt', 'Append the leaves that the tree still lacks')
       .example('$0 trees import members --leaves new.txt --start 5000', 'Add a file to a tree that has 5000 leaves')
       .example(
         '$0 trees import drop --depth 16 --leaves list.csv --hash-columns address,amount',
         'Create a tree whose leaves commit to two columns',
+      )
+      .example(
+        '$0 trees import denied --kind sparse --depth 161 --entries list.csv --key-column address',
+        'Create a sparse tree of addresses',
       ),
   async (argv, context) => {
     const { client, terminal, signal } = context;
     const { kind, depth, zeroValue } = shapeOf(argv);
-    const start = integerFlag(argv, 'start') ?? 0;
-    const options = { start, appendLeavesMax: integerFlag(argv, 'append-size'), resulting_root: resultingRootOf(argv) };
+    const target = kind === undefined ? argv.tree : { name: argv.tree, kind, depth, zero_value: zeroValue };
+    const unit = argv.entries === undefined ? 'leaves' : 'entries';
     let progress = terminal.progress('Validating');
     let isValidated = false;
-    const file = leafFileOf(argv, terminal, (bytes, total) => isValidated || progress.update(bytes / total, ''));
-    const target = kind === undefined ? argv.tree : { name: argv.tree, kind, depth, zero_value: zeroValue };
-    const { tree, appended, skipped } = await client
-      .importLeaves(target, file, {
-        ...options,
-        signal,
-        onProgress({ imported, count = 0 }) {
-          if (!isValidated) {
-            progress.stop();
-            progress = terminal.progress('Importing');
-            isValidated = true;
-          }
-          progress.count(imported, count, 'leaves');
-        },
-      })
+    const onRead = (bytes: number, total: number) => isValidated || progress.update(bytes / total, '');
+    const options: ImportOptions = {
+      resulting_root: resultingRootOf(argv),
+      signal,
+      onProgress({ imported, count = 0 }) {
+        if (!isValidated) {
+          progress.stop();
+          progress = terminal.progress('Importing');
+          isValidated = true;
+        }
+        progress.count(imported, count, unit);
+      },
+    };
+    const start = integerFlag(argv, 'start') ?? 0;
+    const appendLeavesMax = integerFlag(argv, 'append-size');
+    const importing =
+      unit === 'entries'
+        ? client.importEntries(target, entryFileOf(argv, terminal, onRead), options)
+        : client.importLeaves(target, leafFileOf(argv, terminal, onRead), { ...options, start, appendLeavesMax });
+    const { tree, ...counts } = await importing
       .catch((error) => {
         if (error?.code !== 'tree_not_found' || isValidated) throw error;
-        throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add --depth N or --kind lean`);
+        const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
+        throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add ${flags}`);
       })
       .finally(() => progress.stop());
-    const later = tree.size - start - appended - skipped;
-    terminal.result({ ...tree, appended, skipped }, [
-      `Leaves appended: ${appended}. Already in the tree: ${skipped}.`,
-      ...(later > 0 ? [`The tree has ${later} more after the file's last leaf.`] : []),
+    const [action, sent] = 'written' in counts ? ['Entries set', counts.written] : ['Leaves appended', counts.appended];
+    const repeated = 'repeated' in counts && counts.repeated > 0 ? ` Repeated rows: ${counts.repeated}.` : '';
+    const others = tree.size - start - sent - counts.skipped;
+    const where = unit === 'entries' ? ', which the file does not have' : " after the file's last leaf";
+    terminal.result({ ...tree, ...counts }, [
+      `${action}: ${sent}. Already in the tree: ${counts.skipped}.${repeated}`,
+      ...(others > 0 ? [`The tree has ${others} more${where}.`] : []),
       ...treeLines(tree),
     ]);
     await warnOfMissingKeys(tree, context);
