@@ -128,6 +128,7 @@ function elementBytes<E>(sizes: Sizes, { montgomeryR, pattern }: Representation<
     fq_one: montgomeryR,
     fq2_one: montgomeryR,
     fr_one: montgomeryR,
+    fr_zero: 0n,
     fq_plain: montgomeryR ** 2n,
     fr_plain: montgomeryR ** 2n,
     fq_snarkjs: montgomeryR ** 2n * inverseModulo(snarkjsForm, Q),

@@ -90,7 +90,7 @@ export function poseidonParameters(inputs = 2): PoseidonParameters {
   return { roundConstants, matrix };
 }
 
-export const isFullRound = (round: number, rounds: number): boolean =>
+const isFullRound = (round: number, rounds: number): boolean =>
   round < POSEIDON_FULL_ROUNDS / 2 || round >= rounds - POSEIDON_FULL_ROUNDS / 2;
 
 export const applyMatrix = (matrix: readonly (readonly bigint[])[], x: readonly bigint[]): bigint[] =>

@@ -1,9 +1,8 @@
 /** BN254 field and curve arithmetic in WebAssembly. See README.md. */
 export {
   HASH_WORK_PACKS,
-  hashParameterBytes,
   hashParameterList,
-  writeHashParameters,
+  partialRounds,
   writePacks,
 } from './hash-parameters.ts';
 export * from './kernels.ts';

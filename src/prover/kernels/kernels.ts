@@ -99,13 +99,22 @@ export interface KernelExports {
   readonly words_gather: (z: number, base: number, list: number, n: number) => void;
   readonly words_clear: (at: number, n: number) => void;
   /**
-   * Computes the Poseidon hashes of n * lanes pairs of 32-byte values. The other arguments are addresses.
-   * - `target`: the array that receives the 32-byte hashes.
-   * - `source`: the array of pairs.
-   * - `parameters`: the output of `writeHashParameters`.
+   * Computes the Poseidon hashes of n * lanes groups of `arity` 32-byte values, with `rounds` partial rounds. The other
+   * arguments are addresses.
+   * - `target`: the array that receives the 32-byte hashes. It may start at `source`.
+   * - `source`: the array of groups.
+   * - `parameters`: one pack for each element of `hashParameterList(arity)`.
    * - `work`: HASH_WORK_PACKS scratch packs.
    */
-  readonly poseidon2_words: (target: number, source: number, n: number, parameters: number, work: number) => void;
+  readonly poseidon_words: (
+    target: number,
+    source: number,
+    n: number,
+    arity: number,
+    rounds: number,
+    parameters: number,
+    work: number,
+  ) => void;
   /**
    * Applies NTT butterflies in place, pairing the n packs at address x with the n packs at address y. All pairs use the
    * twiddle factor at address w. scripts/kernels/ntt-kernels.ts describes the variants.

@@ -15,11 +15,20 @@ export const NIBBLES_AT = 57_344;
 
 /**
  * Names of the field constants in a module's memory:
- * - `*_one`: the field element 1.
+ * - `*_zero`, `*_one`: the field elements 0 and 1.
  * - `*_plain`: the factor with which `fq_read` or `fr_read` converts canonical values to the kernels' Montgomery form.
  * - `*_snarkjs`: the corresponding factor for values in snarkjs's Montgomery form (radix 2^256).
  */
-export const ELEMENTS = ['fq_one', 'fq2_one', 'fq_plain', 'fq_snarkjs', 'fr_one', 'fr_plain', 'fr_snarkjs'] as const;
+export const ELEMENTS = [
+  'fq_one',
+  'fq2_one',
+  'fq_plain',
+  'fq_snarkjs',
+  'fr_one',
+  'fr_plain',
+  'fr_snarkjs',
+  'fr_zero',
+] as const;
 export type ElementName = (typeof ELEMENTS)[number];
 
 export const elementAddress = (name: ElementName, packBytes: number): number =>

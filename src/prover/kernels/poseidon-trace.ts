@@ -19,7 +19,7 @@ import {
   POSEIDON_WIDTH,
   poseidonParameters,
 } from '../bn254/index.ts';
-import { writePacks } from './hash-parameters.ts';
+import { inverseMatrix, writePacks } from './hash-parameters.ts';
 import type { Kernels } from './kernels.ts';
 
 const HALF = POSEIDON_FULL_ROUNDS / 2;
@@ -106,16 +106,6 @@ function constantsAfterBoxes(): bigint[][] {
     ...rounds.map((i) => before(HALF + POSEIDON_PARTIAL_ROUNDS + 1 + i)),
     [0n, 0n, 0n],
   ];
-}
-
-/** Inverts a 3 x 3 matrix by cofactors. */
-function inverseMatrix(matrix: readonly (readonly bigint[])[]): bigint[][] {
-  const m = (i: number, j: number): bigint => entry(entry(matrix, i % 3), j % 3);
-  const cofactor = (i: number, j: number): bigint =>
-    Fr.sub(Fr.mul(m(i + 1, j + 1), m(i + 2, j + 2)), Fr.mul(m(i + 1, j + 2), m(i + 2, j + 1)));
-  const indices = [0, 1, 2];
-  const scale = Fr.inverse(indices.reduce((sum, j) => Fr.add(sum, Fr.mul(m(0, j), cofactor(0, j))), 0n));
-  return indices.map((i) => indices.map((j) => Fr.mul(scale, cofactor(j, i))));
 }
 
 /**

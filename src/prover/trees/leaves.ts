@@ -15,7 +15,7 @@ import {
   parseElement,
   ZkraftError,
 } from '../../common/index.ts';
-import { createRowHash } from '../backends/wasm/index.ts';
+import { LaneHasher } from '../backends/wasm/index.ts';
 import { selectKernels } from '../kernels/index.ts';
 
 /** An element of the BN254 scalar field, as a bigint or a string matching `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. */
@@ -54,13 +54,12 @@ async function* batchesOf<T>(items: Iterable<T> | AsyncIterable<T>): AsyncGenera
   yield batch;
 }
 
-const rowHashes = new Map<number, ReturnType<typeof createRowHash>>();
+let rowHasher: Promise<LaneHasher> | undefined;
 
 /** Hashes on the calling thread, with the kernels. */
 const hashRows: HashRows = async (values, arity) => {
-  const creating = rowHashes.get(arity) ?? selectKernels().then(({ kernel }) => createRowHash(kernel, arity));
-  rowHashes.set(arity, creating);
-  return (await creating)(values);
+  rowHasher ??= selectKernels().then(({ kernel }) => LaneHasher.create(kernel));
+  return (await rowHasher).hashElements(values, arity);
 };
 
 export interface LeafFileOptions extends LeafOptions {

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import * as lite from 'poseidon-lite';
 import { R } from '../../../src/common/index.ts';
 import { createLaneHash, LaneHasher } from '../../../src/prover/backends/wasm/index.ts';
 import { applyMatrix, Fr, poseidon2Reference, poseidonParameters } from '../../../src/prover/bn254/index.ts';
@@ -35,54 +36,88 @@ const words = (values: readonly bigint[]): Uint8Array =>
       .buffer,
   );
 
+const liteHash = (group: bigint[]): bigint => Reflect.get(lite, `poseidon${group.length}`)(group);
+
 describe('LaneHasher', () => {
-  it('LaneHasher matches circomlibjs on edge cases and random pairs with every kernel module', async () => {
-    const oracle = await oraclePoseidon();
-    const random = new SeededRandom(3);
-    const nodes = EDGES.flatMap((left) => EDGES.flatMap((right) => [left, right]));
-    for (let i = 0; i < scaled(1000, 200_000); i++) nodes.push(random.bigintBelow(R));
-    const expected = Array.from({ length: nodes.length / 2 }, (_, i) =>
-      oracle(nodes[2 * i] as bigint, nodes[2 * i + 1] as bigint),
+  for (const arity of [2, 3]) {
+    it(`LaneHasher matches circomlibjs for ${arity} inputs on all combinations of edge cases in every lane, and on random inputs`, async () => {
+      const circomlib = await (await import('circomlibjs')).buildPoseidon();
+      const random = new SeededRandom(3);
+      let groups: bigint[][] = [[]];
+      for (let i = 0; i < arity; i++) groups = groups.flatMap((group) => EDGES.map((edge) => [...group, edge]));
+      const edges = groups.length;
+      for (let i = 0; i < scaled(500, 100_000); i++)
+        groups.push(Array.from({ length: arity }, () => random.bigintBelow(R)));
+      const expected = groups.map((group) => circomlib.F.toObject(circomlib(group)));
+      for (const [name, hasher] of await hashers()) {
+        assert.deepEqual(hasher.hashElements(groups.flat(), arity), expected, name);
+        for (const skipped of [1, 2, 3]) {
+          const shifted = hasher.hashElements(groups.slice(skipped, edges).flat(), arity);
+          assert.deepEqual(shifted, expected.slice(skipped, edges), `${name}, shifted by ${skipped}`);
+        }
+      }
+    });
+
+    it(`LaneHasher hashes 0 to 300 groups of ${arity}, also in place, and does not write past the end of the output buffer`, async () => {
+      const groups = Array.from({ length: 300 }, (_, i) =>
+        Array.from({ length: arity }, (_input, j) => BigInt(arity * i + j)),
+      );
+      const expected = groups.map(liteHash);
+      for (const [name, hasher] of await hashers()) {
+        for (const count of [0, 1, 2, 3, 5, 127, 128, 129, 300]) {
+          const [source, hashes] = [words(groups.slice(0, count).flat()), words(expected.slice(0, count))];
+          const target = new Uint8Array(32 * count + 8).fill(0xa5);
+          hasher.hashWords(target.subarray(0, 32 * count), source, arity);
+          assert.deepEqual([...target], [...hashes, ...new Array(8).fill(0xa5)], `${name}, ${count}`);
+          hasher.hashWords(source.subarray(0, 32 * count), source, arity);
+          assert.deepEqual(source.subarray(0, 32 * count), hashes, `${name}, ${count} in place`);
+        }
+      }
+    });
+
+    it(`LaneHasher never uses a kernel that returns a wrong hash of ${arity} inputs in any SIMD lane`, async () => {
+      for (const name of KERNEL_NAMES) {
+        const kernels = await instantiateKernels(await loadKernelModule(name), createKernelMemory(4));
+        for (let lane = 0; lane < kernels.lanes; lane++) {
+          const broken: typeof kernels.exports.poseidon_words = (target, source, n, inputs, ...rest) => {
+            kernels.exports.poseidon_words(target, source, n, inputs, ...rest);
+            const view = new DataView(kernels.memory.buffer);
+            if (inputs === arity) view.setUint8(target + 32 * lane + 7, view.getUint8(target + 32 * lane + 7) ^ 1);
+          };
+          const create = () => new LaneHasher({ ...kernels, exports: { ...kernels.exports, poseidon_words: broken } });
+          // The constructor tests two inputs, and each other arity is tested when it is needed.
+          const hasher = arity === 2 ? undefined : create();
+          const use = () => (hasher === undefined ? create() : hasher.hashElements([1n, 2n, 3n], 3));
+          assert.throws(use, { code: 'backend_unavailable' });
+          assert.throws(use, { code: 'backend_unavailable' });
+        }
+      }
+    });
+  }
+
+  it('one LaneHasher matches poseidon-lite for 1 to 16 inputs in turn', async () => {
+    const random = new SeededRandom(4);
+    const makers = [() => 0n, () => R - 1n, () => (R - 1n) / 2n, ...new Array(4).fill(() => random.bigintBelow(R))];
+    const cases = Array.from({ length: 16 }, (_, i) =>
+      makers.map((make) => Array.from<0, bigint>({ length: i + 1 }, make)),
     );
-    for (const [name, hasher] of await hashers()) assert.deepEqual(hasher.hashPairs(nodes), expected, name);
-  });
-
-  it('LaneHasher hashes lists of 1 to 300 pairs correctly and does not write past the end of the output buffer', async () => {
-    const expected = Array.from({ length: 300 }, (_, i) => poseidon2Reference(BigInt(2 * i), BigInt(2 * i + 1)));
+    const expected = cases.map((groups) => groups.map(liteHash));
     for (const [name, hasher] of await hashers()) {
-      for (const count of [1, 2, 3, 5, 255, 256, 257, 300]) {
-        const nodes = Array.from({ length: 2 * count }, (_, i) => BigInt(i));
-        assert.deepEqual(hasher.hashPairs(nodes), expected.slice(0, count), `${name}, ${count}`);
-        const target = new Uint8Array(32 * count + 8).fill(0xa5);
-        hasher.hashWords(target.subarray(0, 32 * count), words(nodes));
-        assert.deepEqual(target.subarray(0, 32 * count), words(expected.slice(0, count)), `${name}, ${count}`);
-        assert.deepEqual([...target.subarray(32 * count)], new Array(8).fill(0xa5));
+      // The second pass shows that no arity has overwritten the parameters of another.
+      for (const pass of [1, 2]) {
+        const hashes = cases.map((groups, i) => hasher.hashElements(groups.flat(), i + 1));
+        assert.deepEqual(hashes, expected, `${name}, pass ${pass}`);
       }
+      const many = hasher.hashElements(new Array(16 * 129).fill(R - 1n), 16);
+      assert.deepEqual(many, new Array(129).fill(expected[15]?.[1]), name);
     }
   });
 
-  it('LaneHasher rejects an odd number of input elements', async () => {
+  it('LaneHasher rejects an incomplete group and an arity outside 1 to 16', async () => {
     const hasher = await LaneHasher.create(await loadKernelModule('int2'));
-    assert.throws(() => hasher.hashPairs([1n, 2n, 3n]));
-    assert.throws(() => hasher.hashWords(new Uint8Array(32), new Uint8Array(32)));
-  });
-
-  it('the LaneHasher constructor rejects a kernel that returns a wrong hash in any SIMD lane', async () => {
-    for (const name of KERNEL_NAMES) {
-      const kernels = await instantiateKernels(await loadKernelModule(name), createKernelMemory(4));
-      for (let lane = 0; lane < kernels.lanes; lane++) {
-        const broken: typeof kernels.exports.poseidon2_words = (target, ...rest) => {
-          kernels.exports.poseidon2_words(target, ...rest);
-          const view = new DataView(kernels.memory.buffer);
-          view.setUint8(target + 32 * lane + 7, view.getUint8(target + 32 * lane + 7) ^ 1);
-        };
-        const exports = { ...kernels.exports, poseidon2_words: broken };
-        assert.throws(() => new LaneHasher({ ...kernels, exports, element: (of) => kernels.element(of) }), {
-          code: 'backend_unavailable',
-        });
-      }
-      assert.ok(new LaneHasher(kernels));
-    }
+    assert.throws(() => hasher.hashElements([1n, 2n, 3n]), /multiple of the arity/);
+    assert.throws(() => hasher.hashWords(new Uint8Array(32), new Uint8Array(64), 3), /one group/);
+    assert.throws(() => hasher.hashElements(new Array(17).fill(0n), 17), /1 to 16 inputs/);
   });
 
   it('the function returned by createLaneHash hashes single pairs and lists of pairs', async () => {
@@ -99,7 +134,7 @@ describe('LaneHasher', () => {
       const kernels = await instantiateKernels(await loadKernelModule(name), createKernelMemory(4));
       const hasher = new LaneHasher(kernels);
       hasher.hashWords(new Uint8Array(64), new Uint8Array(128).fill(0xff));
-      assert.deepEqual(hasher.hashPairs([1n, 2n]), [poseidon2Reference(1n, 2n)], name);
+      assert.deepEqual(hasher.hashElements([1n, 2n]), [poseidon2Reference(1n, 2n)], name);
     }
   });
 });

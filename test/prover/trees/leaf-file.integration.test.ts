@@ -8,8 +8,7 @@ import { MerkleTree as FixedMerkleTree } from 'fixed-merkle-tree';
 import * as lite from 'poseidon-lite';
 import { hashLeaf as clientHashLeaf } from '../../../src/client/index.ts';
 import { R, RootBuilder } from '../../../src/common/index.ts';
-import { createRowHash } from '../../../src/prover/backends/wasm/index.ts';
-import { hashLeaf, LeafFile, type LeafFileOptions, selectKernels } from '../../../src/prover/index.ts';
+import { hashLeaf, LeafFile, type LeafFileOptions } from '../../../src/prover/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
@@ -30,9 +29,8 @@ async function open(content: string, options: LeafFileOptions = {}, start = 0) {
 const read = async (...args: Parameters<typeof open>): Promise<bigint[]> => (await open(...args)).leaves;
 
 describe('hashLeaf', () => {
-  it('hashLeaf and the kernels match circomlibjs and poseidon-lite for 1 to 16 values', async () => {
+  it('hashLeaf matches circomlibjs and poseidon-lite for 1 to 16 values', async () => {
     const circomlib = await (await import('circomlibjs')).buildPoseidon();
-    const kernels = await Promise.all([selectKernels(), selectKernels('int2')]);
     for (let arity = 1; arity <= 16; arity++) {
       const rows = [() => 0n, () => R - 1n, () => random.bigintBelow(R)].map((make) => range(arity).map(make));
       const expected = rows.map((row) => circomlib.F.toObject(circomlib(row)));
@@ -43,7 +41,6 @@ describe('hashLeaf', () => {
           expected,
           `arity ${arity}`,
         );
-      for (const { kernel } of kernels) assert.deepEqual((await createRowHash(kernel, arity))(rows.flat()), expected);
     }
   });
 

@@ -3,7 +3,7 @@
 export * from './groth16/index.ts';
 export * from './host.ts';
 export * from './incremental-prover.ts';
-export { createLaneHash, createRowHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
+export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
 export * from './loaded-key.ts';
 export { MemoryRegions, wipeMemory } from './memory-regions.ts';
 export * from './msm/index.ts';

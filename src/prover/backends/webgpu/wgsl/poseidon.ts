@@ -30,12 +30,12 @@ const LAST = LEAVE + HALF;
 export function hashParameters(bits: LimbBits): bigint[] {
   const factor = LIMB_FORMS[bits].factor % Fr.modulus;
   const inverseFactor = Fr.inverse(factor);
-  const remaining = hashParameterList();
+  const remaining = hashParameterList(2);
   const take = (count: number): bigint[] => remaining.splice(0, count);
-  /** Removes a matrix row [a, b, c] from `remaining` and returns [b, c, a, 0], where 0 is the round constant. */
+  /** Removes a matrix row [a, b, c] and its constant k from `remaining`, and returns [b, c, a, k]. */
   const plainRow = (): bigint[] => {
-    const [first, ...others] = take(3) as [bigint, bigint, bigint];
-    return [...others, first, 0n];
+    const [first, second, third, constant] = take(4) as [bigint, bigint, bigint, bigint];
+    return [second, third, first, constant];
   };
   const fullRounds = (count: number): bigint[] => take(9 * count);
 
@@ -80,8 +80,8 @@ fn fifth(x: F) -> F {
 }
 
 fn poseidon2(left: Words, right: Words) -> Words {
-  // In full rounds, the state is (a, b, c). In partial rounds, a, d and e hold the last three S-box outputs, and b and
-  // c hold the last two S-box inputs.
+  // In full rounds, the state is (a, b, c). In partial rounds, a, c and e hold the last three S-box outputs, and b and
+  // d hold the last two S-box inputs.
   var a = pack(fr_add(unpack(left), unpack(parameters[1])));
   var b = pack(fr_add(unpack(right), unpack(parameters[2])));
   var c = parameters[0];
@@ -95,7 +95,8 @@ fn poseidon2(left: Words, right: Words) -> Words {
     var factors = 2u;
     if (round == 0u) { boxes = 2u; }
     if (is_partial) { boxes = 1u; rows = 1u; factors = 4u; }
-    if (round == ${LEAVE}u) { boxes = 0u; rows = 2u; factors = 3u; a = d; d = e; }
+    // An S-box input is below 3.15p, so the results of this round are below 5.22p and fit in eight words.
+    if (round == ${LEAVE}u) { boxes = 0u; rows = 2u; factors = 3u; a = b; b = c; c = d; d = e; }
     if (round == ${LAST}u) { rows = 1u; }
 
     for (var box = 0u; box < boxes; box++) {
@@ -125,9 +126,9 @@ fn poseidon2(left: Words, right: Words) -> Words {
       r2 = pack(fr_sum_settle(fr_sum_reduce(s)));
       at += factors + 1u;
     }
-    if (is_partial) { e = d; d = a; c = b; b = r2; }
-    else if (round == ${INTO}u) { b = r0; c = NONE; d = r1; e = r2; }
-    else if (round == ${LEAVE}u) { a = b; b = r1; c = r2; }
+    if (is_partial) { e = c; c = a; d = b; b = r2; }
+    else if (round == ${INTO}u) { b = r0; c = r1; d = NONE; e = r2; }
+    else if (round == ${LEAVE}u) { b = r1; c = r2; }
     else { a = r0; b = r1; c = r2; }
   }
   return pack(fr_reduce(unpack(c)));
