@@ -98,17 +98,28 @@ export {
   updateLeaves,
 } from './trees/paged-tree.ts';
 export { PAGE_LEAVES, type PageId } from './trees/pages.ts';
-export { type PathJson, pathFromJson, pathToJson, type TreePath } from './trees/path.ts';
+export {
+  type PathJson,
+  pathFromJson,
+  pathToJson,
+  type SparsePath,
+  sparsePathToJson,
+  type TreePath,
+} from './trees/path.ts';
 export {
   capacityOf,
   checkProvableShape,
+  checkTreeKind,
   depthOf,
+  SPARSE_DEPTHS,
+  SPARSE_ENTRIES_MAX,
   TREE_LEAVES_MAX,
   type TreeShapeOptions,
   type TreeState,
   treeShape,
   zeroValueOf,
 } from './trees/shape.ts';
+export { changeEntries, type EntryChanges, lookupKeys, readEntries, type SparseEntry } from './trees/sparse.ts';
 export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 export * from './types.ts';
 export * from './validation/index.ts';

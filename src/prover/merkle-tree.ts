@@ -82,6 +82,11 @@ export class MerkleTree {
    */
   static async build(options: BuildOptions): Promise<MerkleTree> {
     let shape = treeShape(options);
+    if (shape.kind === 'sparse') {
+      throw new ZkraftError('wrong_tree_kind', 'kind must be "fixed" or "lean"; use SparseMerkleTree', {
+        field: 'kind',
+      });
+    }
     const hasher = options.hasher ?? (await TreeHasher.create({ threads: 0, kernel: options.kernel }));
     const capacity = options.depth === undefined ? TREE_LEAVES_MAX : capacityOf(shape);
     const hashed = await hashLeaves(options.leaves, 0, capacity, options);

@@ -199,10 +199,12 @@ export type MerkleStatement = PathStatement | LeavesStatement;
  * The rule for hashing a tree that is not full.
  * - `fixed`: positions after the last leaf hold `zeroValue`, as in `@zk-kit/imt` and `fixed-merkle-tree`.
  * - `lean`: a node with one child equals that child, and the depth grows with the size, as in `@zk-kit/lean-imt`.
+ * - `sparse`: a key's bits give the position of its entry, as in `@iden3/js-merkletree`. `depth` is the length of a path.
  */
 export type TreeShape =
   | { readonly kind: 'fixed'; readonly depth: number; readonly zeroValue: bigint }
-  | { readonly kind: 'lean' };
+  | { readonly kind: 'lean' }
+  | { readonly kind: 'sparse'; readonly depth: number };
 
 /** The members of a `MerkleTree` that the prover reads. */
 export interface ReadonlyMerkleTree {

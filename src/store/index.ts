@@ -105,6 +105,7 @@ export {
   type ChangeRequest,
   CURSOR_BYTES_MAX,
   changeCount,
+  type KeyRequest,
   type LeafChange,
   type ListedTree,
   type NewTree,

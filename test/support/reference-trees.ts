@@ -82,9 +82,9 @@ export class ReferenceTree {
   get #library(): Library {
     const { shape } = this;
     this.#built ??=
-      shape.kind === 'lean'
-        ? leanLibrary(this.#hash, this.#leaves)
-        : fixedLibraries(this.#hash, this.#leaves, shape.depth, shape.zeroValue);
+      shape.kind === 'fixed'
+        ? fixedLibraries(this.#hash, this.#leaves, shape.depth, shape.zeroValue)
+        : leanLibrary(this.#hash, this.#leaves);
     return this.#built;
   }
 }

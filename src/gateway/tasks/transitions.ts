@@ -102,7 +102,8 @@ export class Transitions {
 
   /** Waits for the development keys that a change needs. Call this method before the change locks its tree. */
   async prepareChange(owner: string, treeId: string, change: ChangeRequest): Promise<void> {
-    if (this.#deps.provideKeys === undefined || change.type === 'rollback' || changeCount(change) === 0) return;
+    if (change.type !== 'append' && change.type !== 'update') return;
+    if (this.#deps.provideKeys === undefined || changeCount(change) === 0) return;
     const tree = await this.#deps.trees.get(owner, treeId);
     if (tree.provesTransitions) await this.#ensureKeys(tree, change.type);
   }

@@ -16,8 +16,8 @@ import {
 } from './pages.ts';
 import { MERKLE_DEPTH_MAX, type TreeShape } from './shape.ts';
 
-/** A function that hashes each consecutive pair of 32-byte little-endian elements. */
-export type HashPairs = (pairs: Uint8Array) => Promise<Uint8Array>;
+/** A function that hashes each consecutive group of `arity` 32-byte little-endian elements, by default each pair. */
+export type HashWords = (words: Uint8Array, arity?: 2 | 3) => Promise<Uint8Array>;
 
 /** New big-endian values for consecutive nodes of one level. */
 export interface NodeRun {
@@ -36,7 +36,9 @@ type Rehash = {
   readonly runs: readonly NodeRun[];
 };
 
-export const hashCalls = (hash: HashPairs) => ({
+export const hashCalls = (hash: HashWords) => ({
+  words: ({ words, arity }: { readonly words: Uint8Array; readonly arity: 2 | 3 }) => hash(words, arity),
+
   /** Hashes 4,096 big-endian leaves into an encoded block. */
   async block({ leaves }: { readonly leaves: Uint8Array }): Promise<Uint8Array> {
     const levels = [swapByteOrder(leaves)];
@@ -82,7 +84,7 @@ export const hashCalls = (hash: HashPairs) => ({
 
 export type HashCalls = ReturnType<typeof hashCalls>;
 
-const hashTwo = async (left: bigint, right: bigint, hash: HashPairs): Promise<bigint> =>
+const hashTwo = async (left: bigint, right: bigint, hash: HashWords): Promise<bigint> =>
   fromBytesBE((await hash(swapByteOrder(packElements([left, right])))).reverse());
 
 /** Allocates page `id` for the new size of the tree and copies the page's existing contents, if any. */
@@ -100,7 +102,7 @@ async function hashParents(
   pages: Pages,
   height: number,
   children: Iterable<number>,
-  hash: HashPairs,
+  hash: HashWords,
 ): Promise<Map<number, Uint8Array>> {
   const parents = new Map<number, Uint8Array>();
   const width = widthAt(size, height);

@@ -25,7 +25,15 @@ import {
   widthAt,
 } from './pages.ts';
 import type { TreePath } from './path.ts';
-import { capacityOf, checkLeaf, checkLeafIndex, depthOf, type TreeShape, type TreeState } from './shape.ts';
+import {
+  capacityOf,
+  checkLeaf,
+  checkLeafIndex,
+  depthOf,
+  type TreeShape,
+  type TreeState,
+  zeroValueOf,
+} from './shape.ts';
 import type { TreeHasher } from './tree-hasher.ts';
 
 /**
@@ -36,7 +44,7 @@ export type PageReader = (ids: readonly PageId[]) => Promise<Pages>;
 
 export interface TreeChange {
   readonly state: TreeState;
-  /** The new contents of the pages that the change added or rewrote. */
+  /** The new contents of the pages that the change added or rewrote. A page that it removed is empty. */
   readonly pages: Pages;
 }
 
@@ -52,7 +60,7 @@ const R_FIRST_BYTE = Number(R >> 248n);
 
 /** Returns the state of a tree without leaves. Such a tree has no pages. */
 export async function emptyTree(shape: TreeShape, hasher: TreeHasher): Promise<TreeState> {
-  const root = shape.kind === 'lean' ? 0n : ((await hasher.zeroRoots(shape))[shape.depth] as bigint);
+  const root = shape.kind === 'fixed' ? ((await hasher.zeroRoots(shape))[shape.depth] as bigint) : 0n;
   return { shape, size: 0, root };
 }
 
@@ -167,7 +175,7 @@ export function pathIn(state: TreeState, pages: Pages, zeroRoots: readonly bigin
   }
   const path = { root, leaf: fromBytesBE(nodeAt(pages, 0, leafIndex)), leafIndex, siblings, pathIndices };
   if (shape.kind === 'lean') return { ...path, index: pathIndices.reduceRight((index, bit) => 2 * index + bit, 0) };
-  return shape.zeroValue === 0n ? path : { ...path, zeroValue: shape.zeroValue };
+  return zeroValueOf(shape) === 0n ? path : { ...path, zeroValue: zeroValueOf(shape) };
 }
 
 /** Returns the leaves [from, to) as 32 big-endian bytes each. The range must lie within the tree. */
@@ -188,9 +196,12 @@ async function load({ size }: TreeState, ids: readonly PageId[], read: PageReade
   const pages: Pages = ids.length === 0 ? new Map() : await read(ids);
   if (ids.length > ITEMS_PER_TURN) await nextTurn();
   if (ids.every((id) => pages.get(id)?.length === pageBytes(id, size))) return pages;
-  // The message omits the page ID, which would reveal most of a private leaf index.
-  throw new ZkraftError('data_corrupt', 'a page of the tree is missing or has the wrong length; restore the tree');
+  throw damagedPage();
 }
+
+/** The message omits the page ID, which would reveal most of a private leaf index. */
+export const damagedPage = (): ZkraftError =>
+  new ZkraftError('data_corrupt', 'a page of the tree is missing or has the wrong length; restore the tree');
 
 /** Copies bytes into a buffer of their own, because sending a view to a thread would copy the view's whole buffer. */
 const ownCopy = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);

@@ -75,7 +75,7 @@ export function nodeAt(pages: Pages, height: number, index: number): Uint8Array 
 export const elementAt = (elements: Uint8Array, index: number): Uint8Array =>
   elements.subarray(index * ELEMENT_BYTES, (index + 1) * ELEMENT_BYTES);
 
-const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+export const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 
 function copyReversed(target: DataView, to: number, source: DataView, from: number): void {
   for (let at = 0; at < ELEMENT_BYTES; at += 4) target.setInt32(to + at, source.getInt32(from + 28 - at, true));

@@ -34,6 +34,35 @@ export const pathToJson = (path: TreePath): PathJson => ({
   ...(path.zeroValue === undefined ? {} : { zero_value: String(path.zeroValue) }),
 });
 
+/** The proof that a key is present in a sparse tree, or absent from it. */
+export interface SparsePath {
+  readonly root: bigint;
+  readonly key: bigint;
+  readonly exists: boolean;
+  /** The key's value, or 0 if the key is absent. */
+  readonly value: bigint;
+  /** One sibling for each level of the tree's depth, from the root downwards. Those below the end of the path are 0. */
+  readonly siblings: readonly bigint[];
+  /** If the path of an absent key ends at another entry, that entry's key and value. Otherwise 0. */
+  readonly oldKey: bigint;
+  readonly oldValue: bigint;
+  /** Whether the path ends at an empty subtree. */
+  readonly isOld0: boolean;
+}
+
+/** Returns a path with field elements as decimal strings. All fields but `exists` are inputs of circomlib's `SMTVerifier`. */
+export const sparsePathToJson = (path: SparsePath) => ({
+  root: String(path.root),
+  key: String(path.key),
+  exists: path.exists,
+  value: String(path.value),
+  siblings: path.siblings.map(String),
+  old_key: String(path.oldKey),
+  old_value: String(path.oldValue),
+  is_old0: Number(path.isOld0),
+  fnc: Number(!path.exists),
+});
+
 /**
  * Parses a path for the built-in Merkle circuits, ignoring unknown properties. Throws `invalid_request`, `invalid_leaf`
  * or `invalid_leaf_index`. Use `TreeHasher.rootOf` to check that the path leads to its root.

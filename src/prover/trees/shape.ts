@@ -9,12 +9,15 @@ export const MERKLE_DEPTH_MAX = 32;
 export const MERKLE_LEAVES_MAX = 1000;
 /** Maximum number of leaves in any tree. */
 export const TREE_LEAVES_MAX = 2 ** 24;
-const SHAPE_DEPTH_DEFAULT = 20;
+export const SPARSE_ENTRIES_MAX = 2 ** 22;
+/** The depths that circomlib's `SMTVerifier` supports. */
+export const SPARSE_DEPTHS = { min: 2, max: 254, default: 64 } as const;
+const FIXED_DEPTHS = { min: 1, max: MERKLE_DEPTH_MAX, default: 20 } as const;
 
 export interface TreeShapeOptions {
   /** Default: `fixed`. */
   readonly kind?: TreeShape['kind'] | undefined;
-  /** Depth of a fixed tree, 1 to 32. Default: 20. */
+  /** Depth of a fixed tree (1 to 32, by default 20) or a sparse tree (2 to 254, by default 64). */
   readonly depth?: number | undefined;
   /** Value of the unused positions and removed leaves of a fixed tree. Default: 0. */
   readonly zeroValue?: bigint | undefined;
@@ -23,34 +26,50 @@ export interface TreeShapeOptions {
 /** One version of a tree, without its pages. */
 export interface TreeState {
   readonly shape: TreeShape;
-  /** Number of leaves, including removed leaves. */
+  /** Number of leaves, including removed leaves, or the number of entries of a sparse tree. */
   readonly size: number;
-  /** The root. An empty lean tree has the root 0. */
+  /** The root. An empty lean or sparse tree has the root 0. */
   readonly root: bigint;
 }
 
 /** Validates the options and applies their defaults. Throws `invalid_depth` or `invalid_request`. */
 export function treeShape({ kind = 'fixed', depth, zeroValue = 0n }: TreeShapeOptions = {}): TreeShape {
   const invalid = (field: string, text: string) => new ZkraftError('invalid_request', text, { field });
+  if (!['fixed', 'lean', 'sparse'].includes(kind)) throw invalid('kind', 'kind must be "fixed", "lean" or "sparse"');
+  if (kind !== 'fixed' && zeroValue !== 0n) {
+    throw invalid('zero_value', `a ${kind} tree has no padding; omit the zero value`);
+  }
   if (kind === 'lean') {
-    if (zeroValue !== 0n) throw invalid('zero_value', 'a lean tree has no padding; omit the zero value');
     if (depth === undefined) return { kind };
     const text = 'the depth of a lean tree follows from its size; omit the depth';
     throw new ZkraftError('invalid_depth', text, { field: 'depth' });
   }
-  if (kind !== 'fixed') throw invalid('kind', 'kind must be "fixed" or "lean"');
   if (!isElement(zeroValue)) throw invalid('zero_value', `the zero value must be ${ELEMENT_RANGE}`);
-  if (depth !== undefined) checkDepth(depth);
-  return { kind, depth: depth ?? SHAPE_DEPTH_DEFAULT, zeroValue };
+  const depths = kind === 'fixed' ? FIXED_DEPTHS : SPARSE_DEPTHS;
+  const chosen = depth ?? depths.default;
+  checkDepth(chosen, depths);
+  return kind === 'fixed' ? { kind, depth: chosen, zeroValue } : { kind, depth: chosen };
 }
 
 /** Returns the number of levels above the leaves. A lean tree with fewer than two leaves has depth 0. */
 export const depthOf = ({ shape, size }: Pick<TreeState, 'shape' | 'size'>): number =>
-  shape.kind === 'fixed' ? shape.depth : 32 - Math.clz32(Math.max(0, size - 1));
+  shape.kind === 'lean' ? 32 - Math.clz32(Math.max(0, size - 1)) : shape.depth;
 
-/** Returns the maximum number of leaves. */
-export const capacityOf = (shape: TreeShape): number =>
-  shape.kind === 'fixed' ? Math.min(TREE_LEAVES_MAX, 2 ** shape.depth) : TREE_LEAVES_MAX;
+/** Returns the maximum number of leaves or entries. */
+export function capacityOf(shape: TreeShape): number {
+  if (shape.kind === 'sparse') return SPARSE_ENTRIES_MAX;
+  return shape.kind === 'fixed' ? Math.min(TREE_LEAVES_MAX, 2 ** shape.depth) : TREE_LEAVES_MAX;
+}
+
+/** Throws `wrong_tree_kind`, naming `field`, unless a tree of this shape holds the `contents` that a request is about. */
+export function checkTreeKind({ kind }: Pick<TreeShape, 'kind'>, contents: 'entries' | 'leaves', field: string): void {
+  if ((kind === 'sparse') === (contents === 'entries')) return;
+  const text =
+    kind === 'sparse'
+      ? 'a sparse tree has entries, not leaves; select an entry by its key, and change or download entries through /trees/{id}/entries'
+      : `a ${kind} tree has leaves, not entries; select a leaf by its index or value, and change or download leaves through /trees/{id}/leaves`;
+  throw new ZkraftError('wrong_tree_kind', `${field}: ${text}`, { field });
+}
 
 /** Returns the value of a removed leaf. */
 export const zeroValueOf = (shape: TreeShape): bigint => (shape.kind === 'fixed' ? shape.zeroValue : 0n);
@@ -58,6 +77,7 @@ export const zeroValueOf = (shape: TreeShape): bigint => (shape.kind === 'fixed'
 /** Throws `invalid_request`, naming `field`, unless the built-in Merkle circuits accept trees of this shape. */
 export function checkProvableShape(shape: TreeShape, field: string): asserts shape is TreeShape & { kind: 'fixed' } {
   if (shape.kind === 'fixed' && shape.zeroValue === 0n) return;
+  checkTreeKind(shape, 'leaves', field);
   const text =
     shape.kind === 'lean'
       ? 'the built-in Merkle circuits do not accept lean trees, whose paths vary in length'
@@ -66,10 +86,10 @@ export function checkProvableShape(shape: TreeShape, field: string): asserts sha
   throw new ZkraftError('invalid_request', `${field}: ${text}; ${remedy}`, { field });
 }
 
-/** Throws `invalid_depth` unless `depth` is an integer from 1 to 32. */
-export function checkDepth(depth: number): void {
-  if (Number.isInteger(depth) && depth >= 1 && depth <= MERKLE_DEPTH_MAX) return;
-  const text = `depth is ${depth}; it must be an integer from 1 to ${MERKLE_DEPTH_MAX}`;
+/** Throws `invalid_depth` unless `depth` is an integer in a range, by default that of fixed trees. */
+export function checkDepth(depth: number, { min, max }: { min: number; max: number } = FIXED_DEPTHS): void {
+  if (Number.isInteger(depth) && depth >= min && depth <= max) return;
+  const text = `depth is ${depth}; it must be an integer from ${min} to ${max}`;
   throw new ZkraftError('invalid_depth', text, { field: 'depth' });
 }
 

@@ -17,6 +17,8 @@ const QUEUE_MAX = 4096;
 const ZERO_VALUES_MAX = 256;
 /** Number of bytes of hash output that the calling thread computes before it yields to the event loop. */
 const SLICE_BYTES = 128 * ELEMENT_BYTES;
+/** `hashWords` computes at most `min` hashes on the calling thread, for which a call would cost more, and `max` per call. */
+const CALL_HASHES = { min: 16, max: 1_024 };
 
 /**
  * One `LaneHasher` per kernel module for the calling thread. All `TreeHasher` instances share this cache, because each
@@ -39,7 +41,7 @@ export class TreeHasher implements AsyncDisposable {
   readonly threads: number;
   readonly #kernel: KernelModule;
   #pool: ThreadPool<HashCalls> | undefined;
-  readonly #inline = hashCalls((pairs) => this.#hashInline(pairs));
+  readonly #inline = hashCalls((words, arity = 2) => this.#hashInline(words, arity));
   #bytesSinceYield = 0;
   #closed = false;
 
@@ -59,9 +61,9 @@ export class TreeHasher implements AsyncDisposable {
     return this.run({ kind: 'path-root', leaf, leafIndex, siblings });
   }
 
-  /** Returns the roots of empty subtrees by height. The list is empty for a lean tree, which has no padding. */
+  /** Returns the roots of empty subtrees by height. The list is empty unless the tree is fixed. */
   async zeroRoots(shape: TreeShape): Promise<readonly bigint[]> {
-    if (shape.kind === 'lean') return [];
+    if (shape.kind !== 'fixed') return [];
     let roots = zeroRootsByValue.get(shape.zeroValue);
     if (roots === undefined) {
       roots = await this.run({ kind: 'zero-roots', zeroValue: shape.zeroValue });
@@ -71,8 +73,29 @@ export class TreeHasher implements AsyncDisposable {
     return roots;
   }
 
+  /** Returns the hash of each consecutive group of `arity` 32-byte little-endian elements, using all threads. */
+  async hashWords(words: Uint8Array, arity: 2 | 3): Promise<Uint8Array> {
+    const count = words.length / arity / ELEMENT_BYTES;
+    if (count <= CALL_HASHES.min) return await this.#hashInline(words, arity);
+    const threads = Math.max(1, this.threads);
+    const rounds = Math.ceil(count / threads / CALL_HASHES.max);
+    const stepBytes = ELEMENT_BYTES * Math.max(CALL_HASHES.min, Math.ceil(count / threads / rounds));
+    const hashes = new Uint8Array(count * ELEMENT_BYTES);
+    let next = 0;
+    // Queue one call per thread at a time, so that other trees get their turns.
+    const hashSlices = async (): Promise<void> => {
+      for (let at = next; at < hashes.length; at = next) {
+        next += stepBytes;
+        const slice = new Uint8Array(words.subarray(arity * at, arity * next));
+        hashes.set(await this.run({ kind: 'words', words: slice, arity }), at);
+      }
+    };
+    await Promise.all(Array.from({ length: threads }, hashSlices));
+    return hashes;
+  }
+
   /**
-   * Runs a hashing call. In the queue, all other calls take priority over `block` calls. Rejects with `overloaded`,
+   * Runs a hashing call. In the queue, all other calls take priority over `block` and `words` calls. Rejects with `overloaded`,
    * `prover_crashed`, `prover_timeout` or `shutting_down`.
    */
   async run<C extends Call<HashCalls>>(call: C): Promise<CallResult<HashCalls, C>> {
@@ -85,18 +108,18 @@ export class TreeHasher implements AsyncDisposable {
       queueMax: QUEUE_MAX,
       workerData: { kernel: this.#kernel } satisfies TreeThreadData,
     });
-    const options = { timeoutMs: CALL_TIMEOUT_MS, isUrgent: call.kind !== 'block' };
+    const options = { timeoutMs: CALL_TIMEOUT_MS, isUrgent: call.kind !== 'block' && call.kind !== 'words' };
     return await this.#pool.run(call, options);
   }
 
-  async #hashInline(pairs: Uint8Array): Promise<Uint8Array> {
+  async #hashInline(words: Uint8Array, arity: 2 | 3): Promise<Uint8Array> {
     const creating = laneHashers.get(this.#kernel) ?? LaneHasher.create(this.#kernel);
     laneHashers.set(this.#kernel, creating);
     const hasher = await creating;
-    const hashes = new Uint8Array(pairs.length / 2);
+    const hashes = new Uint8Array(words.length / arity);
     for (let at = 0; at < hashes.length; at += SLICE_BYTES) {
       const slice = hashes.subarray(at, at + SLICE_BYTES);
-      hasher.hashWords(slice, pairs.subarray(2 * at, 2 * (at + SLICE_BYTES)));
+      hasher.hashWords(slice, words.subarray(arity * at, arity * (at + SLICE_BYTES)), arity);
       this.#bytesSinceYield += slice.length;
       if (this.#bytesSinceYield < SLICE_BYTES) continue;
       await nextTurn();

@@ -10,9 +10,9 @@ export interface TreeThreadData {
 
 export default serveCalls(async ({ kernel }: TreeThreadData) => {
   const hasher = await LaneHasher.create(kernel);
-  return hashCalls(async (pairs) => {
-    const hashes = new Uint8Array(pairs.length / 2);
-    hasher.hashWords(hashes, pairs);
+  return hashCalls(async (words, arity = 2) => {
+    const hashes = new Uint8Array(words.length / arity);
+    hasher.hashWords(hashes, words, arity);
     return hashes;
   });
 });

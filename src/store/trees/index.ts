@@ -6,13 +6,21 @@ import { fromBytesBE, invariant, packElements, toBytesBE, unpackElements, Zkraft
 import {
   appendLeaves,
   capacityOf,
+  changeEntries,
   checkLeafIndex,
+  checkTreeKind,
+  depthOf,
+  type EntryChanges,
   emptyTree,
   type LeafUpdate,
+  lookupKeys,
+  readEntries,
   readLeaves,
   readPaths,
+  type SparseEntry,
   type TreeChange,
   type TreeHasher,
+  type TreePath,
   type TreeShape,
   type TreeState,
   updateLeaves,
@@ -33,9 +41,12 @@ import {
   type ChainPlanner,
   type ChangeRequest,
   changeCount,
+  type EntryChange,
+  type KeyRequest,
   type LeafChange,
   type ListedTree,
   type NewTree,
+  type PathOf,
   type PathRequest,
   type StoredTree,
   type TreeCaller,
@@ -68,6 +79,8 @@ export const TREE_POOL_LIMITS = {
 const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
 const ROOT_TAG_BYTES = 16;
+/** Memory for the nodes that a change of a sparse tree reads. Random keys in the largest tree need less. */
+const CHANGE_READ_BYTES_MAX = 64 * 2 ** 20;
 
 const VERSION_COLUMNS = `version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
   needs_proof, created_at AS changed_at`;
@@ -145,8 +158,9 @@ export class TreeStore {
         return { tree: { ...settings, ...state, version: 0, sequence: 0, cursor: null }, created: false };
       }
       const id = randomUUID();
-      const fixed = shape.kind === 'fixed' ? [shape.depth, toBytesBE(shape.zeroValue)] : [null, null];
-      const values = [id, owner, name, ...fixed, publicLeaves, keyHash, provesTransitions, circuitVersions];
+      const depth = shape.kind === 'lean' ? null : shape.depth;
+      const zeroValue = shape.kind === 'fixed' ? toBytesBE(shape.zeroValue) : null;
+      const values = [id, owner, name, depth, zeroValue, publicLeaves, keyHash, provesTransitions, circuitVersions];
       if ((await run(INSERT_TREE, values)).length === 0) {
         throw new ZkraftError(
           'tree_name_taken',
@@ -172,9 +186,10 @@ export class TreeStore {
 
   /**
    * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can reject with
-   * `tree_version_conflict`, `tree_root_mismatch`, `tree_full`, `invalid_leaf_index`, `storage_quota_exceeded` or
+   * `tree_version_conflict`, `tree_root_mismatch`, `tree_full`, `invalid_leaf_index`, `wrong_tree_kind`, an error of
+   * `changeEntries`, `storage_quota_exceeded` or
    * `idempotency_conflict`. If the tree proves its transitions, it accepts no rollback, `planChain` is required, and the
-   * store inserts that chain in the same transaction. A rollback, or a change that only removes leaves, may exceed the
+   * store inserts that chain in the same transaction. A rollback, or a change that only removes leaves or entries, may exceed the
    * owner's quotas, within a reserve.
    */
   change(
@@ -205,6 +220,7 @@ export class TreeStore {
       const count = changeCount(change);
       const isRemoval =
         type === 'rollback' ||
+        (type === 'entries' && count > 0 && change.set.length === 0) ||
         (type === 'update' && count > 0 && change.updates.every(({ leaf }) => leaf === zeroValueOf(tree.shape)));
       // Before the work, reject a change that cannot fit into the quota or the reserve. The exact size is checked below.
       const admit = async (bytes: number): Promise<void> => {
@@ -219,7 +235,10 @@ export class TreeStore {
         await pages.restore(change.toVersion, admit);
       } else {
         await admit(content.length);
-        state = { ...tree, ...(await writeLeaves(pages, key, tree, change, hasher)), sequence: tree.sequence + count };
+        const changed = await applyChange(pages, key, tree, change, hasher);
+        checkResult(changed.state, change);
+        await pages.write(changed.pages);
+        state = { ...tree, ...changed.state, sequence: tree.sequence + count };
       }
       const version = tree.version + 1;
       const cursor = change.cursor ?? state.cursor;
@@ -227,7 +246,7 @@ export class TreeStore {
         type,
         count,
         toVersion: type === 'rollback' ? change.toVersion : null,
-        updates: type === 'update' ? key.encrypt(updatesIdentity(id, version), content) : null,
+        updates: type === 'update' || type === 'entries' ? key.encrypt(updatesIdentity(id, version), content) : null,
         cursor: cursor === null ? null : key.encrypt(cursorIdentity(id, version), Buffer.from(cursor)),
         pages: pages.written.ids,
         keyHash,
@@ -238,7 +257,7 @@ export class TreeStore {
       let taskId: string | undefined;
       let otherBytes = AUDIT_BYTES;
       let proofs = 0;
-      if (tree.provesTransitions && type !== 'rollback' && count > 0) {
+      if (tree.provesTransitions && (type === 'append' || type === 'update') && count > 0) {
         invariant(planChain, 'a change to a tree that proves its transitions must have a chain planner');
         const history = { tree, read: pages.read, changes: [change] };
         const { chain, exceedsQuota } = await planChain(history, isRemoval);
@@ -343,25 +362,34 @@ export class TreeStore {
     return rows.map((version) => versionOf({ ...row, ...version }, key));
   }
 
-  /** Returns one version. If an update created the version, `updates` lists the updates in request order. */
-  version(owner: string, reference: string, version: number): Promise<TreeVersion & { updates?: LeafUpdate[] }> {
+  /** Returns one version, with the `updates` or `entries` of the change that created it, in request order. */
+  version(
+    owner: string,
+    reference: string,
+    version: number,
+  ): Promise<TreeVersion & { updates?: LeafUpdate[]; entries?: EntryChanges }> {
     return this.#inSnapshot(async (run) => {
       const { key, row } = await this.#open(run, owner, reference, version);
-      if (row.change_type !== 'update') return versionOf(row, key);
+      if (!['update', 'entries'].includes(row.change_type)) return versionOf(row, key);
       const [stored] = await run('SELECT updates FROM tree_versions WHERE tree_id = $1 AND version = $2', [
         row.id,
         version,
       ]);
-      return {
-        ...versionOf(row, key),
-        updates: unpackUpdates(key.decrypt(updatesIdentity(row.id, version), stored?.updates)),
-      };
+      const content = key.decrypt(updatesIdentity(row.id, version), stored?.updates);
+      const change =
+        row.change_type === 'update' ? { updates: unpackUpdates(content) } : { entries: unpackEntries(content) };
+      return { ...versionOf(row, key), ...change };
     });
   }
 
-  /** Returns the packed leaves in [from, to) of a version that `get` returned. */
+  /** Returns the packed leaves in [from, to) of a version of a fixed or lean tree that `get` returned. */
   async leaves(tree: StoredTree, from: number, to: number): Promise<Uint8Array> {
     return readLeaves(tree, from, to, new VersionPages(this.#read, await this.#keyring.get(tree.id), tree).read);
+  }
+
+  /** Returns the entries at the positions [from, to), in path order, of a version of a sparse tree that `get` returned. */
+  async entries(tree: StoredTree, from: number, to: number): Promise<SparseEntry[]> {
+    return readEntries(tree, from, to, new VersionPages(this.#read, await this.#keyring.get(tree.id), tree).read);
   }
 
   /**
@@ -395,33 +423,29 @@ export class TreeStore {
   }
 
   /**
-   * Returns paths of one version, in the order of `selection`. Rejects with `invalid_leaf_index` or `leaf_not_found` for
-   * the first request that selects no leaf. Errors about `at` name the field `version` or `root`.
+   * Returns paths of one version, in the order of `selection`. Rejects with `wrong_tree_kind`, `invalid_leaf_index` or
+   * `leaf_not_found` for the first request that selects no path. Errors about `at` name the field `version` or `root`.
    */
-  async paths(
+  async paths<Request extends PathRequest | KeyRequest>(
     owner: string,
     reference: string,
     at: VersionSelector,
-    selection: readonly PathRequest[],
+    selection: readonly Request[],
     hasher: TreeHasher,
-  ): Promise<TreePaths> {
-    const values = selection.flatMap((request) => ('leaf' in request ? request.leaf : []));
+  ): Promise<TreePaths<PathOf<Request>>> {
+    const requests: readonly (PathRequest | KeyRequest)[] = selection;
     for (let attempt = 1; ; attempt++) {
       const { tree, key } = await this.#select(owner, reference, at);
-      const pages = new VersionPages(this.#read, key, tree);
+      for (const request of requests) checkTreeKind(tree.shape, 'key' in request ? 'entries' : 'leaves', request.field);
+      const open = () => new VersionPages(this.#read, key, tree);
       try {
-        const found = values.length === 0 ? undefined : await new LookupIndex(pages, key, tree).find(values);
-        const leafIndices = selection.map(({ field, ...request }) => {
-          const leafIndex = 'leaf' in request ? found?.get(request.leaf) : request.leafIndex;
-          if (leafIndex === undefined) {
-            const message = `${field} is not in version ${tree.version} of the tree; check the value, or select a version that has it`;
-            throw new ZkraftError('leaf_not_found', message, { field });
-          }
-          checkLeafIndex(leafIndex, tree.size, field);
-          return leafIndex;
-        });
-        const paths = await readPaths(tree, leafIndices, pages.read, hasher);
-        return { treeId: tree.id, shape: tree.shape, version: tree.version, root: tree.root, paths };
+        const keys = requests.flatMap((request) => ('key' in request ? request.key : []));
+        // Keep no pages of a sparse tree, because long paths have many.
+        const paths = await (keys.length > 0
+          ? lookupKeys(tree, keys, (ids) => open().read(ids), hasher)
+          : leafPaths(open(), key, tree, requests as PathRequest[], hasher));
+        const { id: treeId, shape, version, root } = tree;
+        return { treeId, shape, version, root, paths: paths as PathOf<Request>[] };
       } catch (error) {
         // Select again if the version was removed during the read.
         if (attempt === READ_ATTEMPTS_MAX || ZkraftError.from(error).code !== 'tree_version_not_found') throw error;
@@ -490,28 +514,48 @@ function inOrder(run: Run): Run {
   };
 }
 
-/** Computes the tree's new node hashes for a change, and writes the changed pages and lookup index rows. */
-async function writeLeaves(
+/** Computes the new pages of a change, and writes the rows of the lookup index. A sparse tree needs no index. */
+async function applyChange(
   pages: VersionPages,
   key: DataKey,
   tree: StoredTree,
-  change: ChangeRequest & LeafChange,
+  change: LeafChange | EntryChange,
   hasher: TreeHasher,
-): Promise<TreeState> {
-  const index = new LookupIndex(pages, key, tree);
-  let changed: TreeChange;
-  if (change.type === 'append') {
-    const work = [appendLeaves(tree, change.leaves, pages.read, hasher), index.append(change.leaves)] as const;
-    // Wait for both operations even if one fails, so that no statement runs after the transaction has ended.
-    await Promise.allSettled(work);
-    [changed] = await Promise.all(work);
-  } else {
-    changed = await updateLeaves(tree, change.updates, pages.read, hasher);
-    await index.update(changed);
+): Promise<TreeChange> {
+  if (change.type === 'entries') {
+    return await changeEntries(tree, change, pages.read, hasher, { readBytesMax: CHANGE_READ_BYTES_MAX });
   }
-  checkResult(changed.state, change);
-  await pages.write(changed.pages);
-  return changed.state;
+  const index = new LookupIndex(pages, key, tree);
+  if (change.type === 'update') {
+    const changed = await updateLeaves(tree, change.updates, pages.read, hasher);
+    await index.update(changed);
+    return changed;
+  }
+  const work = [appendLeaves(tree, change.leaves, pages.read, hasher), index.append(change.leaves)] as const;
+  // Wait for both operations even if one fails, so that no statement runs after the transaction has ended.
+  await Promise.allSettled(work);
+  return (await Promise.all(work))[0];
+}
+
+async function leafPaths(
+  pages: VersionPages,
+  key: DataKey,
+  tree: StoredTree,
+  selection: readonly PathRequest[],
+  hasher: TreeHasher,
+): Promise<TreePath[]> {
+  const values = selection.flatMap((request) => ('leaf' in request ? request.leaf : []));
+  const found = values.length === 0 ? undefined : await new LookupIndex(pages, key, tree).find(values);
+  const leafIndices = selection.map(({ field, ...request }) => {
+    const leafIndex = 'leaf' in request ? found?.get(request.leaf) : request.leafIndex;
+    if (leafIndex === undefined) {
+      const message = `${field} is not in version ${tree.version} of the tree; check the value, or select a version that has it`;
+      throw new ZkraftError('leaf_not_found', message, { field });
+    }
+    checkLeafIndex(leafIndex, tree.size, field);
+    return leafIndex;
+  });
+  return await readPaths(tree, leafIndices, pages.read, hasher);
 }
 
 /** The columns of a version that describe its change. `updates` and `cursor` are encrypted. */
@@ -537,12 +581,13 @@ function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest
   if (resultingRoot === undefined || resultingRoot === root) return;
   throw new ZkraftError(
     'tree_root_mismatch',
-    `the change would give a tree of size ${size} whose root is not resulting_root, so nothing was changed; check the leaves and their order, and the kind, depth and zero value of the tree`,
+    `the change would give a tree of size ${size} whose root is not resulting_root, so nothing was changed; check its contents and their order, and the kind, depth and zero value of the tree`,
     { field: 'resulting_root' },
   );
 }
 
 function checkChange(tree: StoredTree, change: ChangeRequest): void {
+  if (change.type !== 'rollback') checkTreeKind(tree.shape, change.type === 'entries' ? 'entries' : 'leaves', 'tree');
   if (change.type === 'rollback' && tree.provesTransitions) {
     throw new ZkraftError(
       'invalid_request',
@@ -607,7 +652,7 @@ const idempotencyConflict = (): ZkraftError =>
  * decryption authenticates those columns.
  */
 const rootIdentity = (id: string, version: number, size: number, shape: TreeShape): string =>
-  `tree_versions/${id}/${version}/root/${size}/${shape.kind === 'fixed' ? `${shape.depth}/${shape.zeroValue}` : 'lean'}`;
+  `tree_versions/${id}/${version}/root/${size}/${shape.kind}/${depthOf({ shape, size })}/${zeroValueOf(shape)}`;
 
 const updatesIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/updates`;
 
@@ -621,6 +666,10 @@ const rootTag = (key: DataKey, root: bigint): Buffer =>
 function contentOf(change: ChangeRequest): Uint8Array {
   if (change.type === 'append') return change.leaves;
   if (change.type === 'rollback') return toBytesBE(BigInt(change.toVersion));
+  if (change.type === 'entries') {
+    const entries = change.set.flatMap(({ key, value }) => [key, value]);
+    return packElements([BigInt(change.delete.length), ...change.delete, ...entries]);
+  }
   return packElements(change.updates.flatMap(({ leafIndex, leaf }) => [BigInt(leafIndex), leaf]));
 }
 
@@ -632,9 +681,20 @@ function unpackUpdates(bytes: Uint8Array): LeafUpdate[] {
   }));
 }
 
+function unpackEntries(bytes: Uint8Array): EntryChanges {
+  const [deletions, ...values] = unpackElements(bytes, 'entries');
+  const deleted = values.splice(0, Number(deletions));
+  const entryAt = (i: number) => ({ key: values[2 * i] as bigint, value: values[2 * i + 1] as bigint });
+  return { set: Array.from({ length: values.length / 2 }, (_, i) => entryAt(i)), delete: deleted };
+}
+
+function shapeOf({ depth, zero_value: zeroValue }: Row): TreeShape {
+  if (zeroValue !== null) return { kind: 'fixed', depth, zeroValue: fromBytesBE(zeroValue) };
+  return depth === null ? { kind: 'lean' } : { kind: 'sparse', depth };
+}
+
 function stateOf(row: Row): Omit<VersionState, 'root' | 'cursor'> {
-  const shape: TreeShape =
-    row.depth === null ? { kind: 'lean' } : { kind: 'fixed', depth: row.depth, zeroValue: fromBytesBE(row.zero_value) };
+  const shape = shapeOf(row);
   const transition = row.transition_id && { transition: { taskId: row.transition_id, isProved: !row.needs_proof } };
   return { shape, version: Number(row.version), size: row.size, sequence: Number(row.sequence), ...transition };
 }

@@ -88,12 +88,16 @@ export class VersionPages {
     return rows;
   }
 
+  /** Encrypts and writes pages. An empty page ends the page with its ID. */
   async write(pages: ReadonlyMap<PageId, Uint8Array>): Promise<void> {
     let inserting: Promise<void> | undefined;
     for (const group of groupsOf([...pages], STATEMENT_PAGES_MAX)) {
       // Encrypt this group while PostgreSQL inserts the previous group.
       const rows = new Map(
-        group.map(([id, page]) => [id, this.#key.encrypt(this.#identity(id, this.#version + 1), page)]),
+        group.map(([id, page]) => [
+          id,
+          page.length === 0 ? page : this.#key.encrypt(this.#identity(id, this.#version + 1), page),
+        ]),
       );
       await inserting;
       inserting = this.writePlain(rows);

@@ -1,11 +1,19 @@
 /** The row types and limits of the tree store. */
 import { ELEMENT_BYTES } from '../../common/index.ts';
-import type { LeafUpdate, PageReader, TreePath, TreeShape, TreeState } from '../../prover/index.ts';
+import type {
+  EntryChanges,
+  LeafUpdate,
+  PageReader,
+  SparsePath,
+  TreePath,
+  TreeShape,
+  TreeState,
+} from '../../prover/index.ts';
 import type { NewBatch } from '../tasks/submission-types.ts';
 
 /** Maximum number of leaves in one append. */
 export const APPEND_LEAVES_MAX = 2 ** 18;
-/** Maximum number of leaf updates in one version. */
+/** Maximum number of leaf updates, or of keys that are set or deleted, in one version. */
 export const UPDATES_MAX = 4_096;
 /** Maximum length of a cursor, in bytes of UTF-8. */
 export const CURSOR_BYTES_MAX = 256;
@@ -44,7 +52,7 @@ export interface TreeVersion extends VersionState {
   readonly change:
     | { readonly type: 'create' }
     | { readonly type: 'append'; readonly start: number; readonly count: number }
-    | { readonly type: 'update'; readonly count: number }
+    | { readonly type: 'update' | 'entries'; readonly count: number }
     | { readonly type: 'rollback'; readonly toVersion: number };
 }
 
@@ -60,12 +68,21 @@ export type PathRequest = ({ readonly leafIndex: number } | { readonly leaf: big
   readonly field: string;
 };
 
-export interface TreePaths {
+/** Selects the path of a key in a sparse tree. */
+export interface KeyRequest {
+  readonly key: bigint;
+  readonly field: string;
+}
+
+/** The kind of path that a request selects. */
+export type PathOf<Request> = Request extends KeyRequest ? SparsePath : TreePath;
+
+export interface TreePaths<Path = TreePath> {
   readonly treeId: string;
   readonly shape: TreeShape;
   readonly version: number;
   readonly root: bigint;
-  readonly paths: TreePath[];
+  readonly paths: Path[];
 }
 
 /** The origin of a write, for access control, idempotency and the audit log. */
@@ -106,11 +123,15 @@ export interface ChangeOptions {
   readonly cursor?: string | undefined;
 }
 
-export type ChangeRequest = ChangeOptions & (LeafChange | { readonly type: 'rollback'; readonly toVersion: number });
+export type EntryChange = EntryChanges & { readonly type: 'entries' };
 
-/** Returns the number of leaves that a change appends or updates. */
+export type ChangeRequest = ChangeOptions &
+  (LeafChange | EntryChange | { readonly type: 'rollback'; readonly toVersion: number });
+
+/** Returns the number of leaves that a change appends or updates, or of keys that it sets or deletes. */
 export function changeCount(change: ChangeRequest): number {
   if (change.type === 'rollback') return 0;
+  if (change.type === 'entries') return change.set.length + change.delete.length;
   return change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
 }
 

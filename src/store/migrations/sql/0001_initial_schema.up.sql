@@ -740,8 +740,8 @@ CREATE TABLE trees (
   id uuid PRIMARY KEY,
   owner text NOT NULL CHECK (char_length(owner) BETWEEN 1 AND 256),
   name text CHECK (char_length(name) BETWEEN 1 AND 64),
-  -- A lean tree has neither a depth nor a zero value.
-  depth smallint CHECK (depth BETWEEN 1 AND 32),
+  -- A fixed tree has a depth and a zero value, a sparse tree has only a depth, and a lean tree has neither.
+  depth smallint CHECK (depth BETWEEN 1 AND 254),
   zero_value bytea CHECK (octet_length(zero_value) = 32),
   public_leaves boolean NOT NULL,
   prove_transitions boolean NOT NULL,
@@ -756,7 +756,7 @@ CREATE TABLE trees (
   -- A deleted tree has no data key. Its row remains until its other rows and its tasks' inputs have been removed.
   deleted_at timestamptz(3),
   UNIQUE (owner, name),
-  CONSTRAINT trees_shape_check CHECK ((depth IS NULL) = (zero_value IS NULL)),
+  CONSTRAINT trees_shape_check CHECK (zero_value IS NULL OR (depth IS NOT NULL AND depth <= 32)),
   CONSTRAINT trees_transitions_check CHECK (public_leaves OR NOT prove_transitions),
   CONSTRAINT trees_version_check CHECK (oldest_version BETWEEN 0 AND version)
 );
@@ -782,7 +782,7 @@ CREATE TABLE tree_versions (
   root_tag bytea,
   -- The owner's position in the source of the leaves, encrypted.
   cursor bytea,
-  change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update', 'rollback')),
+  change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update', 'entries', 'rollback')),
   change_count integer NOT NULL,
   -- The version that a rollback restored.
   to_version bigint,
