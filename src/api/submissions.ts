@@ -67,7 +67,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
       tree_id: Type.Optional(
         Type.String({
           pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$',
-          description: 'the ID or name of a stored fixed-depth tree whose zero value is 0, instead of leaves',
+          description: 'the ID or name of a stored fixed-depth tree whose zero value is 0 or of a sparse tree, instead of leaves',
         }),
       ),
       version: Type.Optional(
@@ -95,6 +95,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
         ),
       ),
       leaf_index: Type.Optional(leafIndexSchema),
+      key: Type.Optional(key),
       leaf_indices: Type.Optional(
         Type.Array(leafIndexSchema, {
           minItems: 1,
@@ -109,20 +110,20 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
       items: Type.Optional(
         Type.Array(
           Type.Object(
-            { leaf_index: leafIndexSchema, external_hash: externalHashSchema },
+            { leaf_index: Type.Optional(leafIndexSchema), key: Type.Optional(key), external_hash: externalHashSchema },
             { title: 'BatchItem', ...closed },
           ),
           {
             minItems: 1,
             maxItems: BATCH_SIZE_MAX,
-            description: `1 to ${BATCH_SIZE_MAX} leaves to prove as a batch, each with its own external hash, instead of leaf_indices`,
+            description: `1 to ${BATCH_SIZE_MAX} items to prove as a batch, instead of leaf_indices; each has its own external hash, and a leaf_index or, for a sparse tree, a key`,
           },
         ),
       ),
       depth: Type.Optional(
         Type.Integer({
           minimum: 1,
-          maximum: 32,
+          maximum: 254,
           'x-error-code': 'invalid_depth',
           description:
             `tree depth, 1 to 32; defaults to ${defaultDepth} if the leaves fit, otherwise to the smallest of the depths ` +

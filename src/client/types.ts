@@ -79,7 +79,7 @@ type Choice<Body, Group extends keyof Body, Needed extends Group, Allowed extend
   Pick<Body, Allowed> & { [Field in Exclude<Group, Needed | Allowed>]?: undefined };
 
 type SourceField = 'leaves' | 'depth' | 'tree_id' | 'version' | 'path';
-type SelectionField = 'leaf_index' | 'leaf_indices' | 'items' | 'external_hash';
+type SelectionField = 'leaf_index' | 'leaf_indices' | 'key' | 'items' | 'external_hash';
 type MerkleOptions = Omit<MerkleBody, SourceField | SelectionField>;
 
 /** A tree that is sent with the request, or a stored tree. */
@@ -89,17 +89,20 @@ export type TreeSource =
 
 /**
  * One proof of membership. `path` accepts the results of `treePath`, `lookupLeaf` and the prover's `pathToJson`
- * unchanged.
+ * unchanged. With `key`, the proof shows that the key is present in a sparse tree or absent from it. That proof
+ * publishes the key and its value, and needs the `leaves` scope.
  */
 export type MerkleTaskRequest = MerkleOptions &
   (
     | (TreeSource & Choice<MerkleBody, SelectionField, 'leaf_index', 'external_hash'>)
     | Choice<MerkleBody, SourceField | SelectionField, 'path', 'external_hash'>
+    | Choice<MerkleBody, SourceField | SelectionField, 'tree_id' | 'key', 'version' | 'external_hash'>
   );
 
 /**
  * A batch of proofs, whose results are returned in request order. With `leaf_indices`, all proofs have the same public
- * signals and are interchangeable. With `items`, each proof is bound to its own external hash.
+ * signals and are interchangeable. With `items`, each proof is bound to its own external hash. The items of a sparse
+ * tree have a `key` instead of a `leaf_index`.
  */
 export type MerkleBatchRequest = MerkleOptions &
   TreeSource &

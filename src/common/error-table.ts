@@ -201,7 +201,7 @@ export const ERROR_TABLE = {
     'UNAVAILABLE',
     true,
     4,
-    'The development network is generating the keys of a transition circuit for its first use. Retry shortly.',
+    'The development network is generating the keys of a circuit for its first use. Retry shortly.',
   ),
   verifier_unavailable: row(
     409,

@@ -26,7 +26,7 @@ import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import { startDatabase } from './data-directory.ts';
 import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
 import { LOCK_FILE } from './postgres/layout.ts';
-import { TransitionKeys } from './transition-keys.ts';
+import { OnDemandKeys } from './on-demand-keys.ts';
 
 /**
  * Short worker shutdown timeouts, so that `zkraft dev` exits soon after Ctrl-C. Unfinished tasks are retried after the
@@ -117,9 +117,9 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
       }),
     );
     step(0.94, 'starting the gateway');
-    const transitionKeys = new TransitionKeys(join(dataDir, 'artifacts'), store, logger);
-    group.addClosable('transition keys', () => transitionKeys.close());
-    const gateway = group.add(await launchGateway(config, { store, logger, provideKeys: transitionKeys.provide }));
+    const onDemandKeys = new OnDemandKeys(join(dataDir, 'artifacts'), store, logger);
+    group.addClosable('transition keys', () => onDemandKeys.close());
+    const gateway = group.add(await launchGateway(config, { store, logger, provideKeys: onDemandKeys.provide }));
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
     const worker = group.add(

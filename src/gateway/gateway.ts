@@ -89,6 +89,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   const metrics: GatewayMetrics = createGatewayMetrics(registry, resources);
   const isLocal = isPlainLoopback(host) && trustProxy.length === 0;
   const circuits = new Circuits(options.artifacts, {
+    provideKeys: options.provideKeys,
     allowsSingleParty: isLocal || options['circuits.allow_single_party_keys'],
   });
   const validators = new Validators({ ...options, metrics });

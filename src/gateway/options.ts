@@ -35,10 +35,10 @@ export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS
   /** Replacement for `validateCircuit`, for tests. */
   readonly validate?: typeof validateCircuit;
   /**
-   * A function that generates and publishes keys for a transition circuit. The gateway calls it when a tree needs a
-   * type of circuit that has no keys at the tree's depth. Only `zkraft dev` sets this option.
+   * A function that generates and publishes the keys of a built-in circuit. The gateway calls it when a tree needs
+   * a transition or sparse tree circuit that has no keys at its depth. Only `zkraft dev` sets this option.
    */
-  readonly provideKeys?: ((type: LeafChange['type'], depth: number) => Promise<void>) | undefined;
+  readonly provideKeys?: ((circuitId: string) => Promise<void>) | undefined;
   readonly trees: TreeStore;
   /** Hasher for stored trees and submitted leaves. The caller must close the hasher. */
   readonly hasher: TreeHasher;

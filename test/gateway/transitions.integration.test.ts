@@ -467,10 +467,10 @@ describe('transition chains', () => {
 
   test('a change waits for development keys without locking its tree', async (t) => {
     const provided: string[] = [];
-    const provideKeys = async (type: string, depth: number): Promise<void> => {
-      await sql('SELECT FROM trees WHERE depth = $1 FOR UPDATE NOWAIT', [depth]);
-      await publish(`merkle-${type}-${depth}-2`);
-      provided.push(type);
+    const provideKeys = async (circuitId: string): Promise<void> => {
+      await sql('SELECT FROM trees WHERE depth = 3 FOR UPDATE NOWAIT');
+      await publish(circuitId.replace(/\d+$/, '2'));
+      provided.push(circuitId);
     };
     const development = await startGateway({ provideKeys });
     t.after(development.close);
@@ -478,7 +478,7 @@ describe('transition chains', () => {
     const { tree_id: treeId } = await anonymous.createTree({ depth: 3, prove_transitions: true });
     await anonymous.appendLeaves(treeId, [1n]);
     await anonymous.removeLeaves(treeId, [0]);
-    assert.deepEqual(provided, ['append', 'update']);
+    assert.deepEqual(provided, ['merkle-append-3-4', 'merkle-update-3-2']);
   });
 
   test('a range has a limit on updates, and reserves memory for its plan [mutant:gateway-plan-memory]', async (t) => {

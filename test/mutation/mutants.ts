@@ -697,8 +697,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/gateway/tasks/routes.ts',
-        find: "if (hasPaths(original)) request.requireScope('leaves');",
-        replace: "if (hasPaths(original)) request.requireScope('submit');",
+        find: "if (hasPaths(original) || original.payload.kind === 'sparse') request.requireScope('leaves');",
+        replace: "if (hasPaths(original) || original.payload.kind === 'sparse') request.requireScope('submit');",
       },
     ],
   },

@@ -29,7 +29,8 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('path', stringOption('File with the path of one leaf, from zkraft trees path'))
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
-    .option('items', stringOption('File of leaf_index,external_hash rows: a resumable job'))
+    .option('key', stringOption('Key of a sparse --tree to prove present or absent'))
+    .option('items', stringOption('File of leaf_index (or key) and external_hash: a resumable job'))
     .option('circuit', stringOption('ID of a circuit, with --input, --inputs or --template'))
     .option('input', stringOption('File with the input JSON for --circuit'))
     .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
@@ -72,6 +73,7 @@ const submitFlags = (yargs: Argv<object>) =>
       'Prove a circuit for each row; run it again to resume',
     )
     .example('$0 submit --leaves examples/leaves.json --index 3', 'Prove one leaf of a small tree')
+    .example('$0 submit --tree denied --key 0x1f', 'Prove that a key is present in a sparse tree, or absent')
     .example('$0 submit --tree members --items items.csv --out ./job', 'Prove many items; run it again to resume');
 
 type Args = ArgsOf<typeof submitFlags>;
@@ -124,7 +126,7 @@ const sharedFields = (argv: Args) => ({
 
 function checkFlags(argv: Readonly<Record<string, unknown>>): true {
   const given = (...flags: string[]): number => flags.filter((flag) => argv[flag] !== undefined).length;
-  const selections = given('index', 'indices', 'items');
+  const selections = given('index', 'indices', 'key', 'items');
   const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
     [
       given('circuit', 'tree', 'leaves', 'path') !== 1,
@@ -136,7 +138,7 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
     ],
     [
       given('circuit') && selections + given('external-hash'),
-      '--index, --indices, --items and --external-hash apply only to Merkle tasks, so use --template and --rows with --circuit',
+      '--index, --indices, --key, --items and --external-hash apply only to Merkle tasks, so use --template and --rows with --circuit',
     ],
     [
       !given('circuit') && given('input', 'inputs', 'template', 'expected-public-signals'),
@@ -147,8 +149,9 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
       given('template', 'expected-public-signals') === 2,
       'put expected_public_signals in the template, and omit --expected-public-signals',
     ],
-    [given('path') && selections > 0, '--path selects its own leaf, so omit --index, --indices and --items'],
-    [!given('path', 'circuit') && selections !== 1, 'specify exactly one of --index, --indices and --items'],
+    [given('path') && selections > 0, '--path selects its own leaf, so omit --index, --indices, --key and --items'],
+    [!given('path', 'circuit') && selections !== 1, 'specify exactly one of --index, --indices, --key and --items'],
+    [given('key') && !given('tree'), '--key requires --tree, the ID or name of a stored sparse tree'],
     [given('tree-version') && !given('tree'), '--tree-version requires --tree'],
     [given('depth') && !given('leaves'), '--depth requires --leaves; a stored tree or a path has its own depth'],
     [given('items', 'rows') && !given('out'), '--items and --rows require --out, the directory for the results'],
@@ -180,7 +183,7 @@ async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource
   return { leaves, depth: (await provableTree({ ...argv, threads: 0 }, context)).depth };
 }
 
-/** Returns the requests for `--path` or `--index`. Requests for a stored tree all use the same version. */
+/** Returns the requests for `--path`, `--key` or `--index`. Requests for a stored tree all use the same version. */
 async function singleRequests(argv: Args, context: GatewayContext): Promise<MerkleTaskRequest[]> {
   const { client, signal } = context;
   if (argv.path !== undefined) {
@@ -188,6 +191,8 @@ async function singleRequests(argv: Args, context: GatewayContext): Promise<Merk
     const { leafIndex, ...path } = pathFromJson(await readJson(argv.path, 'path'));
     return [{ path: { ...path, leaf_index: leafIndex } }];
   }
+  if (argv.tree !== undefined && argv.key !== undefined)
+    return [{ tree_id: argv.tree, version: integerFlag(argv, 'tree-version'), key: argv.key }];
   const indices = parseIndices(argv.index ?? '', 'index');
   let source = await sourceOf(argv, context);
   if (source.tree_id !== undefined && source.version === undefined && indices.length > 1) {

@@ -4,18 +4,23 @@
  * Submissions use a cache, so a gateway can accept tasks for a version for up to `CACHE_TTL_MS` after another process
  * replaces, suspends or retires the version. Rejections are never cached.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { FairCache, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { merkleCircuitId } from '../../prover/index.ts';
+import { merkleCircuitId, sparseCircuitId } from '../../prover/index.ts';
 import { type CircuitVersion, type NetworkArtifacts, statusError, type TaskRow } from '../../store/index.ts';
+import type { GatewayOptions } from '../options.ts';
 
 const CACHE_TTL_MS = 1_000;
 const VERSIONS_MAX = 512;
 const KEYS_MAX = 64;
+/** Maximum time that a request waits for `provideKeys`. The limit is below the SDK's default request timeout. */
+const KEYS_WAIT_MS = 20_000;
 
 export class Circuits {
   readonly #artifacts: NetworkArtifacts;
   readonly #allowsSingleParty: boolean;
+  readonly #provideKeys: GatewayOptions['provideKeys'];
   /** Versions that accept tasks, by circuit ID, requested version and owner. */
   readonly #usable = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX, ttlMs: CACHE_TTL_MS });
   /**
@@ -27,9 +32,10 @@ export class Circuits {
   readonly #manifests = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX });
   readonly #keys = new FairCache<Uint8Array>({ max: KEYS_MAX });
 
-  constructor(artifacts: NetworkArtifacts, options: { allowsSingleParty: boolean }) {
+  constructor(artifacts: NetworkArtifacts, options: { allowsSingleParty: boolean } & Pick<GatewayOptions, 'provideKeys'>) {
     this.#artifacts = artifacts;
     this.#allowsSingleParty = options.allowsSingleParty;
+    this.#provideKeys = options.provideKeys;
   }
 
   /**
@@ -65,21 +71,27 @@ export class Circuits {
   }
 
   /**
-   * Calls `forTask` for the built-in Merkle circuit of the given depth. Rejects with `circuit_unavailable` if `version`
-   * is omitted and no keys are published for that depth.
+   * Calls `forTask` for the built-in circuit that proves paths of this kind of tree. Rejects with `circuit_unavailable`
+   * if `version` is omitted and no keys are published for that depth, or with `circuit_preparing` while `provideKeys`
+   * generates those of a sparse tree.
    */
-  async merkle(depth: number, version?: string): Promise<PinnedCircuit> {
+  async merkle(depth: number, version?: string, kind: 'fixed' | 'sparse' = 'fixed'): Promise<PinnedCircuit> {
+    const circuitId = (kind === 'sparse' ? sparseCircuitId : merkleCircuitId)(depth);
     try {
-      return await this.forTask(undefined, merkleCircuitId(depth), version);
+      return await this.forTask(undefined, circuitId, version);
     } catch (error) {
       if (version !== undefined || ZkraftError.from(error).code !== 'circuit_not_found') throw error;
-      throw new ZkraftError(
-        'circuit_unavailable',
-        `no keys are published for depth ${depth}; run zkraft setup --depth ${depth} --publish, ` +
-          'or request a depth that GET /api/v1/circuits lists (--depth on the command line)',
-        { field: 'depth' },
-      );
     }
+    if (kind === 'sparse' && this.#provideKeys !== undefined) {
+      await waitForKeys(this.#provideKeys(circuitId));
+      return await this.forTask(undefined, circuitId);
+    }
+    const remedy =
+      kind === 'sparse'
+        ? `--circuit ${circuitId} --publish`
+        : `--depth ${depth} --publish, or request a depth that GET /api/v1/circuits lists (--depth on the command line)`;
+    const message = `no keys are published for depth ${depth}; run zkraft setup ${remedy}`;
+    throw new ZkraftError('circuit_unavailable', message, { field: 'depth' });
   }
 
   /** Makes the next submission for this circuit ID read the database. */
@@ -156,3 +168,9 @@ export async function requireArtifacts<T>(read: Promise<T>): Promise<T> {
 /** Returns the URL of a verification key. The URL names the circuit version, so a key rotation does not affect it. */
 export const verificationKeyUrl = ({ circuitId, digest }: PinnedCircuit): string =>
   `/api/v1/circuits/${circuitId}/verification-key?version=${digest}`;
+
+/** Waits a limited time for keys. Their generation continues after a rejection, so a retry finds them. */
+export async function waitForKeys(published: Promise<void>): Promise<void> {
+  if (await Promise.race([published.then(() => true), sleep(KEYS_WAIT_MS, false, { ref: false })])) return;
+  throw new ZkraftError('circuit_preparing', 'the keys for this tree depth are still being generated; retry shortly');
+}

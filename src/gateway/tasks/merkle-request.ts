@@ -1,13 +1,14 @@
 /**
  * The body of `POST /tasks/merkle`: its validation and its resolution to one Merkle path per task.
  *
- * A request has one source (`leaves`, `tree_id` or `path`) and one selection (`leaf_index`, `leaf_indices` or `items`).
- * A request with `path` has no selection field, because the path identifies the leaf. Leaves and leaf indices are
- * private, so errors name the field but never its value.
+ * A request has one source (`leaves`, `tree_id` or `path`) and one selection (`leaf_index`, `leaf_indices`, `key` or
+ * `items`). A request with `path` has no selection field, because the path identifies the leaf. Leaves, leaf indices and
+ * keys are private, so errors name the field but never its value.
  */
 
 import type { MerkleBody } from '../../api/submissions.ts';
 import {
+  ELEMENT_BYTES,
   type ErrorCode,
   packElements,
   parseElement,
@@ -18,12 +19,13 @@ import {
 } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type TreeHasher } from '../../prover/index.ts';
+import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type SparsePath, type TreeHasher } from '../../prover/index.ts';
 import type { MerklePath } from '../../prover/types.ts';
-import type { TreeReference, TreeStore } from '../../store/index.ts';
-import { merkleTask } from '../../tasks/index.ts';
+import type { NewBatchItem, TreeReference, TreeStore } from '../../store/index.ts';
+import { merkleTask, sparseTask } from '../../tasks/index.ts';
 import type { Resources } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
+import { ENCODED_COPIES, mapItems } from './prove-request.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
@@ -33,7 +35,10 @@ export const MERKLE_ERRORS: readonly ErrorCode[] = [
   'invalid_leaf_index',
   'invalid_depth',
   'invalid_external_hash',
+  'invalid_entry',
   'wrong_path',
+  'wrong_tree_kind',
+  'circuit_preparing',
   'tree_not_found',
   'tree_version_not_found',
   'prover_crashed',
@@ -51,18 +56,19 @@ export interface MerkleDependencies extends Pick<Settings, 'zkp.merkle_tree_dept
 const ITEM_BYTES = 16 * 1024;
 const INLINE_TREE_TTL_MS = 30_000;
 
-interface SelectedLeaf {
-  readonly leafIndex: number;
+type Selected = ({ readonly leafIndex: number } | { readonly key: bigint }) & {
   readonly externalHash: bigint;
-  /** The request field that selects the leaf, for error messages. */
+  /** The request field that selects the leaf or the key, for error messages. */
   readonly field: string;
-}
+};
+
+type SelectedLeaf = Extract<Selected, { leafIndex: number }>;
 
 interface Source {
   /** Canonical form of the source that the client specified. This value is part of the request hash. */
   readonly identity: readonly unknown[];
-  /** Returns the path of each selected leaf, and the circuit for the depth of those paths. */
-  read(): Promise<{ circuit: PinnedCircuit; paths: readonly MerklePath[]; trees?: TreeReference[] }>;
+  /** Returns the path of each selected leaf or key, and the circuit for the depth of those paths. */
+  read(): Promise<{ circuit: PinnedCircuit; paths: readonly (MerklePath | SparsePath)[]; trees?: TreeReference[] }>;
 }
 
 export class MerkleRequests {
@@ -78,19 +84,30 @@ export class MerkleRequests {
   }
 
   /** Validates a body that matches `merkleBody`. A list of leaf indices or items is a batch, even if its length is 1. */
-  parse(body: MerkleBody, { owner, admission }: Submitter): TaskRequest {
+  parse(body: MerkleBody, submitter: Submitter): TaskRequest {
+    const { owner, admission } = submitter;
     checkCombination(body);
     const selection = readSelection(body);
+    // The proof of a key publishes its entry. The check precedes the replay of an idempotency key.
+    const hasKeys = selection.some((item) => 'key' in item);
+    if (hasKeys) submitter.requireScope('leaves');
     admission.reserve(selection.length * ITEM_BYTES);
     const isBatch = body.items !== undefined || body.leaf_indices !== undefined;
     const source = this.#source(body, owner, selection);
-    const selected = selection.map(({ leafIndex, externalHash }) => [leafIndex, externalHash.toString(16)]);
+    const selected = selection.map((item) => [
+      'key' in item ? String(item.key) : item.leafIndex,
+      item.externalHash.toString(16),
+    ]);
     return {
       hash: sha256(JSON.stringify(['merkle', source.identity, isBatch, selected, body.circuit_version])),
       resolve: async () => {
         const { paths, ...found } = await source.read();
-        const items = selection.map(({ externalHash, field }, position) => {
-          const path = paths[position] as MerklePath;
+        const items = await mapItems<Selected, NewBatchItem>(selection, false, ({ externalHash, field }, position) => {
+          const path = paths[position] as MerklePath | SparsePath;
+          if ('key' in path) {
+            admission.reserve(ENCODED_COPIES * ELEMENT_BYTES * path.siblings.length);
+            return sparseTask(path, externalHash);
+          }
           if (path.leaf !== 0n) return merkleTask(path, externalHash);
           throw fieldError(
             'invalid_leaf',
@@ -98,15 +115,19 @@ export class MerkleRequests {
             'selects a leaf that is zero, which marks a removed or empty position and cannot be proved; select another leaf',
           );
         });
-        return { group: String((paths[0] as MerklePath).root), content: contentOf(items, isBatch), ...found };
+        // Proofs of keys share the work for the levels below their paths, even if their roots differ.
+        return { group: hasKeys ? '' : String(paths[0]?.root), content: contentOf(items, isBatch), ...found };
       },
     };
   }
 
-  #source(body: MerkleBody, owner: string, selection: readonly SelectedLeaf[]): Source {
-    if (body.leaves !== undefined) return this.#leavesSource(body.leaves, body, owner, selection);
+  #source(body: MerkleBody, owner: string, selection: readonly Selected[]): Source {
     if (body.tree_id !== undefined) return this.#treeSource(body.tree_id, body, owner, selection);
-    return this.#pathSource(body);
+    const leaves = selection.map((item) => {
+      if ('leafIndex' in item) return item;
+      throw fieldError('invalid_request', item.field, 'applies only to a stored sparse tree: send its tree_id');
+    });
+    return body.leaves === undefined ? this.#pathSource(body) : this.#leavesSource(body.leaves, body, owner, leaves);
   }
 
   #leavesSource(texts: readonly string[], body: MerkleBody, owner: string, selection: readonly SelectedLeaf[]): Source {
@@ -152,7 +173,7 @@ export class MerkleRequests {
     return tree;
   }
 
-  #treeSource(idOrName: string, body: MerkleBody, owner: string, selection: readonly SelectedLeaf[]): Source {
+  #treeSource(idOrName: string, body: MerkleBody, owner: string, selection: readonly Selected[]): Source {
     const { trees, hasher } = this.#deps;
     return {
       identity: ['tree', idOrName, body.version, body.depth],
@@ -164,8 +185,8 @@ export class MerkleRequests {
           selection,
           hasher,
         );
-        checkProvableShape(shape, 'tree_id');
-        return { circuit: await this.#circuit(shape.depth, body), paths, trees: [{ id: treeId, version }] };
+        if (shape.kind !== 'sparse') checkProvableShape(shape, 'tree_id');
+        return { circuit: await this.#circuit(shape.depth, body, shape.kind), paths, trees: [{ id: treeId, version }] };
       },
     };
   }
@@ -186,8 +207,8 @@ export class MerkleRequests {
     };
   }
 
-  #circuit(depth: number, body: MerkleBody): Promise<PinnedCircuit> {
-    if ((body.depth ?? depth) === depth) return this.#deps.circuits.merkle(depth, body.circuit_version);
+  #circuit(depth: number, body: MerkleBody, kind?: 'fixed' | 'sparse'): Promise<PinnedCircuit> {
+    if ((body.depth ?? depth) === depth) return this.#deps.circuits.merkle(depth, body.circuit_version, kind);
     throw fieldError('invalid_depth', 'depth', `is ${body.depth}, but the tree has depth ${depth}; omit depth`);
   }
 }
@@ -201,9 +222,9 @@ function checkCombination(body: MerkleBody): void {
   };
   requireOne(['leaves', 'tree_id', 'path'], 'send exactly one of leaves, tree_id (a stored tree) and path');
   requireOne(
-    ['leaf_index', 'leaf_indices', 'items', 'path'],
+    ['leaf_index', 'leaf_indices', 'key', 'items', 'path'],
     body.path === undefined
-      ? 'send leaf_index for one leaf, or either leaf_indices or items for several'
+      ? 'send leaf_index for one leaf, key for one key of a sparse tree, or either leaf_indices or items for several'
       : 'a path already selects its leaf, so send only the path',
   );
   if (body.version !== undefined && body.tree_id === undefined) {
@@ -212,15 +233,19 @@ function checkCombination(body: MerkleBody): void {
   if (body.items !== undefined) requireOne(['items', 'external_hash'], 'set external_hash only in each item');
 }
 
-function readSelection(body: MerkleBody): SelectedLeaf[] {
+function readSelection(body: MerkleBody): Selected[] {
+  const keyAt = (text: string, field: string) => ({ key: parseElement(text, field, 'invalid_entry'), field });
   if (body.items !== undefined) {
-    return body.items.map((item, i) => ({
-      leafIndex: item.leaf_index,
-      externalHash: parseElement(item.external_hash, `items[${i}].external_hash`, 'invalid_external_hash'),
-      field: `items[${i}].leaf_index`,
-    }));
+    return body.items.map(({ leaf_index: leafIndex, key, external_hash: text }, i) => {
+      const externalHash = parseElement(text, `items[${i}].external_hash`, 'invalid_external_hash');
+      const field = `items[${i}].leaf_index`;
+      if (key === undefined && leafIndex !== undefined) return { leafIndex, externalHash, field };
+      if (key !== undefined && leafIndex === undefined) return { ...keyAt(key, `items[${i}].key`), externalHash };
+      throw fieldError('invalid_request', field, 'or, for a sparse tree, key is required: send exactly one of them');
+    });
   }
   const externalHash = parseElement(body.external_hash ?? '0', 'external_hash', 'invalid_external_hash');
+  if (body.key !== undefined) return [{ ...keyAt(body.key, 'key'), externalHash }];
   if (body.path !== undefined) return [{ leafIndex: body.path.leaf_index, externalHash, field: 'path' }];
   if (body.leaf_index !== undefined) return [{ leafIndex: body.leaf_index, externalHash, field: 'leaf_index' }];
   return (body.leaf_indices ?? []).map((leafIndex, i) => ({ leafIndex, externalHash, field: `leaf_indices[${i}]` }));

@@ -34,7 +34,7 @@ export const JSON_EXPANSION = 3;
  */
 const BATCH_BYTES_MAX = 16 * 1024 * 1024;
 /** Copies of the encoded signals that can exist at once: the records, the task's input and its ciphertext. */
-const ENCODED_COPIES = 3;
+export const ENCODED_COPIES = 3;
 /** Time after which the conversion of a batch yields to the event loop. */
 const TURN_MS = 5;
 
@@ -123,7 +123,7 @@ function perInput(body: ProveBody, field: 'expected_public_signals' | 'paths', e
 }
 
 /** Converts items in order, yielding to the event loop regularly. In a batch, an error names the failed item. */
-async function mapItems<From, To>(
+export async function mapItems<From, To>(
   items: readonly From[],
   isBatch: boolean,
   convert: (item: From, i: number) => To | Promise<To>,

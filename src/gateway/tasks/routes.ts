@@ -91,12 +91,13 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       config: { scope: 'submit' },
       schema: {
         operationId: 'submitMerkleTask',
-        summary: 'Submit a task to prove Merkle membership of one or more leaves',
+        summary: 'Submit a task to prove Merkle membership of leaves, or the presence or absence of keys',
         description:
-          'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf_index, leaf_indices or items). ' +
+          'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf_index, leaf_indices, key or items). ' +
+          'A key requires the tree_id of a sparse tree. Its proof publishes the root, the key, whether it exists, its value and the external hash. ' +
           'Returns 202 once the task is stored. An identical request (same owner, circuit, Merkle paths, external hashes, metadata and stored ' +
           'tree version) returns the existing task with 200, unless fresh is true or that task failed or was cancelled. With ' +
-          'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope.',
+          'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope, and with keys also the leaves scope.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,
@@ -555,7 +556,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         keyId: request.keyId,
         admit: async (original, bytes) => {
           // The proof can publish leaves that the cancellation or the failure has kept private.
-          if (hasPaths(original)) request.requireScope('leaves');
+          if (hasPaths(original) || original.payload.kind === 'sparse') request.requireScope('leaves');
           await circuits.forTask(original.owner, original.circuitId, original.circuitDigest);
           await request.admission.reserveQuota(1, bytes);
         },

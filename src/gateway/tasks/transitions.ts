@@ -3,7 +3,6 @@
  * See "Transition chains" in docs/design/trees.md.
  */
 import type { Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { CIRCUIT_TASK_ERRORS } from '../../api/common.ts';
 import type { TransitionBody } from '../../api/submissions.ts';
 import { ELEMENT_BYTES, type ErrorCode, invariant, sha256, ZkraftError } from '../../common/index.ts';
@@ -29,7 +28,7 @@ import {
 } from '../../store/index.ts';
 import { transitionTask } from '../../tasks/index.ts';
 import type { RequestAdmission } from '../admission.ts';
-import type { Circuits } from '../circuits/cache.ts';
+import { type Circuits, waitForKeys } from '../circuits/cache.ts';
 import type { GatewayOptions } from '../options.ts';
 import {
   type ChainOutline,
@@ -51,8 +50,6 @@ const PLANNED_LEAF_BYTES = 4 * ELEMENT_BYTES;
 const PLANNED_STEP_BYTES = 16 * 1024;
 /** Largest reservation for one plan, so that any chain can be planned beside another owner's full share of the memory. */
 const PLAN_BYTES_MAX = 56 * 2 ** 20;
-/** Maximum time that a request waits for `provideKeys`. The limit is below the SDK's default request timeout. */
-const KEYS_WAIT_MS = 20_000;
 
 /** Errors that are specific to transition requests. */
 export const TRANSITION_ERRORS: readonly ErrorCode[] = [
@@ -221,7 +218,9 @@ export class Transitions {
     if (provideKeys === undefined || tree.circuitVersions !== null) return;
     const depth = provableDepth(tree, 'tree_id');
     if ((await artifacts.circuits.list()).some((circuit) => fits(circuit, type, depth))) return;
-    await waitForKeys(provideKeys(type, depth));
+    // The sizes are small, because the request waits while the keys are generated.
+    const size = type === 'update' ? 2 : Math.min(16, 2 ** Math.ceil(depth / 2));
+    await waitForKeys(provideKeys(transitionCircuitId(type, depth, size)));
   }
 
   /** Returns the version of each circuit that a chain may use, by circuit ID. */
@@ -315,10 +314,4 @@ function checkLimit(
   const alternative = unit === 'links' ? ', or publish a larger circuit' : '';
   const message = `the transition chain would have ${count} ${unit}, and the limit is ${max}; ${text}${alternative}`;
   throw new ZkraftError('chain_too_long', message, where);
-}
-
-/** Waits a limited time for keys. Their generation continues after a rejection, so a retry finds them. */
-async function waitForKeys(published: Promise<void>): Promise<void> {
-  if (await Promise.race([published.then(() => true), sleep(KEYS_WAIT_MS, false, { ref: false })])) return;
-  throw new ZkraftError('circuit_preparing', 'the keys for this tree depth are still being generated; retry shortly');
 }

@@ -1,18 +1,14 @@
-/** Generates the keys of small transition circuits for `zkraft dev` when a tree first needs them. */
+/** Generates the keys of transition and sparse tree circuits for `zkraft dev` when a tree first needs them. */
 import type { Logger } from '../common/index.ts';
-import { openDirectoryArtifacts, publishCircuit, setUpCircuit, transitionCircuitId } from '../prover/index.ts';
-import type { LeafChange, Store } from '../store/index.ts';
+import { openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
+import type { Store } from '../store/index.ts';
 
-/** Returns the circuit to provide. The sizes are small, because a request waits while the keys are generated. */
-const circuitFor = (type: LeafChange['type'], depth: number): string =>
-  transitionCircuitId(type, depth, type === 'update' ? 2 : Math.min(16, 2 ** Math.ceil(depth / 2)));
-
-export class TransitionKeys {
+export class OnDemandKeys {
   readonly #dir: string;
   readonly #store: Store;
   readonly #logger: Logger;
   readonly #closing = new AbortController();
-  /** Queued and running setups by circuit ID. There are at most two for each depth. */
+  /** Queued and running setups by circuit ID. There are at most three for each depth. */
   readonly #setups = new Map<string, Promise<void>>();
 
   /** `dir` is the artifact directory, which keeps the keys for later starts. */
@@ -23,8 +19,7 @@ export class TransitionKeys {
   }
 
   /** Generates and publishes the keys of one circuit. Setups run one at a time, and concurrent callers share one. */
-  readonly provide = (type: LeafChange['type'], depth: number): Promise<void> => {
-    const circuitId = circuitFor(type, depth);
+  readonly provide = (circuitId: string): Promise<void> => {
     const setup =
       this.#setups.get(circuitId) ??
       Promise.allSettled(this.#setups.values())
