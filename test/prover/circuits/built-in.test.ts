@@ -12,6 +12,7 @@ import {
 describe('built-in circuit IDs', () => {
   it('builtInCircuit accepts only canonical IDs with supported depths and sizes', () => {
     const valid = ['merkle-32', 'merkle-append-32-512', 'merkle-append-1-2', 'merkle-update-1-16', 'merkle-update-8-3'];
+    valid.push('merkle-sparse-2', 'merkle-sparse-254');
     assert.deepEqual(
       valid
         .map((id) => builtInCircuit(id))
@@ -22,11 +23,14 @@ describe('built-in circuit IDs', () => {
         ['merkle-append', 1, 2, 6],
         ['merkle-update', 1, 16, 34],
         ['merkle-update', 8, 3, 8],
+        ['merkle-sparse', 2, 1, 5],
+        ['merkle-sparse', 254, 1, 5],
       ],
     );
     const suffixes = ['33-4', '0-1', '8-0', '08-4', '8-04', '8', '8-4-1', '8-4\n', '20-1024'];
     const invalid = suffixes.flatMap((suffix) => [`merkle-append-${suffix}`, `merkle-update-${suffix}`]);
     invalid.push('merkle-append-8-3', 'merkle-append-2-8', 'merkle-update-8-17', 'merkle-8-4');
+    invalid.push('merkle-sparse', 'merkle-sparse-1', 'merkle-sparse-255', 'merkle-sparse-8-4');
     assert.deepEqual(invalid.filter(builtInCircuit), []);
   });
 

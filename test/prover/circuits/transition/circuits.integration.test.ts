@@ -1,27 +1,14 @@
 /** Checks hand-built witnesses, honest and forged, against the r1cs files from which the keys are generated. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { IMT } from '@zk-kit/imt';
-import { PACKAGE_ROOT, R } from '../../../../src/common/index.ts';
-import { wireNamesOf } from '../../../../src/prover/circuits/wire-names.ts';
-import { parseR1cs, type Witness, witnessValue } from '../../../../src/prover/formats/index.ts';
-import { builtInSource, MerkleTree, type PlannedLink } from '../../../../src/prover/index.ts';
+import { R } from '../../../../src/common/index.ts';
+import { MerkleTree, type PlannedLink } from '../../../../src/prover/index.ts';
 import { thrownCode } from '../../../support/coded-errors.ts';
-import { cachedCompile } from '../../../support/compiled-circuits.ts';
+import { assertAllGuarded, Constraints, type Forged, poseidon, type Signals, valuesOf, without } from '../../../support/hand-built.ts';
 import { FULL_SIZE } from '../../../support/scale.ts';
 import { APPEND, transitionCircuit, UPDATE } from './fixture.ts';
-import {
-  type AppendWitness,
-  appendSignals,
-  Constraints,
-  type Forged,
-  poseidon,
-  type Signals,
-  type UpdateWitness,
-  updateSignals,
-} from './hand-built.ts';
+import { type AppendWitness, appendSignals, type UpdateWitness, updateSignals } from './hand-built.ts';
 
 const [DEPTH, N, CHALLENGE] = [4, 4, 1_000n];
 
@@ -32,8 +19,6 @@ async function open(circuitId: string) {
 const circuits = { [APPEND]: await open(APPEND), [UPDATE]: await open(UPDATE) };
 
 const leavesUpTo = (size: number): bigint[] => Array.from({ length: size }, (_, i) => BigInt(11 * (i + 1)));
-const valuesOf = (witness: Witness): bigint[] =>
-  Array.from({ length: witness.wires }, (_, i) => witnessValue(witness, i));
 
 /** Builds the tree with @zk-kit/imt, padded so that every position has a path. */
 function imtOf(leaves: readonly bigint[]) {
@@ -260,40 +245,16 @@ const ATTACKS: readonly Attack[] = [
   onUpdate('a new root that the updates do not produce', 'updateNewRoot', updateTwo, { newRoot: imtOf(FIVE).root }),
 ];
 
-const sourceOf = (name: string): string =>
-  readFileSync(join(PACKAGE_ROOT, `circuits/transition/${name}.circom`), 'utf8');
-
-/** Compiles a circuit without one constraint. Each compilation takes seconds, so only the long tier does this. */
-async function without(circuitId: string, guard: keyof typeof GUARDS): Promise<Constraints> {
-  const { text = '', includePaths: _, ...options } = builtInSource(circuitId);
-  const inline = (source: string): string =>
-    source
-      .replace(/^pragma .*$/m, '')
-      .replace(/include "(merkle-\w+|components)\.circom";/, (_line, name) => inline(sourceOf(name)));
-  const [find, replacement] = GUARDS[guard];
-  const parts = inline(text).split(find);
-  assert.equal(parts.length, 2, `the source must contain "${find}" once`);
-  const { r1cs, symbols } = await cachedCompile({ ...options, text: `pragma circom 2.1.6;${parts.join(replacement)}` });
-  return new Constraints(r1cs, wireNamesOf(symbols, parseR1cs(r1cs).wires));
-}
-
 describe('forged witnesses', () => {
   for (const { title, guard, circuitId, signals } of ATTACKS) {
     it(`${circuitId} rejects ${title}`, async () => {
       assert.ok(!circuits[circuitId].constraints.accepts(signals));
       if (!FULL_SIZE) return;
-      assert.ok((await without(circuitId, guard)).accepts(signals), `the attack must succeed without ${guard}`);
+      assert.ok((await without(circuitId, GUARDS[guard])).accepts(signals), `the attack must succeed without ${guard}`);
     });
   }
 
   it('every constraint that is an assertion or a product has an attack', () => {
-    const attacked = ATTACKS.map(({ guard }) => GUARDS[guard][0]);
-    const lines = ['components', 'merkle-append', 'merkle-update'].flatMap((name) => sourceOf(name).split('\n'));
-    const constraints = lines.filter((line) => /===|<==.*[\])] \* [a-z(]/.test(line));
-    assert.ok(constraints.length > 0);
-    assert.deepEqual(
-      constraints.filter((line) => !attacked.some((text) => line.includes(text))),
-      [],
-    );
+    assertAllGuarded(APPEND, ATTACKS.map(({ guard }) => GUARDS[guard]));
   });
 });
