@@ -159,8 +159,15 @@ function columnOf<T>(table: RowTable, column: string, place: string, check: (val
   };
 }
 
-/** Returns the converter for the rows of a job of the built-in Merkle circuit. */
-export function bindItems(table: RowTable) {
+/** Returns the converter for the rows of a Merkle job. They select keys if there is a column `key` but no `leaf_index`. */
+export function bindItems(table: RowTable): (row: Row) => BatchItem {
+  if (!table.columns.includes('key') || table.columns.includes('leaf_index')) return bindLeafItems(table);
+  const key = columnOf(table, 'key', 'a Merkle job', parseElement);
+  const externalHash = columnOf(table, 'external_hash', 'a Merkle job', parseElement);
+  return (row) => ({ key: key(row), external_hash: externalHash(row) });
+}
+
+function bindLeafItems(table: RowTable) {
   const leafIndex = columnOf(table, 'leaf_index', 'a Merkle job', integer);
   const externalHash = columnOf(table, 'external_hash', 'a Merkle job', parseElement);
   return (row: Row) => ({ leaf_index: leafIndex(row), external_hash: externalHash(row) });
@@ -168,7 +175,7 @@ export function bindItems(table: RowTable) {
 
 /** Reads a file with the columns `leaf_index` and `external_hash` into memory. Errors are those of `checkRows`. */
 export async function readItems(path: string) {
-  const { count, digest, read } = await checkRows(path, 'items', bindItems);
+  const { count, digest, read } = await checkRows(path, 'items', bindLeafItems);
   const items = [];
   for await (const { item } of read(Array.from({ length: count }, (_, row) => row))) items.push(item);
   return { items, digest };

@@ -145,7 +145,7 @@ export async function proveRows(
   return await runJob(client, kind, request, options);
 }
 
-/** Like `proveRows`, but proves leaves of one tree with the built-in Merkle circuit, which needs no `leaves` scope. */
+/** Like `proveRows`, but proves leaves or keys of one tree with its built-in circuit. Only keys need the `leaves` scope. */
 export async function proveItems(
   client: Client,
   request: ItemsJobRequest,

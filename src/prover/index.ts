@@ -36,7 +36,7 @@ export {
   STANDARD_DEPTHS,
 } from './circuits/merkle/index.ts';
 export { checkProvableLeaf } from './circuits/merkle/statements.ts';
-export { sparseCircuitId, sparseInput } from './circuits/sparse.ts';
+export { sparseCircuitId, sparseInput, sparsePathFromJson } from './circuits/sparse.ts';
 export * from './circuits/transition/index.ts';
 export { BATCH_SLICE } from './claims.ts';
 export {

@@ -147,14 +147,8 @@ export function circuitTask(
   return boundTask('circuit', bound, signals);
 }
 
-/** Builds a task whose public signals are all inputs, and have the given values. */
-export async function fullyBoundTask<Kind extends string>(kind: Kind, values: readonly bigint[], input: CircuitInput) {
-  const bound = values.map((value, position) => ({ position, isInput: true, value: toBytesBE(value) }));
-  return boundTask(kind, bound, await encodeSignals(input));
-}
-
 /** Builds the payload and input of a task of any kind that uses this module's encoding. */
-function boundTask<Kind extends string>(
+export function boundTask<Kind extends string>(
   kind: Kind,
   bound: readonly BoundSignal[],
   signals: EncodedSignals,

@@ -2,7 +2,6 @@
 import { type CircuitDescription, type CircuitPayload, circuitOperations } from './circuit.ts';
 import { type MerkleDescription, type MerklePayload, merkleOperations } from './merkle.ts';
 import type { TaskOperations } from './operations.ts';
-import { type SparseDescription, type SparsePayload, sparseOperations } from './sparse.ts';
 import { type TransitionDescription, type TransitionPayload, transitionOperations } from './transition.ts';
 
 export { circuitTask, type ExpectedSignals, encodeSignals } from './circuit.ts';
@@ -10,13 +9,13 @@ export * from './faults.ts';
 export { inputLength, listInputs } from './input-signals.ts';
 export { type MerklePayload, merkleTask, readMerkleTask } from './merkle.ts';
 export type { TaskContent } from './operations.ts';
-export { sparseTask } from './sparse.ts';
+
 export { transitionTask } from './transition.ts';
 
-export type TaskPayload = MerklePayload | CircuitPayload | TransitionPayload | SparsePayload;
+export type TaskPayload = MerklePayload | CircuitPayload | TransitionPayload;
 export type TaskDescription =
   | MerkleDescription
-  | ((CircuitDescription | TransitionDescription | SparseDescription) & Partial<Omit<MerkleDescription, 'circuit_type'>>);
+  | ((CircuitDescription | TransitionDescription) & Partial<Omit<MerkleDescription, 'circuit_type'>>);
 /** The operations of one task kind. */
 export type TaskKind = TaskOperations<TaskPayload, TaskDescription>;
 
@@ -24,7 +23,6 @@ const KINDS: Readonly<Record<TaskPayload['kind'], TaskKind>> = {
   merkle: merkleOperations,
   circuit: circuitOperations,
   transition: transitionOperations,
-  sparse: sparseOperations,
 };
 
 /** Names of the task kinds that this release supports. */

@@ -2,8 +2,9 @@
  * The `transition` task kind: one link of a chain of proofs between two versions of a stored tree. A link has the
  * encoding of a `circuit` task in which every public signal is bound.
  */
+import { toBytesBE } from '../common/index.ts';
 import { linkPublicSignals, type PlannedLink } from '../prover/index.ts';
-import { type Binding, bindingOperations, fullyBoundTask } from './circuit.ts';
+import { type Binding, bindingOperations, boundTask, encodeSignals } from './circuit.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
 
 export interface TransitionPayload extends Binding {
@@ -15,8 +16,14 @@ export interface TransitionDescription {
 }
 
 /** Builds the payload and input of a link. The bound values are computed from the link's published roots and leaves. */
-export const transitionTask = async ({ link, input }: PlannedLink): Promise<TaskContent<TransitionPayload>> =>
-  await fullyBoundTask('transition', linkPublicSignals(link).map(BigInt), input);
+export async function transitionTask({ link, input }: PlannedLink): Promise<TaskContent<TransitionPayload>> {
+  const bound = linkPublicSignals(link).map((value, position) => ({
+    position,
+    isInput: true,
+    value: toBytesBE(BigInt(value)),
+  }));
+  return boundTask('transition', bound, await encodeSignals(input));
+}
 
 export const transitionOperations: TaskOperations<TransitionPayload, TransitionDescription> = {
   ...bindingOperations,

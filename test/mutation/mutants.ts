@@ -470,6 +470,27 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'circuits/merkle/merkle-inclusion.circom', find: 'pathBit * (1 - pathBit) === 0;', replace: '' }],
   },
   {
+    id: 'sparse-is-old0',
+    description: 'The sparse circuit does not constrain isOld0, so a present key can be proved absent.',
+    edits: [{ file: 'circuits/sparse/merkle-sparse.circom', find: 'isOld0 * (1 - exists - isOld0) === 0;', replace: '' }],
+  },
+  {
+    id: 'sparse-key-alias',
+    description: 'The sparse circuit accepts the bits of key + r, so a present key can be proved absent.',
+    edits: [{ file: 'circuits/sparse/merkle-sparse.circom', find: ' - (1 - limit) * isTight[i + 1];', replace: ';' }],
+  },
+  {
+    id: 'key-proof-without-scope',
+    description: 'A key without the leaves scope can publish the entries of a sparse tree in proofs.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/merkle-request.ts',
+        find: "if (hasKeys) submitter.requireScope('leaves');",
+        replace: '',
+      },
+    ],
+  },
+  {
     id: 'witness-logged',
     description: 'The prover prints the log output of a circuit, which can contain private inputs.',
     edits: [
@@ -697,8 +718,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/gateway/tasks/routes.ts',
-        find: "if (hasPaths(original) || original.payload.kind === 'sparse') request.requireScope('leaves');",
-        replace: "if (hasPaths(original) || original.payload.kind === 'sparse') request.requireScope('submit');",
+        find: "if (hasPaths(original)) request.requireScope('leaves');",
+        replace: "if (hasPaths(original)) request.requireScope('submit');",
       },
     ],
   },

@@ -46,7 +46,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('index', stringOption('Zero-based index of the leaf to prove'))
     .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
     .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
-    .option('path', stringOption('Output of "zkraft trees path --json", instead of --leaves and --index'))
+    .option('path', stringOption('Output of "zkraft trees path --json" for a leaf or a key, instead of --leaves'))
     .option('bundle', {
       type: 'boolean',
       default: false,
@@ -168,10 +168,14 @@ interface PreparedProof {
 }
 
 async function merkleProof(argv: Args, context: CommandContext): Promise<PreparedProof> {
-  const { checkProvableLeaf, merkleCircuitId } = await import('../../prover/index.ts');
+  const { checkProvableLeaf, merkleCircuitId, sparseCircuitId, sparseInput } = await import('../../prover/index.ts');
   const externalHash = externalHashOf(argv);
   // Validate the input before the slow key generation.
   const path = await pathOf(argv, context);
+  if ('key' in path) {
+    const circuit = await loadBuiltIn(argv, sparseCircuitId(path.siblings.length), context);
+    return { circuit, start: (prover, options) => prover.prove(circuit, sparseInput(path, externalHash), options) };
+  }
   checkProvableLeaf(path.leaf);
   const circuit = await loadBuiltIn(argv, merkleCircuitId(path.siblings.length), context);
   return { circuit, start: (prover, options) => prover.proveMerkle(circuit, { path, externalHash }, options) };
@@ -181,10 +185,11 @@ const externalHashOf = (argv: Args): bigint =>
   parseElement(argv['external-hash'] ?? '0', 'external-hash', 'invalid_external_hash');
 
 /** Reads the Merkle path from the `--path` file, or computes the path of leaf `--index` from the `--leaves` file. */
-async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath> {
+async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath | SparsePath> {
   if (argv.path !== undefined) {
-    const { pathFromJson } = await import('../../prover/index.ts');
-    return pathFromJson(await readJson(argv.path, 'path'));
+    const { pathFromJson, sparsePathFromJson } = await import('../../prover/index.ts');
+    const json = await readJson(argv.path, 'path');
+    return sparsePathFromJson(json) ?? pathFromJson(json);
   }
   if (argv.leaves === undefined || argv.index === undefined) {
     const message =

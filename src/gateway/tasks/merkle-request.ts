@@ -19,10 +19,10 @@ import {
 } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type SparsePath, type TreeHasher } from '../../prover/index.ts';
+import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type SparsePath, sparseInput, type TreeHasher } from '../../prover/index.ts';
 import type { MerklePath } from '../../prover/types.ts';
 import type { NewBatchItem, TreeReference, TreeStore } from '../../store/index.ts';
-import { merkleTask, sparseTask } from '../../tasks/index.ts';
+import { circuitTask, encodeSignals, merkleTask } from '../../tasks/index.ts';
 import type { Resources } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { ENCODED_COPIES, mapItems } from './prove-request.ts';
@@ -102,11 +102,12 @@ export class MerkleRequests {
       hash: sha256(JSON.stringify(['merkle', source.identity, isBatch, selected, body.circuit_version])),
       resolve: async () => {
         const { paths, ...found } = await source.read();
-        const items = await mapItems<Selected, NewBatchItem>(selection, false, ({ externalHash, field }, position) => {
+        const items = await mapItems<Selected, NewBatchItem>(selection, false, async ({ externalHash, field }, position) => {
           const path = paths[position] as MerklePath | SparsePath;
           if ('key' in path) {
             admission.reserve(ENCODED_COPIES * ELEMENT_BYTES * path.siblings.length);
-            return sparseTask(path, externalHash);
+            // Every public signal is an input, so an ordinary circuit task binds the whole statement.
+            return circuitTask(found.circuit.manifest, await encodeSignals(sparseInput(path, externalHash)));
           }
           if (path.leaf !== 0n) return merkleTask(path, externalHash);
           throw fieldError(

@@ -7,7 +7,7 @@ import type { JsonLimits } from '../../common/http/index.ts';
 import { ELEMENT_BYTES, type ErrorCode, parseElement, plural, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
-import { builtInCircuit } from '../../prover/index.ts';
+import { merkleCircuitDepth, transitionCircuit } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import { circuitTask, type ExpectedSignals, encodeSignals, inputLength } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
@@ -84,8 +84,8 @@ export async function parseProveRequest(
     resolve: async () => {
       const circuit = await deps.circuits.forTask(owner, body.circuit_id, body.circuit_version);
       const { manifest } = circuit;
-      // The built-in circuits have task kinds of their own, which also check the tree and the leaves.
-      if (builtInCircuit(circuit.circuitId) !== undefined) {
+      // The circuits of fixed trees have task kinds of their own, which also check the tree and the leaves.
+      if ((merkleCircuitDepth(circuit.circuitId) ?? transitionCircuit(circuit.circuitId)) !== undefined) {
         const message = `${body.circuit_id} takes its input from a tree; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition`;
         throw requestError('circuit_id', message);
       }

@@ -3,7 +3,7 @@
 import type { TaskResponse } from '../../api/tasks.ts';
 import { invariant, unpackElements } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { decodeProofUnchecked, transitionCalldata } from '../../prover/index.ts';
+import { builtInCircuit, decodeProofUnchecked, transitionCalldata } from '../../prover/index.ts';
 import type { BatchRow, TaskRow, TaskSummary } from '../../store/index.ts';
 import { kindOf } from '../../tasks/index.ts';
 import { verificationKeyUrl } from '../circuits/cache.ts';
@@ -12,18 +12,22 @@ import { verificationKeyUrl } from '../circuits/cache.ts';
 export const treeOf = ({ trees: [tree] = [] }: Pick<TaskRow, 'trees'>) =>
   tree === undefined ? {} : { tree_id: tree.id, version: tree.version };
 
-/** Returns whether a task was submitted with `paths`. */
+/** Returns whether a task was submitted with `paths`, or with a key of a sparse tree. */
 export const hasPaths = ({ payload, trees }: Pick<TaskRow, 'payload' | 'trees'>): boolean =>
   payload.kind === 'circuit' && trees !== undefined;
 
 /** Returns the response fields that describe what a task proves. */
-export const statementOf = (row: Pick<TaskRow, 'payload' | 'input' | 'trees' | 'circuitId' | 'circuitDigest'>) => ({
-  ...kindOf(row.payload).describe(row.payload, row.input),
-  circuit_id: row.circuitId,
-  circuit_version: row.circuitDigest,
-  // The roots are omitted, because the root of a small tree discloses its leaves.
-  ...(hasPaths(row) ? { trees: (row.trees ?? []).map(({ id, version }) => ({ tree_id: id, version })) } : treeOf(row)),
-});
+export function statementOf(row: Pick<TaskRow, 'payload' | 'input' | 'trees' | 'circuitId' | 'circuitDigest'>) {
+  const builtIn = row.payload.kind === 'circuit' ? builtInCircuit(row.circuitId) : undefined;
+  return {
+    ...kindOf(row.payload).describe(row.payload, row.input),
+    ...(builtIn && { circuit_type: builtIn.type, ...treeOf(row) }),
+    circuit_id: row.circuitId,
+    circuit_version: row.circuitDigest,
+    // The roots are omitted, because the root of a small tree discloses its leaves.
+    ...(hasPaths(row) ? { trees: (row.trees ?? []).map(({ id, version }) => ({ tree_id: id, version })) } : treeOf(row)),
+  };
+}
 
 /** Returns the response fields that describe why a task failed. */
 export const failureOf = (row: TaskSummary) => ({

@@ -556,7 +556,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         keyId: request.keyId,
         admit: async (original, bytes) => {
           // The proof can publish leaves that the cancellation or the failure has kept private.
-          if (hasPaths(original) || original.payload.kind === 'sparse') request.requireScope('leaves');
+          if (hasPaths(original)) request.requireScope('leaves');
           await circuits.forTask(original.owner, original.circuitId, original.circuitDigest);
           await request.admission.reserveQuota(1, bytes);
         },

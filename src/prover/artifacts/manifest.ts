@@ -7,6 +7,7 @@
 import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
 import { signalLengths } from '../circuits/ids.ts';
+import { SPARSE_DEPTHS } from '../trees/shape.ts';
 import type { InputSignal } from '../types.ts';
 import { signalNameHash } from '../witness/input.ts';
 import type { CircuitManifest, ManifestFile } from './types.ts';
@@ -174,7 +175,7 @@ function validateManifest(json: unknown): CircuitManifest {
     version: oneOf(object.version, 'version', [1]),
     circuitId: text(object.circuitId, 'circuitId', CIRCUIT_ID),
     circuitType: text(object.circuitType, 'circuitType', CIRCUIT_ID),
-    ...(object.depth === undefined ? {} : { depth: count(object.depth, 'depth', 254) }),
+    ...(object.depth === undefined ? {} : { depth: count(object.depth, 'depth', SPARSE_DEPTHS.max) }),
     proofSystem: oneOf(object.proofSystem, 'proofSystem', ['groth16']),
     curve: oneOf(object.curve, 'curve', ['bn254']),
     trustedSetup: oneOf(object.trustedSetup, 'trustedSetup', ['single-party', 'ceremony', 'unknown']),

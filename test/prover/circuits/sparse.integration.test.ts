@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { Fr } from '../../../src/prover/bn254/index.ts';
+import { Fr } from '../../../src/prover/bn254/prime-field.ts';
 import { wireNamesOf } from '../../../src/prover/circuits/wire-names.ts';
 import { builtInSource, type CircomSource, parseR1cs, type SparsePath, sparseInput } from '../../../src/prover/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
@@ -39,7 +39,7 @@ const { count, constraints, calculate } = await open(builtInSource(CIRCUIT));
 type Entries = readonly (readonly [key: bigint, value: bigint])[];
 
 const bitOf = (value: bigint, i: number): bigint => (value >> BigInt(i)) & 1n;
-const divide = (a: bigint, b: bigint): bigint => mod(a * Fr.inv(mod(b)));
+const divide = (a: bigint, b: bigint): bigint => mod(a * Fr.inverse(mod(b)));
 const leaf = (key: bigint, value: bigint): bigint => poseidon(key, value, 1n);
 const half = (entries: Entries, level: number, bit: bigint) => entries.filter(([key]) => bitOf(key, level) === bit);
 
