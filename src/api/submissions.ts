@@ -67,7 +67,8 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
       tree_id: Type.Optional(
         Type.String({
           pattern: '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$',
-          description: 'the ID or name of a stored fixed-depth tree whose zero value is 0 or of a sparse tree, instead of leaves',
+          description:
+            'the ID or name of a stored fixed-depth tree whose zero value is 0 or of a sparse tree, instead of leaves',
         }),
       ),
       version: Type.Optional(

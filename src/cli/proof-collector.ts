@@ -254,7 +254,10 @@ function statusLine(outcome: Outcome, requested: readonly RequestedProof[], posi
 
 /** Lists the public signals of a registered circuit's proof, or of the proof of a key, by name. */
 function signalLines({ circuit_type: type, named_public_signals: named = {} }: Task): string[] {
-  const lines = type === 'custom' || type === 'merkle-sparse' ? Object.entries(named).map(([name, value]) => `  ${name} = ${value}`) : [];
+  const lines =
+    type === 'custom' || type === 'merkle-sparse'
+      ? Object.entries(named).map(([name, value]) => `  ${name} = ${value}`)
+      : [];
   if (lines.length <= SIGNALS_SHOWN_MAX) return lines;
   return [...lines.slice(0, SIGNALS_SHOWN_MAX), `  and ${lines.length - SIGNALS_SHOWN_MAX} more, which --json prints`];
 }

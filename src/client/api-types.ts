@@ -1984,7 +1984,10 @@ export interface MerkleBody {
    * tree (POST /api/v1/trees) and send its tree_id.
    */
   leaves?: readonly FieldElement[];
-  /** The ID or name of a stored fixed-depth tree whose zero value is 0, instead of leaves. */
+  /**
+   * The ID or name of a stored fixed-depth tree whose zero value is 0 or of a sparse tree, instead of
+   * leaves.
+   */
   tree_id?: string;
   /** The version of the stored tree; defaults to the current version at the time of submission. */
   version?: number;
@@ -1996,11 +1999,19 @@ export interface MerkleBody {
   /** Zero-based index of the leaf to prove, less than the number of leaves. */
   leaf_index?: number;
   /**
+   * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
+   * such as "7" or "0x1f".
+   */
+  key?: FieldElement;
+  /**
    * 1 to 1000 leaf indices to prove as a batch with one external hash, instead of leaf_index; results follow
    * this order, duplicates are allowed, and ascending order is proved fastest.
    */
   leaf_indices?: readonly number[];
-  /** 1 to 1000 leaves to prove as a batch, each with its own external hash, instead of leaf_indices. */
+  /**
+   * 1 to 1000 items to prove as a batch, instead of leaf_indices; each has its own external hash, and a
+   * leaf_index or, for a sparse tree, a key.
+   */
   items?: readonly BatchItem[];
   /**
    * Tree depth, 1 to 32; defaults to 8 if the leaves fit, otherwise to the smallest of the depths 8, 16, 20
@@ -2049,7 +2060,12 @@ export interface MerklePath {
 
 export interface BatchItem {
   /** Zero-based index of the leaf to prove, less than the number of leaves. */
-  leaf_index: number;
+  leaf_index?: number;
+  /**
+   * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
+   * such as "7" or "0x1f".
+   */
+  key?: FieldElement;
   /**
    * A field element as a decimal or 0x-prefixed hexadecimal string, below r (the order of the BN254 scalar
    * field); the value, such as a message hash, becomes a public signal, so the proof is valid only for this

@@ -19,7 +19,7 @@ import {
   readRows,
   ZkraftError,
 } from '../common/index.ts';
-import type { PathSelector } from './api-types.ts';
+import type { BatchItem, PathSelector } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import type { ExpectedSignals, NamedPaths } from './types.ts';
 import { type CircuitInput, exactJson, NESTING_MAX, Reference } from './values.ts';

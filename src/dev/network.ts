@@ -25,8 +25,8 @@ import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import { startDatabase } from './data-directory.ts';
 import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
-import { LOCK_FILE } from './postgres/layout.ts';
 import { OnDemandKeys } from './on-demand-keys.ts';
+import { LOCK_FILE } from './postgres/layout.ts';
 
 /**
  * Short worker shutdown timeouts, so that `zkraft dev` exits soon after Ctrl-C. Unfinished tasks are retried after the

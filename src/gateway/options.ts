@@ -6,7 +6,6 @@ import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../pro
 import type {
   ApiKeyStore,
   BatchStore,
-  LeafChange,
   MonitoringStore,
   NetworkArtifacts,
   NotificationStore,

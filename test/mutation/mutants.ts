@@ -472,7 +472,9 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'sparse-is-old0',
     description: 'The sparse circuit does not constrain isOld0, so a present key can be proved absent.',
-    edits: [{ file: 'circuits/sparse/merkle-sparse.circom', find: 'isOld0 * (1 - exists - isOld0) === 0;', replace: '' }],
+    edits: [
+      { file: 'circuits/sparse/merkle-sparse.circom', find: 'isOld0 * (1 - exists - isOld0) === 0;', replace: '' },
+    ],
   },
   {
     id: 'sparse-key-alias',

@@ -19,6 +19,7 @@ import type {
   ProveResult,
   Prover,
   ProveTimings,
+  SparsePath,
 } from '../../prover/index.ts';
 import { type ArgsOf, defineCommand } from '../command.ts';
 import { parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';

@@ -32,7 +32,10 @@ export class Circuits {
   readonly #manifests = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX });
   readonly #keys = new FairCache<Uint8Array>({ max: KEYS_MAX });
 
-  constructor(artifacts: NetworkArtifacts, options: { allowsSingleParty: boolean } & Pick<GatewayOptions, 'provideKeys'>) {
+  constructor(
+    artifacts: NetworkArtifacts,
+    options: { allowsSingleParty: boolean } & Pick<GatewayOptions, 'provideKeys'>,
+  ) {
     this.#artifacts = artifacts;
     this.#allowsSingleParty = options.allowsSingleParty;
     this.#provideKeys = options.provideKeys;

@@ -19,7 +19,15 @@ import {
 } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { checkProvableShape, depthFor, MerkleTree, pathFromJson, type SparsePath, sparseInput, type TreeHasher } from '../../prover/index.ts';
+import {
+  checkProvableShape,
+  depthFor,
+  MerkleTree,
+  pathFromJson,
+  type SparsePath,
+  sparseInput,
+  type TreeHasher,
+} from '../../prover/index.ts';
 import type { MerklePath } from '../../prover/types.ts';
 import type { NewBatchItem, TreeReference, TreeStore } from '../../store/index.ts';
 import { circuitTask, encodeSignals, merkleTask } from '../../tasks/index.ts';
@@ -102,20 +110,24 @@ export class MerkleRequests {
       hash: sha256(JSON.stringify(['merkle', source.identity, isBatch, selected, body.circuit_version])),
       resolve: async () => {
         const { paths, ...found } = await source.read();
-        const items = await mapItems<Selected, NewBatchItem>(selection, false, async ({ externalHash, field }, position) => {
-          const path = paths[position] as MerklePath | SparsePath;
-          if ('key' in path) {
-            admission.reserve(ENCODED_COPIES * ELEMENT_BYTES * path.siblings.length);
-            // Every public signal is an input, so an ordinary circuit task binds the whole statement.
-            return circuitTask(found.circuit.manifest, await encodeSignals(sparseInput(path, externalHash)));
-          }
-          if (path.leaf !== 0n) return merkleTask(path, externalHash);
-          throw fieldError(
-            'invalid_leaf',
-            field,
-            'selects a leaf that is zero, which marks a removed or empty position and cannot be proved; select another leaf',
-          );
-        });
+        const items = await mapItems<Selected, NewBatchItem>(
+          selection,
+          false,
+          async ({ externalHash, field }, position) => {
+            const path = paths[position] as MerklePath | SparsePath;
+            if ('key' in path) {
+              admission.reserve(ENCODED_COPIES * ELEMENT_BYTES * path.siblings.length);
+              // Every public signal is an input, so an ordinary circuit task binds the whole statement.
+              return circuitTask(found.circuit.manifest, await encodeSignals(sparseInput(path, externalHash)));
+            }
+            if (path.leaf !== 0n) return merkleTask(path, externalHash);
+            throw fieldError(
+              'invalid_leaf',
+              field,
+              'selects a leaf that is zero, which marks a removed or empty position and cannot be proved; select another leaf',
+            );
+          },
+        );
         // Proofs of keys share the work for the levels below their paths, even if their roots differ.
         return { group: hasKeys ? '' : String(paths[0]?.root), content: contentOf(items, isBatch), ...found };
       },

@@ -25,7 +25,9 @@ export function statementOf(row: Pick<TaskRow, 'payload' | 'input' | 'trees' | '
     circuit_id: row.circuitId,
     circuit_version: row.circuitDigest,
     // The roots are omitted, because the root of a small tree discloses its leaves.
-    ...(hasPaths(row) ? { trees: (row.trees ?? []).map(({ id, version }) => ({ tree_id: id, version })) } : treeOf(row)),
+    ...(hasPaths(row)
+      ? { trees: (row.trees ?? []).map(({ id, version }) => ({ tree_id: id, version })) }
+      : treeOf(row)),
   };
 }
 

@@ -77,7 +77,8 @@ export function pathFromJson(json: unknown): MerklePath {
   const path = json as Record<string, unknown>;
   const { siblings, leaf_index: leafIndex, path_indices: bits } = path;
   if (path.index !== undefined || path.kind === 'lean') checkProvableShape({ kind: 'lean' }, 'path');
-  if (path.is_old0 !== undefined) throw invalid('path', 'the path of a leaf; to prove a key, give its tree and the key');
+  if (path.is_old0 !== undefined)
+    throw invalid('path', 'the path of a leaf; to prove a key, give its tree and the key');
   if (!Array.isArray(siblings) || siblings.length < 1 || siblings.length > MERKLE_DEPTH_MAX) {
     throw invalid('path.siblings', `an array of 1 to ${MERKLE_DEPTH_MAX} field elements`);
   }

@@ -4,7 +4,13 @@ import { describe, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
 import { Fr } from '../../../src/prover/bn254/prime-field.ts';
 import { wireNamesOf } from '../../../src/prover/circuits/wire-names.ts';
-import { builtInSource, type CircomSource, parseR1cs, type SparsePath, sparseInput } from '../../../src/prover/index.ts';
+import {
+  builtInSource,
+  type CircomSource,
+  parseR1cs,
+  type SparsePath,
+  sparseInput,
+} from '../../../src/prover/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { cachedCompile } from '../../support/compiled-circuits.ts';
@@ -162,15 +168,28 @@ const { root: ROOT } = lookup(TREE, 2n);
 /** A witness for the path of `key` in `TREE`, with forged signals. */
 const forge = (key: bigint, forged: Forged): Signals => signalsOf(lookup(TREE, key), forged);
 /** A witness that shows key 2 to be absent, because the path of `route` ends at the leaf of key 3. */
-const detour = (route: bigint, forged: Forged = {}): Signals => signalsOf({ ...lookup(TREE, 1n), key: 2n }, forged, route);
+const detour = (route: bigint, forged: Forged = {}): Signals =>
+  signalsOf({ ...lookup(TREE, 1n), key: 2n }, forged, route);
 
 /** Each false statement, the only constraint that its witness violates, and the witness. */
 const ATTACKS: readonly [title: string, guard: keyof typeof GUARDS, signals: Signals][] = [
   ['the forgery that SMTVerifier accepts', 'isOld0', signalsOf(lookup(PAIR, 2n), { ...ABSENT, ...SCALED_LEAF })],
   ['a present key whose own leaf is the other entry', 'otherKey', forge(2n, { ...ABSENT, oldKey: 2n, oldValue: 20n })],
-  ['a present key whose leaf passes for an empty subtree', 'empty', forge(2n, { ...EMPTY, 'claim.end': leaf(2n, 20n) })],
-  ['a present key whose path does not reach the claimed end', 'end', forge(2n, { ...EMPTY, 'path.node[3]': leaf(2n, 20n) })],
-  ['the root passed off as an empty subtree', 'end', signalsOf({ ...lookup([], 2n), root: ROOT }, { 'path.node[0]': ROOT })],
+  [
+    'a present key whose leaf passes for an empty subtree',
+    'empty',
+    forge(2n, { ...EMPTY, 'claim.end': leaf(2n, 20n) }),
+  ],
+  [
+    'a present key whose path does not reach the claimed end',
+    'end',
+    forge(2n, { ...EMPTY, 'path.node[3]': leaf(2n, 20n) }),
+  ],
+  [
+    'the root passed off as an empty subtree',
+    'end',
+    signalsOf({ ...lookup([], 2n), root: ROOT }, { 'path.node[0]': ROOT }),
+  ],
   [
     'an inner node passed off as the leaf of another key',
     'end',
@@ -185,7 +204,11 @@ const ATTACKS: readonly [title: string, guard: keyof typeof GUARDS, signals: Sig
   ['a present key that is absent from another tree', 'root', signalsOf({ ...lookup([], 2n), root: ROOT })],
   ['a present key on the path of another key', 'bitSum', detour(1n)],
   ['a present key with a bit that is not 0 or 1', 'binary', detour(1n, { 'keyBits.bits[9]': divide(1n, 2n ** 9n) })],
-  ['a present key whose path takes the wrong child', 'swap', detour(2n, { 'path.left[0]': nodeOf(half(TREE, 0, 0n), 1) })],
+  [
+    'a present key whose path takes the wrong child',
+    'swap',
+    detour(2n, { 'path.left[0]': nodeOf(half(TREE, 0, 0n), 1) }),
+  ],
   ['the aliased key 2 + r', 'canonical', detour(2n + R)],
   ['the aliased key 2 + r with a comparison that stops early', 'tight', detour(2n + R, { 'keyBits.isTight[28]': 0n })],
   ['the aliased key 2 + r with no comparison', 'tightStart', detour(2n + R, { 'keyBits.isTight[254]': 0n })],
@@ -213,7 +236,10 @@ describe('forged witnesses [mutant:sparse-is-old0] [mutant:sparse-key-alias]', (
   }
 
   it('every constraint that is an assertion or a product has an attack', () => {
-    assertAllGuarded(CIRCUIT, ATTACKS.map(([, guard]) => GUARDS[guard]));
+    assertAllGuarded(
+      CIRCUIT,
+      ATTACKS.map(([, guard]) => GUARDS[guard]),
+    );
   });
 
   it("circomlib's unmodified SMTVerifier accepts a false proof of absence if isOld0 is not a bit", async () => {

@@ -5,7 +5,15 @@ import { IMT } from '@zk-kit/imt';
 import { R } from '../../../../src/common/index.ts';
 import { MerkleTree, type PlannedLink } from '../../../../src/prover/index.ts';
 import { thrownCode } from '../../../support/coded-errors.ts';
-import { assertAllGuarded, Constraints, type Forged, poseidon, type Signals, valuesOf, without } from '../../../support/hand-built.ts';
+import {
+  assertAllGuarded,
+  Constraints,
+  type Forged,
+  poseidon,
+  type Signals,
+  valuesOf,
+  without,
+} from '../../../support/hand-built.ts';
 import { FULL_SIZE } from '../../../support/scale.ts';
 import { APPEND, transitionCircuit, UPDATE } from './fixture.ts';
 import { type AppendWitness, appendSignals, type UpdateWitness, updateSignals } from './hand-built.ts';
@@ -255,6 +263,9 @@ describe('forged witnesses', () => {
   }
 
   it('every constraint that is an assertion or a product has an attack', () => {
-    assertAllGuarded(APPEND, ATTACKS.map(({ guard }) => GUARDS[guard]));
+    assertAllGuarded(
+      APPEND,
+      ATTACKS.map(({ guard }) => GUARDS[guard]),
+    );
   });
 });
