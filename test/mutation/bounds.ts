@@ -385,6 +385,11 @@ const POSTGRESQL: readonly Mutant[] = [
     edits: [{ file: 'src/store/admin/prune.ts', find: "('task', 'tree', 'circuit', 'webhook')", replace: "('task')" }],
   },
   {
+    id: 'sparse-change-unbounded',
+    description: 'A change of a sparse tree reads any number of nodes.',
+    edits: [{ file: 'src/prover/trees/sparse-pages.ts', find: 'this.#bytesLeft -= bytes;', replace: '' }],
+  },
+  {
     id: 'tree-bytes-unbounded',
     description: 'Tree changes can exceed the storage quota.',
     edits: [
