@@ -1,7 +1,9 @@
 /** Reads input files, parses numeric arguments and writes `--out` files. */
-import { readFile, stat, writeFile } from 'node:fs/promises';
-import { resolve } from 'node:path';
-import { describeJsonError, SPARSE_DEPTH_MAX, ZkraftError } from '../common/index.ts';
+import { createReadStream } from 'node:fs';
+import { constants, open, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { describeJsonError, SPARSE_DEPTH_MAX, sha256Hex, ZkraftError } from '../common/index.ts';
 
 const TEXT_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_BYTES_MAX = 2 * 1024 * 1024 * 1024;
@@ -119,6 +121,32 @@ export async function writeOut(out: string, write: (path: string) => Promise<voi
     throw new ZkraftError('file_invalid', message, { field: flag, cause });
   }
 }
+
+/**
+ * Writes private lines to `out`, as `writeOut` does. A truncated list would look like a shorter one, so they go to a
+ * partial file until they are complete. A later call with the same `identity`, which must determine the lines, continues
+ * that file and passes the number of its lines to `linesFrom`.
+ */
+export const writeLines = (out: string, identity: string, linesFrom: (start: number) => AsyncIterable<string>) =>
+  writeOut(out, async (file) => {
+    const existing = await stat(file).catch(() => undefined);
+    if (existing?.isFile() === false) throw new Error('it is not a regular file');
+    const partial = `${file}.${sha256Hex(identity).slice(0, 16)}.partial`;
+    // Writes have explicit positions, so that two processes which share the file write the same bytes.
+    const handle = await open(partial, constants.O_RDWR | constants.O_CREAT, 0o600);
+    let [lines, start, offset] = [0, 0, 0];
+    for await (const chunk of createReadStream(partial) as AsyncIterable<Buffer>) {
+      for (let at = chunk.indexOf('\n'); at >= 0; at = chunk.indexOf('\n', at + 1))
+        [lines, start] = [lines + 1, offset + at + 1];
+      offset += chunk.length;
+    }
+    await pipeline(linesFrom(lines), handle.createWriteStream({ start }));
+    await rename(partial, file);
+    for (const path of (await readdir(dirname(file))).map((name) => join(dirname(file), name))) {
+      if (path.startsWith(file) && /^\.[0-9a-f]{16}\.partial$/.test(path.slice(file.length)))
+        await rm(path, { force: true });
+    }
+  });
 
 /** Writes `value` to a file as indented JSON. */
 export const writeJson = async (path: string, value: unknown, spaces = 1): Promise<void> =>

@@ -20,7 +20,7 @@ interface OutputArgs extends LocalTreeArgs {
 }
 
 /** Files that contain leaves are readable only by their owner. */
-export const PRIVATE_FILE = { mode: 0o600 };
+const PRIVATE_FILE = { mode: 0o600 };
 
 export const INDEX_OPTION = { ...stringOption('Zero-based index of the leaf'), demandOption: true } as const;
 

@@ -1,20 +1,18 @@
 /** `zkraft trees`: manages the Merkle trees that a network stores. Without a tree name, some commands work on files. */
-import { rename, rm, stat, writeFile } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
-import type { Batch, ImportOptions, LeafUpdate, Tree, TreeVersion } from '../../client/index.ts';
+import type { Batch, ImportOptions, LeafUpdate, SparseEntry, Tree, TreeVersion } from '../../client/index.ts';
 import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { parseDepth, parseIndex, parseIndices, readJson, writeOut } from '../inputs.ts';
+import { parseDepth, parseIndex, parseIndices, readJson, writeLines } from '../inputs.ts';
 import { entryFileOf, entryFlags, LEAF_FLAGS, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
 import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
   INDEX_OPTION,
   LOCAL_TREE_FLAGS,
   localTreeFlags,
-  PRIVATE_FILE,
   printLocalPath,
   printLocalRoot,
   printPath,
@@ -26,7 +24,8 @@ import { ProofCollector } from '../proof-collector.ts';
 import { type Terminal, table } from '../terminal.ts';
 
 const UPDATES_MAX = 4096;
-const STDIN_CHARS_MAX = 4096;
+/** Enough for the keys of one change. */
+const STDIN_CHARS_MAX = 128 * UPDATES_MAX;
 
 const VERSION_OPTION = stringOption('A retained version of the tree [default: the current version]');
 const ROOT_OPTION = {
@@ -34,6 +33,10 @@ const ROOT_OPTION = {
   conflicts: 'tree-version',
 };
 const LEAF_OPTION = stringOption('Leaf value. Omit it to read standard input, which other users cannot see');
+const keyOption = (describe: string, ...conflicts: string[]) => ({
+  ...stringOption(`${describe}; - reads standard input, which other users cannot see`),
+  conflicts,
+});
 const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft prove --path or zkraft submit --path');
 const CIRCUITS_OPTION = stringOption('Comma-separated digests of the circuit versions that transition proofs may use');
 const CHANGE_OPTIONS = {
@@ -80,17 +83,21 @@ const create = gatewayCommand(
   (yargs) =>
     gatewayFlags(yargs)
       .positional('name', { type: 'string', describe: 'A name that other commands accept in place of the tree ID' })
-      .option('kind', { choices: ['fixed', 'lean'] as const, describe: 'Fixed depth (default) or LeanIMT' })
-      .option('depth', stringOption('Depth of a fixed tree, 1 to 32 [default: 20]'))
+      .option('kind', {
+        choices: ['fixed', 'lean', 'sparse'] as const,
+        describe: 'Fixed depth (default), LeanIMT, or keys with values',
+      })
+      .option('depth', stringOption('Fixed: 1 to 32 [default: 20]. Sparse: 2 to 254 [default: 64]'))
       .option('zero-value', stringOption('Value of the empty leaves of a fixed tree [default: 0]'))
       .option('public-leaves', { type: 'boolean', describe: 'Declare that the leaves are not secret' })
       .option('prove-transitions', { type: 'boolean', describe: 'Prove every change; implies --public-leaves' })
       .option('circuit-versions', CIRCUITS_OPTION)
-      .example('$0 trees create members', 'Create a tree for up to 2^20 leaves'),
+      .example('$0 trees create members', 'Create a tree for up to 2^20 leaves')
+      .example('$0 trees create denied --kind sparse --depth 161', 'Create a tree whose keys are addresses'),
   async (argv, context) => {
     const { client, terminal, signal } = context;
     const { name, kind, 'zero-value': zeroValue, 'public-leaves': publicLeaves } = argv;
-    const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
+    const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth', kind);
     const transitions = {
       prove_transitions: argv['prove-transitions'],
       circuit_versions: argv['circuit-versions']?.split(','),
@@ -212,49 +219,75 @@ const append = gatewayCommand(
       .options(CHANGE_OPTIONS)
       .example('$0 trees append members < leaf.txt', 'Add a member'),
   async (argv, { client, terminal, signal }) => {
-    const leaf = await readLeaf(argv.leaf, terminal, signal);
+    const leaf = await readLeaf(argv.leaf, { terminal, signal });
     printTree(terminal, await client.appendLeaves(argv.tree, [leaf], changeOptions(argv, signal)));
   },
 );
 
 const update = gatewayCommand(
   'update <tree>',
-  'Replace leaves',
+  'Replace leaves, or set entries of a sparse tree',
   (yargs) =>
     treeArgument(yargs)
-      .option('index', stringOption('Index of the leaf to replace'))
+      .option('index', { ...stringOption('Index of the leaf to replace'), conflicts: 'updates' })
       .option('leaf', { ...LEAF_OPTION, implies: 'index' })
-      .option('updates', stringOption(`File with a JSON array of up to ${UPDATES_MAX} {leaf_index, leaf} objects`))
+      .option('key', keyOption('Key to insert or replace', 'index', 'updates'))
+      .option('value', { ...stringOption('Value of the key [default: 1]'), implies: 'key' })
+      .option('updates', stringOption(`JSON file with up to ${UPDATES_MAX} {leaf_index, leaf} or {key, value} objects`))
       .options(CHANGE_OPTIONS)
-      .check(({ index, updates, cursor }) => {
-        if (index === undefined ? (updates ?? cursor) !== undefined : updates === undefined) return true;
+      .check(({ index, key, updates, cursor }) => {
+        if ((index ?? key ?? updates ?? cursor) !== undefined) return true;
         throw new ZkraftError(
           'usage',
-          'specify either --index or --updates, or only --cursor (see zkraft trees update --help)',
+          'specify --index, --key or --updates, or only --cursor (see zkraft trees update --help)',
         );
       })
       .example('$0 trees update members --index 3 < leaf.txt', 'Replace one leaf')
+      .example('$0 trees update denied --key 0xab --value 2', 'Set one entry')
       .example('$0 trees update members --cursor 1200', 'Change only the cursor'),
-  async (argv, { client, terminal, signal }) => {
-    const updates = argv.updates === undefined ? [] : await readUpdates(argv.updates);
-    if (argv.index !== undefined) {
-      updates.push({ leaf_index: parseIndex(argv.index, 'index'), leaf: await readLeaf(argv.leaf, terminal, signal) });
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
+    const { tree, index, key, value = '1' } = argv;
+    const options = changeOptions(argv, signal);
+    const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates);
+    if (key !== undefined) {
+      rows.push({ key: await readKey(key, context), value: parseElement(value, '--value', 'invalid_entry') });
     }
-    printTree(terminal, await client.updateLeaves(argv.tree, updates, changeOptions(argv, signal)));
+    if (index !== undefined)
+      rows.push({ leaf_index: parseIndex(index, 'index'), leaf: await readLeaf(argv.leaf, context) });
+    const changeEntries = (set: readonly SparseEntry[]) => client.changeEntries(tree, { set }, options);
+    const changed = rows.some((row) => 'key' in row)
+      ? changeEntries(rows as SparseEntry[])
+      : client.updateLeaves(tree, rows as LeafUpdate[], options).catch((error) => {
+          // A change of only the cursor fits both kinds, and reading the kind first would need the read scope.
+          if (rows.length === 0 && error?.code === 'wrong_tree_kind') return changeEntries([]);
+          throw error;
+        });
+    printTree(terminal, await changed);
   },
 );
 
 const remove = gatewayCommand(
   'remove <tree>',
-  'Remove leaves by setting them to the zero value',
+  'Set leaves to the zero value, or delete entries',
   (yargs) =>
     treeArgument(yargs)
-      .option('index', { ...stringOption(`Up to ${UPDATES_MAX} indices, such as 3 or 0,3,5..9`), demandOption: true })
+      .option('index', stringOption(`Up to ${UPDATES_MAX} indices, such as 3 or 0,3,5..9`))
+      .option('key', keyOption(`Up to ${UPDATES_MAX} keys, separated by commas or lines`, 'index'))
       .options(CHANGE_OPTIONS)
-      .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version'),
-  async (argv, { client, terminal, signal }) => {
-    const indices = parseIndices(argv.index, 'index', UPDATES_MAX);
-    printTree(terminal, await client.removeLeaves(argv.tree, indices, changeOptions(argv, signal)));
+      .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version')
+      .example('$0 trees remove denied --key - < keys.txt', 'Delete entries of a sparse tree'),
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
+    const { tree, index, key } = argv;
+    const options = changeOptions(argv, signal);
+    if (index !== undefined) {
+      return printTree(terminal, await client.removeLeaves(tree, parseIndices(index, 'index', UPDATES_MAX), options));
+    }
+    if (key === undefined) throw new ZkraftError('usage', 'specify --index or --key (see zkraft trees remove --help)');
+    const texts = (key === '-' ? await readStdin('keys', context) : key).split(/\s*[,\n]\s*/);
+    const keys = texts.map((text, i) => parseElement(text, `key ${i + 1} of --key`, 'invalid_entry'));
+    printTree(terminal, await client.changeEntries(tree, { delete: keys }, options));
   },
 );
 
@@ -278,14 +311,18 @@ const versions = gatewayCommand(
   (yargs) =>
     treeArgument(yargs)
       .options(PAGE_OPTIONS)
-      .option('tree-version', stringOption('Show only this version, with its updates'))
+      .option('tree-version', stringOption('Show only this version, with its updates or entries'))
       .example('$0 trees versions members', 'Show the root history'),
   async (argv, { client, terminal, signal }) => {
     const number = integerFlag(argv, 'tree-version');
     if (number !== undefined) {
       const version = await client.treeVersion(argv.tree, number, { signal });
-      const updates = (version.updates ?? []).map(({ leaf_index: leafIndex, leaf }) => `leaf ${leafIndex} = ${leaf}`);
-      return terminal.result(version, [...versionLines([version]), ...updates]);
+      return terminal.result(version, [
+        ...versionLines([version]),
+        ...(version.updates ?? []).map(({ leaf_index: leafIndex, leaf }) => `leaf ${leafIndex} = ${leaf}`),
+        ...(version.set ?? []).map(({ key, value }) => `key ${key} = ${value}`),
+        ...(version.delete ?? []).map((key) => `key ${key} deleted`),
+      ]);
     }
     const page = await client.treeVersions(argv.tree, { limit: argv.limit, cursor: argv.cursor, signal });
     terminal.result(
@@ -433,62 +470,72 @@ const path = defineCommand(
 
 const lookup = gatewayCommand(
   'lookup <tree>',
-  'Find a leaf by value and print its path as JSON',
+  'Print the path of a leaf by its value, or of a key, as JSON',
   (yargs) =>
     treeArgument(yargs)
       .option('leaf', LEAF_OPTION)
+      .option('key', keyOption('Key in a sparse tree, present or absent', 'leaf'))
       .option('tree-version', VERSION_OPTION)
       .option('root', ROOT_OPTION)
       .option('out', PATH_OUT_OPTION)
-      .example('$0 trees lookup members < leaf.txt', 'Find the first leaf with this value'),
+      .example('$0 trees lookup members < leaf.txt', 'Find the first leaf with this value')
+      .example('$0 trees lookup denied --key - < key.txt', 'Show whether a sparse tree has a key'),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
+    const { client, signal } = context;
     const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal };
-    const found = await client.lookupLeaf(argv.tree, await readLeaf(argv.leaf, terminal, signal), options);
+    const found =
+      argv.key === undefined
+        ? await client.lookupLeaf(argv.tree, await readLeaf(argv.leaf, context), options)
+        : await client.lookupKey(argv.tree, await readKey(argv.key, context), options);
     await printPath(found, argv.out, context);
   },
 );
 
-const exportLeaves = gatewayCommand(
+const exportTree = gatewayCommand(
   'export <tree>',
-  'Download the leaves, one per line',
+  'Download the leaves, or the entries as key,value lines',
   (yargs) =>
     treeArgument(yargs)
       .option('tree-version', VERSION_OPTION)
-      .option('out', stringOption('Output file [default: standard output]'))
+      .option('out', stringOption('Output file; repeat the command to resume [default: standard output]'))
       .check(({ json, out }) => {
         if (!json || out !== undefined) return true;
-        throw new ZkraftError('usage', '--json requires --out, because the exported leaves are not JSON');
+        throw new ZkraftError('usage', '--json requires --out, because the exported lines are not JSON');
       })
       .example('$0 trees export members --out leaves.txt', 'Save the current leaves'),
   async (argv, { client, terminal, signal }) => {
-    const version = integerFlag(argv, 'tree-version') ?? (await client.getTree(argv.tree, { signal })).version;
-    let size = 0;
-    async function* lines(): AsyncGenerator<string> {
-      for await (const leaves of client.treeLeaves(argv.tree, { version, signal })) {
-        size += leaves.length;
-        yield `${leaves.join('\n')}\n`;
+    const number = integerFlag(argv, 'tree-version');
+    const tree = await client.getTree(argv.tree, { signal });
+    const id = tree.tree_id;
+    const { version, size, root } = number === undefined ? tree : await client.treeVersion(id, number, { signal });
+    const [one, many] = tree.kind === 'sparse' ? ['entry', 'entries'] : ['leaf', 'leaves'];
+    const progress = argv.out === undefined && process.stdout.isTTY ? undefined : terminal.progress('Exporting');
+    let done = 0;
+    async function* lines(start: number): AsyncGenerator<string> {
+      done = start;
+      if (start > 0) terminal.note(`Resuming after ${plural(start, one, many)}.`);
+      for await (const page of client[tree.kind === 'sparse' ? 'treeEntries' : 'treeLeaves'](id, {
+        version,
+        start,
+        signal,
+      })) {
+        yield page.map((item) => (typeof item === 'string' ? `${item}\n` : `${item.key},${item.value}\n`)).join('');
+        done += page.length;
+        progress?.count(done, size, many);
       }
     }
     if (argv.out === undefined) {
-      return await pipeline(lines, process.stdout, { end: false }).catch((error: unknown) => {
+      return await pipeline(lines(0), process.stdout, { end: false }).catch((error: unknown) => {
         if (systemCodeOf(error) !== 'EPIPE') throw error;
       });
     }
-    // A truncated list would look like a smaller tree, so write a temporary file and rename it once it is complete.
-    const out = await writeOut(argv.out, async (file) => {
-      const existing = await stat(file).catch(() => undefined);
-      if (existing?.isFile() === false) throw new Error('it is not a regular file');
-      const partial = `${file}.${process.pid}.partial`;
-      try {
-        await writeFile(partial, lines(), PRIVATE_FILE);
-        await rename(partial, file);
-      } finally {
-        await rm(partial, { force: true });
-      }
+    // The root identifies the lines. A version number does not, because it can recur after a database restore.
+    const out = await writeLines(argv.out, `${id} ${size} ${root}`, lines).catch((error: unknown) => {
+      if (done > 0) terminal.note(`To resume, repeat the command with --tree-version ${version}.`);
+      throw error;
     });
     terminal.result({ success: true, version, size, out }, [
-      `Wrote ${plural(size, 'leaf', 'leaves')} of version ${version} to ${out}.`,
+      `Wrote ${plural(size, one, many)} of version ${version} to ${out}.`,
     ]);
   },
 );
@@ -523,7 +570,7 @@ export const trees = commandGroup(
     root,
     path,
     lookup,
-    exportLeaves,
+    exportTree,
     deleteTree,
   ],
   ['$0 trees create members', 'Create a tree'],
@@ -557,31 +604,45 @@ function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefi
   };
 }
 
+type InputContext = Pick<GatewayContext, 'terminal' | 'signal'>;
+
 /** Returns the leaf that `--leaf` gives or, without that flag, the leaf on standard input. */
-async function readLeaf(flag: string | undefined, terminal: Terminal, signal: AbortSignal): Promise<bigint> {
-  if (flag !== undefined) return parseElement(flag, '--leaf', 'invalid_leaf');
+const readLeaf = async (flag: string | undefined, context: InputContext): Promise<bigint> =>
+  flag === undefined
+    ? parseElement(await readStdin('leaf', context), 'the leaf on standard input', 'invalid_leaf')
+    : parseElement(flag, '--leaf', 'invalid_leaf');
+
+const readKey = async (flag: string, context: InputContext): Promise<bigint> =>
+  parseElement(flag === '-' ? await readStdin('key', context) : flag, '--key', 'invalid_entry');
+
+/** Returns standard input, or one line of a terminal, without surrounding white space. */
+async function readStdin(noun: string, { terminal, signal }: InputContext): Promise<string> {
   const { stdin } = process;
-  if (stdin.isTTY) terminal.note('Enter the leaf:');
+  if (stdin.isTTY) terminal.note(`Enter the ${noun}:`);
   signal.addEventListener('abort', () => stdin.destroy(signal.reason));
   let text = '';
   for await (const chunk of stdin) {
     text += chunk;
-    if (stdin.isTTY || text.length > STDIN_CHARS_MAX) break;
+    if (text.length > STDIN_CHARS_MAX) throw new ZkraftError('usage', `standard input is too long for the ${noun}`);
+    if (stdin.isTTY) break;
   }
-  return parseElement(text.trim(), 'the leaf on standard input', 'invalid_leaf');
+  return text.trim();
 }
 
-/** Reads `--updates`. The gateway validates the indices. */
-async function readUpdates(file: string): Promise<LeafUpdate[]> {
-  const updates = await readJson(file, 'updates');
-  if (!Array.isArray(updates)) {
-    const message = `--updates ${file} must be a JSON array of {leaf_index, leaf} objects`;
+/** Reads `--updates`, whose first object shows whether it has leaves or entries. The gateway validates the indices. */
+async function readUpdates(file: string): Promise<(LeafUpdate | SparseEntry)[]> {
+  const rows = await readJson(file, 'updates');
+  if (!Array.isArray(rows)) {
+    const message = `--updates ${file} must be a JSON array of {leaf_index, leaf} or {key, value} objects`;
     throw new ZkraftError('file_invalid', message, { field: 'updates' });
   }
-  return updates.map((entry, i) => ({
-    leaf_index: entry?.leaf_index,
-    leaf: parseElement(entry?.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
-  }));
+  return rows.map((row, i) => {
+    const parse = (name: string) =>
+      parseElement(row?.[name], `updates[${i}].${name}`, name === 'leaf' ? 'invalid_leaf' : 'invalid_entry');
+    return rows[0]?.key === undefined
+      ? { leaf_index: row?.leaf_index, leaf: parse('leaf') }
+      : { key: parse('key'), value: parse('value') };
+  });
 }
 
 const rootText = (root: string | null): string => root ?? '(requires the leaves scope)';
@@ -596,7 +657,7 @@ const treeLines = (tree: Tree): string[] =>
   table(undefined, [
     ['Tree', tree.name === null ? tree.tree_id : `${tree.tree_id} (${tree.name})`],
     ['Kind', `${tree.kind}, depth ${tree.depth}${tree.kind === 'fixed' ? `, zero value ${tree.zero_value}` : ''}`],
-    ['Leaves', `${tree.size} (${tree.storage_bytes} bytes stored)`],
+    [tree.kind === 'sparse' ? 'Entries' : 'Leaves', `${tree.size} (${tree.storage_bytes} bytes stored)`],
     ['Version', `${tree.version} (oldest retained: ${tree.oldest_version})`],
     ['Root', rootText(tree.root)],
     ...(tree.cursor === null ? [] : [['Cursor', cursorText(tree)]]),
