@@ -15,7 +15,6 @@ import {
   variants,
 } from './common.ts';
 
-export const DEPTH_DEFAULT = 20;
 /**
  * Maximum number of leaves in a JSON append. A body with this many leaves is within the default body size limit and the
  * JSON parser's limit on the number of values.
@@ -131,7 +130,7 @@ export const createBody = Type.Object(
         minimum: 1,
         maximum: 254,
         'x-error-code': 'invalid_depth',
-        description: `depth of a fixed tree, 1 to 32 (default ${DEPTH_DEFAULT}), or of a sparse tree, 2 to 254 (default 64), whose keys must differ in their low depth - 1 bits`,
+        description: `depth of a fixed tree, 1 to 32 (default 20), or of a sparse tree, 2 to 254 (default 64), whose keys must differ in their low depth - 1 bits`,
       }),
     ),
     zero_value: Type.Optional(

@@ -125,6 +125,11 @@ export async function followTree(client: TreeClient, tree: string, options: Foll
   const node = new EvmNode(options.rpcUrl, pollMs / 4, signal);
   const decoder = await createDecoder(options.address, options);
   const found = await client.getTree(tree, { signal });
+  if (found.kind === 'sparse') {
+    const message =
+      'a follower appends and updates leaves, which a sparse tree does not have; use a fixed or lean tree, or set entries with zkraft trees update --key';
+    throw new ZkraftError('wrong_tree_kind', message, { field: 'tree' });
+  }
   if (options.preset && found.kind !== 'lean') {
     throw invalidOption('preset', 'semaphore needs a lean tree; create one with zkraft trees create NAME --kind lean');
   }

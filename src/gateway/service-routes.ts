@@ -134,6 +134,8 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
         'POST /api/v1/trees/{id}/leaves',
         'PATCH /api/v1/trees/{id}/leaves',
         'GET /api/v1/trees/{id}/leaves',
+        'PATCH /api/v1/trees/{id}/entries',
+        'GET /api/v1/trees/{id}/entries',
         'GET /api/v1/trees/{id}/versions',
         'GET /api/v1/trees/{id}/versions/{version}',
         'GET /api/v1/trees/{id}/path',

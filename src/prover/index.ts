@@ -120,7 +120,14 @@ export {
   treeShape,
   zeroValueOf,
 } from './trees/shape.ts';
-export { changeEntries, type EntryChanges, lookupKeys, readEntries, type SparseEntry } from './trees/sparse.ts';
+export {
+  changeEntries,
+  type EntryChanges,
+  LOOKUP_KEYS,
+  lookupKeys,
+  readEntries,
+  type SparseEntry,
+} from './trees/sparse.ts';
 export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 export * from './types.ts';
 export * from './validation/index.ts';

@@ -1,13 +1,13 @@
 /** Tests `zkraft trees`, `zkraft submit` and the SDK's tree methods on a real network, with interrupted requests. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
-import { type Client, createClient, proveItems } from '../../src/client/node.ts';
+import { type Client, createClient, followTree, proveItems } from '../../src/client/node.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { type DevProcess, startDev, zkraftThroughProxy } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
@@ -107,6 +107,65 @@ describe('stored trees', () => {
     await assert.rejects(client.submitMerkleTask({ path: await client.treePath('crud', 0) }), /zero value/);
     await cli('trees rm crud');
     await assert.rejects(client.deleteTree('crud'), { code: 'tree_not_found' });
+  });
+
+  it('the same commands set, delete, look up and export the entries of a sparse tree', async () => {
+    await cli('trees create map --kind sparse --depth 161');
+    await cli(`trees update map --updates ${file('set.json', '[{"key":"2","value":"20"},{"key":"0x5","value":"0"}]')}`);
+    await cli('trees update map --key - --value 30', { stdin: '3\n' });
+    await cli('trees update map --key 7');
+    await cli('trees remove map --key -', { stdin: '5\r\n7, 9\n' });
+    const { root } = await cli('trees update map --cursor c');
+    assert.equal(root, '11606692050559608095702647258508531758259986718515225490151807408482732812453');
+    const [shown, history, version, absent, past, exported, ...wrong] = await Promise.all([
+      start('trees show map'),
+      start('trees versions map'),
+      start('trees versions map --tree-version 4'),
+      cli('trees lookup map --key -', { stdin: '7' }),
+      cli('trees lookup map --key 7 --tree-version 3'),
+      start('trees export map'),
+      cli('trees lookup map', { stdin: '7' }),
+      cli('trees remove map --index 0'),
+      cli('trees export map --tree-version 3 --out map.csv').then(() => cli('trees import map --leaves leaves.txt')),
+    ]);
+    assert.match(shown.stdout, /sparse, depth 161\nEntries +2 /);
+    assert.match(history.stdout, /cursor.*\n.*entries 3.*\n.*entries 1.*\n.*entries 1.*\n.*entries 2.*\n.*create/);
+    assert.match(version.stdout, /key 5 deleted\nkey 7 deleted/);
+    assert.deepEqual([absent.exists, absent.old_key, past.exists, past.value], [false, '3', true, '1']);
+    assert.equal(exported.stdout, '2,20\n3,30\n');
+    for (const { error } of wrong)
+      assert.deepEqual([error.code, /--key|--entries/.test(error.message)], ['wrong_tree_kind', true]);
+    assert.equal((await cli('trees import map-copy --kind sparse --entries map.csv')).root, past.root);
+    const source = {
+      rpcUrl: 'http://127.0.0.1:1',
+      address: `0x${'1'.repeat(40)}`,
+      preset: 'semaphore',
+      group: 0,
+    } as const;
+    await assert.rejects(followTree(client, 'map', source), { code: 'wrong_tree_kind' });
+  });
+
+  it('an interrupted export leaves no output file, and resumes after the last complete line of the same contents', async () => {
+    await client.createTree({ name: 'resumed', kind: 'sparse' });
+    await client.changeEntries('resumed', { set: [0n, 1n, 2n].map((key) => ({ key, value: 100n + key })) });
+    const command = 'trees export resumed --out resumed.csv';
+    const files = () => readdirSync(dir).filter((name) => name.startsWith('resumed.csv'));
+    async function interrupt(written: string): Promise<void> {
+      const running = throughProxy(command, (request, kill) => request.includes('/entries') && kill());
+      await assert.rejects(running, { signal: 'SIGKILL' });
+      file(files().find((name) => name.endsWith('.partial')) as string, written);
+    }
+    await interrupt('0,100\n2,10');
+    assert.equal(files().length, 1);
+    const requests: string[] = [];
+    await throughProxy(command, (request) => requests.push(request));
+    assert.match(requests.at(-1) as string, /entries\?version=1&start=1&/);
+    assert.equal(readFileSync(join(dir, 'resumed.csv'), 'utf8'), '0,100\n2,102\n1,101\n');
+    await interrupt('0,100\n');
+    await client.changeEntries('resumed', { set: [{ key: 0n, value: 7n }] });
+    await start(command);
+    assert.equal(readFileSync(join(dir, 'resumed.csv'), 'utf8'), '0,7\n2,102\n1,101\n');
+    assert.deepEqual([files(), statSync(join(dir, 'resumed.csv')).mode & 0o777], [['resumed.csv'], 0o600]);
   });
 
   it('trees rollback undoes an append, and path and lookup read an earlier root or version', async () => {

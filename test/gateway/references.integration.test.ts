@@ -99,6 +99,12 @@ describe('paths in the input of a circuit', () => {
     return { id, reference: await ReferenceTree.create(shape, leaves) };
   }
 
+  /** Creates a sparse tree at version 1, in which each key has the value key + 1. */
+  async function createSparse(name: string, keys: readonly bigint[], depth = 8) {
+    await client.createTree({ name, kind: 'sparse', depth });
+    return await client.changeEntries(name, { set: keys.map((key) => ({ key, value: key + 1n })) });
+  }
+
   const sql = (text: string, ...values: unknown[]) => execute(connectionString, text, values);
   const queue = () => store.scheduling.readyTasks(readyFromStart(owner), 1000);
   const cancel = (id: string) =>
@@ -156,6 +162,61 @@ describe('paths in the input of a circuit', () => {
       input: { l: '$l.siblings', length: '$l.length', f: '$f.siblings' },
     });
     await assertTask(json.task_id, { l: padded(lean.siblings, 6), length: 1, f: fixed.siblings });
+  });
+
+  test('each field of the lookup of a key can be referenced, and siblings take the length of their signal', async () => {
+    const { tree_id: id, root } = await createSparse('s', [2n, 6n, 3n], 64);
+    await client.changeEntries('s', { delete: [3n] });
+    for (const [key, length] of [
+      [2n, 3],
+      [3n, 1],
+      [10n, 3],
+      [4n, 2],
+    ] as const) {
+      const { success, request_id, tree_id, kind, ...fields } = await client.lookupKey('s', key, { version: 1 });
+      const m = { tree_id: 's', key, root };
+      const input = Object.fromEntries([...Object.keys(fields), 'length'].map((name) => [name, `$m.${name}`]));
+      const { json } = await prove({ paths: { m }, input });
+      assert.deepEqual(json.trees, [{ tree_id: id, name: 's', version: 1, root }]);
+      await assertTask(json.task_id, { ...fields, exists: Number(fields.exists), length } as unknown as CircuitInput);
+      const siblings = padded(fields.siblings.map(BigInt), 10);
+      const sized = await prove({
+        circuit_id: 'sized',
+        paths: [{ m }],
+        inputs: [{ siblings: '$m.siblings', bus: [{ bits: siblings }] }],
+      });
+      const [item] = (await client.tasks({ batch_id: sized.json.task_id })).tasks;
+      await assertTask(item?.task_id as string, { siblings, bus: [{ bits: siblings }] }, undefined, SIZED);
+    }
+    const short = (m: object, headers = {}) =>
+      prove(
+        { circuit_id: 'short', paths: { m: { tree_id: 's', version: 1, ...m } }, input: { siblings: '$m.siblings' } },
+        { headers },
+      );
+    const headers = { 'idempotency-key': 'k' };
+    assert.equal((await short({ key: 3n }, headers)).status, 202);
+    assert.equal((await short({ key: '0x3' }, headers)).status, 200);
+    for (const other of [{ key: 5n }, { leaf: 3n }])
+      assert.equal((await short(other, headers)).json.code, 'idempotency_conflict');
+    assert.match((await short({ key: 4n })).json.error, /has 2 values, too few .* final 0; .*64 fit every key/);
+    assert.equal((await short({ key: 4n, pad_to: 2 })).status, 202);
+    assert.equal((await short({ key: 2n, pad_to: 2 })).json.field, 'paths.m.pad_to');
+  });
+
+  test('the items of a batch with keys are scheduled so that each subtree is contiguous', async () => {
+    const keys = range(32).map(BigInt);
+    await createSparse('s', keys);
+    await prove({
+      paths: keys.map((key) => ({ m: { tree_id: 's', key } })),
+      inputs: keys.map(() => ({ x: '$m.key' })),
+    });
+    const order = (await queue()).map(({ batchItem }) => batchItem?.position as number);
+    for (const subtrees of [2, 4, 8, 16]) {
+      assert.equal(
+        order.filter((key, i) => key % subtrees !== (order[i - 1] ?? Number.NaN) % subtrees).length,
+        subtrees,
+      );
+    }
   });
 
   test('a batch can use several trees and versions, selected by number or by root', async () => {
@@ -246,6 +307,7 @@ describe('paths in the input of a circuit', () => {
   test('an error names the item and the field but no value, and the request stores nothing', async () => {
     const { reference } = await createTree('lean', LEAN, 5);
     await createTree('fixed', FIXED, 5);
+    await createSparse('sparse', [leafAt(0)]);
     const foreign = createClient({ url: gateway.url, apiKey: await createKey(['trees'], 'other') });
     const { tree_id: foreignId } = await foreign.createTree({});
     await client.appendLeaves('lean', [1n]);
@@ -270,6 +332,17 @@ describe('paths in the input of a circuit', () => {
       [{ m: { ...good, version: 1 } }, 'tree_version_not_found', 'paths.m.version'],
       [{ m: { ...good, version: 2, root: SECRET } }, 'invalid_request', 'paths.m.root'],
       [{ m: { ...good, leaf: SECRET } }, 'invalid_request', 'paths.m'],
+      [{ m: { ...good, key: SECRET } }, 'invalid_request', 'paths.m'],
+      [{ m: { tree_id: 'lean', key: SECRET } }, 'wrong_tree_kind', 'paths.m.key'],
+      [{ m: { tree_id: 'sparse', leaf: SECRET } }, 'wrong_tree_kind', 'paths.m.leaf'],
+      [{ m: { tree_id: 'sparse', key: SECRET.repeat(9).slice(0, 78) } }, 'invalid_entry', 'paths.m.key'],
+      [
+        { m: { tree_id: 'sparse', key: SECRET }, input: { x: '$m.leaf' } },
+        'invalid_input',
+        'input.x',
+        /one of root.*old_key/,
+      ],
+      [{ input: { x: '$m.fnc' } }, 'invalid_input', 'input.x', /lean tree does not have/],
       [{ m: { tree_id: 'lean' } }, 'invalid_request', 'paths.m'],
       [{ m: { ...good, pad_to: 257 } }, 'invalid_request', 'paths.m.pad_to'],
       [{ m: { ...good, pad_to: 2 } }, 'invalid_input', 'paths.m.pad_to'],
@@ -445,6 +518,24 @@ describe('paths in the input of a circuit', () => {
     assert.equal((await prove(batch(10), { via })).status, 202);
     assert.equal((await prove(batch(100), { via })).json.code, 'rate_limited');
     assert.equal((await prove(batch(1000))).status, 202);
+  });
+
+  test('the paths of keys reserve memory for the depth of the tree and for their siblings [mutant:key-lookup-memory] [mutant:key-sibling-memory]', async () => {
+    await createSparse('shallow', [0n, 1n]);
+    await createSparse('deep', [0n, 1n << 250n, 1n], 254);
+    await using via = await start({ memoryBytesMax: 64 * 2 ** 20, 'server.body_limit_bytes': 1024 });
+    /** Submits 16 paths for each input. Paths that name different versions are looked up one group after another. */
+    const outcome = async (tree_id: string, key: bigint, inputs: number, versions = 1) => {
+      const named = (i: number) => range(16).map((p) => [`p${p}`, { tree_id, key, version: 1 + (i % versions) }]);
+      const paths = range(inputs).map((i) => Object.fromEntries(named(i)));
+      return (await prove({ paths, inputs: paths.map(() => ({ x: '$p0.length' })) }, { via })).json.code;
+    };
+    assert.deepEqual([await outcome('shallow', 1n, 40), await outcome('deep', 1n, 40)], [undefined, 'rate_limited']);
+    for (const cursor of range(39).map(String)) await client.changeEntries('deep', {}, { cursor });
+    assert.deepEqual(
+      [await outcome('deep', 1n, 80, 40), await outcome('deep', 0n, 80, 40)],
+      [undefined, 'rate_limited'],
+    );
   });
 
   test('the SDK rejects data that looks like a reference, at any depth [mutant:sdk-data-becomes-reference]', async () => {

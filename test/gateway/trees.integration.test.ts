@@ -15,6 +15,7 @@ import { fc } from '../support/fast-check.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { scaled } from '../support/scale.ts';
+import { SparseOracle } from '../support/sparse-oracles.ts';
 import { sampleTask } from '../support/store-samples.ts';
 import { gatewayOn, type JsonResponse, parseRaw } from './support.ts';
 
@@ -120,6 +121,7 @@ describe('stored trees', () => {
   const update = (leafIndex: number, leaf: number | bigint) => ({
     updates: [{ leaf_index: leafIndex, leaf: `${leaf}` }],
   });
+  const entry = (key: number | bigint | string, value: number | bigint = 1) => ({ key: `${key}`, value: `${value}` });
   const sql = async (text: string, ...values: unknown[]) => (await database.query(text, values)).rows;
 
   /** Creates a tree with the leaves 1 to `count`, and returns its ID. */
@@ -288,6 +290,189 @@ describe('stored trees', () => {
       await fc.assert(property, { numRuns: scaled(3, 15), endOnFailure: true });
     });
   }
+
+  test('random insertions, updates, deletions and rollbacks of a sparse tree match both reference libraries at every retained version', async () => {
+    // A key is small, so that changes meet it again; or shares a long prefix with a small key; or is random.
+    const small = fc.bigInt(0n, 7n);
+    const key = fc.oneof(
+      small,
+      fc.tuple(small, fc.bigInt(3n, 18n)).map(([low, bit]) => low + (1n << bit)),
+      fc.bigInt(0n, R - 1n),
+    );
+    const step = fc.record({
+      edits: fc.uniqueArray(fc.tuple(key, fc.option(fc.oneof(fc.constant(0n), fc.bigInt(0n, R - 1n)), { freq: 3 })), {
+        selector: ([key]) => key,
+        maxLength: scaled(12, 40),
+        size: 'max',
+      }),
+      type: fc.constantFrom('change', 'change', 'change', 'thin', 'rollback'),
+      pick: fc.nat(),
+    });
+    const steps = fc.array(step, { minLength: scaled(7, 20), maxLength: scaled(8, 30) });
+    const property = fc.asyncProperty(fc.constantFrom(20, 64, 254), steps, async (depth, steps) => {
+      const id = await createTree(0, { kind: 'sparse', depth });
+      const history = [await SparseOracle.empty(depth)];
+      const at = (version: number) => history.at(version) as SparseOracle;
+      const named = new Set([0n]);
+      let oldest = 0;
+
+      async function checkVersion(version: number, pick: number): Promise<void> {
+        const model = at(version);
+        const exported = model.entries.map(({ key, value }) => `${key},${value}\n`);
+        assert.equal(await read(`/${id}/entries?version=${version}`), exported.join(''));
+        const newest = history.findLastIndex(({ root }) => root === model.root);
+        const sample = [...named].filter((_, i) => i === 0 || (i + pick) % Math.ceil(named.size / scaled(5, 20)) === 0);
+        for (const [i, key] of sample.entries()) {
+          const selector = i % 2 ? { root: `${model.root}` } : { version };
+          const { request_id: _, ...path } = await ok(
+            'POST',
+            `/${id}/lookup`,
+            { key: `${key}`, ...selector },
+            { via: second },
+          );
+          const { exists, value, siblings, oldKey, oldValue, isOld0 } = await model.path(key);
+          assert.deepEqual(path, {
+            ...{ success: true, tree_id: id, kind: 'sparse', version: i % 2 ? newest : version, root: `${model.root}` },
+            ...{ ...entry(key, value), exists, siblings: siblings.map(String), fnc: exists ? 0 : 1 },
+            ...{ old_key: `${oldKey}`, old_value: `${oldValue}`, is_old0: isOld0 ? 1 : 0 },
+          });
+        }
+      }
+
+      // Every run begins with the empty tree, and with one entry whose key and value are 0.
+      for (const [i, { edits, type, pick }] of [
+        { edits: [[0n, 0n] as const], type: 'change', pick: 0 },
+        ...steps,
+      ].entries()) {
+        let tree: Record<string, unknown>;
+        if (type === 'rollback') {
+          const toVersion = oldest + (pick % (history.length - oldest));
+          tree = await ok('POST', `/${id}/rollback`, { to_version: toVersion });
+          history.push(at(toVersion));
+        } else {
+          const set = type === 'thin' ? [] : edits.flatMap(([key, value]) => (value === null ? [] : { key, value }));
+          const deleted =
+            type === 'thin'
+              ? at(-1)
+                  .entries.filter((_, k) => k % 8 >= pick % 4)
+                  .map(({ key }) => key)
+              : edits.flatMap(([key, value]) => (value === null ? key : []));
+          const body = { set: set.map(({ key, value }) => entry(key, value)), delete: deleted.map(String) };
+          const response = await call('PATCH', `/${id}/entries`, { ...body, cursor: `${i}` });
+          const changing = at(-1).change({ set, delete: deleted });
+          if (response.json.code === 'key_collision') {
+            await assert.rejects(changing);
+            continue;
+          }
+          tree = response.json;
+          history.push(await changing);
+          for (const [key] of edits) named.add(key);
+          const stored = await read(`/${id}/versions/${tree.version}`);
+          const change = { type: 'entries', count: set.length + deleted.length };
+          assert.deepEqual([stored.change, stored.set, stored.delete], [change, body.set, body.delete]);
+        }
+        assert.deepEqual([tree.version, tree.size, tree.root], [history.length - 1, at(-1).size, `${at(-1).root}`]);
+        if (i % 4 !== 3 && i < steps.length) continue;
+        for (let version = oldest; version < history.length; version++) await checkVersion(version, pick);
+        await prune(3);
+        oldest = Math.max(0, history.length - 3);
+      }
+      await checkVersion(oldest, 0);
+    });
+    await fc.assert(property, { numRuns: scaled(3, 15), endOnFailure: true });
+  });
+
+  test('bad entries and routes for the other kind of tree change nothing, and no error quotes a key', async () => {
+    const KEY = 987_654_321n;
+    const twin = (bit: bigint) => KEY + (1n << bit);
+    const tree = await ok('POST', '', { name: 's', kind: 'sparse' });
+    assert.deepEqual([tree.kind, tree.depth, tree.root], ['sparse', 64, '0']);
+    await ok('PATCH', '/s/entries', { set: [entry(KEY)] });
+    await createTree(1);
+    const many = range(2_049).map(String);
+    const transitions = /no transition proofs; use a fixed tree/;
+    const cases: [string, unknown, string, string, RegExp?][] = [
+      [
+        'PATCH /s/entries',
+        { set: [entry(KEY), entry(`0x${KEY.toString(16)}`)] },
+        'invalid_entry',
+        'set[1].key',
+        /set\[0\]/,
+      ],
+      ['PATCH /s/entries', { set: [entry(KEY)], delete: [`${KEY}`] }, 'invalid_entry', 'delete[0]'],
+      ['PATCH /s/entries', { delete: ['5', '5'] }, 'invalid_entry', 'delete[1]'],
+      ['PATCH /s/entries', { set: [entry(2), entry(twin(63n))] }, 'key_collision', 'set[1].key', /low 63 bits/],
+      ['PATCH /s/entries', { set: [entry(2), entry(2n + 2n ** 63n)] }, 'key_collision', 'set[1].key'],
+      ['PATCH /s/entries', { set: [entry(R + KEY)] }, 'invalid_entry', 'set[0].key'],
+      ['PATCH /s/entries', { set: [entry(`${KEY}x`)] }, 'invalid_entry', 'set[0].key'],
+      ['PATCH /s/entries', { set: [entry(KEY, R)] }, 'invalid_entry', 'set[0].value'],
+      ['PATCH /s/entries', { delete: [`${R}`] }, 'invalid_entry', 'delete[0]'],
+      [
+        'PATCH /s/entries',
+        { set: many.map((key) => entry(key)), delete: many },
+        'invalid_request',
+        'set',
+        /at most 4096/,
+      ],
+      ['PATCH /s/entries', {}, 'invalid_request', 'set', /or a cursor/],
+      ['PATCH /s/entries', { set: [entry(2)], resulting_root: '1' }, 'tree_root_mismatch', 'resulting_root'],
+      ['PATCH /s/entries', { set: [entry(2)], expected_root: '0' }, 'tree_version_conflict', 'expected_root'],
+      ['POST /s/lookup', { key: `${R}` }, 'invalid_entry', 'key'],
+      ['POST /s/lookup', { key: '1', leaf: '1' }, 'invalid_request', 'leaf'],
+      ['POST /s/lookup', {}, 'invalid_request', 'leaf'],
+      ['POST /s/lookup', { leaf: `${KEY}` }, 'wrong_tree_kind', 'leaf', /lookup/],
+      ['GET /s/path?leaf_index=0', undefined, 'wrong_tree_kind', 'leaf_index', /lookup/],
+      ['GET /s/leaves', undefined, 'wrong_tree_kind', 'tree', /\/entries/],
+      ['POST /s/leaves', '1\n', 'wrong_tree_kind', 'tree', /\/entries/],
+      ['PATCH /s/leaves', update(0, 0), 'wrong_tree_kind', 'tree', /\/entries/],
+      ['PATCH /s', { circuit_versions: ['0'.repeat(64)] }, 'wrong_tree_kind', 'circuit_versions', transitions],
+      ['POST ', { kind: 'sparse', prove_transitions: true }, 'wrong_tree_kind', 'prove_transitions', transitions],
+      ['POST ', { kind: 'sparse', zero_value: '1' }, 'invalid_request', 'zero_value'],
+      ...[1, 255].map((depth): (typeof cases)[0] => [
+        'POST ',
+        { kind: 'sparse', depth },
+        'invalid_depth',
+        'depth',
+        /254/,
+      ]),
+      ['POST ', { depth: 33 }, 'invalid_depth', 'depth', /32/],
+      ['PATCH /t/entries', { set: [entry(KEY)] }, 'wrong_tree_kind', 'tree', /\/leaves/],
+      ['GET /t/entries', undefined, 'wrong_tree_kind', 'tree', /\/leaves/],
+      ['POST /t/lookup', { key: `${KEY}` }, 'wrong_tree_kind', 'key', /\/path/],
+    ];
+    const { trees } = await read('');
+    for (const [route, body, code, field, message = /./] of cases) {
+      const { json } = await call(...(route.split(' ') as [string, string]), body);
+      assert.deepEqual([json.code, json.field], [code, field], `${route}: ${json.error}`);
+      assert.match(json.error, message);
+      assert.doesNotMatch(json.error.replace(`${R}`, ''), /\d{9}/);
+    }
+    const chain = { tree_id: 's', from_version: 0, to_version: 1 };
+    const submitter = { key: await createKey(owner, ['submit']) };
+    assertError(await call('POST', '/../tasks/transition', chain, submitter), 400, 'wrong_tree_kind', transitions);
+    assert.deepEqual((await read('')).trees, trees);
+    assert.equal((await ok('PATCH', '/s/entries', { set: [entry(twin(62n))] })).size, 2);
+  });
+
+  test('4,096 entries fit in one idempotent request, download in ranges, and can be deleted beyond the quota', async (t) => {
+    await createTree(0, { name: 's', kind: 'sparse' });
+    const set = range(4_096).map((i) => entry(R - BigInt(i), R - 1n));
+    const retry = (body: object) => call('PATCH', '/s/entries', body, { idempotencyKey: 'k' });
+    assert.deepEqual([(await retry({ set })).json.version, (await retry({ set })).json.version], [1, 1]);
+    assertError(await retry({ set: set.slice(1) }), 409, 'idempotency_conflict');
+    const all = (await read('/s/entries')).split(/(?<=\n)/);
+    assert.deepEqual(all.toSorted(), set.map(({ key, value }) => `${key},${value}\n`).sort());
+    assert.equal(await read('/s/entries?start=1000&count=1500'), all.slice(1_000, 2_500).join(''));
+    assert.equal(await read('/s/entries?start=5000'), '');
+    const via = await extraGateway(t, { treeLimits: { ownerBytesMax: 1_000 } });
+    const deletion = { delete: [`${R - 1n}`] };
+    assertError(
+      await call('PATCH', '/s/entries', { ...deletion, set: [entry(5)] }, { via }),
+      429,
+      'storage_quota_exceeded',
+    );
+    assert.equal((await ok('PATCH', '/s/entries', deletion, { via })).size, 4_095);
+  });
 
   test('a rollback undoes an append, and an earlier root or version selects a path', async () => {
     const roots = {
@@ -619,12 +804,25 @@ describe('stored trees', () => {
       ['trees', 'POST', '/rollback', { to_version: 1 }],
       ['trees', 'DELETE', ''],
     ];
-    for (const [scope, method, path, body] of routes) {
-      for (const reference of [id, 't'])
+    const sparseId = await createTree(0, { name: 's', kind: 'sparse' });
+    const sparseRoutes: typeof routes = [
+      ['trees', 'PATCH', '/entries', { set: [entry(2)] }],
+      ['leaves', 'GET', '/versions/1'],
+      ['leaves', 'GET', '/entries'],
+      ['leaves', 'POST', '/lookup', { key: '2' }],
+    ];
+    for (const route of [...routes, ...sparseRoutes]) {
+      const [scope, method, path, body] = route;
+      const [treeId, tree] = routes.includes(route) ? [id, 't'] : [sparseId, 's'];
+      for (const reference of [treeId, tree])
         assertError(await call(method, `/${reference}${path}`, body, other), 404, 'tree_not_found');
       const remaining = (['submit', 'read', 'cancel', 'trees', 'leaves'] as const).filter((name) => name !== scope);
-      assertError(await call(method, `/t${path}`, body, { key: await createKey(owner, remaining) }), 403, 'forbidden');
-      await ok(method, `/t${path}`, body, { key: await createKey(owner, [scope]) });
+      assertError(
+        await call(method, `/${tree}${path}`, body, { key: await createKey(owner, remaining) }),
+        403,
+        'forbidden',
+      );
+      await ok(method, `/${tree}${path}`, body, { key: await createKey(owner, [scope]) });
     }
     const audit = await auditRows(connectionString, { target: id });
     assert.deepEqual(

@@ -81,6 +81,28 @@ const GATEWAY: readonly Mutant[] = [
     ],
   },
   {
+    id: 'key-lookup-memory',
+    description: 'The lookup of keys reserves no memory for the depth of a sparse tree.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/references.ts',
+        find: 'Math.max(0, ...lookupBytes)',
+        replace: 'Math.min(0, ...lookupBytes)',
+      },
+    ],
+  },
+  {
+    id: 'key-sibling-memory',
+    description: 'The siblings of long sparse paths reserve no memory.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/references.ts',
+        find: 'siblings.length * SIBLING_BYTES',
+        replace: '0 * SIBLING_BYTES',
+      },
+    ],
+  },
+  {
     id: 'gateway-plan-memory',
     description: 'The plan of a transition chain reserves no memory.',
     edits: [

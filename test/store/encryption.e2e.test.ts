@@ -66,6 +66,7 @@ describe('a network with encrypted private data', () => {
   const taskIds: string[] = [];
   /** Tree API responses that were recorded before the backup, keyed by route. */
   const treeResponses = new Map<string, unknown>();
+  let keyPaths: Record<string, unknown>[];
 
   type Key = 'none' | 'old' | 'new' | 'both';
   const env = (key: Key) => ({
@@ -125,6 +126,13 @@ describe('a network with encrypted private data', () => {
   async function submit(body: object): Promise<void> {
     taskIds.push((await api(202, 'POST /tasks/merkle', { ...body, external_hash })).task_id as string);
   }
+  /** Returns the paths of a kept, a deleted and an absent key, before and after the deletion. */
+  const lookUpKeys = () =>
+    Promise.all(
+      [1, 2].flatMap((version) =>
+        [0, 2, 3].map((i) => api(200, 'POST /trees/sparse/lookup', { key: `${secrets.get(`sparse ${i}`)}`, version })),
+      ),
+    );
   const inline = (name: string) => ({ leaves: newLeaves(name, 3), leaf_index: 2, depth: DEPTH });
   async function completed(path: string): Promise<void> {
     await eventually(async () => {
@@ -202,6 +210,20 @@ describe('a network with encrypted private data', () => {
       for (const route of ['', '/versions', '/versions/2', path, `${path}&version=1`].map((end) => `GET ${tree}${end}`))
         treeResponses.set(route, await api(200, route));
     }
+    const [key, value, deleted, absent] = newLeaves('sparse', 4);
+    const entries = 'PATCH /trees/sparse/entries';
+    await api(201, 'POST /trees', { name: 'sparse', kind: 'sparse' });
+    await api(200, entries, { set: [key, deleted].map((key) => ({ key, value })) });
+    await api(200, entries, { delete: [deleted, absent] });
+    await api(400, entries, { delete: [absent, absent] });
+    await api(409, entries, { set: [{ key: `${BigInt(`${key}`) ^ (1n << 70n)}`, value }] });
+    for (const route of ['', '/versions', '/versions/1', '/versions/2'].map((end) => `GET /trees/sparse${end}`))
+      treeResponses.set(route, await api(200, route));
+    keyPaths = await lookUpKeys();
+    assert.deepEqual(
+      keyPaths.map(({ exists }) => exists),
+      [true, true, false, true, false, false],
+    );
     const local = await MerkleTree.build({ leaves: newLeaves('path', 2).map(BigInt), depth: DEPTH });
     const path = pathToJson(local.path(1));
     await submit({ path });
@@ -215,9 +237,9 @@ describe('a network with encrypted private data', () => {
   });
 
   it('after a rotation, services that have only the old key report 503, and a task waits until the leader has the new key', async () => {
-    assert.equal(JSON.parse(await command('both', ['admin', 'encryption', 'rotate'])).rewrapped, 5);
+    assert.equal(JSON.parse(await command('both', ['admin', 'encryption', 'rotate'])).rewrapped, 6);
     const { master_keys } = JSON.parse(await command('old', ['admin', 'encryption', 'status'], 1));
-    assert.deepEqual(master_keys[1], { key_id: newKeyId, configured: false, active: true, data_keys: 5 });
+    assert.deepEqual(master_keys[1], { key_id: newKeyId, configured: false, active: true, data_keys: 6 });
     await reports('gateway', 'encryption_key_wrong');
     await api(503, 'POST /tasks/merkle', inline('submitted to a gateway with a wrong key'));
     await api(503, 'POST /trees', { depth: DEPTH });
@@ -285,7 +307,8 @@ describe('a network with encrypted private data', () => {
     }
     await command('none', [...restore, '--skip-key-check']);
     await start('gateway', 'new');
-    assert.equal(treeResponses.size, 20);
+    assert.equal(treeResponses.size, 24);
+    assert.deepEqual(await lookUpKeys(), keyPaths);
     for (const [route, response] of treeResponses) assert.deepEqual(await api(200, route), response, route);
     assert.equal((await api(200, 'POST /trees/lean/lookup', { leaf: `${secrets.get('lean 7')}` })).leaf_index, 7);
   });

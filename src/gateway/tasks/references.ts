@@ -2,17 +2,25 @@
  * The `paths` of a request for a registered circuit, and the references `$NAME.FIELD` to them. See "Paths in a
  * circuit's input" in docs/design/gateway.md.
  *
- * Leaves, leaf indices and roots are private, and a string that looks like a reference may be data. Errors therefore
+ * Leaves, leaf indices, keys and roots are private, and a string that looks like a reference may be data. Errors therefore
  * name a field of the request and never quote its value.
  */
 import { randomInt } from 'node:crypto';
 import type { NamedPaths, PathSelector } from '../../api/submissions.ts';
 import type { UsedTree } from '../../api/tasks.ts';
 import { type ErrorCode, fromBytesBE, parseElement, sha256, ZkraftError } from '../../common/index.ts';
-import { type TreeHasher, type TreePath, type TreeShape, zeroValueOf } from '../../prover/index.ts';
+import {
+  LOOKUP_KEYS,
+  type SparsePath,
+  type TreeHasher,
+  type TreePath,
+  type TreeShape,
+  zeroValueOf,
+} from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import {
   BATCH_SIZE_MAX,
+  type KeyRequest,
   type PathRequest,
   type StoredTree,
   type TreeReference,
@@ -23,6 +31,8 @@ import type { Submitter } from './submission.ts';
 
 /** Errors of a request with paths. */
 export const PATH_ERRORS: readonly ErrorCode[] = [
+  'invalid_entry',
+  'wrong_tree_kind',
   'invalid_leaf',
   'invalid_leaf_index',
   'leaf_not_found',
@@ -44,8 +54,15 @@ const READ_PATHS_MAX = BATCH_SIZE_MAX;
 /** Memory for a path that has been read, and for the pages of one that is being read. */
 const PATH_BYTES = 3 * 1024;
 const PAGES_BYTES = 16 * 1024;
-/** Bits of a leaf index in a stored tree. */
-const KEY_BITS = 24;
+/** Memory for one sibling of a sparse path, and for the nodes and the part of a page that a lookup reads at one level. */
+const SIBLING_BYTES = 64;
+const LEVEL_BYTES = 768;
+/** Number of levels by which paths are ordered. It covers every leaf index in a stored tree. */
+const ORDER_BITS = 24;
+
+/** Returns the memory that one lookup of `count` keys in a sparse tree needs, if their paths have the full depth. */
+export const keyLookupBytes = (count: number, depth: number): number =>
+  count * depth * SIBLING_BYTES + Math.min(count, LOOKUP_KEYS) * (PAGES_BYTES + depth * LEVEL_BYTES);
 
 /** One path of one input. */
 interface Selector {
@@ -54,19 +71,20 @@ interface Selector {
   readonly field: string;
   readonly tree: string;
   readonly at: VersionSelector;
-  readonly leaf: PathRequest;
+  readonly target: PathRequest | KeyRequest;
   readonly padTo: number | undefined;
 }
 
-/** A path that has been read. The paths of one tree version share their `tree` object. */
-interface FoundPath extends TreePath {
+/** A path that has been read, without padding. The paths of one tree version share their `tree` object. */
+interface FoundPath extends Partial<TreePath & SparsePath> {
+  readonly siblings: readonly bigint[];
   readonly tree: UsedTree;
   readonly shape: TreeShape;
 }
 
-type FieldValue = bigint | number | readonly (bigint | number)[];
+type FieldValue = bigint | number | boolean | readonly (bigint | number)[];
 
-/** The numeric fields of the path response, and `length`. */
+/** The numeric and boolean fields of the path responses, and `length`. Undefined if a kind of tree lacks the field. */
 const FIELDS = new Map<string, (path: FoundPath) => FieldValue | undefined>([
   ['root', ({ root }) => root],
   ['leaf', ({ leaf }) => leaf],
@@ -75,8 +93,15 @@ const FIELDS = new Map<string, (path: FoundPath) => FieldValue | undefined>([
   ['path_indices', ({ pathIndices }) => pathIndices],
   ['index', ({ index }) => index],
   ['version', ({ tree }) => tree.version],
-  ['zero_value', ({ shape }) => zeroValueOf(shape)],
+  ['zero_value', ({ shape }) => (shape.kind === 'sparse' ? undefined : zeroValueOf(shape))],
   ['length', ({ siblings }) => siblings.length],
+  ['key', ({ key }) => key],
+  ['exists', ({ exists }) => exists],
+  ['value', ({ value }) => value],
+  ['old_key', ({ oldKey }) => oldKey],
+  ['old_value', ({ oldValue }) => oldValue],
+  ['is_old0', ({ isOld0 }) => isOld0],
+  ['fnc', ({ exists }) => (exists === undefined ? undefined : !exists)],
 ]);
 const FIELD_NAMES = [...FIELDS.keys()];
 
@@ -132,8 +157,8 @@ export class RequestPaths {
   /** Returns the canonical form of an input's paths, for the request hash. */
   identity(position: number): string[] {
     return (this.#items[position] ?? []).map(
-      ({ name, tree, at, leaf, padTo }) =>
-        `${name} ${sourceKey(tree, at)} ${'leaf' in leaf ? leaf.leaf : `#${leaf.leafIndex}`} ${padTo}`,
+      ({ name, tree, at, target: { field: _, ...target }, padTo }) =>
+        `${name} ${sourceKey(tree, at)} ${Object.entries(target)} ${padTo}`,
     );
   }
 
@@ -167,6 +192,11 @@ export class RequestPaths {
       sources.set(sourceKey(tree.id, at), source);
       source.selectors.push(selector);
     }
+    // One group of keys is looked up at a time.
+    const lookupBytes = [...sources.values()].map(({ tree: { shape }, selectors: { length } }) =>
+      shape.kind === 'sparse' ? keyLookupBytes(Math.min(length, READ_PATHS_MAX), shape.depth) : 0,
+    );
+    admission.reserve(Math.max(0, ...lookupBytes));
     for (const source of sources.values()) await this.#readSource(source.tree, source.at, source.selectors);
   }
 
@@ -174,22 +204,27 @@ export class RequestPaths {
     const { trees, hasher } = this.#deps;
     for (let from = 0, at = first; from < selectors.length; from += READ_PATHS_MAX) {
       const group = selectors.slice(from, from + READ_PATHS_MAX);
-      const leaves = group.map(({ leaf }) => leaf);
-      const reading = trees.paths(this.#submitter.owner, stored.id, at, leaves, hasher);
+      const targets = group.map(({ target }) => target);
+      const reading = trees.paths(this.#submitter.owner, stored.id, at, targets, hasher);
       const { version, root, shape, paths } = await within(group[0] as Selector, reading);
       at = { version };
       const tree = this.#trees.get(sourceKey(stored.id, at)) ?? describeTree({ ...stored, version, root });
       this.#trees.set(sourceKey(stored.id, at), tree);
       for (const [i, selector] of group.entries()) {
-        const path = paths[i] as TreePath;
-        if (path.siblings.length > (selector.padTo ?? Infinity)) {
+        const path = paths[i] as TreePath | SparsePath;
+        let { siblings } = path;
+        if (shape.kind === 'sparse') {
+          siblings = siblings.slice(0, siblings.findLastIndex((sibling) => sibling !== 0n) + 1);
+          this.#submitter.admission.reserve(siblings.length * SIBLING_BYTES);
+        }
+        if (siblings.length > (selector.padTo ?? Infinity)) {
           throw fieldError(
             `${selector.field}.pad_to`,
             'is less than the length of the path; raise it',
             'invalid_input',
           );
         }
-        this.#found.set(selector, { ...path, tree, shape });
+        this.#found.set(selector, { ...path, siblings, tree, shape });
       }
     }
   }
@@ -205,15 +240,28 @@ export class RequestPaths {
       const { selector, field, place, signal } = reference;
       const path = this.#found.get(selector) as FoundPath;
       const value = FIELDS.get(field)?.(path);
-      if (value === undefined) throw inputError(place, 'refers to index, which only a lean tree has; use leaf_index');
-      if (typeof value !== 'object') return value;
-      const isFixed = path.shape.kind === 'fixed';
+      const { shape } = path;
+      if (value === undefined) {
+        const fields = FIELD_NAMES.filter((name) => FIELDS.get(name)?.(path) !== undefined).join(', ');
+        const remedy = field === 'index' && shape.kind === 'fixed' ? 'leaf_index' : `one of ${fields}`;
+        throw inputError(place, `refers to ${field}, which a ${shape.kind} tree does not have; use ${remedy}`);
+      }
+      if (typeof value !== 'object') return typeof value === 'boolean' ? Number(value) : value;
+      const isFixed = shape.kind === 'fixed';
       const padded = selector.padTo ?? value.length;
-      const wanted = signal === undefined ? padded : limits.lengthOf(signal);
-      if (wanted === undefined && !isFixed && selector.padTo === undefined) {
+      const wanted = signal === undefined ? undefined : limits.lengthOf(signal);
+      if (signal !== undefined && wanted === undefined && shape.kind === 'lean' && selector.padTo === undefined) {
         unpadded ??= inputError(place, `has a length that the circuit does not report; set ${selector.field}.pad_to`);
       }
-      const length = wanted ?? padded;
+      const length = wanted ?? selector.padTo ?? (shape.kind === 'sparse' ? shape.depth : value.length);
+      // SMTVerifier requires its last sibling to be 0. Without this check, the task would fail only on a worker.
+      if (shape.kind === 'sparse' && selector.padTo === undefined && value.length >= length) {
+        const problem = `has ${length} values, too few for the siblings of ${selector.field} and a final 0`;
+        throw inputError(
+          place,
+          `${problem}; use a circuit with more levels (${shape.depth} fit every key of the tree)`,
+        );
+      }
       // The length of a lean tree's path depends on the leaf's index, which is private.
       const source = `${selector.field}${isFixed ? `, from a fixed tree of depth ${value.length},` : ''}`;
       if (padded > length) {
@@ -249,12 +297,15 @@ export class RequestPaths {
    */
   provingOrder(): number[] | undefined {
     const numbers = new Map([...this.#trees.values()].map((tree, number) => [tree, number]));
-    const bits = (value = 0) => value.toString(2).padStart(KEY_BITS, '0');
-    const length = 2 * KEY_BITS * Math.max(0, ...this.#items.map((selectors) => selectors.length));
+    const bits = (value: number | bigint = 0) => value.toString(2).padStart(ORDER_BITS, '0');
+    // The path of a key follows its bits from the least significant.
+    const turns = ({ leafIndex, key }: FoundPath) =>
+      key === undefined ? bits(leafIndex) : [...bits(BigInt.asUintN(ORDER_BITS, key))].reverse().join('');
+    const length = 2 * ORDER_BITS * Math.max(0, ...this.#items.map((selectors) => selectors.length));
     const keys = this.#items.map((selectors) =>
       selectors
         .map((selector) => this.#found.get(selector) as FoundPath)
-        .map(({ tree, leafIndex }) => bits(numbers.get(tree)) + bits(leafIndex))
+        .map((path) => bits(numbers.get(path.tree)) + turns(path))
         .join('')
         .padEnd(length, '0'),
     );
@@ -279,18 +330,22 @@ export class RequestPaths {
 }
 
 function readSelector(name: string, path: PathSelector, field: string): Selector {
-  if ((path.leaf === undefined) === (path.leaf_index === undefined)) {
-    throw fieldError(field, 'must have exactly one of leaf_index and leaf');
+  if ([path.leaf_index, path.leaf, path.key].filter((value) => value !== undefined).length !== 1) {
+    throw fieldError(field, 'must have exactly one of leaf_index, leaf and, for a sparse tree, key');
   }
   if (path.version !== undefined && path.root !== undefined) {
     throw fieldError(`${field}.root`, 'and version were sent together; send at most one of them');
   }
   const root = path.root === undefined ? undefined : parseElement(path.root, `${field}.root`, 'invalid_request');
-  const leaf =
-    path.leaf_index === undefined
+  const selector = { name, field, tree: path.tree_id, at: { version: path.version, root }, padTo: path.pad_to };
+  if (path.leaf_index !== undefined) {
+    return { ...selector, target: { leafIndex: path.leaf_index, field: `${field}.leaf_index` } };
+  }
+  const target =
+    path.key === undefined
       ? { leaf: parseElement(path.leaf, `${field}.leaf`, 'invalid_leaf'), field: `${field}.leaf` }
-      : { leafIndex: path.leaf_index, field: `${field}.leaf_index` };
-  return { name, field, tree: path.tree_id, at: { version: path.version, root }, leaf, padTo: path.pad_to };
+      : { key: parseElement(path.key, `${field}.key`, 'invalid_entry'), field: `${field}.key` };
+  return { ...selector, target };
 }
 
 /** Copies an item, with the result of `valueFor` in place of each string that begins with `$`. */

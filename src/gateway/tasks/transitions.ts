@@ -55,6 +55,7 @@ const PLAN_BYTES_MAX = 56 * 2 ** 20;
 export const TRANSITION_ERRORS: readonly ErrorCode[] = [
   'tree_not_found',
   'tree_version_not_found',
+  'wrong_tree_kind',
   'chain_too_long',
   'circuit_preparing',
   'prover_crashed',
@@ -280,8 +281,12 @@ export class Transitions {
   }
 }
 
-/** Returns the depth of a tree whose transitions can be proved. Otherwise throws `invalid_request`, naming `field`. */
+/** Returns the depth of a tree whose transitions can be proved. Otherwise throws an error that names `field`. */
 function provableDepth({ shape, publicLeaves }: NewTree, field: string): number {
+  if (shape.kind === 'sparse') {
+    const message = `${field}: a sparse tree has no transition proofs; use a fixed tree, or prove a key with POST /api/v1/tasks/merkle`;
+    throw new ZkraftError('wrong_tree_kind', message, { field });
+  }
   checkProvableShape(shape, field);
   if (publicLeaves) return shape.depth;
   throw new ZkraftError(

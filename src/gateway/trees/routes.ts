@@ -1,4 +1,4 @@
-/** Routes under /api/v1/trees: create, change and delete stored trees, and read their versions, leaves and paths. */
+/** Routes under /api/v1/trees: create, change and delete stored trees, and read their versions, contents and paths. */
 import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Static } from 'typebox';
@@ -14,8 +14,12 @@ import * as schemas from '../../api/trees.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
 import {
+  checkTreeKind,
   depthOf,
   pathToJson,
+  SPARSE_DEPTHS,
+  type SparsePath,
+  sparsePathToJson,
   type TreeHasher,
   type TreePath,
   type TreeShape,
@@ -29,13 +33,16 @@ import {
   CURSOR_BYTES_MAX,
   changeCount,
   type ListedTree,
+  type StoredTree,
   type TreeCaller,
   type TreePaths,
   type TreeStore,
   type TreeVersion,
+  UPDATES_MAX,
 } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
+import { keyLookupBytes } from '../tasks/references.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import { readLeafArray, readLeafLines } from './uploads.ts';
@@ -50,8 +57,33 @@ export interface TreeRouteDependencies {
   readonly uploadIdleMs: number;
 }
 
-/** Number of leaves that an export reads and formats at a time. */
-const EXPORT_LEAVES = 4_096;
+/** What each download route returns. It reads `chunkLines` at a time, which fit in the memory that a download reserves. */
+const DOWNLOADS = [
+  {
+    contents: 'leaves',
+    operationId: 'getLeaves',
+    line: 'leaf',
+    note: 'A removed leaf appears as the zero value.',
+    chunkLines: 4_096,
+    read: async (trees: TreeStore, tree: StoredTree, from: number, to: number) =>
+      unpackElements(await trees.leaves(tree, from, to), 'leaves'),
+  },
+  {
+    contents: 'entries',
+    operationId: 'getEntries',
+    line: 'key,value pair',
+    note: 'The entries of a sparse tree are in path order: by bit 0 of the key, then by bit 1, and so on.',
+    chunkLines: 1_024,
+    read: async (trees: TreeStore, tree: StoredTree, from: number, to: number) =>
+      (await trees.entries(tree, from, to)).map(({ key, value }) => `${key},${value}`),
+  },
+] as const;
+/** The error for a change that has neither contents nor a cursor: its code, its field and what it lacks. */
+const EMPTY_CHANGE = {
+  append: ['invalid_leaves', 'leaves', 'leaf'],
+  update: ['invalid_request', 'updates', 'leaf'],
+  entries: ['invalid_request', 'set', 'entry to set or key to delete'],
+} as const;
 const tags = ['trees'];
 
 const HASH_ERRORS: readonly ErrorCode[] = ['prover_crashed', 'out_of_memory'];
@@ -63,6 +95,7 @@ const WRITE_ERRORS: readonly ErrorCode[] = [
   'invalid_idempotency_key',
   'idempotency_conflict',
   'storage_quota_exceeded',
+  'wrong_tree_kind',
 ];
 const CHANGE_ERRORS: readonly ErrorCode[] = [
   ...WRITE_ERRORS,
@@ -76,6 +109,7 @@ const CHANGE_ERRORS: readonly ErrorCode[] = [
   'proof_quota_exceeded',
 ];
 const VERSION_ERRORS: readonly ErrorCode[] = ['tree_not_found', 'tree_version_not_found'];
+const CONTENT_ERRORS: readonly ErrorCode[] = [...VERSION_ERRORS, 'wrong_tree_kind'];
 
 const errors = (...codes: ErrorCode[]) => apiErrorResponses(...ENCRYPTION_ERRORS, ...codes);
 
@@ -125,9 +159,8 @@ function addWriteRoutes(
     const { type } = change;
     const count = changeCount(change);
     if (type !== 'rollback' && count === 0 && change.cursor === undefined) {
-      const [code, field] =
-        type === 'append' ? (['invalid_leaves', 'leaves'] as const) : (['invalid_request', 'updates'] as const);
-      throw new ZkraftError(code, `${field} is empty; send at least one leaf, or a cursor`, { field });
+      const [code, field, noun] = EMPTY_CHANGE[type];
+      throw new ZkraftError(code, `${field} is empty; send at least one ${noun}, or a cursor`, { field });
     }
     await transitions.prepareChange(caller.owner, id, change);
     const { tree, created } = await write(request, 'tree_writes', id, () =>
@@ -161,7 +194,7 @@ function addWriteRoutes(
         operationId: 'createTree',
         summary: 'Create an empty Merkle tree',
         description:
-          'A tree holds up to 2^24 leaves and is hashed with Poseidon. With prove_transitions, each change submits its transition chain in the ' +
+          'A tree holds up to 2^24 leaves, or 2^22 entries if it is sparse, and is hashed with Poseidon. With prove_transitions, each change submits its transition chain in the ' +
           'same transaction, and a change whose chain cannot be submitted is rejected. Requires the trees scope.',
         tags,
         querystring: noQuery,
@@ -183,10 +216,9 @@ function addWriteRoutes(
       } = request.body;
       const { public_leaves: publicLeaves = provesTransitions, circuit_versions: circuitVersions = null } =
         request.body;
-      const depth = request.body.depth ?? (kind === 'fixed' ? schemas.DEPTH_DEFAULT : undefined);
       const shape = treeShape({
-        kind: kind as 'fixed',
-        ...(depth !== undefined && { depth }),
+        kind,
+        depth: request.body.depth,
         ...(zero !== undefined && { zeroValue: parseElement(zero, 'zero_value', 'invalid_request') }),
       });
       const settings = { name, shape, publicLeaves, provesTransitions, circuitVersions };
@@ -213,7 +245,14 @@ function addWriteRoutes(
         body: schemas.configureBody,
         response: {
           200: schemas.treeResponse('The tree at its current version.'),
-          ...errors(...BODY_ERRORS, ...KEY_ERRORS, 'tree_not_found', 'tree_busy', 'storage_quota_exceeded'),
+          ...errors(
+            ...BODY_ERRORS,
+            ...KEY_ERRORS,
+            'tree_not_found',
+            'tree_busy',
+            'storage_quota_exceeded',
+            'wrong_tree_kind',
+          ),
         },
       },
     },
@@ -290,6 +329,43 @@ function addWriteRoutes(
       })),
   );
 
+  api.patch(
+    '/trees/:id/entries',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'changeEntries',
+        summary: 'Insert, replace or delete entries of a sparse tree',
+        description:
+          'A request creates one version, and may name each key once. A request that only deletes entries may exceed your storage quota, within a reserve. Requires the trees scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        headers: schemas.writeHeaders,
+        body: schemas.entriesBody,
+        response: { 200: changed, ...errors(...CHANGE_ERRORS, 'invalid_entry', 'key_collision', 'tree_full') },
+      },
+    },
+    (request, reply) =>
+      applyChange(request, reply, request.params.id, async () => {
+        const { set = [], delete: keys = [] } = request.body;
+        if (set.length + keys.length > UPDATES_MAX) {
+          const message = `set and delete together may have at most ${UPDATES_MAX} keys; split the change`;
+          throw new ZkraftError('invalid_request', message, { field: 'set' });
+        }
+        const parse = (text: string, field: string) => parseElement(text, field, 'invalid_entry');
+        return {
+          type: 'entries',
+          ...optionsOf(request.body),
+          set: set.map(({ key, value }, i) => ({
+            key: parse(key, `set[${i}].key`),
+            value: parse(value, `set[${i}].value`),
+          })),
+          delete: keys.map((key, i) => parse(key, `delete[${i}]`)),
+        };
+      }),
+  );
+
   api.post(
     '/trees/:id/rollback',
     {
@@ -298,7 +374,7 @@ function addWriteRoutes(
         operationId: 'rollbackTree',
         summary: 'Return a tree to a retained version',
         description:
-          'Creates a new version with the leaves, size, root, sequence and, unless the request gives one, cursor of to_version. The versions in between stay readable. ' +
+          'Creates a new version with the leaves or entries, size, root, sequence and, unless the request gives one, cursor of to_version. The versions in between stay readable. ' +
           'A rollback may exceed your storage quota, within a reserve. It is rejected for a tree with prove_transitions. Requires the trees scope.',
         tags,
         params: schemas.params,
@@ -414,7 +490,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       config: { scope: 'leaves' },
       schema: {
         operationId: 'getTreeVersion',
-        summary: 'Get a version of a tree with its ordered updates',
+        summary: 'Get a version of a tree with its ordered updates, or the keys that it set and deleted',
         description:
           'For the leaves of an append, pass the version, start and count to GET /api/v1/trees/{id}/leaves. Requires the leaves scope.',
         tags,
@@ -426,41 +502,46 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
     async (request) => {
       const version = await trees.version(request.owner, request.params.id, Number(request.params.version));
       const updates = version.updates?.map(({ leafIndex, leaf }) => ({ leaf_index: leafIndex, leaf: String(leaf) }));
-      return successBody(request, { ...describeVersion(request, version), ...(updates && { updates }) });
+      const entries = version.entries && {
+        set: version.entries.set.map(({ key, value }) => ({ key: String(key), value: String(value) })),
+        delete: version.entries.delete.map(String),
+      };
+      return successBody(request, { ...describeVersion(request, version), ...(updates && { updates }), ...entries });
     },
   );
 
-  api.get(
-    '/trees/:id/leaves',
-    {
-      config: { scope: 'leaves' },
-      schema: {
-        operationId: 'getLeaves',
-        summary: 'Download the leaves of a tree',
-        description:
-          'Streams the leaves of one version. A removed leaf appears as the zero value. If an error occurs after the response has started, the gateway aborts the connection. Requires the leaves scope.',
-        tags,
-        params: schemas.params,
-        querystring: schemas.downloadQuery,
-        response: { 200: schemas.downloadResponse('leaf'), ...errors(...VERSION_ERRORS) },
+  for (const { contents, operationId, line, note, chunkLines, read } of DOWNLOADS) {
+    api.get(
+      `/trees/:id/${contents}`,
+      {
+        config: { scope: 'leaves' },
+        schema: {
+          operationId,
+          summary: `Download the ${contents} of a tree`,
+          description: `Streams the ${contents} of one version. ${note} If an error occurs after the response has started, the gateway aborts the connection. Requires the leaves scope.`,
+          tags,
+          params: schemas.params,
+          querystring: schemas.downloadQuery,
+          response: { 200: schemas.downloadResponse(line), ...errors(...CONTENT_ERRORS) },
+        },
       },
-    },
-    async (request, reply) => {
-      const tree = await trees.get(request.owner, request.params.id, numberOf(request.query.version));
-      const start = numberOf(request.query.start) ?? 0;
-      // Fastify reads the response stream even for a HEAD request, so use an empty stream in that case.
-      const end =
-        request.method === 'HEAD' ? 0 : Math.min(tree.size, start + (numberOf(request.query.count) ?? Infinity));
-      async function* lines(): AsyncIterable<string> {
-        for (let from = start; from < end; from += EXPORT_LEAVES) {
-          const leaves = await trees.leaves(tree, from, Math.min(end, from + EXPORT_LEAVES));
-          yield `${unpackElements(leaves, 'leaves').join('\n')}\n`;
+      async (request, reply) => {
+        const tree = await trees.get(request.owner, request.params.id, numberOf(request.query.version));
+        checkTreeKind(tree.shape, contents, 'tree');
+        const start = numberOf(request.query.start) ?? 0;
+        // Fastify reads the response stream even for a HEAD request, so use an empty stream in that case.
+        const end =
+          request.method === 'HEAD' ? 0 : Math.min(tree.size, start + (numberOf(request.query.count) ?? Infinity));
+        async function* lines(): AsyncIterable<string> {
+          for (let from = start; from < end; from += chunkLines) {
+            yield `${(await read(trees, tree, from, Math.min(end, from + chunkLines))).join('\n')}\n`;
+          }
         }
-      }
-      reply.type('text/plain; charset=utf-8').header('x-tree-version', tree.version).header('x-tree-size', tree.size);
-      return reply.send(Readable.from(request.admission.download(lines()), { objectMode: false }) as never);
-    },
-  );
+        reply.type('text/plain; charset=utf-8').header('x-tree-version', tree.version).header('x-tree-size', tree.size);
+        return reply.send(Readable.from(request.admission.download(lines()), { objectMode: false }) as never);
+      },
+    );
+  }
 
   api.get(
     '/trees/:id/path',
@@ -473,7 +554,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         tags,
         params: schemas.params,
         querystring: schemas.pathQuery,
-        response: { 200: schemas.pathResponse, ...errors(...VERSION_ERRORS, ...HASH_ERRORS, 'invalid_leaf_index') },
+        response: { 200: schemas.pathResponse, ...errors(...CONTENT_ERRORS, ...HASH_ERRORS, 'invalid_leaf_index') },
       },
     },
     async (request) => {
@@ -490,24 +571,48 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       config: { scope: 'leaves' },
       schema: {
         operationId: 'lookupLeaf',
-        summary: 'Get the Merkle path of a leaf by its value',
+        summary: 'Get the Merkle path of a leaf by its value, or of a key in a sparse tree',
         description:
-          'Returns the first match in the selected version. The zero value never matches. The leaf is sent in the body to keep it out of access logs. Requires the leaves scope.',
+          'With leaf, returns the first match in the selected version; the zero value never matches. With key, returns 200 whether the key is present or absent; ' +
+          'the path of an absent key can reveal another entry. The leaf or key is sent in the body to keep it out of access logs. Requires the leaves scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,
         body: schemas.lookupBody,
         response: {
-          200: schemas.pathResponse,
-          ...errors(...VERSION_ERRORS, ...BODY_ERRORS, ...HASH_ERRORS, 'invalid_leaf', 'leaf_not_found'),
+          200: schemas.lookupResponse,
+          ...errors(
+            ...CONTENT_ERRORS,
+            ...BODY_ERRORS,
+            ...HASH_ERRORS,
+            'invalid_entry',
+            'invalid_leaf',
+            'leaf_not_found',
+          ),
         },
       },
     },
     async (request) => {
       const { owner, params, body } = request;
-      const selection = [{ leaf: parseElement(body.leaf, 'leaf', 'invalid_leaf'), field: 'leaf' }];
+      if ((body.leaf === undefined) === (body.key === undefined)) {
+        throw new ZkraftError('invalid_request', 'send exactly one of leaf and, for a sparse tree, key', {
+          field: 'leaf',
+        });
+      }
       const at = { version: body.version, root: parseRoot(body.root, 'root') };
-      return successBody(request, describePath(await trees.paths(owner, params.id, at, selection, hasher)));
+      if (body.key === undefined) {
+        const selection = [{ leaf: parseElement(body.leaf, 'leaf', 'invalid_leaf'), field: 'leaf' }];
+        return successBody(request, describePath(await trees.paths(owner, params.id, at, selection, hasher)));
+      }
+      request.admission.reserve(keyLookupBytes(1, SPARSE_DEPTHS.max));
+      const selection = [{ key: parseElement(body.key, 'key', 'invalid_entry'), field: 'key' }];
+      const { treeId, shape, version, paths } = await trees.paths(owner, params.id, at, selection, hasher);
+      return successBody(request, {
+        tree_id: treeId,
+        kind: shape.kind,
+        version,
+        ...sparsePathToJson(paths[0] as SparsePath),
+      });
     },
   );
 }

@@ -66,8 +66,8 @@ export function checkTreeKind({ kind }: Pick<TreeShape, 'kind'>, contents: 'entr
   if ((kind === 'sparse') === (contents === 'entries')) return;
   const text =
     kind === 'sparse'
-      ? 'a sparse tree has entries, not leaves; select an entry by its key, and change or download entries through /trees/{id}/entries'
-      : `a ${kind} tree has leaves, not entries; select a leaf by its index or value, and change or download leaves through /trees/{id}/leaves`;
+      ? 'a sparse tree has entries, not leaves; use key (--key or --entries in a command), with /trees/{id}/entries or /trees/{id}/lookup'
+      : `a ${kind} tree has leaves, not entries; use leaf_index or leaf (--index, --leaf or --leaves in a command), with /trees/{id}/leaves, /trees/{id}/path or /trees/{id}/lookup`;
   throw new ZkraftError('wrong_tree_kind', `${field}: ${text}`, { field });
 }
 

@@ -37,7 +37,7 @@ export interface EntryChangeOptions {
 }
 
 /** Number of keys that a lookup handles at a time. This bounds its memory, however long the paths are. */
-const LOOKUP_KEYS = 128;
+export const LOOKUP_KEYS = 128;
 
 /**
  * Applies a change, and hashes each node on the changed paths once. The result has an empty page for each page that the
