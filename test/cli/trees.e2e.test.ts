@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { type Client, createClient, followTree, proveItems } from '../../src/client/node.ts';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { type DevProcess, startDev, zkraftThroughProxy } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE } from '../support/scale.ts';
@@ -110,7 +110,10 @@ describe('stored trees', () => {
   });
 
   it('the same commands set, delete, look up and export the entries of a sparse tree', async () => {
-    await cli('trees create map --kind sparse --depth 161');
+    assert.match(
+      (await start('trees create map --kind sparse --depth 161')).stderr,
+      /setup --circuit merkle-sparse-161 --publish \(.*\)\./,
+    );
     await cli(`trees update map --updates ${file('set.json', '[{"key":"2","value":"20"},{"key":"0x5","value":"0"}]')}`);
     await cli('trees update map --key - --value 30', { stdin: '3\n' });
     await cli('trees update map --key 7');
@@ -325,6 +328,14 @@ describe('stored trees', () => {
       const { tree_id: treeId } = await client.createTree();
       assert.equal((await client.importLeaves(treeId, [leaves])).tree.version, 2);
       assert.ok((await leavesOf(treeId)).join() === leaves.join());
+    });
+
+    it('an export of several pages of the longest entries imports to the same root', async () => {
+      const lines = Array.from({ length: 2 ** 16 + 1 }, (_, i) => `${R - 1n - BigInt(i)},${R - 1n}\n`);
+      const { root } = await cli(`trees import long --kind sparse --entries ${file('long.csv', lines.join(''))}`);
+      assert.equal((await cli('trees export long --out copy.csv')).size, lines.length);
+      const copy = await cli('trees import long-copy --kind sparse --entries copy.csv');
+      assert.deepEqual([copy.root, copy.size], [root, lines.length]);
     });
   }
 

@@ -472,6 +472,10 @@ describe('stored trees', () => {
       'storage_quota_exceeded',
     );
     assert.equal((await ok('PATCH', '/s/entries', deletion, { via })).size, 4_095);
+    const headers = { authorization: `Bearer ${await createKey(owner, ['admin'])}` };
+    const metrics = await (await fetch(`${via.url}/metrics`, { headers })).text();
+    for (const name of ['versions', 'leaves_written'])
+      assert.ok(metrics.includes(`tree_${name}_total{type="entries"} 1\n`));
   });
 
   test('a rollback undoes an append, and an earlier root or version selects a path', async () => {

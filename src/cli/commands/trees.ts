@@ -576,20 +576,24 @@ export const trees = commandGroup(
   ['$0 trees create members', 'Create a tree'],
 );
 
-/** Warns if the leaves of a tree cannot be proved, because the network has no keys for its depth. */
+/** Warns if the leaves or entries of a tree cannot be proved, because the network has no keys for its depth. */
 async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, signal }: GatewayContext): Promise<void> {
-  if (kind !== 'fixed') return;
+  if (kind === 'lean') return;
+  const [family, flag, contents] =
+    kind === 'sparse' ? ['merkle-sparse', '--circuit merkle-sparse-', 'entries'] : ['merkle', '--depth ', 'leaves'];
   // The command has succeeded, so skip the check if the list is unavailable, as it is without the read scope.
   const circuits = await client.circuits({ signal, retriesMax: 0 }).catch(() => undefined);
-  const depths = circuits?.flatMap(({ circuit_id }) => /^merkle-(\d+)$/.exec(circuit_id)?.[1] ?? []).map(Number);
+  const depths = circuits
+    ?.flatMap(({ circuit_id }) => new RegExp(`^${family}-(\\d+)$`).exec(circuit_id)?.[1] ?? [])
+    .map(Number);
   if (depths === undefined || depths.includes(depth)) return;
   const others =
     depths.length === 0
       ? ''
       : `, or create a tree with one of these depths: ${depths.sort((a, b) => a - b).join(', ')}`;
   terminal.warn(
-    `the network has no keys for depth ${depth}, so the built-in Merkle circuit cannot prove this tree's leaves. ` +
-      `If you need that circuit, run zkraft setup --depth ${depth} --publish (requires the admin scope)${others}.`,
+    `the network has no keys for depth ${depth}, so the built-in Merkle circuit cannot prove this tree's ${contents}. ` +
+      `If you need that circuit, run zkraft setup ${flag}${depth} --publish (requires the admin scope)${others}.`,
   );
 }
 

@@ -22,8 +22,10 @@ import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   checkProvableShape,
   depthFor,
+  LOOKUP_KEYS,
   MerkleTree,
   pathFromJson,
+  SPARSE_DEPTHS,
   type SparsePath,
   sparseInput,
   type TreeHasher,
@@ -34,6 +36,7 @@ import { circuitTask, encodeSignals, merkleTask } from '../../tasks/index.ts';
 import type { Resources } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { ENCODED_COPIES, mapItems } from './prove-request.ts';
+import { keyLookupBytes } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
@@ -100,6 +103,8 @@ export class MerkleRequests {
     const hasKeys = selection.some((item) => 'key' in item);
     if (hasKeys) submitter.requireScope('leaves');
     admission.reserve(selection.length * ITEM_BYTES);
+    // An item's memory covers its siblings, but not the nodes of a lookup. The tree's depth is not known yet.
+    if (hasKeys) admission.reserve(keyLookupBytes(Math.min(selection.length, LOOKUP_KEYS), SPARSE_DEPTHS.max));
     const isBatch = body.items !== undefined || body.leaf_indices !== undefined;
     const source = this.#source(body, owner, selection);
     const selected = selection.map((item) => [
