@@ -42,7 +42,7 @@ import type {
   LeafSource,
   TreeClient,
 } from './types.ts';
-import { checkInteger, leafLines } from './values.ts';
+import { checkInteger, hexOf, leafLines } from './values.ts';
 
 const APPEND_LEAVES = 2 ** 16;
 const APPEND_LEAVES_MAX = 2 ** 18;
@@ -177,7 +177,7 @@ export async function importEntries(
   let base = tree.version;
   for (let from = 0; from < missing.length; from += CHANGE_ENTRIES) {
     const to = Math.min(missing.length, from + CHANGE_ENTRIES);
-    const set = Array.from(missing.subarray(from, to), (i) => ({ key: entries.key(i), value: entries.value(i) }));
+    const set = Array.from(missing.subarray(from, to), (i) => ({ key: hexOf(entries.key(i)), value: hexOf(entries.value(i)) }));
     try {
       const resulting = to === missing.length ? { resulting_root: root } : {};
       tree = await client.changeEntries(tree.tree_id, { set }, { ...call, ...resulting });

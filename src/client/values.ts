@@ -108,13 +108,13 @@ export function exactJson(value: unknown, field: string, depth = 0): unknown {
   );
 }
 
-/**
- * Validates leaves and formats them in hexadecimal, which is cheaper than decimal to format and to parse. `firstIndex`
- * is the index of the first leaf in error messages.
- */
+/** Formats an element in hexadecimal, which is cheaper than decimal to format and to parse. */
+export const hexOf = (element: bigint): HexString => `0x${element.toString(16)}`;
+
+/** Validates and formats leaves. `firstIndex` is the index of the first leaf in error messages. */
 export function leafLines(leaves: readonly unknown[], firstIndex: number): string[] {
   const parse = (leaf: unknown, i: number) => parseElement(leaf, `leaves[${firstIndex + i}]`, 'invalid_leaf');
-  return Array.from(leaves, (leaf, i) => `0x${parse(leaf, i).toString(16)}`);
+  return Array.from(leaves, (leaf, i) => hexOf(parse(leaf, i)));
 }
 
 export function checkInteger(value: number, field: string, min: number, max: number): void {
