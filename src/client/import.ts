@@ -177,20 +177,22 @@ export async function importEntries(
   let base = tree.version;
   for (let from = 0; from < missing.length; from += CHANGE_ENTRIES) {
     const to = Math.min(missing.length, from + CHANGE_ENTRIES);
-    const set = Array.from(missing.subarray(from, to), (i) => ({ key: hexOf(entries.key(i)), value: hexOf(entries.value(i)) }));
+    const set = Array.from(missing.subarray(from, to), (i) => ({
+      key: hexOf(entries.key(i)),
+      value: hexOf(entries.value(i)),
+    }));
     try {
       const resulting = to === missing.length ? { resulting_root: root } : {};
       tree = await client.changeEntries(tree.tree_id, { set }, { ...call, ...resulting });
     } catch (thrown) {
-      const { code, message, field } = ZkraftError.from(thrown);
+      const { code, message, field } = entries.locateIn(ZkraftError.from(thrown), (i) => missing[from + i] as number);
       if (!REFUSALS.includes(code)) throw thrown;
       const undo = () => client.rollbackTree(tree.tree_id, base, { ...call, expected_version: base + changes });
       const failure = changes === 0 ? undefined : await undo().then(() => undefined, ZkraftError.from);
       const outcome = failure
         ? `The import's changes after version ${base} remain, because the rollback failed with ${failure.code}`
         : 'The tree has the same entries as before the import';
-      const located = message.replaceAll(/set\[(\d+)\]\S*/g, (_, i) => entries.locate(missing[from + Number(i)] ?? 0));
-      throw new ZkraftError(code, `${located}. ${outcome}`, { field: field?.startsWith('set') ? 'entries' : field });
+      throw new ZkraftError(code, `${message}. ${outcome}`, { field });
     }
     if (changes++ === 0) base = tree.version - 1;
     onProgress?.({ imported: skipped + to, count: entries.size, tree });

@@ -313,7 +313,12 @@ async function* parseCsv(texts: AsyncIterable<string>, delimiter: string, file: 
   const ended = new Promise<void>((resolve, reject) => {
     parser.on('end', resolve).on('error', ({ lines = 0, code }: Error & { lines?: number; code?: string }) => {
       // Omit the parser's message, which can quote private values.
-      reject(invalid(file, `is not valid CSV at line ${lineOf(lines)} (${code}); check the quotes and the number of columns`));
+      reject(
+        invalid(
+          file,
+          `is not valid CSV at line ${lineOf(lines)} (${code}); check the quotes and the number of columns`,
+        ),
+      );
     });
   });
   ended.catch(() => {});

@@ -88,6 +88,16 @@ export class SortedEntries {
     return this.#locate(this.#order[position] as number);
   }
 
+  /** Makes the error of a change name the source's places. `positionOf` returns the position of the change's `set[i]`. */
+  locateIn(error: ZkraftError, positionOf: (i: number) => number): ZkraftError {
+    if (!error.field?.startsWith('set')) return error;
+    const message = error.message.replaceAll(
+      /set\[(\d+)\]\.key/g,
+      (_, i) => `the key of ${this.locate(positionOf(Number(i)))}`,
+    );
+    return new ZkraftError(error.code, message, { field: 'entries' });
+  }
+
   #block(record: number): DataView {
     return this.#blocks[Math.floor(record / BLOCK_RECORDS)] as DataView;
   }
@@ -193,7 +203,11 @@ function openIterable(source: EntrySource): OpenEntries {
     for await (const item of source as Exclude<EntrySource, EntryReader>) {
       for (const entry of (Array.isArray(item) ? item : [item]) as (Entry | undefined)[]) {
         const key = parseElement(entry?.key, `${locate(place)}.key`, 'invalid_entry');
-        const value = parseElement(entry?.value ?? 1n, `${locate(place)}.value`, 'invalid_entry');
+        const value = parseElement(
+          entry?.value === undefined ? 1n : entry.value,
+          `${locate(place)}.value`,
+          'invalid_entry',
+        );
         if (batch.push({ key, value, place: place++ }) === BLOCK_RECORDS) yield batch.splice(0);
       }
     }

@@ -33,7 +33,7 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ['index.ts', 'verifier'],
     ['validation'],
     ['prover.ts', 'setup'],
-    ['proving-thread.ts', 'merkle-tree.ts', 'artifacts'],
+    ['proving-thread.ts', 'merkle-tree.ts', 'sparse-tree.ts', 'artifacts'],
     ['circuits'],
     ['trees'],
     ['backends'],
