@@ -655,6 +655,16 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/common/leaf-text.ts', find: '(sorter ?? guard)?.finish();', replace: 'sorter?.finish();' }],
   },
   {
+    id: 'import-two-values',
+    description: 'An import keeps one of the values of a key that has two.',
+    edits: [{ file: 'src/common/sorted-entries.ts', find: 'bit === 8 * PLACE_AT', replace: 'bit >= 8 * VALUE_AT' }],
+  },
+  {
+    id: 'import-undoes-others',
+    description: "The rollback of a failed import also undoes another client's change.",
+    edits: [{ file: 'src/client/import.ts', find: ', expected_version: base + changes', replace: '' }],
+  },
+  {
     id: 'expected-root-ignored',
     description: 'A tree change applies whatever its expected_root is.',
     edits: [
