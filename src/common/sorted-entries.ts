@@ -31,7 +31,7 @@ export type EntrySource = Iterable<Entry | readonly Entry[]> | AsyncIterable<Ent
 
 export const SPARSE_DEPTH_DEFAULT = 64;
 export const SPARSE_DEPTH_MAX = 254;
-export const TREE_ENTRIES_MAX = 2 ** 22;
+export const SPARSE_ENTRIES_MAX = 2 ** 22;
 
 /** A record has the key and the value, each in 32 little-endian bytes, and then the place. */
 const [VALUE_AT, PLACE_AT, RECORD_BYTES] = [32, 64, 68];
@@ -133,12 +133,12 @@ export class SortedEntries {
       for (let byte = from; byte < Math.min(from + 3, VALUE_AT); byte++) {
         digit = 256 * digit + (REVERSED_BITS[block.getUint8(at + byte)] as number);
       }
-      records[i] = digit * TREE_ENTRIES_MAX + record;
+      records[i] = digit * SPARSE_ENTRIES_MAX + record;
     });
     records.sort();
     for (let start = 0, end = 0; start < records.length; start = end) {
-      const prefix = Math.floor((records[start] as number) / TREE_ENTRIES_MAX) * TREE_ENTRIES_MAX;
-      for (; (records[end] as number) < prefix + TREE_ENTRIES_MAX; end++) (records[end] as number) -= prefix;
+      const prefix = Math.floor((records[start] as number) / SPARSE_ENTRIES_MAX) * SPARSE_ENTRIES_MAX;
+      for (; (records[end] as number) < prefix + SPARSE_ENTRIES_MAX; end++) (records[end] as number) -= prefix;
       if (end - start > 1 && from + 3 < VALUE_AT) this.#sort(records.subarray(start, end), from + 3);
     }
   }
@@ -186,8 +186,8 @@ export function collision(places: string, bit: number, depth: number): ZkraftErr
 }
 
 export function checkEntryCount(count: number): void {
-  if (count <= TREE_ENTRIES_MAX) return;
-  const message = `a sparse tree holds at most ${TREE_ENTRIES_MAX} entries, but would get at least ${count}; divide the entries among several trees`;
+  if (count <= SPARSE_ENTRIES_MAX) return;
+  const message = `a sparse tree holds at most ${SPARSE_ENTRIES_MAX} entries, but would get at least ${count}; divide the entries among several trees`;
   throw new ZkraftError('tree_full', message, { field: 'entries' });
 }
 

@@ -79,7 +79,7 @@ export {
   setUpCircuit,
   singlePartySetup,
 } from './setup/index.ts';
-export { type SetOptions, type SparseBuildOptions, SparseTree } from './sparse-tree.ts';
+export { type SetOptions, type SparseBuildOptions, SparseMerkleTree } from './sparse-tree.ts';
 export { allowedThreads } from './threads/thread-count.ts';
 export {
   EntryFile,

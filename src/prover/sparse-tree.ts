@@ -32,7 +32,7 @@ export interface SparseBuildOptions extends SetOptions {
   readonly depth?: number | undefined;
 }
 
-export class SparseTree {
+export class SparseMerkleTree {
   readonly #hashing: TreeHasherOptions;
   readonly #hasher: TreeHasher;
   readonly #pages = new Map<PageId, Uint8Array>();
@@ -40,10 +40,10 @@ export class SparseTree {
   #queue: Promise<unknown> = Promise.resolve();
 
   /** Builds a tree. Rejects with `invalid_depth` or an error of `set`. */
-  static async build({ entries = [], depth, ...options }: SparseBuildOptions = {}): Promise<SparseTree> {
+  static async build({ entries = [], depth, ...options }: SparseBuildOptions = {}): Promise<SparseMerkleTree> {
     const { threads, kernel } = options;
     const hasher = await TreeHasher.create({ threads: 0, kernel });
-    const tree = new SparseTree(await emptyTree(treeShape({ kind: 'sparse', depth }), hasher), hasher, {
+    const tree = new SparseMerkleTree(await emptyTree(treeShape({ kind: 'sparse', depth }), hasher), hasher, {
       threads,
       kernel,
     });

@@ -5,10 +5,12 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
+import { InMemoryDB, Merkletree } from '@iden3/js-merkletree';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { type Client, createClient, followTree, proveItems } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
+import { SparseMerkleTree } from '../../src/prover/index.ts';
 import { type DevProcess, startDev, zkraftThroughProxy } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE } from '../support/scale.ts';
@@ -16,6 +18,9 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('trees');
 const LEAVES = Array.from({ length: 10 }, (_, i) => String(1000 + i));
+/** Entries for three changes. */
+const ENTRIES = Array.from({ length: 8200 }, (_, i) => ({ key: BigInt(i) }));
+const OTHER_ENTRY = { key: 2n ** 40n, value: 3n };
 let network: DevProcess;
 let client: Client;
 
@@ -293,6 +298,76 @@ describe('stored trees', () => {
     assert.equal((await client.importLeaves('killed', LEAVES)).appended, 0);
     for (let i = 0; i < 2; i++) await client.importLeaves('killed', new Set([5n, 6n]), { start: 10 });
     assert.deepEqual(await leavesOf('killed'), [...LEAVES, '5', '6']);
+  });
+
+  it('entries give the root of js-merkletree in an import, in the import of its export and in the local commands', async () => {
+    const keys = [0xabn << 152n, 0n, 1n << 159n, 5n];
+    const reference = new Merkletree(new InMemoryDB(new Uint8Array()), true, 161);
+    for (const [i, key] of keys.entries()) await reference.add(key, BigInt(i));
+    const root = String((await reference.root()).bigInt());
+    const rows = keys.map((key, i) => `0x${key.toString(16).toUpperCase()},"a, b",${i}\r\n`);
+    const list = `--entries ${file('list.csv', `\ufeffaddress,reason,code\r\n${rows.join('')}${rows[0]}`)}`;
+    const flags = `${list} --key-column address --value-column code`;
+    assert.match((await cli(`trees import list ${flags}`)).error.message, /add --kind sparse --depth N/);
+    assert.match((await cli(`trees import list --kind sparse ${flags}`)).error.message, /line 3 and .*line 4.* 161$/);
+    await assert.rejects(client.getTree('list'), { code: 'tree_not_found' });
+    const { stdout } = await start(`trees import list --kind sparse --depth 161 ${flags} --resulting-root ${root}`);
+    assert.match(stdout, /^Entries set: 4. Already in the tree: 0. Repeated rows: 1./);
+    await cli('trees export list --out list.txt');
+    const [copy, local, mismatch, path, stored, asLeaves, asEntries] = await Promise.all([
+      cli('trees import list-copy --depth 161 --entries list.txt'),
+      cli('trees root --kind sparse --depth 161 --entries list.txt'),
+      cli(`trees root --depth 161 ${list} --key-column 1 --resulting-root ${root}`),
+      cli(`trees path --depth 161 ${flags} --key -`, { stdin: '7' }),
+      cli('trees path list --key 7'),
+      cli('trees import list --leaves leaves.txt'),
+      cli('trees import list --kind lean --entries leaves.txt'),
+    ]);
+    assert.deepEqual([copy.root, local.root, local.size], [root, root, 4]);
+    assert.equal(mismatch.error.code, 'tree_root_mismatch');
+    for (const name of ['root', 'exists', 'siblings', 'old_key', 'old_value']) assert.deepEqual(path[name], stored[name]);
+    assert.match(asLeaves.error.message, /with --entries/);
+    assert.equal(asEntries.error.code, 'wrong_tree_kind');
+  });
+
+  it('an import of entries that is killed resumes, and sends only what is missing or different', async () => {
+    const command = `trees import many --kind sparse --entries ${file('many.txt', ENTRIES.map(({ key }) => key).join('\n'))}`;
+    await killAtSecond(/^PATCH/, command);
+    await client.changeEntries('many', { set: [{ key: 0n, value: 2n }, OTHER_ENTRY], delete: [4096n] });
+    const { written, skipped, root } = await cli(command);
+    const expected = await SparseMerkleTree.build({ entries: [...ENTRIES, OTHER_ENTRY] });
+    assert.deepEqual([written, skipped, root], [10, 8190, String(expected.root)]);
+    const again = await client.importEntries('many', client.treeEntries('many'), { resulting_root: root });
+    assert.deepEqual([again.written, again.tree.version], [0, 4]);
+    await assert.rejects(client.importEntries('many', ENTRIES, { resulting_root: 7n }), /and 1 others/);
+    const colliding = client.importEntries('many', [{ key: 9000n }, { key: OTHER_ENTRY.key + 2n ** 63n }]);
+    await assert.rejects(colliding, { code: 'key_collision', message: /entries\[1\] and of a stored.* 65$/ });
+  });
+
+  it("an import of entries with a wrong root restores the entries, but undoes no other client's change [mutant:import-undoes-others]", async () => {
+    const { tree: before } = await client.importEntries({ name: 'undone' }, [{ key: 0n, value: 5n }]);
+    await assert.rejects(client.importEntries('undone', ENTRIES, { resulting_root: 7n }), {
+      code: 'tree_root_mismatch',
+      message: /same entries as before/,
+    });
+    assert.equal((await client.getTree('undone')).root, before.root);
+    const racing = interceptingClient(async (send, count) => {
+      if (count === 2) await client.changeEntries('undone', { set: [OTHER_ENTRY] });
+      return await send();
+    });
+    await assert.rejects(racing.importEntries('undone', ENTRIES, { resulting_root: 7n }), /after version 4 remain/);
+    assert.equal((await client.lookupKey('undone', OTHER_ENTRY.key)).exists, true);
+  });
+
+  it('an import of entries tolerates another writer, but fails if a rollback removes its entries', async () => {
+    const importWith = (name: string, interfere: () => Promise<unknown>) =>
+      interceptingClient(async (send, count) => {
+        if (count === 3) await interfere();
+        return await send();
+      }).importEntries({ name }, ENTRIES);
+    const { tree } = await importWith('busy', () => client.changeEntries('busy', { set: [OTHER_ENTRY] }));
+    assert.equal(tree.size, ENTRIES.length + 1);
+    await assert.rejects(importWith('lost', () => client.rollbackTree('lost', 0)), { code: 'tree_version_conflict' });
   });
 
   it('a tree change is applied only once when the SDK retries after a lost response', async () => {

@@ -93,7 +93,7 @@ export class LeafFile implements LeafReader {
 export type EntryFileOptions = EntryOptions & Pick<LeafFileOptions, 'name'>;
 
 /**
- * A file of entries in any format of `LeafFile` except a library's export, for `SparseTree` and for `importEntries` of
+ * A file of entries in any format of `LeafFile` except a library's export, for `SparseMerkleTree` and for `importEntries` of
  * `zkraft/client`. Reading throws `file_not_found`, `file_invalid`, `invalid_entry` or any error from `onRead`.
  */
 export class EntryFile implements EntryReader {
