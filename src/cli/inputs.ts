@@ -3,10 +3,13 @@ import { createReadStream } from 'node:fs';
 import { constants, open, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import { describeJsonError, SPARSE_DEPTH_MAX, sha256Hex, ZkraftError } from '../common/index.ts';
+import { describeJsonError, parseElement, SPARSE_DEPTH_MAX, sha256Hex, ZkraftError } from '../common/index.ts';
+import type { CommandContext } from './run.ts';
 
 const TEXT_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_BYTES_MAX = 2 * 1024 * 1024 * 1024;
+/** Enough for the keys of one change. */
+const STDIN_CHARS_MAX = 128 * 4096;
 
 export async function readBytes(path: string, flag: string, bytesMax = KEY_BYTES_MAX): Promise<Uint8Array> {
   try {
@@ -40,6 +43,31 @@ export async function readJson(path: string, flag: string): Promise<unknown> {
     const reason = thrown instanceof SyntaxError ? describeJsonError(thrown) : 'it is not UTF-8 text';
     throw new ZkraftError('file_invalid', `--${flag} ${path} is not JSON: ${reason}`, { field: flag });
   }
+}
+
+type InputContext = Pick<CommandContext, 'terminal' | 'signal'>;
+
+/** Returns the leaf that `--leaf` gives or, without that flag, the leaf on standard input. */
+export const readLeaf = async (flag: string | undefined, context: InputContext): Promise<bigint> =>
+  flag === undefined
+    ? parseElement(await readStdin('leaf', context), 'the leaf on standard input', 'invalid_leaf')
+    : parseElement(flag, '--leaf', 'invalid_leaf');
+
+export const readKey = async (flag: string, context: InputContext): Promise<bigint> =>
+  parseElement(flag === '-' ? await readStdin('key', context) : flag, '--key', 'invalid_entry');
+
+/** Returns standard input, or one line of a terminal, without surrounding white space. */
+export async function readStdin(noun: string, { terminal, signal }: InputContext): Promise<string> {
+  const { stdin } = process;
+  if (stdin.isTTY) terminal.note(`Enter the ${noun}:`);
+  signal.addEventListener('abort', () => stdin.destroy(signal.reason));
+  let text = '';
+  for await (const chunk of stdin) {
+    text += chunk;
+    if (text.length > STDIN_CHARS_MAX) throw new ZkraftError('usage', `standard input is too long for the ${noun}`);
+    if (stdin.isTTY) break;
+  }
+  return text.trim();
 }
 
 /** Parses one tree depth: from 2 to 254 if `kind` is sparse, and otherwise from 1 to 32. */

@@ -2,14 +2,14 @@
 import type { Argv, CommandModule } from 'yargs';
 import { prove } from './commands/prove.ts';
 import { verify } from './commands/verify.ts';
-import { INDEX_OPTION, localTreeFlags, printLocalPath, printLocalRoot } from './local-trees.ts';
+import { localTreeFlags, POSITION_OPTIONS, printLocalPath, printLocalRoot } from './local-trees.ts';
 import { JSON_OPTION, stringOption } from './options.ts';
 import { createParser } from './parser.ts';
 import { run } from './run.ts';
 
 const flags = (yargs: Argv) => localTreeFlags(yargs).options({ out: stringOption(''), json: JSON_OPTION });
 
-/** `trees root` and `trees path` for a file of leaves. The help and the forms for stored trees are in commands/trees.ts. */
+/** `trees root` and `trees path` for a file. The help and the forms for stored trees are in commands/trees.ts. */
 const trees: CommandModule = {
   command: 'trees',
   builder: (yargs) =>
@@ -18,7 +18,7 @@ const trees: CommandModule = {
       .command(
         'path',
         false,
-        (yargs) => flags(yargs).option('index', INDEX_OPTION),
+        (yargs) => flags(yargs).options(POSITION_OPTIONS),
         (argv) => run(argv.json, (context) => printLocalPath(argv, context)),
       ),
   handler: () => {},

@@ -1,11 +1,20 @@
-/** Builds a Merkle tree from a file of leaves, for `zkraft prove` and the `zkraft trees` commands that need no network. */
+/** Builds a Merkle tree from a file, for `zkraft prove` and the `zkraft trees` commands that need no network. */
 import { writeFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import { checkExportedShape, checkRoot, parseElement, type Shape, ZkraftError } from '../common/index.ts';
-import type { MerkleTree, ProverConfig } from '../prover/index.ts';
-import { parseDepth, parseIndex, parseThreads, writeOut } from './inputs.ts';
-import { LEAF_FLAGS, type LeafArgs, leafFileOf, leafFlags, resultingRootOf } from './leaf-flags.ts';
-import { stringOption } from './options.ts';
+import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../prover/index.ts';
+import { parseDepth, parseIndex, parseThreads, readKey, writeOut } from './inputs.ts';
+import {
+  ENTRY_FLAGS,
+  entryFileOf,
+  entryFlags,
+  LEAF_FLAGS,
+  type LeafArgs,
+  leafFileOf,
+  leafFlags,
+  resultingRootOf,
+} from './leaf-flags.ts';
+import { keyOption, stringOption } from './options.ts';
 import type { CommandContext } from './run.ts';
 
 export interface LocalTreeArgs extends LeafArgs {
@@ -22,18 +31,25 @@ interface OutputArgs extends LocalTreeArgs {
 /** Files that contain leaves are readable only by their owner. */
 const PRIVATE_FILE = { mode: 0o600 };
 
-export const INDEX_OPTION = { ...stringOption('Zero-based index of the leaf'), demandOption: true } as const;
+export const POSITION_OPTIONS = {
+  index: { ...stringOption('Zero-based index of the leaf'), conflicts: 'entries' },
+  key: keyOption('Key in a sparse tree, present or absent', 'index', 'leaves'),
+};
+type PositionArgs = Record<keyof typeof POSITION_OPTIONS, string | undefined>;
+
+/** Returns the index of a leaf as a number, or a key as a bigint. */
+export async function positionOf({ index, key }: PositionArgs, context: CommandContext): Promise<number | bigint> {
+  if (key !== undefined) return await readKey(key, context);
+  if (index !== undefined) return parseIndex(index, 'index');
+  throw new ZkraftError('usage', 'specify --index or, for a sparse tree, --key', { field: 'index' });
+}
 
 /** The flags that `localTreeFlags` adds. */
-export const LOCAL_TREE_FLAGS = [...LEAF_FLAGS, 'kind', 'depth', 'zero-value', 'threads'];
+export const LOCAL_TREE_FLAGS = [...LEAF_FLAGS, ...ENTRY_FLAGS, 'depth', 'zero-value', 'threads'];
 
 export const localTreeFlags = <T>(yargs: Argv<T>) =>
-  leafFlags(yargs)
-    .option('kind', {
-      ...stringOption('Fixed depth (default), or LeanIMT as in Semaphore v4'),
-      choices: ['fixed', 'lean'] as const,
-    })
-    .option('depth', stringOption('Depth of a fixed tree [default: the smallest of 8, 16, 20, 32 that fits]'))
+  entryFlags(leafFlags(yargs), 'Fixed depth (default), LeanIMT as in Semaphore v4, or sparse (default with --entries)')
+    .option('depth', stringOption('Depth [default: the smallest of 8, 16, 20, 32 that fits; sparse: 64]'))
     .option('zero-value', stringOption('Value of the unused positions of a fixed tree [default: 0]'))
     .option('threads', stringOption('Hashing threads; 0 uses the main thread [default: all cores]'));
 
@@ -71,7 +87,7 @@ export async function buildTree(
   const tree = await MerkleTree.build({
     leaves: file ? { open: async () => file } : [],
     // An export that shows no kind is a full tree, which has the same root as a lean tree.
-    kind: (shape.kind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean')) as 'fixed' | 'lean',
+    kind: shape.kind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean'),
     depth: shape.depth ?? exported.depth,
     zeroValue: shape.zeroValue ?? exported.zeroValue,
     threads,
@@ -85,6 +101,26 @@ export async function buildTree(
   return tree;
 }
 
+/** Builds the tree of `--entries`, shows the progress and checks the root. */
+export async function buildSparseTree(
+  argv: LocalTreeArgs,
+  { terminal, signal }: CommandContext,
+  kernel?: ProverConfig['kernel'],
+): Promise<SparseMerkleTree> {
+  const options = { depth: shapeOf(argv).depth, threads: parseThreads(argv.threads), kernel, signal };
+  const resultingRoot = resultingRootOf(argv);
+  const { SparseMerkleTree } = await import('../prover/index.ts');
+  const progress = terminal.progress('Tree');
+  const tree = await SparseMerkleTree.build({
+    ...options,
+    entries: entryFileOf(argv, terminal),
+    onProgress: ({ entriesHashed, entriesTotal }) => progress.count(entriesHashed, entriesTotal, 'entries'),
+  }).finally(progress.stop);
+  if ((resultingRoot ?? tree.root) === tree.root) return tree;
+  const message = `the ${tree.size} entries of --entries ${argv.entries} have the root ${tree.root}, which differs from --resulting-root. Check the columns, and that no row is missing`;
+  throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root' });
+}
+
 /** Builds the tree of `--leaves`, and checks that the built-in Merkle circuits can prove its leaves. */
 export async function provableTree(...args: Parameters<typeof buildTree>): Promise<MerkleTree> {
   const tree = await buildTree(...args);
@@ -95,23 +131,26 @@ export async function provableTree(...args: Parameters<typeof buildTree>): Promi
   throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
 }
 
-/** Implements `zkraft trees root --leaves`. Only the root goes to standard output, so that a script can capture it. */
+/** Implements `zkraft trees root` for a file. Only the root goes to standard output, so that a script can capture it. */
 export async function printLocalRoot(argv: OutputArgs, context: CommandContext): Promise<undefined> {
   const startedMs = performance.now();
-  const tree = await buildTree(argv, context);
+  const tree = await (argv.entries === undefined ? buildTree : buildSparseTree)(argv, context);
   const seconds = Number(((performance.now() - startedMs) / 1000).toFixed(3));
   await printRoot({ success: true, ...summaryOf(tree), seconds }, argv.out, context);
 }
 
-/** Implements `zkraft trees path --leaves`. */
-export async function printLocalPath(
-  argv: OutputArgs & { readonly index: string },
-  context: CommandContext,
-): Promise<undefined> {
-  const index = parseIndex(argv.index, 'index');
-  const tree = await buildTree(argv, context);
-  const { pathToJson } = await import('../prover/index.ts');
-  await printPath({ success: true, ...summaryOf(tree), ...pathToJson(tree.path(index)) }, argv.out, context);
+/** Implements `zkraft trees path` for a file. */
+export async function printLocalPath(argv: OutputArgs & PositionArgs, context: CommandContext): Promise<undefined> {
+  const at = await positionOf(argv, context);
+  const { pathToJson, sparsePathToJson } = await import('../prover/index.ts');
+  const found =
+    typeof at === 'number'
+      ? await buildTree(argv, context).then((tree) => ({ ...summaryOf(tree), ...pathToJson(tree.path(at)) }))
+      : await buildSparseTree(argv, context).then(async (tree) => ({
+          ...summaryOf(tree),
+          ...sparsePathToJson(await tree.lookup(at)),
+        }));
+  await printPath({ success: true, ...found }, argv.out, context);
 }
 
 /** Prints the root of a local or stored tree, and writes the whole `result` to the file `out`. */
@@ -136,10 +175,13 @@ export async function printPath(path: object, out: string | undefined, { termina
   ]);
 }
 
-const summaryOf = ({ shape, depth, leafCount, root }: MerkleTree) => ({
-  kind: shape.kind,
-  depth,
-  ...(shape.kind === 'fixed' && shape.zeroValue !== 0n ? { zero_value: shape.zeroValue.toString() } : {}),
-  leaf_count: leafCount,
-  root: root.toString(),
-});
+function summaryOf(tree: MerkleTree | SparseMerkleTree) {
+  const { shape, depth, root } = tree;
+  return {
+    kind: shape.kind,
+    depth,
+    ...(shape.kind === 'fixed' && shape.zeroValue !== 0n ? { zero_value: shape.zeroValue.toString() } : {}),
+    ...('size' in tree ? { size: tree.size } : { leaf_count: tree.leafCount }),
+    root: root.toString(),
+  };
+}

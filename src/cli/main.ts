@@ -8,7 +8,9 @@ process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true';
 const argv = process.argv.slice(2);
 const [command, subcommand] = argv;
 const isLocalTree =
-  command === 'trees' && (subcommand === 'root' || subcommand === 'path') && argv.includes('--leaves');
+  command === 'trees' &&
+  (subcommand === 'root' || subcommand === 'path') &&
+  (argv.includes('--leaves') || argv.includes('--entries'));
 const wantsHelp = argv.some((word) => word === '-h' || word.startsWith('--help'));
 // Start-up is a large part of the run time of these commands, so they run from a bundle, which loads faster.
 const { program } =

@@ -102,3 +102,9 @@ export const ALLOW_INSECURE_KEY_OPTION = {
 /** The warning that a command prints when `--allow-insecure-key` is set. */
 export const INSECURE_KEY_WARNING =
   '--allow-insecure-key accepts keys for which anyone can forge proofs. Use it only for local development.';
+
+/** Returns the option `--key`, which `readKey` reads. */
+export const keyOption = (describe: string, ...conflicts: string[]) => ({
+  ...stringOption(`${describe}; - reads standard input, which other users cannot see`),
+  conflicts,
+});

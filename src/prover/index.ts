@@ -4,7 +4,7 @@
  * Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
-export { type Entry, type EntrySource, hashLeaf } from '../common/index.ts';
+export { type Entry, type EntrySource, hashLeaf, SPARSE_ENTRIES_MAX } from '../common/index.ts';
 export * from './artifacts/index.ts';
 export { type ProverSettings, proveSequentially } from './backends/backend.ts';
 export { signalMismatch } from './backends/proof-steps.ts';
@@ -114,7 +114,6 @@ export {
   checkTreeKind,
   depthOf,
   SPARSE_DEPTHS,
-  SPARSE_ENTRIES_MAX,
   TREE_LEAVES_MAX,
   type TreeShapeOptions,
   type TreeState,

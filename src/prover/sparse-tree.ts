@@ -8,7 +8,7 @@ import { sparseInput } from './circuits/sparse.ts';
 import { emptyTree } from './trees/paged-tree.ts';
 import type { PageId } from './trees/pages.ts';
 import type { SparsePath } from './trees/path.ts';
-import { depthOf, type TreeState, treeShape } from './trees/shape.ts';
+import { depthOf, type TreeShape, type TreeState, treeShape } from './trees/shape.ts';
 import { changeEntries, type EntryChanges, lookupKeys, readEntries, type SparseEntry } from './trees/sparse.ts';
 import { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 import type { CircuitInput } from './types.ts';
@@ -55,6 +55,10 @@ export class SparseMerkleTree {
     this.#state = state;
     this.#hasher = hasher;
     this.#hashing = hashing;
+  }
+
+  get shape(): TreeShape {
+    return this.#state.shape;
   }
 
   get depth(): number {

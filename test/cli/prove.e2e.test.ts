@@ -7,7 +7,7 @@ import { type ProofClaim, type VerificationKey, verifyGroth16Reference } from '.
 import { areaCircuit } from '../support/area-circuit.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
-import { putMerkleKeys } from '../support/shared-keys.ts';
+import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { ProofFiles } from './proof-files.ts';
 
@@ -194,6 +194,18 @@ describe('zkraft prove --path and --index', () => {
     assert.match((await zkraft([...args, '--index', '1'])).stdout, /invalid_leaf".*removed leaf/s);
     const { proved, failed } = (await zkraft([...args, '--indices', 'all', '--depth', '4'])).json();
     assert.deepEqual([proved, failed], [2, 0]);
+  });
+
+  it('zkraft prove --entries proves that a key is present or absent, as does --path with the output of trees path', async () => {
+    await putBuiltInKeys(await putMerkleKeys(files.pathOf('data/artifacts'), []), 'merkle-sparse-4');
+    const root = '11606692050559608095702647258508531758259986718515225490151807408482732812453';
+    const tree = ['--kind', 'sparse', '--depth', '4', '--entries', files.file('entries.txt', '2,20\n3,30\n')];
+    const run = await zkraft(files.customArgs(...tree, '--key', '2', '--external-hash', '5'));
+    assert.equal(run.code, 0, run.stdout);
+    await assertWrittenProof([root, '2', '1', '20', '5']);
+    await zkraft(['trees', 'path', ...tree, '--key', '4', '--out', files.pathOf('absent.json')]);
+    await zkraft(files.customArgs('--path', files.pathOf('absent.json')));
+    await assertWrittenProof([root, '4', '0', '0', '0']);
   });
 
   it('zkraft prove accepts, with --path or --input, the output of zkraft trees path', async () => {

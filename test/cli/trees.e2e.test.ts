@@ -31,7 +31,7 @@ function file(name: string, text: string): string {
 
 /** Starts the CLI in the test's directory. `command` is split at spaces. */
 function start(command: string, { url = network.gatewayUrl, stdin = '' } = {}) {
-  const target = command.startsWith('trees root --leaves ') ? [] : ['--url', url];
+  const target = /^trees (root --leaves|(root|path) .*--entries) /.test(command) ? [] : ['--url', url];
   const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), ...target];
   const running = promisify(execFile)(process.execPath, args, { cwd: dir });
   running.child.stdin?.end(stdin);
@@ -325,7 +325,8 @@ describe('stored trees', () => {
     ]);
     assert.deepEqual([copy.root, local.root, local.size], [root, root, 4]);
     assert.equal(mismatch.error.code, 'tree_root_mismatch');
-    for (const name of ['root', 'exists', 'siblings', 'old_key', 'old_value']) assert.deepEqual(path[name], stored[name]);
+    for (const name of ['root', 'exists', 'siblings', 'old_key', 'old_value'])
+      assert.deepEqual(path[name], stored[name]);
     assert.match(asLeaves.error.message, /with --entries/);
     assert.equal(asEntries.error.code, 'wrong_tree_kind');
   });
@@ -367,7 +368,10 @@ describe('stored trees', () => {
       }).importEntries({ name }, ENTRIES);
     const { tree } = await importWith('busy', () => client.changeEntries('busy', { set: [OTHER_ENTRY] }));
     assert.equal(tree.size, ENTRIES.length + 1);
-    await assert.rejects(importWith('lost', () => client.rollbackTree('lost', 0)), { code: 'tree_version_conflict' });
+    await assert.rejects(
+      importWith('lost', () => client.rollbackTree('lost', 0)),
+      { code: 'tree_version_conflict' },
+    );
   });
 
   it('a tree change is applied only once when the SDK retries after a lost response', async () => {

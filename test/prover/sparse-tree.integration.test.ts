@@ -40,7 +40,9 @@ describe('SparseMerkleTree', () => {
     await tree.set([last]);
     const { root } = tree;
     const stop = new AbortController();
-    await assert.rejects(tree.set(MANY, { signal: stop.signal, onProgress: () => stop.abort() }), { code: 'cancelled' });
+    await assert.rejects(tree.set(MANY, { signal: stop.signal, onProgress: () => stop.abort() }), {
+      code: 'cancelled',
+    });
     await assert.rejects(tree.set([{ key: last.key + 2n ** 63n }, ...MANY]), {
       code: 'key_collision',
       message: /^the key of entries\[0\] and/,

@@ -22,21 +22,25 @@ import type {
   SparsePath,
 } from '../../prover/index.ts';
 import { type ArgsOf, defineCommand } from '../command.ts';
-import { parseIndex, parseRanges, type Range, readJson, writeJson, writeOut } from '../inputs.ts';
-import { leafFlags } from '../leaf-flags.ts';
+import { parseIndex, parseRanges, type Range, readJson, readKey, writeJson, writeOut } from '../inputs.ts';
+import { entryFlags, leafFlags } from '../leaf-flags.ts';
 import { localArtifacts, proverConfig } from '../local-prover.ts';
-import { provableTree } from '../local-trees.ts';
+import { buildSparseTree, provableTree } from '../local-trees.ts';
 import {
   ALLOW_INSECURE_KEY_OPTION,
   INSECURE_KEY_WARNING,
   JSON_OPTION,
+  keyOption,
   settingsFlags,
   stringOption,
 } from '../options.ts';
 import type { CommandContext } from '../run.ts';
 
 const proveFlags = (yargs: Argv<object>) =>
-  leafFlags(settingsFlags(yargs, ['data']) as Argv<object>)
+  entryFlags(
+    leafFlags(settingsFlags(yargs, ['data']) as Argv<object>),
+    'Kind of the tree [default: sparse with --entries]',
+  )
     .option('out', { ...stringOption('Output directory for the proof and verification key'), demandOption: true })
     .option('backend', {
       choices: BACKEND_CHOICES,
@@ -47,13 +51,20 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('index', stringOption('Zero-based index of the leaf to prove'))
     .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
     .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
+    .option(
+      'key',
+      keyOption('Key to prove present in --entries, or absent', 'leaves', 'index', 'path', 'zkey', 'input'),
+    )
     .option('path', stringOption('Output of "zkraft trees path --json" for a leaf or a key, instead of --leaves'))
     .option('bundle', {
       type: 'boolean',
       default: false,
       describe: 'With --indices, write one proofs.json that includes the verification key, instead of proofs.ndjson',
     })
-    .option('depth', stringOption('Tree depth [default: the smallest of 8, 16, 20, 32 that holds all leaves]'))
+    .option(
+      'depth',
+      stringOption('Tree depth [default: the smallest of 8, 16, 20, 32 that holds all leaves; sparse: 64]'),
+    )
     .option('external-hash', stringOption('Public field element that binds the proof to one context'))
     .option('circuit', stringOption('Built-in circuit to prove with --input, such as merkle-20'))
     .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit'))
@@ -63,6 +74,8 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
     .option('threads', { type: 'number', requiresArg: true, describe: 'Proving threads [default: one per CPU]' })
     .option('json', JSON_OPTION)
+    .hide('kind')
+    .hide('value-column')
     .hide('backend')
     .hide('timeout')
     .hide('bundle')
@@ -82,6 +95,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .implies('circuit', 'input')
     .conflicts('items', ['index', 'indices', 'external-hash'])
     .conflicts('path', ['leaves', 'index', 'depth', 'zkey', 'wasm', 'input', 'wtns'])
+    .implies({ entries: 'key', key: 'entries' })
     .implies('items', 'leaves')
     .implies('indices', 'leaves');
 
@@ -185,16 +199,20 @@ async function merkleProof(argv: Args, context: CommandContext): Promise<Prepare
 const externalHashOf = (argv: Args): bigint =>
   parseElement(argv['external-hash'] ?? '0', 'external-hash', 'invalid_external_hash');
 
-/** Reads the Merkle path from the `--path` file, or computes the path of leaf `--index` from the `--leaves` file. */
+/** Reads the Merkle path from the `--path` file, or computes it from the `--leaves` or `--entries` file. */
 async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath | SparsePath> {
   if (argv.path !== undefined) {
     const { pathFromJson, sparsePathFromJson } = await import('../../prover/index.ts');
     const json = await readJson(argv.path, 'path');
     return sparsePathFromJson(json) ?? pathFromJson(json);
   }
+  if (argv.key !== undefined) {
+    const key = await readKey(argv.key, context);
+    return await (await buildSparseTree(argv, context, proverConfig(argv, context.terminal).kernel)).lookup(key);
+  }
   if (argv.leaves === undefined || argv.index === undefined) {
     const message =
-      'specify --leaves with --index, --indices or --items; or --path; or --circuit with --input; or --zkey with either --wasm and --input or --wtns';
+      'specify --leaves with --index, --indices or --items; or --entries with --key; or --path; or --circuit with --input; or --zkey with either --wasm and --input or --wtns';
     throw new ZkraftError('usage', message, { field: argv.leaves === undefined ? 'leaves' : 'index' });
   }
   const leafIndex = parseIndex(argv.index, 'index');

@@ -6,26 +6,25 @@ import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from
 import { commandGroup, defineCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { parseDepth, parseIndex, parseIndices, readJson, writeLines } from '../inputs.ts';
+import { parseDepth, parseIndex, parseIndices, readJson, readKey, readLeaf, readStdin, writeLines } from '../inputs.ts';
 import { entryFileOf, entryFlags, LEAF_FLAGS, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
 import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
-  INDEX_OPTION,
   LOCAL_TREE_FLAGS,
   localTreeFlags,
+  POSITION_OPTIONS,
+  positionOf,
   printLocalPath,
   printLocalRoot,
   printPath,
   printRoot,
   shapeOf,
 } from '../local-trees.ts';
-import { METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
+import { keyOption, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 import { type Terminal, table } from '../terminal.ts';
 
 const UPDATES_MAX = 4096;
-/** Enough for the keys of one change. */
-const STDIN_CHARS_MAX = 128 * UPDATES_MAX;
 
 const VERSION_OPTION = stringOption('A retained version of the tree [default: the current version]');
 const ROOT_OPTION = {
@@ -33,10 +32,6 @@ const ROOT_OPTION = {
   conflicts: 'tree-version',
 };
 const LEAF_OPTION = stringOption('Leaf value. Omit it to read standard input, which other users cannot see');
-const keyOption = (describe: string, ...conflicts: string[]) => ({
-  ...stringOption(`${describe}; - reads standard input, which other users cannot see`),
-  conflicts,
-});
 const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft prove --path or zkraft submit --path');
 const CIRCUITS_OPTION = stringOption('Comma-separated digests of the circuit versions that transition proofs may use');
 const CHANGE_OPTIONS = {
@@ -66,15 +61,17 @@ const optionalTreeArgument = <T>(yargs: Argv<T>, stored: string[], local: string
       throw new ZkraftError('usage', `--${misplaced} ${rule}`, { field: misplaced });
     });
 
-/** Adds the flags of `root` and `path`, which take either a tree name or a file of leaves. */
+/** Adds the flags of `root` and `path`, which take either a tree name or a file. */
 const storedOrLocalTree = (yargs: Argv<object>, ...stored: string[]) =>
   optionalTreeArgument(localTreeFlags(yargs), ['tree-version', ...stored], LOCAL_TREE_FLAGS)
     .option('tree-version', VERSION_OPTION)
     .showHidden('help-all', 'Show help including advanced options')
     .hide('threads')
-    .check(({ tree, leaves }) => {
-      if ((tree ?? leaves) !== undefined) return true;
-      throw new ZkraftError('usage', 'specify the name of a stored tree, or a file with --leaves', { field: 'leaves' });
+    .check(({ tree, leaves, entries }) => {
+      if ((tree ?? leaves ?? entries) !== undefined) return true;
+      throw new ZkraftError('usage', 'specify the name of a stored tree, or a file with --leaves or --entries', {
+        field: 'leaves',
+      });
     });
 
 const create = gatewayCommand(
@@ -425,7 +422,7 @@ const setCircuits = gatewayCommand(
 
 const root = defineCommand(
   'root [tree]',
-  'Print the root of a stored tree or a file of leaves',
+  'Print the root of a stored tree or of a file',
   (yargs) =>
     storedOrLocalTree(yargs)
       .option('out', stringOption('Also write the JSON result to this file'))
@@ -450,20 +447,24 @@ const root = defineCommand(
 
 const path = defineCommand(
   'path [tree]',
-  'Print the Merkle path of a leaf as JSON',
+  'Print the Merkle path of a leaf or a key as JSON',
   (yargs) =>
     storedOrLocalTree(yargs, 'root')
       .option('root', ROOT_OPTION)
-      .option('index', INDEX_OPTION)
+      .options(POSITION_OPTIONS)
       .option('out', PATH_OUT_OPTION)
       .example('$0 trees path members --index 3 --out path.json', 'Save the path of leaf 3 of a stored tree')
-      .example('$0 trees path --leaves examples/leaves.json --index 3', 'Compute a path locally'),
+      .example('$0 trees path --leaves examples/leaves.json --index 3', 'Compute a path locally')
+      .example('$0 trees path --entries keys.txt --depth 161 --key 0xab', 'Look up a key locally'),
   async (argv, context) => {
     const { tree } = argv;
     if (tree === undefined) return await printLocalPath(argv, context);
+    const at = await positionOf(argv, context);
     const client = await connect(argv);
     const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal: context.signal };
-    const found = await client.treePath(tree, parseIndex(argv.index, 'index'), options);
+    const found = await (typeof at === 'number'
+      ? client.treePath(tree, at, options)
+      : client.lookupKey(tree, at, options));
     await printPath(found, argv.out, context);
   },
 );
@@ -606,31 +607,6 @@ function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefi
     idempotencyKey: argv['idempotency-key'],
     signal,
   };
-}
-
-type InputContext = Pick<GatewayContext, 'terminal' | 'signal'>;
-
-/** Returns the leaf that `--leaf` gives or, without that flag, the leaf on standard input. */
-const readLeaf = async (flag: string | undefined, context: InputContext): Promise<bigint> =>
-  flag === undefined
-    ? parseElement(await readStdin('leaf', context), 'the leaf on standard input', 'invalid_leaf')
-    : parseElement(flag, '--leaf', 'invalid_leaf');
-
-const readKey = async (flag: string, context: InputContext): Promise<bigint> =>
-  parseElement(flag === '-' ? await readStdin('key', context) : flag, '--key', 'invalid_entry');
-
-/** Returns standard input, or one line of a terminal, without surrounding white space. */
-async function readStdin(noun: string, { terminal, signal }: InputContext): Promise<string> {
-  const { stdin } = process;
-  if (stdin.isTTY) terminal.note(`Enter the ${noun}:`);
-  signal.addEventListener('abort', () => stdin.destroy(signal.reason));
-  let text = '';
-  for await (const chunk of stdin) {
-    text += chunk;
-    if (text.length > STDIN_CHARS_MAX) throw new ZkraftError('usage', `standard input is too long for the ${noun}`);
-    if (stdin.isTTY) break;
-  }
-  return text.trim();
 }
 
 /** Reads `--updates`, whose first object shows whether it has leaves or entries. The gateway validates the indices. */

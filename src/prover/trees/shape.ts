@@ -1,5 +1,5 @@
 /** The kinds of Merkle tree, their limits, and validation of depths, leaves and leaf indices. */
-import { R, ZkraftError } from '../../common/core.ts';
+import { R, SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX, SPARSE_ENTRIES_MAX, ZkraftError } from '../../common/core.ts';
 import type { TreeShape } from '../types.ts';
 
 export type { TreeShape };
@@ -9,9 +9,8 @@ export const MERKLE_DEPTH_MAX = 32;
 export const MERKLE_LEAVES_MAX = 1000;
 /** Maximum number of leaves in any tree. */
 export const TREE_LEAVES_MAX = 2 ** 24;
-export const SPARSE_ENTRIES_MAX = 2 ** 22;
 /** The depths that circomlib's `SMTVerifier` supports. */
-export const SPARSE_DEPTHS = { min: 2, max: 254, default: 64 } as const;
+export const SPARSE_DEPTHS = { min: 2, max: SPARSE_DEPTH_MAX, default: SPARSE_DEPTH_DEFAULT } as const;
 const FIXED_DEPTHS = { min: 1, max: MERKLE_DEPTH_MAX, default: 20 } as const;
 
 export interface TreeShapeOptions {
