@@ -105,6 +105,6 @@ export const INSECURE_KEY_WARNING =
 
 /** Returns the option `--key`, which `readKey` reads. */
 export const keyOption = (describe: string, ...conflicts: string[]) => ({
-  ...stringOption(`${describe}; - reads standard input, which other users cannot see`),
+  ...stringOption(`${describe}; - reads standard input`),
   conflicts,
 });

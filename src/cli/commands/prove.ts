@@ -51,20 +51,14 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('index', stringOption('Zero-based index of the leaf to prove'))
     .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
     .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
-    .option(
-      'key',
-      keyOption('Key to prove present in --entries, or absent', 'leaves', 'index', 'path', 'zkey', 'input'),
-    )
+    .option('key', keyOption('Key to prove present or absent', 'leaves', 'index', 'path', 'zkey', 'input'))
     .option('path', stringOption('Output of "zkraft trees path --json" for a leaf or a key, instead of --leaves'))
     .option('bundle', {
       type: 'boolean',
       default: false,
       describe: 'With --indices, write one proofs.json that includes the verification key, instead of proofs.ndjson',
     })
-    .option(
-      'depth',
-      stringOption('Tree depth [default: the smallest of 8, 16, 20, 32 that holds all leaves; sparse: 64]'),
-    )
+    .option('depth', stringOption('Depth [default: the smallest of 8, 16, 20, 32 that fits; sparse: 64]'))
     .option('external-hash', stringOption('Public field element that binds the proof to one context'))
     .option('circuit', stringOption('Built-in circuit to prove with --input, such as merkle-20'))
     .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit'))

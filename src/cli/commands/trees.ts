@@ -7,7 +7,7 @@ import { commandGroup, defineCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndex, parseIndices, readJson, readKey, readLeaf, readStdin, writeLines } from '../inputs.ts';
-import { entryFileOf, entryFlags, LEAF_FLAGS, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
+import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
 import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
   LOCAL_TREE_FLAGS,
@@ -140,11 +140,16 @@ const importFile = gatewayCommand(
   'import <tree>',
   'Add the leaves or entries of a file; run it again to resume',
   (yargs) =>
-    entryFlags(leafFlags(treeArgument(yargs), LEAF_FLAGS), 'Create a tree of this kind, unless it exists')
+    entryFlags(
+      leafFlags(treeArgument(yargs), ['column', 'hash-columns', 'index-column', 'resulting-root']),
+      'Create a tree of this kind, unless it exists',
+    )
       .option('depth', stringOption('Create a tree of this depth, unless it exists'))
       .option('zero-value', { ...stringOption('Value of the empty leaves [default: 0]'), implies: 'depth' })
       .option('start', stringOption("Index in the tree of the file's first leaf [default: 0]"))
       .option('append-size', stringOption('Maximum leaves per request, up to 262144 [default: 65536]'))
+      .showHidden('help-all', 'Show help including advanced options')
+      .hide('append-size')
       .conflicts('entries', ['start', 'append-size'])
       .check(({ leaves, entries }) => {
         if ((leaves ?? entries) !== undefined) return true;
@@ -454,8 +459,7 @@ const path = defineCommand(
       .options(POSITION_OPTIONS)
       .option('out', PATH_OUT_OPTION)
       .example('$0 trees path members --index 3 --out path.json', 'Save the path of leaf 3 of a stored tree')
-      .example('$0 trees path --leaves examples/leaves.json --index 3', 'Compute a path locally')
-      .example('$0 trees path --entries keys.txt --depth 161 --key 0xab', 'Look up a key locally'),
+      .example('$0 trees path --leaves examples/leaves.json --index 3', 'Compute a path locally'),
   async (argv, context) => {
     const { tree } = argv;
     if (tree === undefined) return await printLocalPath(argv, context);
