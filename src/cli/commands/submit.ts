@@ -12,10 +12,10 @@ import type { JobOptions, JobSummary } from '../../client/node.ts';
 import { parseDurationMs, timerMs, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { parseDepth, parseIndices, readJson } from '../inputs.ts';
+import { parseDepth, parseIndices, readJson, readKey } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
-import { METADATA_OPTION, metadataOf, stringOption } from '../options.ts';
+import { keyOption, METADATA_OPTION, metadataOf, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
 const INLINE_LEAVES_MAX = 1000;
@@ -29,7 +29,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('path', stringOption('File with the path of one leaf, from zkraft trees path'))
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
-    .option('key', stringOption('Key of a sparse --tree to prove present or absent'))
+    .option('key', keyOption('Key of a sparse --tree to prove present or absent'))
     .option('items', stringOption('File of leaf_index (or key) and external_hash: a resumable job'))
     .option('circuit', stringOption('ID of a circuit, with --input, --inputs or --template'))
     .option('input', stringOption('File with the input JSON for --circuit'))
@@ -192,7 +192,7 @@ async function singleRequests(argv: Args, context: GatewayContext): Promise<Merk
     return [{ path: { ...path, leaf_index: leafIndex } }];
   }
   if (argv.tree !== undefined && argv.key !== undefined)
-    return [{ tree_id: argv.tree, version: integerFlag(argv, 'tree-version'), key: argv.key }];
+    return [{ tree_id: argv.tree, version: integerFlag(argv, 'tree-version'), key: await readKey(argv.key, context) }];
   const indices = parseIndices(argv.index ?? '', 'index');
   let source = await sourceOf(argv, context);
   if (source.tree_id !== undefined && source.version === undefined && indices.length > 1) {
