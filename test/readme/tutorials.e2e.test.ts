@@ -1,28 +1,35 @@
 /**
- * Runs the commands of both tutorials in an application that has the `npm pack` tarball. At full size, npm installs the
- * application, and the tutorial downloads Semaphore's key itself.
+ * Runs the commands of the tutorials, and of the guide to sparse trees, in an application that has the `npm pack` tarball.
+ * At full size, npm installs the application, the tutorial downloads Semaphore's key itself, and sparse trees have the
+ * documented depths instead of 4.
  */
 import assert from 'node:assert/strict';
 import { chmodSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { poseidon3 } from 'poseidon-lite/poseidon3';
 import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
 import { compile } from '../../examples/chain.ts';
 import { createClient, toCalldata } from '../../src/client/index.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
+import { Fr } from '../../src/prover/bn254/index.ts';
 import { Application } from '../package/application.ts';
 import { Anvil } from '../support/anvil.ts';
 import { isRegistryUnavailable } from '../support/foreign-packages.ts';
 import { TestProcess } from '../support/network/process.ts';
 import { FULL_SIZE } from '../support/scale.ts';
-import { putMerkleKeys } from '../support/shared-keys.ts';
+import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
+
+const read = (path: string): string => readFileSync(join(PACKAGE_ROOT, path), 'utf8');
+
+const blocksOf = (markdown: string, language: string): string[] =>
+  Array.from(markdown.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms')), ([, code = '']) => code);
 
 /** Returns the code blocks in one language from a README under examples/. */
-function codeBlocks(example: string, language: string): string[] {
-  const readme = readFileSync(join(PACKAGE_ROOT, 'examples', example, 'README.md'), 'utf8');
-  return Array.from(readme.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms')), ([, code = '']) => code);
-}
+const codeBlocks = (example: string, language: string) => blocksOf(read(`examples/${example}/README.md`), language);
+
+const scaleDepths = (text: string): string => (FULL_SIZE ? text : text.replaceAll(/\b(64|161)\b/g, '4'));
 
 describe('the tutorials', () => {
   const app = new Application();
@@ -33,6 +40,8 @@ describe('the tutorials', () => {
   const shell = (commands: string): Promise<string> =>
     app.run('sh', ['-ec', `export PATH="$PWD/node_modules/.bin:$PATH" RPC_URL=${chain.url}\n${commands}`]);
 
+  const text = (name: string) => readFileSync(app.path(name), 'utf8');
+
   before(async () => {
     chain = await Anvil.start();
     const installs = preparation.matchAll(/^npm install (?:\S+\.tgz )?(.*)$/gm);
@@ -42,7 +51,8 @@ describe('the tutorials', () => {
     await shell(preparation.replaceAll(/^npm install .*$/gm, ''));
     // PostgreSQL runs as another user when the tests run as root.
     chmodSync(app.directory, 0o755);
-    await putMerkleKeys(app.path('.zkraft/artifacts'), [4]);
+    const artifacts = await putMerkleKeys(app.path('.zkraft/artifacts'), [4]);
+    if (!FULL_SIZE) await putBuiltInKeys(artifacts, 'merkle-sparse-4');
     const ports = ['server', 'coordinator-grpc', 'coordinator-http', 'metrics'].flatMap((name) => [
       `--${name}-port`,
       '0',
@@ -61,7 +71,6 @@ describe('the tutorials', () => {
     assert.match(toCalldataCommands, /^(zkraft .*\n){4}$/);
     await shell(toCalldataCommands);
     assert.equal(`${await shell(blocks.at(-1) ?? '')}\n`, codeBlocks('allocation', 'text')[0]);
-    const text = (name: string) => readFileSync(app.path(name), 'utf8');
     const [, ...rows] = text('examples/allocation/allocation.csv')
       .trim()
       .split('\n')
@@ -110,5 +119,71 @@ describe('the tutorials', () => {
     }
     const expected = codeBlocks('semaphore', 'text').join('');
     assert.equal(`${await shell(blocks.join(''))}\n`.slice(-expected.length), expected);
+  });
+
+  it('the deny list admits an absent address, and rejects a listed address and a stale root', async (t) => {
+    const url = network.ready.gateway_url ?? '';
+    const blocks = codeBlocks('deny-list', 'sh').map(scaleDepths);
+    assert.match(await shell(blocks.slice(0, -1).join('')), /exists = 0\n/);
+    assert.equal(`${await shell(`export ZKRAFT_URL=${url}\n${blocks.at(-1)}`)}\n`, codeBlocks('deny-list', 'text')[0]);
+
+    const client = createClient({ url });
+    const [, alice = '', mallory = '', bob = ''] = await chain.accounts();
+    const { root } = await client.getTree('denied');
+    const verifier = await chain.deploy(compile(text('Verifier.sol'), 'Groth16Verifier'));
+    const source = text('examples/deny-list/Gate.sol');
+    const deploy = (code: string) => chain.deploy(compile(code, 'Gate'), verifier.address, root);
+    const gate = await deploy(source);
+
+    await t.test('each rejected proof is valid, and a contract without the relevant check admits it', async () => {
+      const { root: staleRoot } = await client.treeVersion('denied', 1);
+      for (const { from, request, check, replacement } of [
+        { from: mallory, request: { key: mallory }, check: '0, 0, 0]', replacement: '1, 1, 0]' },
+        { from: mallory, request: { key: alice }, check: 'uint160(msg.sender)', replacement: `${BigInt(alice)}` },
+        { from: bob, request: { key: bob, version: 1 }, check: '[root,', replacement: `[${staleRoot},` },
+      ]) {
+        const { proof, public_signals: signals } = await client.prove({ tree_id: 'denied', ...request });
+        const data = gate.encode('enter', ...toCalldata(proof, signals).slice(0, 3));
+        await assert.rejects(chain.transact({ from, to: gate.address, data }), /not proved absent/);
+        await chain.transact({ from, to: (await deploy(source.replace(check, replacement))).address, data });
+      }
+    });
+
+    await t.test('only the owner can set the root', async () => {
+      const data = gate.encode('setRoot', 0);
+      await assert.rejects(chain.transact({ from: mallory, to: gate.address, data }), /not the owner/);
+    });
+  });
+
+  it('the commands, the circuit and the program in the guide to sparse trees work', async (t) => {
+    const guide = scaleDepths(/^## Sparse trees$.*?^## /ms.exec(read('docs/guides/trees.md'))?.[0] ?? '');
+    for (const language of ['circom', 'json', 'ts'])
+      app.write(`status.${language}`, blocksOf(guide, language).join(''));
+    await shell(blocksOf(guide, 'sh').join(''));
+    assert.equal(text('entries.csv'), '2,20\n3,30\n');
+    const [two, three] = [poseidon3([2, 20, 1]), poseidon3([3, 30, 1])];
+    const root = poseidon2([two, three]);
+    assert.equal(await shell('npx tsx status.ts'), `${root} false 2`);
+    const { salt, commitment } = JSON.parse(text('status.json')).input;
+    assert.deepEqual(JSON.parse(await shell('cat status/*/public.json')), [`${root}`, commitment, '1']);
+
+    await t.test(
+      'the circuit proves presence, and rejects a forged absence and a key outside the commitment',
+      async () => {
+        const client = createClient({ url: network.ready.gateway_url ?? '' });
+        const { siblings } = await client.lookupKey('revoked', 2n);
+        const present = { root, siblings, salt, commitment: poseidon2([2, salt]), key: 2, value: 20, fnc: 0 };
+        const prove = (changes: object) =>
+          client.prove({ circuit_id: 'status', input: { ...present, oldKey: 0, oldValue: 0, isOld0: 0, ...changes } });
+        await prove({});
+        // SMTVerifier ends the path at (1 - isOld0) * Poseidon(oldKey, oldValue, 1), which is now the leaf of key 2.
+        const isOld0 = R + 1n - ((two * Fr.inverse(poseidon3([4, 1, 1]))) % R);
+        for (const changes of [
+          { oldKey: 4, oldValue: 1, isOld0 },
+          { key: 6, oldKey: 2, oldValue: 20 },
+        ])
+          await assert.rejects(prove({ fnc: 1, value: 0, ...changes }), /Status/);
+      },
+    );
   });
 });
