@@ -1,5 +1,6 @@
 /** The flags of each benchmark. */
 import { availableParallelism } from 'node:os';
+import { SPARSE_DEPTH_MAX } from '../src/common/index.ts';
 import {
   ascending,
   count,
@@ -7,6 +8,7 @@ import {
   list,
   names,
   type Option,
+  oneOf,
   option,
   optional,
   text,
@@ -25,6 +27,7 @@ export const CIRCUIT_NAMES = [
   'dense-20',
 ] as const;
 export const CIRCUIT_MEASURES = ['first', 'repeat', 'warm'] as const;
+export const TREE_MEASURES = ['local', 'library', 'path', 'update', 'rollback', 'task', 'queue', 'references'] as const;
 
 /** The prover's thread limit. */
 const THREADS_MAX = 64;
@@ -93,12 +96,15 @@ export const OPTIONS = {
     launches: optional('Fresh processes in which each side runs [default: 3; on a software adapter, 1]', smallCount),
   },
   trees: {
-    sizes: option('Tree sizes, as log2 of the leaf count', '10,15,20', ascending(LOG_LEAVES_MAX)),
-    depth: optional('Depth of the trees [default: 20, or the largest size if that is greater]', treeDepth),
-    measures: option(
-      'Measures to take besides the import',
-      'local,path,update,rollback,task,queue,references',
-      names(['local', 'path', 'update', 'rollback', 'task', 'queue', 'references']),
+    kind: option('Kind of the trees: fixed or sparse', 'fixed', oneOf(['fixed', 'sparse'])),
+    sizes: option('Tree sizes, as log2 of the number of leaves or entries', '10,15,20', ascending(LOG_LEAVES_MAX)),
+    depth: optional(
+      'Depth of the trees [default: 20, or the largest size if that is greater; 64 for sparse trees]',
+      count(SPARSE_DEPTH_MAX, 'invalid_depth'),
+    ),
+    measures: optional(
+      'List of local, path, update, rollback, task, queue, references (fixed) and library (sparse) [default: all]',
+      names(TREE_MEASURES),
     ),
     batch: option('Proofs in the queue and references measures', 200, smallCount),
     runs: option('Repetitions of each measure', 3, smallCount),

@@ -4,9 +4,11 @@
  * The gateway, PostgreSQL, three coordinators, one worker and each measured command are separate processes. The worker
  * generates real proofs, and the leader verifies them. docs/guides/bench.md describes the measures.
  */
-import { randomBytes, randomInt } from 'node:crypto';
+import { createHash, randomBytes, randomInt } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import {
   type CircuitBatchRequest,
@@ -16,28 +18,36 @@ import {
   type SignalValue,
   type TreePath,
 } from '../../src/client/index.ts';
-import { ELEMENT_BYTES } from '../../src/common/index.ts';
+import { ELEMENT_BYTES, SPARSE_DEPTH_DEFAULT, SPARSE_ENTRIES_MAX } from '../../src/common/index.ts';
+import { setUpCircuit } from '../../src/prover/index.ts';
 import { builtInSource, compileCircuit, singlePartySetup } from '../../src/prover/setup/index.ts';
+import { openStore } from '../../src/store/index.ts';
 import type { BenchDatabase, DiskBytes } from '../cluster/database.ts';
 import { type BenchCluster, withCluster } from '../cluster/launch.ts';
+import { childrenOf, usageOf } from '../cluster/usage.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import { usage } from '../harness/flags.ts';
+import { count as countFlag, usage } from '../harness/flags.ts';
 import { duration, type Findings, formatNumber, type Result, type Row } from '../harness/report.ts';
 import { interleave, type Sample, significant, timingOf } from '../harness/statistics.ts';
-import type { Options } from '../options.ts';
+import { type Options, TREE_MEASURES } from '../options.ts';
+import { versionOf } from '../prover/snarkjs-curve.ts';
 
-/** The flags, with `sizes` as leaf counts. */
-type TreesOptions = Options<'trees'> & { readonly depth: number };
+/** The flags with their defaults, and with `sizes` as numbers of leaves or entries. */
+type TreesOptions = Options<'trees'> & {
+  readonly depth: number;
+  readonly measures: readonly (typeof TREE_MEASURES)[number][];
+};
 
 /** Number of latency samples per tree and per run (`--runs`). */
 const SAMPLES = { path: 100, update: 50, rollback: 20, task: 10 } as const;
-const TITLES = {
-  path: 'reading one path',
-  update: 'updating one leaf',
-  rollback: 'rolling back ten changes',
-  task: 'proving one leaf',
+const KINDS = {
+  fixed: { one: 'leaf', many: 'leaves', lacks: 'library' },
+  sparse: { one: 'entry', many: 'entries', lacks: 'references' },
 } as const;
+const LIBRARY = '@iden3/js-merkletree';
+/** Largest tree that the library builds. Its time per entry grows with the size. */
+const LIBRARY_ENTRIES = 2 ** 12;
 const DEPTH = 20;
 /** Number of updates over which disk usage is averaged. */
 const DISK_UPDATES = 200;
@@ -47,11 +57,20 @@ const PROVING_MS_MAX = 30 * 60_000;
 const LINES_PER_WRITE = 4_096;
 
 export async function trees(options: Options<'trees'>, context: BenchContext): Promise<Findings> {
-  const depthMin = Math.max(...options.sizes);
-  const { depth = Math.max(DEPTH, depthMin), threads } = options;
-  if (depth < depthMin) throw usage('depth', `must be at least ${depthMin}, the largest of --sizes; received ${depth}`);
-  const resolved = { ...options, depth, sizes: options.sizes.map((log) => 2 ** log) };
-  return await withCluster({ workerThreads: threads, depths: [depth] }, context, (cluster) =>
+  const { kind, threads } = options;
+  const isSparse = kind === 'sparse';
+  const largest = Math.max(...options.sizes);
+  if (isSparse) countFlag(Math.log2(SPARSE_ENTRIES_MAX))(String(largest), 'sizes');
+  // At the least depth of a sparse tree, the probability that two random keys collide is 2^-20.
+  const depthMin = isSparse ? 2 * largest + 20 : largest;
+  const { depth = isSparse ? SPARSE_DEPTH_DEFAULT : Math.max(DEPTH, depthMin) } = options;
+  if (depth < depthMin) throw usage('depth', `must be at least ${depthMin} for these --sizes; received ${depth}`);
+  if (!isSparse) countFlag(32, 'invalid_depth')(String(depth), 'depth');
+  const { lacks } = KINDS[kind];
+  const { measures = TREE_MEASURES.filter((measure) => measure !== lacks) } = options;
+  if (measures.includes(lacks)) throw usage('measures', `cannot include ${lacks} with --kind ${kind}`);
+  const resolved = { ...options, depth, measures, sizes: options.sizes.map((log) => 2 ** log) };
+  return await withCluster({ workerThreads: threads, depths: isSparse ? [] : [depth] }, context, (cluster) =>
     new TreesBench(cluster, resolved, context).run(),
   );
 }
@@ -62,9 +81,16 @@ class TreesBench {
   readonly #options: TreesOptions;
   readonly #context: BenchContext;
   readonly #client: Client;
+  readonly #isSparse: boolean;
   readonly #results: Result[] = [];
   /** The growth of the database for each import and update. */
   readonly #diskRows: Row[] = [];
+  readonly #notes = [
+    "An import's ratio is to the local root of the same file. Other ratios are to the first row.",
+    'The gateway has no rate limit.',
+  ];
+  /** The largest peak memory of a PostgreSQL process so far. It is sampled after each import, because backends exit. */
+  #postgresPeakMb = 0;
   #stepsDone = 0;
 
   constructor(cluster: BenchCluster, options: TreesOptions, context: BenchContext) {
@@ -72,31 +98,35 @@ class TreesBench {
     this.#database = cluster.database;
     this.#options = options;
     this.#context = context;
+    this.#isSparse = options.kind === 'sparse';
     // Disable retries, so that an error fails the benchmark instead of distorting a sample.
     this.#client = createClient({ url: cluster.gatewayUrl, retry: { retriesMax: 0 } });
   }
 
   async run(): Promise<Findings> {
-    const { sizes, measures } = this.#options;
+    const { kind, sizes, measures } = this.#options;
+    const { one } = KINDS[kind];
     const { signal } = this.#context;
     const services = this.#cluster.processes.map(({ name }) => ({ name, pid: this.#cluster.pidOf(name) }));
-    const imports: Row[] = [];
-    for (const leaves of sizes) imports.push(...(await this.#import(leaves)));
-    this.#record('importing a file of leaves', imports);
-    await this.#latency('path', (leaves) => this.#client.treePath(treeName(leaves), randomInt(leaves), { signal }));
-    await this.#latency('update', (leaves) => this.#update(leaves));
-    for (const leaves of measures.includes('update') ? sizes : []) {
-      const before = await this.#database.treeBytes();
-      for (let i = 0; i < DISK_UPDATES; i++) await this.#update(leaves);
-      await this.#recordDisk(`one update, ${sizeName(leaves)}`, before, DISK_UPDATES);
+    const figure = await this.#imports();
+    if (this.#isSparse) {
+      await this.#latency('path', 'looking up a present key', (size) => this.#lookUp(size, true));
+      await this.#latency('path', 'looking up an absent key', (size) => this.#lookUp(size, false));
+    } else {
+      const read = (size: number) => this.#client.treePath(treeName(size), randomInt(size), { signal });
+      await this.#latency('path', 'reading one path', read);
     }
-    await this.#latency('rollback', (leaves) => this.#rollback(leaves));
-    await this.#latency('task', async (leaves) => {
-      const { task_id: taskId } = await this.#client.submitMerkleTask({
-        tree_id: treeName(leaves),
-        ...randomItem(leaves),
-      });
-      await this.#client.waitForTask(taskId, { timeoutMs: PROVING_MS_MAX, signal });
+    await this.#latency('update', `updating one ${one}`, (size) => this.#update(size));
+    for (const size of measures.includes('update') ? sizes : []) {
+      const before = await this.#database.treeBytes();
+      for (let i = 0; i < DISK_UPDATES; i++) await this.#update(size);
+      await this.#recordDisk(`one update, ${this.#sizeName(size)}`, before, DISK_UPDATES);
+    }
+    await this.#latency('rollback', 'rolling back ten changes', (size) => this.#rollback(size));
+    if (this.#isSparse && (measures.includes('task') || measures.includes('queue'))) await this.#publishSparseKeys();
+    await this.#latency('task', `proving one ${one}`, async (size) => {
+      const task = await this.#client.submitMerkleTask({ tree_id: treeName(size), ...this.#randomItem(size) });
+      await this.#client.waitForTask(task.task_id, { timeoutMs: PROVING_MS_MAX, signal });
     });
     if (measures.includes('queue')) await this.#queue();
     if (measures.includes('references')) await this.#references();
@@ -108,99 +138,183 @@ class TreesBench {
       const used = usages.get(name);
       return used ? { name, figures: { peak_rss_mb: Math.ceil(used.peakRssMb) } } : [];
     });
-    if (peaks.length > 0) this.#record('memory of the services', peaks);
-    const largest = imports.findLast(({ baseline }) => !baseline);
-    return {
-      headline: {
-        subject: `importing ${sizeName(Math.max(...sizes))}`,
-        figure: duration(largest?.figures.wall_ms ?? 0),
-      },
-      results: this.#results,
-      notes: ["An import's ratio is to the local root of the same file. Other ratios are to the first row."],
-    };
+    const postgres = { name: 'postgres, largest process', figures: { peak_rss_mb: await this.#samplePostgres() } };
+    if (peaks.length > 0) this.#record('memory of the services', [...peaks, postgres]);
+    const subject = `importing ${this.#sizeName(Math.max(...sizes))}`;
+    return { headline: { subject, figure }, results: this.#results, notes: this.#notes };
   }
 
   #record(title: string, rows: readonly Row[]): void {
-    const { depth, threads, runs } = this.#options;
-    this.#results.push({ title, params: { depth, threads, runs }, rows });
+    const { kind, depth, threads, runs } = this.#options;
+    this.#results.push({ title, params: { kind, depth, threads, runs }, rows });
+  }
+
+  #sizeName(size: number): string {
+    return `${formatNumber(size)} ${KINDS[this.#options.kind].many}`;
+  }
+
+  /** Imports trees of all sizes, records their timings, and returns the headline figure. */
+  async #imports(): Promise<string> {
+    const { kind, sizes } = this.#options;
+    const library = this.#libraryName();
+    const librarySize = library === undefined ? undefined : Math.min(LIBRARY_ENTRIES, Math.max(...sizes));
+    const measured = [];
+    for (const size of Uint32Array.from(new Set([...sizes, librarySize ?? sizes].flat())).sort()) {
+      measured.push({ size, ...(await this.#import(size, size === librarySize)) });
+    }
+    const rows = measured.flatMap(({ size, imports, locals }): Row[] => {
+      const name = this.#sizeName(size);
+      const own = { name: `import, ${name}`, figures: timingOf(imports, locals.length > 0 ? locals : undefined) };
+      return locals.length > 0
+        ? [{ name: `local root, ${name}`, baseline: true, figures: timingOf(locals) }, own]
+        : [own];
+    });
+    this.#record(`importing a file of ${KINDS[kind].many}`, rows);
+    const time = duration(rows.at(-1)?.figures.wall_ms ?? 0);
+    if (!this.#isSparse) return time;
+
+    const each = (samples: readonly Sample[], size: number) => significant(timingOf(samples).wall_ms / size);
+    const built = measured.find(({ size }) => size === librarySize);
+    const libraryMs = built && each(built.libraries, built.size);
+    const perEntry: Row[] = measured.map(({ size, imports }) => ({
+      name: `import, ${this.#sizeName(size)}`,
+      figures: { wall_ms: each(imports, size), speedup: libraryMs && significant(libraryMs / each(imports, size), 4) },
+    }));
+    const speedup = perEntry.at(-1)?.figures.speedup;
+    const name = built && `${library}, ${this.#sizeName(built.size)}`;
+    if (name) perEntry.unshift({ name, baseline: true, figures: { wall_ms: libraryMs } });
+    this.#record('time per entry', perEntry);
+    return speedup ? `${time}, ${formatNumber(speedup)} times as fast per entry as ${library}` : time;
+  }
+
+  /** Returns the name and version of the library, if it is to be measured and is installed. */
+  #libraryName(): string | undefined {
+    if (!this.#options.measures.includes('library')) return undefined;
+    try {
+      return `${LIBRARY} ${versionOf(createRequire(import.meta.url).resolve(LIBRARY))}`;
+    } catch {
+      this.#notes.push(`${LIBRARY} is not installed, so it was not measured. Install it beside zkraft with npm.`);
+      return undefined;
+    }
   }
 
   /**
    * Imports one file into a new tree for each run. No tree is deleted, because reused disk space would be missing from
    * the disk usage measurement.
    */
-  async #import(leaves: number): Promise<Row[]> {
-    this.#step(`importing ${sizeName(leaves)}`);
-    const { depth, runs, measures } = this.#options;
+  async #import(size: number, withLibrary: boolean) {
+    const { kind, depth, runs, measures, sizes } = this.#options;
+    const { one, many } = KINDS[kind];
+    const sizeName = this.#sizeName(size);
+    if (sizes.includes(size)) this.#step(`importing ${sizeName}`);
     const { main, signal } = this.#context;
-    const file = join(this.#cluster.dir, 'leaves.txt');
-    await writeFile(file, randomLines(leaves), { signal });
+    const file = join(this.#cluster.dir, `${many}.txt`);
+    const line = (index: number) => `${this.#isSparse ? `${keyAt(index)},` : ''}${randomElement()}\n`;
+    await writeFile(file, linesOf(size, line), { signal });
     const zkraft = (...args: string[]) =>
-      runMeasured(main.command, [...main.args, ...args, '--leaves', file, '--json'], signal);
-    const imports: Sample[] = [];
-    const locals: Sample[] = [];
+      runMeasured(main.command, [...main.args, ...args, `--${many}`, file, '--json'], signal);
+    const [imports, locals, libraries]: [Sample[], Sample[], Sample[]] = [[], [], []];
     for (let run = 0; run < runs; run++) {
-      const { tree_id: treeId } = await this.#client.createTree({ name: treeName(leaves, run), depth });
+      const { tree_id: treeId } = await this.#client.createTree({ name: treeName(size, run), kind, depth });
       const before = await this.#database.treeBytes();
       imports.push(await zkraft('trees', 'import', treeId, '--url', this.#cluster.gatewayUrl));
-      if (run === 0) await this.#recordDisk(`one imported leaf, ${sizeName(leaves)}`, before, leaves);
-      const { size, root } = await this.#client.getTree(treeId);
-      if (size !== leaves) throw failure(`the imported tree has ${size} leaves instead of ${leaves}`);
-      if (!measures.includes('local')) continue;
-      const sample = await zkraft('trees', 'root', '--depth', String(depth));
-      if (BigInt(JSON.parse(sample.stdout).root) !== BigInt(root ?? 0))
-        throw failure(`the stored and local trees of ${leaves} leaves have different roots`);
-      locals.push(sample);
+      await this.#samplePostgres();
+      if (run === 0) await this.#recordDisk(`one imported ${one}, ${sizeName}`, before, size);
+      const tree = await this.#client.getTree(treeId);
+      if (tree.size !== size) throw failure(`the imported tree has ${tree.size} ${many} instead of ${size}`);
+      const checked = ({ stdout }: { stdout: string }, source: string) => {
+        const output = JSON.parse(stdout);
+        if (BigInt(output.root) === BigInt(tree.root ?? 0)) return output;
+        throw failure(`the stored tree of ${sizeName} and that of ${source} have different roots`);
+      };
+      if (measures.includes('local')) {
+        const sample = await zkraft('trees', 'root', '--kind', kind, '--depth', String(depth));
+        checked(sample, 'trees root');
+        locals.push(sample);
+      }
+      if (withLibrary) {
+        const script = fileURLToPath(new URL('./library-process.js', import.meta.url));
+        const { wallMs } = checked(await runMeasured(process.execPath, [script, file, String(depth)], signal), LIBRARY);
+        libraries.push({ wallMs });
+      }
     }
-    const name = `import, ${sizeName(leaves)}`;
-    if (locals.length === 0) return [{ name, figures: timingOf(imports) }];
-    return [
-      { name: `local root, ${sizeName(leaves)}`, baseline: true, figures: timingOf(locals) },
-      { name, figures: timingOf(imports, locals) },
-    ];
+    return { imports, locals, libraries };
+  }
+
+  async #samplePostgres(): Promise<number> {
+    const pid = (await this.#database.serverPid()) ?? 0;
+    const peaks = [pid, ...childrenOf(pid)].map((each) => usageOf(each)?.peakRssMb || 0);
+    this.#postgresPeakMb = Math.ceil(Math.max(this.#postgresPeakMb, ...peaks));
+    return this.#postgresPeakMb;
   }
 
   /**
    * Times `operation` on one tree of each size, if `measure` is selected. An operation that needs untimed
    * preparation returns its own time in milliseconds.
    */
-  async #latency(measure: keyof typeof SAMPLES, operation: (leaves: number) => Promise<unknown>): Promise<void> {
+  async #latency(
+    measure: keyof typeof SAMPLES,
+    title: string,
+    operation: (size: number) => Promise<unknown>,
+  ): Promise<void> {
     if (!this.#options.measures.includes(measure)) return;
-    this.#step(TITLES[measure]);
+    this.#step(title);
     const { sizes } = this.#options;
-    const operations = sizes.map((leaves) => () => operation(leaves));
+    const operations = sizes.map((size) => () => operation(size));
     const series = await interleave(operations, SAMPLES[measure] / 2, SAMPLES[measure] * this.#options.runs);
     const samples = series.map((own) =>
       own.map(({ wallMs, value }) => ({ wallMs: typeof value === 'number' ? value : wallMs })),
     );
     const rows = samples.map((own, i) => ({
-      name: sizeName(sizes[i] ?? 0),
+      name: this.#sizeName(sizes[i] ?? 0),
       figures: timingOf(own, i === 0 ? undefined : samples[0]),
     }));
-    this.#record(TITLES[measure], rows);
+    this.#record(title, rows);
   }
 
-  #update(leaves: number): Promise<unknown> {
-    const updates = [{ leaf_index: randomInt(leaves), leaf: randomElement() }];
-    return this.#client.updateLeaves(treeName(leaves), updates, { signal: this.#context.signal });
+  async #lookUp(size: number, isPresent: boolean): Promise<void> {
+    const key = isPresent ? keyAt(randomInt(size)) : randomElement();
+    const { exists } = await this.#client.lookupKey(treeName(size), key, { signal: this.#context.signal });
+    if (exists !== isPresent) throw failure(`a lookup in the tree of ${this.#sizeName(size)} gave a wrong answer`);
   }
 
-  /** Updates random leaves, one in each version, and returns the time of the rollback that undoes them. */
-  async #rollback(leaves: number): Promise<number> {
+  #update(size: number): Promise<unknown> {
+    const [tree, index, value, { signal }] = [treeName(size), randomInt(size), randomElement(), this.#context];
+    return this.#isSparse
+      ? this.#client.changeEntries(tree, { set: [{ key: keyAt(index), value }] }, { signal })
+      : this.#client.updateLeaves(tree, [{ leaf_index: index, leaf: value }], { signal });
+  }
+
+  /** Makes random updates, one in each version, and returns the time of the rollback that undoes them. */
+  async #rollback(size: number): Promise<number> {
     const { signal } = this.#context;
-    const { tree_id: treeId, version, root } = await this.#client.getTree(treeName(leaves), { signal });
-    for (let i = 0; i < ROLLBACK_CHANGES; i++) await this.#update(leaves);
+    const { tree_id: treeId, version, root } = await this.#client.getTree(treeName(size), { signal });
+    for (let i = 0; i < ROLLBACK_CHANGES; i++) await this.#update(size);
     const startMs = performance.now();
     await this.#client.rollbackTree(treeId, version, { resulting_root: root ?? undefined, signal });
     return performance.now() - startMs;
   }
 
+  /** A cluster starts with only the keys of fixed trees. */
+  async #publishSparseKeys(): Promise<void> {
+    const store = await openStore({ connectionString: this.#cluster.databaseUrl });
+    const circuitId = `merkle-sparse-${this.#options.depth}`;
+    await setUpCircuit({ circuitId, artifacts: store.artifacts, signal: this.#context.signal }).finally(() =>
+      store.close(),
+    );
+  }
+
+  #randomItem(size: number) {
+    const index = randomInt(size);
+    return { ...(this.#isSparse ? { key: keyAt(index) } : { leaf_index: index }), external_hash: randomElement() };
+  }
+
   async #queue(): Promise<void> {
     this.#step('proving a queue of single tasks and a batch');
     const { sizes, batch: count, runs } = this.#options;
-    const leaves = Math.max(...sizes);
-    const source = { tree_id: treeName(leaves), fresh: true };
-    const items = Array.from({ length: count }, () => randomItem(leaves));
+    const size = Math.max(...sizes);
+    const source = { tree_id: treeName(size), fresh: true };
+    const items = Array.from({ length: count }, () => this.#randomItem(size));
     const asBatch = async (): Promise<void> => {
       await this.#client.submitMerkleBatch({ ...source, items });
       await this.#database.drain(PROVING_MS_MAX, this.#context.signal);
@@ -218,7 +332,7 @@ class TreesBench {
     const created = (await this.#database.count()) - before;
     const submitted = 2 * (1 + runs) * count;
     if (created !== submitted) throw failure(`${submitted} submitted items created ${created} tasks`);
-    this.#record(`proving ${count} leaves`, [
+    this.#record(`proving ${this.#sizeName(count)}`, [
       { name: 'one batch', figures: timingOf(batches) },
       { name: 'single tasks', figures: timingOf(singles, batches) },
     ]);
@@ -287,23 +401,23 @@ class TreesBench {
 
   #step(stage: string): void {
     const { sizes, measures } = this.#options;
-    const steps = sizes.length + measures.filter((measure) => measure !== 'local').length;
+    const lookups = this.#isSparse && measures.includes('path') ? 1 : 0;
+    const steps = sizes.length + lookups + measures.filter((name) => name !== 'local' && name !== 'library').length;
     this.#context.onProgress(this.#stepsDone++ / steps, stage);
   }
 }
 
 /** Returns the name of the tree that a run imports. The latency measures use the trees of the first run. */
-const treeName = (leaves: number, run = 0): string => `leaves-${leaves}-run-${run}`;
+const treeName = (size: number, run = 0): string => `size-${size}-run-${run}`;
 
-const sizeName = (leaves: number): string => `${formatNumber(leaves)} leaves`;
+/** Returns an integer below 2^253, and therefore below the field modulus. */
+const elementOf = (bytes: Buffer): bigint => BigInt(`0x${bytes.toString('hex')}`) >> 3n;
+const randomElement = (): bigint => elementOf(randomBytes(ELEMENT_BYTES));
+/** Returns the pseudorandom key in line `index` of a file of entries, so that the keys need not stay in memory. */
+const keyAt = (index: number): bigint => elementOf(createHash('sha256').update(String(index)).digest());
 
-/** Returns a random integer below 2^253, and therefore below the field modulus. */
-const randomElement = (): bigint => BigInt(`0x${randomBytes(ELEMENT_BYTES).toString('hex')}`) >> 3n;
-
-const randomItem = (leaves: number) => ({ leaf_index: randomInt(leaves), external_hash: randomElement() });
-
-function* randomLines(count: number): Generator<string> {
+function* linesOf(count: number, line: (index: number) => string): Generator<string> {
   for (let done = 0; done < count; done += LINES_PER_WRITE) {
-    yield `${Array.from({ length: Math.min(LINES_PER_WRITE, count - done) }, randomElement).join('\n')}\n`;
+    yield Array.from({ length: Math.min(LINES_PER_WRITE, count - done) }, (_, i) => line(done + i)).join('');
   }
 }

@@ -36,7 +36,8 @@ const INVALID: readonly (readonly [string, string, readonly string[], string?])[
   ['circuits', 'rapidsnark', ['/no/such/file'], 'file_not_found'],
   ['trees', 'sizes', ['25']],
   ['trees', 'depth', ['19']],
-  ['trees', 'measures', ['warm']],
+  ['trees', 'depth', ['33', '255'], 'invalid_depth'],
+  ['trees', 'measures', ['warm', 'library']],
   ['cluster', 'seconds', ['0', '1.5']],
   ['cluster', 'workers', ['4,2', '1,,2', '65', '1,2,3,4,5,6,7,8,9']],
   ['cluster', 'history', ['99999999']],
@@ -63,4 +64,10 @@ for (const [name, field, values, code = 'usage'] of INVALID) {
 it('bench circuits requires --zkey, --wasm and --input together', async () => {
   const file = process.execPath;
   await assert.rejects(run('circuits', { zkey: file, input: file }), { code: 'usage', field: 'wasm' });
+});
+
+it('bench trees --kind sparse rejects too many entries, a depth at which random keys may collide, and references', async () => {
+  for (const [field, value] of Object.entries({ sizes: '23', depth: '59', measures: 'references' })) {
+    await assert.rejects(run('trees', { kind: 'sparse', [field]: value }), { code: 'usage', field });
+  }
 });

@@ -33,7 +33,32 @@ it('bench trees compares each timing with its reference and gives disk and memor
     'coordinator-2',
     'coordinator-3',
     'gateway',
+    'postgres, largest process',
     'worker-1',
   ]);
   assertAbove([...services, ...imports], 'peak_rss_mb', 10);
+});
+
+it('bench trees --kind sparse compares the time per entry with js-merkletree, and times both kinds of lookup', async () => {
+  const flags = ['--sizes', '2,6', '--depth', '32', '--runs', '1', '--batch', '4', '--threads', '1'];
+  const report = await benchReport('trees', '--kind', 'sparse', ...flags);
+  const [library, ...imports] = rowsOf(report, /per entry/);
+  assert.match(library?.name ?? '', /^@iden3\/js-merkletree [\d.]+, 64 entries$/);
+  assert.deepEqual(
+    imports.map(({ name }) => name),
+    ['import, 4 entries', 'import, 64 entries'],
+  );
+  const { wall_ms: entryMs = 0, speedup } = imports[1]?.figures ?? {};
+  assert.equal(entryMs, Number(((rowsOf(report, /importing/)[3]?.figures.wall_ms ?? 0) / 64).toPrecision(5)));
+  assert.equal(speedup, Number(((library?.figures.wall_ms ?? 0) / entryMs).toPrecision(4)));
+  for (const title of [
+    /present key/,
+    /absent key/,
+    /updating/,
+    /rolling back/,
+    /proving one entry/,
+    /proving 4 entries/,
+  ]) {
+    assertAbove(rowsOf(report, title).slice(1), 'ratio_wall', 0);
+  }
 });

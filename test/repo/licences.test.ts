@@ -11,6 +11,8 @@ const GPL = [
   'wasmcurves',
   'wasmbuilder',
   'circom_runtime',
+  // It loads its peer @iden3/js-crypto, which is under the AGPL.
+  '@iden3/js-merkletree',
 ];
 
 /** Pairs the path pattern of each adapter module with the GPL packages that the module may import. */
@@ -21,6 +23,7 @@ const ADAPTERS: readonly (readonly [RegExp, readonly string[]])[] = [
   // The benchmarks compare zkraft's performance with that of the following packages.
   [/^bench\/prover\/snarkjs-curve\.ts$/, ['snarkjs']],
   [/^bench\/prover\/circomlibjs\.ts$/, ['circomlibjs']],
+  [/^bench\/trees\/library-process\.ts$/, ['@iden3/js-merkletree']],
   [/^bench\/prover\/field\/wasmcurves\.ts$/, ['ffjavascript', 'wasmcurves', 'wasmbuilder']],
 ];
 
