@@ -1,8 +1,8 @@
 /** The building blocks that the views use to display data. */
 import { Component, type ReactNode, useId, useState } from 'react';
 import { Link } from 'wouter';
-import type { ZkraftError } from '../client/index.ts';
-import type { Reading } from './api.ts';
+import type { CallOptions, Client, ZkraftError } from '../client/index.ts';
+import { type Reading, useReading } from './api.ts';
 import { abbreviate, formatTime, labelOf } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
 
@@ -93,9 +93,17 @@ export interface Column<Row> {
   readonly className?: string;
 }
 
+interface TableProps<Row> {
+  rows: readonly Row[];
+  keyOf(row: Row): string | number;
+  columns: Column<Row>[];
+  /** Displayed instead of a table without rows. */
+  empty?: ReactNode;
+}
+
 /** A table. On a narrow screen, the style sheet displays each row as a block of labelled values. */
-export function Table<Row>(props: { rows: readonly Row[]; keyOf(row: Row): string | number; columns: Column<Row>[] }) {
-  const { rows, keyOf, columns } = props;
+export function Table<Row>({ rows, keyOf, columns, empty }: TableProps<Row>) {
+  if (empty && rows.length === 0) return empty;
   return (
     <div className="table">
       <table>
@@ -124,9 +132,19 @@ export function Table<Row>(props: { rows: readonly Row[]; keyOf(row: Row): strin
   );
 }
 
-/** Tracks the cursors of a paged list. `pager` renders the buttons for a page whose successor has the cursor `next`. */
-export function usePages() {
+interface PagedProps<T> {
+  /** Every value on which `read` depends, as in `useReading`. */
+  readKey: readonly unknown[];
+  read(client: Client, call: CallOptions & { cursor: string | undefined }): Promise<T>;
+  pollMs: number | false;
+  children(page: T, isFirst: boolean): ReactNode;
+}
+
+/** Reads and renders one page of a list, followed by the buttons that change the page. */
+export function Paged<T extends { next_cursor?: string }>({ readKey, read, pollMs, children }: PagedProps<T>) {
   const [cursors, setCursors] = useState<readonly string[]>([]);
+  const cursor = cursors.at(-1);
+  const reading = useReading([...readKey, cursor], (client, call) => read(client, { cursor, ...call }), pollMs);
   const pager = (next: string | undefined) =>
     (cursors.length > 0 || next !== undefined) && (
       <div className="pager">
@@ -143,13 +161,22 @@ export function usePages() {
           type="button"
           className="button"
           disabled={next === undefined}
-          onClick={() => next && next !== cursors.at(-1) && setCursors([...cursors, next])}
+          onClick={() => next && next !== cursor && setCursors([...cursors, next])}
         >
           Next
         </button>
       </div>
     );
-  return { cursor: cursors.at(-1), pager };
+  return (
+    <Loaded reading={reading}>
+      {(page) => (
+        <>
+          {children(page, cursor === undefined)}
+          {pager(page.next_cursor)}
+        </>
+      )}
+    </Loaded>
+  );
 }
 
 export const Badge = ({ tone, children }: { tone: Tone; children: ReactNode }) => (

@@ -88,11 +88,20 @@ export function FileDrop(props: { prompt: string; hint: string; file?: File | un
   );
 }
 
+/** Returns the trimmed value of a form's named control, or undefined if it is empty. */
+export type FieldValue = (name: string) => string | undefined;
+
+/** Keeps the browser from submitting a form, which would put its values into the URL, and returns those values. */
+export function takeFields(event: FormEvent<HTMLFormElement>): FieldValue {
+  event.preventDefault();
+  const values = new FormData(event.currentTarget);
+  return (name) => values.get(name)?.toString().trim() || undefined;
+}
+
 interface FormProps {
   submitLabel: string;
   isDestructive?: boolean;
-  /** The form's action. `field` returns the trimmed value of a named control, or undefined if it is empty. */
-  onSubmit(context: ActionContext, field: (name: string) => string | undefined): unknown;
+  onSubmit(context: ActionContext, field: FieldValue): unknown;
   children: ReactNode;
 }
 
@@ -100,9 +109,8 @@ interface FormProps {
 export function Form({ submitLabel, isDestructive, onSubmit, children }: FormProps) {
   const { run, cancel, isRunning, progress, error } = useAction();
   function submit(event: FormEvent<HTMLFormElement>): void {
-    event.preventDefault();
-    const values = new FormData(event.currentTarget);
-    void run((context) => onSubmit(context, (name) => values.get(name)?.toString().trim() || undefined));
+    const field = takeFields(event);
+    void run((context) => onSubmit(context, field));
   }
   return (
     <form className="form" onSubmit={submit}>

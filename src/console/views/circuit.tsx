@@ -6,7 +6,7 @@ import { type Action, type ActionContext, SLOW_POLL_MS, useAccess, useReading } 
 import { Badge, Card, Facts, Loaded, Notice, Page, Status, Table, Time, Value } from '../components.tsx';
 import { parseJson, saveFile } from '../files.ts';
 import { formatBytes, formatCount, formatMs, labelOf, shortId } from '../format.ts';
-import { ActionButton, DialogButton, Field, FileDrop, Form, TextArea } from '../forms.tsx';
+import { ActionButton, DialogButton, Field, type FieldValue, FileDrop, Form, TextArea } from '../forms.tsx';
 import { circuitPath, taskPath } from '../location.ts';
 import { Setup } from './circuits.tsx';
 import { SignalTable } from './proof.tsx';
@@ -205,7 +205,7 @@ function CircuitActions(circuit: Circuit) {
 }
 
 function MerkleForm({ depth, circuit_version: circuitVersion }: Circuit) {
-  async function submit({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
+  async function submit({ client, signal }: ActionContext, field: FieldValue) {
     const leaves = (field('leaves') ?? '').split(/[\s,]+/);
     const request = {
       leaves,
@@ -246,7 +246,7 @@ function blankInput(inputs: Circuit['inputs']): string | undefined {
 
 function InputForm({ circuit_id: circuitId, circuit_version: circuitVersion, inputs }: Circuit) {
   const [file, setFile] = useState<File>();
-  async function submit({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
+  async function submit({ client, signal }: ActionContext, field: FieldValue) {
     const input = parseJson<CircuitInput | CircuitInput[]>(
       file ? await file.text() : (field('input') ?? ''),
       file?.name ?? 'the input',

@@ -7,7 +7,7 @@ import { type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
 import { type ActionContext, useCircuits } from '../api.ts';
 import { Notice } from '../components.tsx';
 import { formatCount } from '../format.ts';
-import { Field, Form, Select } from '../forms.tsx';
+import { Field, type FieldValue, Form, Select } from '../forms.tsx';
 import { treePath } from '../location.ts';
 import { useLeafPicker, withLabels } from './leaf-picker.tsx';
 
@@ -15,8 +15,6 @@ const KINDS = { fixed: 'Fixed depth', lean: 'Lean (Semaphore v4)' };
 const DEFAULT_DEPTH = 20;
 /** A file of full-length leaves is divided into about ten appends, so that the progress is visible. */
 const APPEND_LEAVES = { min: 2 ** 11, max: 2 ** 16, perFileByte: 1 / 700 };
-
-type FieldValue = (name: string) => string | undefined;
 
 /** Imports the chosen file. `onTree` receives the tree as soon as it exists. */
 async function importFile(

@@ -18,11 +18,11 @@ import {
   Loaded,
   Notice,
   Page,
+  Paged,
   Status,
   Table,
   Time,
   type Tone,
-  usePages,
   Value,
 } from '../components.tsx';
 import { formatCount, formatElapsed, labelOf, plural, shortId } from '../format.ts';
@@ -277,46 +277,38 @@ function BatchItems(task: Batch) {
 }
 
 function ItemPages({ batch, status }: { batch: Batch; status: TaskStatus | undefined }) {
-  const { cursor, pager } = usePages();
-  const page = useReading(
-    ['items', batch.task_id, batch.status, status, cursor],
-    (client, call) => client.tasks({ batch_id: batch.task_id, cursor, ...(status && { status }), ...call }),
-    isFinished(batch) ? false : POLL_MS,
-  );
   return (
-    <Loaded reading={page}>
-      {({ tasks, next_cursor: nextCursor }) => (
-        <>
-          {tasks.length === 0 ? (
-            <Empty icon="tasks" title="No matching items" />
-          ) : (
-            <Table<TaskSummary>
-              rows={tasks}
-              keyOf={({ task_id: taskId }) => taskId}
-              columns={[
-                {
-                  title: 'Item',
-                  cell: ({ task_id: taskId, position }) => <Link href={taskPath(taskId)}>Item {position}</Link>,
-                },
-                TASK_COLUMNS.status,
-                { title: 'Worker', cell: ({ worker_id: workerId }) => workerId },
-                { title: 'Attempts', className: 'minor', cell: ({ attempt }) => attempt },
-                ...(tasks.some(({ error }) => error)
-                  ? [
-                      {
-                        title: 'Error',
-                        className: 'wide',
-                        cell: ({ error }: TaskSummary) => error && <ErrorSummary error={error} />,
-                      },
-                    ]
-                  : []),
-                TASK_COLUMNS.duration,
-              ]}
-            />
-          )}
-          {pager(nextCursor)}
-        </>
+    <Paged
+      readKey={['items', batch.task_id, batch.status, status]}
+      read={(client, call) => client.tasks({ batch_id: batch.task_id, ...(status && { status }), ...call })}
+      pollMs={isFinished(batch) ? false : POLL_MS}
+    >
+      {({ tasks }) => (
+        <Table<TaskSummary>
+          empty={<Empty icon="tasks" title="No matching items" />}
+          rows={tasks}
+          keyOf={({ task_id: taskId }) => taskId}
+          columns={[
+            {
+              title: 'Item',
+              cell: ({ task_id: taskId, position }) => <Link href={taskPath(taskId)}>Item {position}</Link>,
+            },
+            TASK_COLUMNS.status,
+            { title: 'Worker', cell: ({ worker_id: workerId }) => workerId },
+            { title: 'Attempts', className: 'minor', cell: ({ attempt }) => attempt },
+            ...(tasks.some(({ error }) => error)
+              ? [
+                  {
+                    title: 'Error',
+                    className: 'wide',
+                    cell: ({ error }: TaskSummary) => error && <ErrorSummary error={error} />,
+                  },
+                ]
+              : []),
+            TASK_COLUMNS.duration,
+          ]}
+        />
       )}
-    </Loaded>
+    </Paged>
   );
 }

@@ -1,8 +1,8 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
 import { Link, useSearchParams } from 'wouter';
 import type { Metadata, Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
-import { type Action, POLL_MS, useAccess, useAction, useCircuits, useReading } from '../api.ts';
-import { Bar, Card, type Column, Empty, Loaded, Page, Status, Table, Time, usePages } from '../components.tsx';
+import { type Action, POLL_MS, useAccess, useAction, useCircuits } from '../api.ts';
+import { Bar, Card, type Column, Empty, Page, Paged, Status, Table, Time } from '../components.tsx';
 import { formatCount, formatElapsed, shortId } from '../format.ts';
 import { ActionButton, ErrorToast, Field, Select } from '../forms.tsx';
 import { navigate, taskPath } from '../location.ts';
@@ -97,48 +97,42 @@ function OpenTask() {
 }
 
 function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'metadata'>) {
-  const { cursor, pager } = usePages();
-  const page = useReading(
-    ['submissions', filter, cursor],
-    (client, call) => client.submissions({ ...filter, cursor, ...call }),
-    POLL_MS,
-  );
-  const isFiltered = (filter.status ?? filter.circuit_id ?? filter.metadata ?? cursor) !== undefined;
+  const isFiltered = (filter.status ?? filter.circuit_id ?? filter.metadata) !== undefined;
   return (
-    <Loaded reading={page}>
-      {({ submissions, next_cursor: nextCursor }) => (
-        <>
-          {submissions.length === 0 &&
-            (isFiltered ? (
-              <Empty icon="tasks" title={nextCursor ? 'No matches on this page' : 'No matching tasks'} />
-            ) : (
+    <Paged
+      readKey={['submissions', filter]}
+      read={(client, call) => client.submissions({ ...filter, ...call })}
+      pollMs={POLL_MS}
+    >
+      {({ submissions, next_cursor: nextCursor }, isFirst) => (
+        <Table<Submission>
+          empty={
+            isFirst && !isFiltered ? (
               <FirstTask />
-            ))}
-          {submissions.length > 0 && (
-            <Table<Submission>
-              rows={submissions}
-              keyOf={({ task_id: taskId }) => taskId}
-              columns={[
-                {
-                  title: 'Task',
-                  cell: ({ task_id: taskId }) => (
-                    <Link href={taskPath(taskId)} title={taskId}>
-                      <code>{shortId(taskId)}</code>
-                    </Link>
-                  ),
-                },
-                TASK_COLUMNS.status,
-                { title: 'Circuit', cell: ({ circuit_id: circuitId }) => circuitId },
-                { title: 'Submitted', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
-                { title: 'Progress', className: 'wide', cell: progressOf },
-                TASK_COLUMNS.duration,
-              ]}
-            />
-          )}
-          {pager(nextCursor)}
-        </>
+            ) : (
+              <Empty icon="tasks" title={nextCursor ? 'No matches on this page' : 'No matching tasks'} />
+            )
+          }
+          rows={submissions}
+          keyOf={({ task_id: taskId }) => taskId}
+          columns={[
+            {
+              title: 'Task',
+              cell: ({ task_id: taskId }) => (
+                <Link href={taskPath(taskId)} title={taskId}>
+                  <code>{shortId(taskId)}</code>
+                </Link>
+              ),
+            },
+            TASK_COLUMNS.status,
+            { title: 'Circuit', cell: ({ circuit_id: circuitId }) => circuitId },
+            { title: 'Submitted', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
+            { title: 'Progress', className: 'wide', cell: progressOf },
+            TASK_COLUMNS.duration,
+          ]}
+        />
       )}
-    </Loaded>
+    </Paged>
   );
 }
 

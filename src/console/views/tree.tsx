@@ -2,9 +2,9 @@
 import { Link } from 'wouter';
 import { type Tree, type TreeVersion, ZkraftError } from '../../client/index.ts';
 import { type ActionContext, POLL_MS, useAccess, useReading } from '../api.ts';
-import { Card, Facts, Loaded, Page, Table, Time, usePages, Value } from '../components.tsx';
+import { Card, Facts, Loaded, Page, Paged, Table, Time, Value } from '../components.tsx';
 import { formatBytes, formatCount, plural, shortId } from '../format.ts';
-import { DialogButton, Field, Form } from '../forms.tsx';
+import { DialogButton, Field, type FieldValue, Form } from '../forms.tsx';
 import { taskPath } from '../location.ts';
 import { AddLeavesForm } from './leaf-import.tsx';
 import { isProvable, LeafPath } from './leaf-path.tsx';
@@ -79,7 +79,7 @@ export const ExternalHashField = () => (
 function TreeActions({ tree }: { tree: Tree }) {
   const { can } = useAccess();
   const { tree_id: treeId } = tree;
-  async function prove({ client, signal }: ActionContext, field: (name: string) => string | undefined) {
+  async function prove({ client, signal }: ActionContext, field: FieldValue) {
     const request = {
       tree_id: treeId,
       leaf_indices: parseIndices(field('indices') ?? ''),
@@ -143,32 +143,27 @@ const CURSOR_COLUMN = {
 };
 
 function RootHistory({ tree_id: treeId, version }: Tree) {
-  const { cursor, pager } = usePages();
-  const page = useReading(
-    ['versions', treeId, version, cursor],
-    (client, call) => client.treeVersions(treeId, { limit: VERSIONS_PER_PAGE, cursor, ...call }),
-    false,
-  );
   return (
     <Card title="Root history">
-      <Loaded reading={page}>
-        {({ versions, next_cursor: nextCursor }) => (
-          <>
-            <Table
-              rows={versions}
-              keyOf={(row) => row.version}
-              columns={[
-                { title: 'Version', cell: (row) => <b>v{row.version}</b> },
-                { title: 'Root', cell: ({ root }) => root && <Value value={root} label="root" /> },
-                { title: 'Change', cell: describeChange },
-                ...(versions.some((row) => row.cursor) ? [CURSOR_COLUMN] : []),
-                { title: 'Time', className: 'number', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
-              ]}
-            />
-            {pager(nextCursor)}
-          </>
+      <Paged
+        readKey={['versions', treeId, version]}
+        read={(client, call) => client.treeVersions(treeId, { limit: VERSIONS_PER_PAGE, ...call })}
+        pollMs={false}
+      >
+        {({ versions }) => (
+          <Table
+            rows={versions}
+            keyOf={(row) => row.version}
+            columns={[
+              { title: 'Version', cell: (row) => <b>v{row.version}</b> },
+              { title: 'Root', cell: ({ root }) => root && <Value value={root} label="root" /> },
+              { title: 'Change', cell: describeChange },
+              ...(versions.some((row) => row.cursor) ? [CURSOR_COLUMN] : []),
+              { title: 'Time', className: 'number', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
+            ]}
+          />
         )}
-      </Loaded>
+      </Paged>
     </Card>
   );
 }

@@ -1,8 +1,8 @@
 /** The Trees page: the owner's stored trees, and the creation of a tree from a file. */
 import { useState } from 'react';
 import { Link } from 'wouter';
-import { SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
-import { Card, Empty, Loaded, Page, Table, Time, usePages, Value } from '../components.tsx';
+import { SLOW_POLL_MS, useAccess } from '../api.ts';
+import { Card, Empty, Page, Paged, Table, Time, Value } from '../components.tsx';
 import { formatBytes, formatCount, shortId } from '../format.ts';
 import { Dialog, FileDrop } from '../forms.tsx';
 import { treePath } from '../location.ts';
@@ -12,8 +12,6 @@ import { LEAF_FORMATS } from './leaf-picker.tsx';
 export function TreesView() {
   const canCreate = useAccess().can('trees');
   const [draft, setDraft] = useState<{ file?: File }>();
-  const { cursor, pager } = usePages();
-  const page = useReading(['trees', cursor], (client, call) => client.trees({ cursor, ...call }), SLOW_POLL_MS);
   const actions = canCreate && (
     <button type="button" className="button primary" onClick={() => setDraft({})}>
       New tree
@@ -22,49 +20,43 @@ export function TreesView() {
   return (
     <Page title="Trees" actions={actions}>
       <Card>
-        <Loaded reading={page}>
-          {({ trees, next_cursor: nextCursor }) => (
-            <>
-              {trees.length === 0 ? (
-                <Empty icon="trees" title={cursor ? 'No more trees' : 'No trees yet'}>
+        <Paged readKey={['trees']} read={(client, call) => client.trees(call)} pollMs={SLOW_POLL_MS}>
+          {({ trees }, isFirst) => (
+            <Table
+              empty={
+                <Empty icon="trees" title={isFirst ? 'No trees yet' : 'No more trees'}>
                   A stored tree keeps your leaves encrypted, so that a task needs only the index of a leaf.
                 </Empty>
-              ) : (
-                <Table
-                  rows={trees}
-                  keyOf={({ tree_id: treeId }) => treeId}
-                  columns={[
-                    {
-                      title: 'Tree',
-                      cell: ({ tree_id: treeId, name }) => (
-                        <Link href={treePath(treeId)}>{name ?? shortId(treeId)}</Link>
-                      ),
-                    },
-                    { title: 'Kind', cell: ({ kind, depth }) => `${kind}, depth ${depth}` },
-                    {
-                      title: 'Root',
-                      className: 'minor',
-                      cell: ({ root }) => root && <Value value={root} label="root" />,
-                    },
-                    { title: 'Leaves', className: 'number', cell: ({ size }) => formatCount(size) },
-                    { title: 'Version', className: 'number', cell: ({ version }) => version },
-                    {
-                      title: 'Storage',
-                      className: 'number minor',
-                      cell: ({ storage_bytes: storageBytes }) => formatBytes(storageBytes),
-                    },
-                    {
-                      title: 'Created',
-                      className: 'number minor',
-                      cell: ({ created_at: createdAt }) => <Time at={createdAt} />,
-                    },
-                  ]}
-                />
-              )}
-              {pager(nextCursor)}
-            </>
+              }
+              rows={trees}
+              keyOf={({ tree_id: treeId }) => treeId}
+              columns={[
+                {
+                  title: 'Tree',
+                  cell: ({ tree_id: treeId, name }) => <Link href={treePath(treeId)}>{name ?? shortId(treeId)}</Link>,
+                },
+                { title: 'Kind', cell: ({ kind, depth }) => `${kind}, depth ${depth}` },
+                {
+                  title: 'Root',
+                  className: 'minor',
+                  cell: ({ root }) => root && <Value value={root} label="root" />,
+                },
+                { title: 'Leaves', className: 'number', cell: ({ size }) => formatCount(size) },
+                { title: 'Version', className: 'number', cell: ({ version }) => version },
+                {
+                  title: 'Storage',
+                  className: 'number minor',
+                  cell: ({ storage_bytes: storageBytes }) => formatBytes(storageBytes),
+                },
+                {
+                  title: 'Created',
+                  className: 'number minor',
+                  cell: ({ created_at: createdAt }) => <Time at={createdAt} />,
+                },
+              ]}
+            />
           )}
-        </Loaded>
+        </Paged>
       </Card>
       {canCreate && (
         <FileDrop
