@@ -5,7 +5,7 @@ import { type CallOptions, type Client, type Identity, ZkraftError } from '../cl
 import { navigate } from './location.ts';
 
 /** The client, and what the current API key may do with it. */
-interface Access {
+export interface Access {
   readonly client: Client;
   readonly identity: Identity;
   /** The error of the latest read, if the gateway or its database was unavailable. */

@@ -1,5 +1,8 @@
 /** Formats numbers, sizes, durations and identifiers for display. */
-export { formatBytes, plural } from '../common/core.ts';
+import type { Tree } from '../client/index.ts';
+import { formatBytes, plural } from '../common/core.ts';
+
+export { formatBytes, plural };
 
 const INTEGER = new Intl.NumberFormat('en');
 const SIGNIFICANT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
@@ -28,6 +31,12 @@ export function formatTime(at: string): string {
 /** Shortens a long field element or digest to its first `kept` and last 6 characters. */
 export const abbreviate = (text: string, kept = 8): string =>
   text.length <= kept + 7 ? text : `${text.slice(0, kept)}…${text.slice(-6)}`;
+
+/** Returns what a kind of tree holds. */
+export const contentsOf = (kind: string): string => (kind === 'sparse' ? 'entries' : 'leaves');
+
+export const formatSize = ({ kind, size }: Tree): string =>
+  plural(size, kind === 'sparse' ? 'entry' : 'leaf', contentsOf(kind));
 
 export const shortId = (id: string): string => id.slice(0, 8);
 

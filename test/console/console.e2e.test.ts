@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
+import { poseidon3 } from 'poseidon-lite/poseidon3';
 import { type Client, createClient, formatCalldata, toCalldata } from '../../src/client/index.ts';
 import { newApiKey, openStore, type Scope } from '../../src/store/index.ts';
 import { until, untilLeader } from '../scenarios/probes.ts';
@@ -36,12 +37,22 @@ async function changeWorkers(tab: Tab, verb: string, status: string): Promise<vo
   for (const id of WORKERS) await tab.see(status, workerRow(tab, id));
 }
 
+/** Returns each sibling in the drawing of a path, from the bottom, with 1 if it is on the left and 0 otherwise. */
+async function drawnSiblings(tab: Tab) {
+  const nodes = await tab.page.locator('.path .node:not(.end)').all();
+  const drawn = nodes.map(async (node) => [
+    await node.locator('title').textContent(),
+    Number((await node.getAttribute('transform'))?.startsWith('translate(-')),
+  ]);
+  return await Promise.all(drawn);
+}
+
 const importTree: Step = async (tab, { client }) => {
   await tab.follow('Tasks');
   await tab.see('No tasks yet');
   await tab.follow('Trees');
   await tab.see('No trees yet');
-  await tab.drop('Drop a file of leaves to create a tree', 'members.txt', '1\n2\nthree\n');
+  await tab.drop('Drop a file to create a tree', 'members.txt', '1\n2\nthree\n');
   await tab.see(`circuits for depth ${DEPTH}`);
   await tab.click('Create tree');
   await tab.see('leaves[2] (members.txt, line 3) is not a field element');
@@ -54,16 +65,15 @@ const importTree: Step = async (tab, { client }) => {
   const rows = LEAVES.map((leaf, i) => `"member, ${i}",${leaf},${i + 1}\n`);
   const csv = `name,leaf,position\n${rows.reverse().join('')}`;
   await tab.drop('members.txt (', 'members.csv', csv);
-  const choose = (field: string, label: string) => tab.page.getByLabel(field, { exact: true }).selectOption({ label });
   await tab.see(`member, ${LEAVES.length - 1}`);
-  await choose('Leaf', 'Column leaf');
+  await tab.choose('Leaf', 'Column leaf');
   await tab.click('Create tree');
   await tab.see('column position looks like the index of each leaf');
-  await choose('Order', 'Column position');
-  await choose('First index', '1');
-  await choose('Leaf', 'Poseidon hash of columns');
-  await choose('Hash input 1', 'Column position');
-  await choose('Hash input 2', 'Column leaf');
+  await tab.choose('Order', 'Column position');
+  await tab.choose('First index', '1');
+  await tab.choose('Leaf', 'Poseidon hash of columns');
+  await tab.choose('Hash input 1', 'Column position');
+  await tab.choose('Hash input 2', 'Column leaf');
   const expected = new IMT(poseidon2, DEPTH, 0n, 2, [...LEAVES]);
   await tab.page.getByLabel('Resulting root').fill(String(expected.root));
   await tab.click('Create tree');
@@ -71,7 +81,7 @@ const importTree: Step = async (tab, { client }) => {
   await tab.see(`has the root ${new IMT(poseidon2, DEPTH, 0n, 2, hashed).root}, which differs from "Resulting root"`);
   assert.deepEqual((await client.trees()).trees, []);
   await tab.inspect('column-picker');
-  await choose('Leaf', 'Column leaf');
+  await tab.choose('Leaf', 'Column leaf');
   await tab.click('Create tree');
   await tab.card('Root history').getByTitle(String(expected.root)).waitFor();
 
@@ -79,13 +89,8 @@ const importTree: Step = async (tab, { client }) => {
   await tab.page.keyboard.press('Enter');
   await tab.see('leaf 5: ');
   const { siblings, pathIndices } = expected.createProof(5);
-  const nodes = await tab.page.locator('.path .node:not(.end)').all();
-  const drawn = nodes.map(async (node) => [
-    await node.locator('title').textContent(),
-    Number((await node.getAttribute('transform'))?.startsWith('translate(-')),
-  ]);
   assert.deepEqual(
-    await Promise.all(drawn),
+    await drawnSiblings(tab),
     siblings.map(([sibling], level) => [String(sibling), pathIndices[level]]),
   );
   await tab.inspect('tree');
@@ -256,10 +261,89 @@ const useKeyboard: Step = async (tab) => {
   assert.equal(await tab.focused(), 'Add leaves');
 };
 
+const proveKeys: Step = async (tab, { client }) => {
+  const { page } = tab;
+  const lookup = tab.card('Key lookup');
+  const urls: string[] = [];
+  page.on('request', (request) => urls.push(request.url(), page.url()));
+  async function lookUp(key: string, version: string, answer: string): Promise<void> {
+    await lookup.getByLabel('Key', { exact: true }).fill(key);
+    await lookup.getByLabel('Version').fill(version);
+    await lookup.getByRole('status').waitFor({ state: 'detached' });
+    await tab.click('Look up');
+    await tab.see(answer, lookup);
+  }
+
+  await tab.follow('Trees');
+  await tab.drop('Drop a file to create a tree', 'denied.csv', 'reason,account\n20,2\n30,3\n');
+  await tab.choose('Kind', 'Sparse (keys and values)');
+  await tab.see('circuits for depth 4.');
+  await tab.click('Create tree');
+  await tab.see(/with "Key"/, page.getByRole('alert'));
+  await tab.choose('Key', 'Column account');
+  await tab.choose('Value', 'Column reason');
+  await tab.inspect('new-sparse-tree');
+  await tab.click('Create tree');
+  // The root that circomlibjs and @iden3/js-merkletree compute.
+  const root = '11606692050559608095702647258508531758259986718515225490151807408482732812453';
+  await tab.card('Root history').getByTitle(root).waitFor();
+  await tab.see('Set or deleted 2 keys');
+
+  // This key has the low bits 110, so its path has an empty sibling at bit 1 and leaves that of the key 2 at bit 2.
+  const key = '987654321987654326';
+  await tab.click('Add entries');
+  await tab.drop('Drop or choose a file of entries', 'more.txt', `${key}\n`);
+  await tab.click('Add entries');
+  await tab.see('Set or deleted 1 key');
+  await lookUp(`0x${BigInt(key).toString(16)}`, '', 'Present in version 2');
+  assert.deepEqual(await lookup.getByRole('definition').getByTitle('1', { exact: true }).count(), 1);
+  assert.deepEqual(await drawnSiblings(tab), [
+    [String(poseidon3([2, 20, 1])), 1],
+    [String(poseidon3([3, 30, 1])), 0],
+  ]);
+  await tab.see('The key and its value are public', lookup);
+  await tab.inspect('present-key');
+  await tab.click('Prove presence');
+  await tab.see('has the key 98765432…654326, with the value 1.');
+  await tab.inspect('presence-proof');
+
+  await tab.card('Details').getByRole('link').last().click();
+  await lookUp('4', '', 'Absent from version 2');
+  await tab.see('empty subtree: 0', lookup);
+  await lookUp(key, '1', 'Absent from version 1');
+  await tab.see('other key: 2', lookup);
+  await tab.inspect('absent-key');
+  await tab.click('Prove absence');
+  await tab.see('the root 11606692…812453 does not have the key 98765432…654326.');
+  const names = await tab.card('Signal values').locator('td:first-child').allInnerTexts();
+  assert.deepEqual(names, ['root', 'key', 'exists', 'value', 'externalHash']);
+  await tab.click('Verify in browser');
+  await tab.see('Proof is valid');
+
+  await tab.follow('Trees');
+  await tab.see('3 entries');
+  await tab.inspect('sparse-trees');
+  await tab.follow('denied');
+  await tab.click('Prove a batch');
+  await page.getByLabel('Keys').fill('3\n5');
+  await page.getByLabel('External hash').fill('9');
+  await tab.inspect('prove-keys');
+  await tab.click('Submit batch');
+  await tab.see('2 of 2 proved');
+  const signals: unknown[] = [];
+  for await (const item of client.batchResults(page.url().split('/').at(-1) as string)) {
+    signals.push(item.public_signals?.slice(1).join());
+  }
+  assert.deepEqual(signals, ['3,1,30,9', '5,0,0,9']);
+
+  const stored = await page.evaluate('JSON.stringify([localStorage, sessionStorage, history.state, document.cookie])');
+  assert.doesNotMatch(`${urls} ${stored}`, new RegExp(`${key}|${BigInt(key).toString(16)}`));
+};
+
 const resumeImport: Step = async (tab, { client }) => {
   const leaves = Array.from({ length: 3_000 }, (_, i) => BigInt(i + 1));
   await tab.follow('Trees');
-  await tab.drop('Drop a file of leaves to create a tree', 'resumed.txt', leaves.join('\n'));
+  await tab.drop('Drop a file to create a tree', 'resumed.txt', leaves.join('\n'));
   // Leave the second append unanswered, so that the import is stopped after the first.
   let appends = 0;
   await tab.page.route(/\/leaves\b/, (route) => ++appends !== 2 && route.continue());
@@ -422,6 +506,7 @@ const STEPS: Readonly<Record<string, Step>> = {
   'a circuit page provides the verification key and takes an input': useCircuit,
   'Tab follows the order of the page, and Escape closes a dialog and restores the focus': useKeyboard,
   'an exception in a view is reported, and the other views still work': surviveException,
+  'a sparse tree is imported, and its keys are looked up and proved without entering a URL or storage': proveKeys,
   ...(FULL_SIZE && {
     'a stopped import resumes, and a tree can be extended and deleted': resumeImport,
     'the browser verifies a transition chain, and rejects a link whose leaves were altered': verifyChain,
@@ -434,7 +519,7 @@ it('the console works against a real cluster', { skip: skipWithoutBrowser }, asy
   const options = {
     report: (line: string) => t.diagnostic(line),
     depths: [DEPTH],
-    circuits: scaled([], ['merkle-append-4-4']),
+    circuits: ['merkle-sparse-4', ...scaled([], ['merkle-append-4-4'])],
     coordinators: { ...RELAXED_TIMEOUTS, 'logging-level': 'info' },
     workers: { 'zkp-backend': 'wasm' },
   };

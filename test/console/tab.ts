@@ -28,6 +28,7 @@ const ALL_DISPLAYS: readonly Display[] = [
 const SAMPLED_DISPLAYS: Readonly<Record<string, Display[]>> = {
   tree: [['phone', 'dark']],
   task: [['desktop', 'dark']],
+  'present-key': [['phone', 'light']],
   overview: [['phone', 'light']],
 };
 export const HANG_TIMEOUT_MS = scaled(120_000, 600_000);
@@ -67,6 +68,10 @@ export class Tab {
 
   follow(name: string): Promise<void> {
     return this.page.getByRole('link', { name, exact: true }).first().click();
+  }
+
+  async choose(field: string, label: string): Promise<void> {
+    await this.page.getByLabel(field, { exact: true }).selectOption({ label });
   }
 
   /** Goes to a path of the console without loading a document. */

@@ -187,8 +187,8 @@ const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
 
 function CircuitActions(circuit: Circuit) {
   const { circuit_id: circuitId, circuit_type: circuitType, status } = circuit;
-  // The transition circuits prove changes of stored trees, and take no input from a client.
-  const takesInput = circuitType !== 'merkle-append' && circuitType !== 'merkle-update';
+  // The other built-in circuits take their inputs from stored trees.
+  const takesInput = circuitType === 'merkle' || !circuit.built_in;
   const canSubmit = useAccess().can('submit') && status === 'ready' && takesInput;
   return (
     <>

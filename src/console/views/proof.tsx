@@ -13,7 +13,7 @@ import type { ProofLike, ProofVerifier } from '../../prover/verifier/index.ts';
 import type { Action, ActionContext } from '../api.ts';
 import { Card, type Column, Notice, Table, Value } from '../components.tsx';
 import { formatJson, parseJson, saveFile } from '../files.ts';
-import { formatCount, plural, shortId } from '../format.ts';
+import { abbreviate, formatCount, plural, shortId } from '../format.ts';
 import { ActionButton, TextArea } from '../forms.tsx';
 
 /** The errors that mean that the proof is invalid, as opposed to a failure of the verifier. */
@@ -75,6 +75,30 @@ export function SignalTable<Row>({
     <Card title={title} note={note}>
       <Table rows={rows.slice(0, SIGNALS_SHOWN)} keyOf={(row) => rows.indexOf(row)} columns={columns} />
     </Card>
+  );
+}
+
+/** Says in words what the public signals of a built-in sparse circuit mean. Other circuits have no statement. */
+export function Statement({ circuit_id: circuitId, named_public_signals: named }: CompletedTask) {
+  if (!/^merkle-sparse-\d+$/.test(circuitId)) return null;
+  const [root, key, value] = ['root', 'key', 'value'].map((name) => (
+    <code key={name} title={named[name]}>
+      {abbreviate(named[name] ?? '')}
+    </code>
+  ));
+  const exists = named.exists === '1';
+  return (
+    <Notice tone="neutral" title={exists ? 'Proof of presence' : 'Proof of absence'}>
+      The sparse tree with the root {root}{' '}
+      {exists ? (
+        <>
+          has the key {key}, with the value {value}
+        </>
+      ) : (
+        <>does not have the key {key}</>
+      )}
+      .
+    </Notice>
   );
 }
 

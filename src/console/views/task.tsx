@@ -28,7 +28,7 @@ import {
 import { formatCount, formatElapsed, labelOf, plural, shortId } from '../format.ts';
 import { ActionButton, DialogButton, Form, Select } from '../forms.tsx';
 import { circuitPath, taskPath, treePath } from '../location.ts';
-import { BatchProofs, Proof, SignalValues } from './proof.tsx';
+import { BatchProofs, Proof, SignalValues, Statement } from './proof.tsx';
 import { ErrorSummary, TASK_COLUMNS } from './tasks.tsx';
 
 const STATUS_TONES: Readonly<Record<TaskStatus, Tone>> = {
@@ -82,6 +82,7 @@ export function TaskView({ taskId }: { taskId: string }) {
         {(task) => (
           <>
             <TaskNotice {...task} />
+            {task.proof && <Statement {...task} />}
             {task.counts && <BatchProgress task={task} />}
             <div className={task.counts ? 'stack' : 'columns'}>
               <Card title="Details">

@@ -1,13 +1,13 @@
-/** The page of one stored tree: its root history, the path of a leaf, and proofs of its leaves. */
+/** The page of one stored tree: its root history, the path of a leaf or a key, and their proofs. */
 import { Link } from 'wouter';
 import { type Tree, type TreeVersion, ZkraftError } from '../../client/index.ts';
 import { type ActionContext, POLL_MS, useAccess, useReading } from '../api.ts';
 import { Card, Facts, Loaded, Page, Paged, Table, Time, Value } from '../components.tsx';
-import { formatBytes, formatCount, plural, shortId } from '../format.ts';
-import { DialogButton, Field, type FieldValue, Form } from '../forms.tsx';
+import { contentsOf, formatBytes, formatCount, formatSize, labelOf, plural, shortId } from '../format.ts';
+import { DialogButton, Field, type FieldValue, Form, TextArea } from '../forms.tsx';
 import { taskPath } from '../location.ts';
-import { AddLeavesForm } from './leaf-import.tsx';
-import { isProvable, LeafPath } from './leaf-path.tsx';
+import { AddForm } from './leaf-import.tsx';
+import { canProve, PathCard, PUBLIC_KEY_NOTE } from './path.tsx';
 
 const BATCH_ITEMS_MAX = 1_000;
 const VERSIONS_PER_PAGE = 10;
@@ -31,7 +31,8 @@ export function TreeView({ treeId }: { treeId: string }) {
                     ID: <Value value={tree.tree_id} label="ID" />,
                     Root: tree.root ? <Value value={tree.root} label="root" /> : undefined,
                     Kind: `${tree.kind}, depth ${tree.depth}`,
-                    Leaves: `${formatCount(tree.size)}${tree.public_leaves ? ' (public)' : ''}`,
+                    [labelOf(contentsOf(tree.kind))]:
+                      `${formatCount(tree.size)}${tree.public_leaves ? ' (public)' : ''}`,
                     Version: tree.version,
                     Cursor: tree.cursor ? <Value value={tree.cursor} label="cursor" /> : undefined,
                     'Zero value':
@@ -43,7 +44,7 @@ export function TreeView({ treeId }: { treeId: string }) {
               </Card>
               <RootHistory {...tree} />
             </div>
-            <LeafPath tree={tree} />
+            <PathCard tree={tree} />
           </div>
         )}
       </Loaded>
@@ -79,14 +80,6 @@ export const ExternalHashField = () => (
 function TreeActions({ tree }: { tree: Tree }) {
   const { can } = useAccess();
   const { tree_id: treeId } = tree;
-  async function prove({ client, signal }: ActionContext, field: FieldValue) {
-    const request = {
-      tree_id: treeId,
-      leaf_indices: parseIndices(field('indices') ?? ''),
-      external_hash: field('externalHash'),
-    };
-    return taskPath((await client.submitMerkleBatch(request, { signal })).task_id);
-  }
   return (
     <>
       {can('trees') && (
@@ -99,32 +92,58 @@ function TreeActions({ tree }: { tree: Tree }) {
                 onSubmit={({ client, signal }) => client.deleteTree(treeId, { signal }).then(() => '/trees')}
               >
                 <p>
-                  This deletes {plural(tree.size, 'leaf', 'leaves')} and the root history of{' '}
-                  <b>{tree.name ?? shortId(treeId)}</b>. It cannot be undone.
+                  This deletes {formatSize(tree)} and the root history of <b>{tree.name ?? shortId(treeId)}</b>. It
+                  cannot be undone.
                 </p>
               </Form>
             )}
           </DialogButton>
-          <DialogButton title="Add leaves">{(close) => <AddLeavesForm tree={tree} onDone={close} />}</DialogButton>
+          <DialogButton title={`Add ${contentsOf(tree.kind)}`}>
+            {(close) => <AddForm tree={tree} onDone={close} />}
+          </DialogButton>
         </>
       )}
-      {can('submit') && isProvable(tree) && (
+      {canProve(tree, can) && (
         <DialogButton title="Prove a batch" isPrimary>
-          {() => (
-            <Form submitLabel="Submit batch" onSubmit={prove}>
-              <Field
-                label="Leaf indices"
-                name="indices"
-                required
-                defaultValue={`0-${Math.min(tree.size, 100) - 1}`}
-                hint={`Up to ${formatCount(BATCH_ITEMS_MAX)} leaves, as indices and ranges such as 0-99, 250.`}
-              />
-              <ExternalHashField />
-            </Form>
-          )}
+          {() => <BatchForm {...tree} />}
         </DialogButton>
       )}
     </>
+  );
+}
+
+function BatchForm({ tree_id: treeId, kind, size }: Tree) {
+  async function prove({ client, signal }: ActionContext, field: FieldValue) {
+    const bound = { external_hash: field('externalHash') };
+    const selected = field('selected') ?? '';
+    const items =
+      kind === 'sparse'
+        ? { items: selected.split(/[\s,]+/).map((key) => ({ key, ...bound })) }
+        : { leaf_indices: parseIndices(selected), ...bound };
+    return taskPath((await client.submitMerkleBatch({ tree_id: treeId, ...items }, { signal })).task_id);
+  }
+  const limit = `Up to ${formatCount(BATCH_ITEMS_MAX)}`;
+  return (
+    <Form submitLabel="Submit batch" onSubmit={prove}>
+      {kind === 'sparse' ? (
+        <TextArea
+          label="Keys"
+          name="selected"
+          rows={5}
+          required
+          hint={`${limit} keys, one per line. ${PUBLIC_KEY_NOTE}`}
+        />
+      ) : (
+        <Field
+          label="Leaf indices"
+          name="selected"
+          required
+          defaultValue={`0-${Math.min(size, 100) - 1}`}
+          hint={`${limit} leaves, as indices and ranges such as 0-99, 250.`}
+        />
+      )}
+      <ExternalHashField />
+    </Form>
   );
 }
 
@@ -133,6 +152,7 @@ function describeChange({ change, transition_task_id: transitionTaskId }: TreeVe
   if (change.type === 'create') return 'Created';
   if (change.type === 'rollback') return `Rolled back to v${change.to_version}`;
   if (change.count === 0) return 'Moved the cursor';
+  if (change.type === 'entries') return `Set or deleted ${plural(change.count, 'key')}`;
   const text = `${change.type === 'append' ? 'Appended' : 'Updated'} ${formatCount(change.count)}`;
   return transitionTaskId ? <Link href={taskPath(transitionTaskId)}>{text}</Link> : text;
 }

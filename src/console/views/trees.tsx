@@ -3,7 +3,7 @@ import { useState } from 'react';
 import { Link } from 'wouter';
 import { SLOW_POLL_MS, useAccess } from '../api.ts';
 import { Card, Empty, Page, Paged, Table, Time, Value } from '../components.tsx';
-import { formatBytes, formatCount, shortId } from '../format.ts';
+import { formatBytes, formatSize, shortId } from '../format.ts';
 import { Dialog, FileDrop } from '../forms.tsx';
 import { treePath } from '../location.ts';
 import { NewTreeForm } from './leaf-import.tsx';
@@ -25,7 +25,7 @@ export function TreesView() {
             <Table
               empty={
                 <Empty icon="trees" title={isFirst ? 'No trees yet' : 'No more trees'}>
-                  A stored tree keeps your leaves encrypted, so that a task needs only the index of a leaf.
+                  A stored tree keeps your leaves or entries encrypted, so that a task needs only an index or a key.
                 </Empty>
               }
               rows={trees}
@@ -41,7 +41,7 @@ export function TreesView() {
                   className: 'minor',
                   cell: ({ root }) => root && <Value value={root} label="root" />,
                 },
-                { title: 'Leaves', className: 'number', cell: ({ size }) => formatCount(size) },
+                { title: 'Size', className: 'number', cell: formatSize },
                 { title: 'Version', className: 'number', cell: ({ version }) => version },
                 {
                   title: 'Storage',
@@ -59,11 +59,7 @@ export function TreesView() {
         </Paged>
       </Card>
       {canCreate && (
-        <FileDrop
-          prompt="Drop a file of leaves to create a tree"
-          hint={LEAF_FORMATS}
-          onFile={(file) => setDraft({ file })}
-        />
+        <FileDrop prompt="Drop a file to create a tree" hint={LEAF_FORMATS} onFile={(file) => setDraft({ file })} />
       )}
       {draft && (
         <Dialog title="New tree" onClose={() => setDraft(undefined)}>

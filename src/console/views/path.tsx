@@ -1,0 +1,197 @@
+/** The lookup of a leaf by its index or of a key in a sparse tree, with a drawing of its Merkle path. */
+import { type FormEvent, useState } from 'react';
+import type { SparsePath, Tree, TreePath } from '../../client/index.ts';
+import { type Access, type Action, useAccess, useReading } from '../api.ts';
+import { Card, Empty, Facts, Loaded, Notice, Value } from '../components.tsx';
+import { formatJson, saveFile } from '../files.ts';
+import { abbreviate, contentsOf, plural } from '../format.ts';
+import { ActionButton, Field, takeFields } from '../forms.tsx';
+import { taskPath } from '../location.ts';
+
+export const PUBLIC_KEY_NOTE = 'The key and its value are public: anyone who has the proof can read them.';
+
+/** Returns whether the caller can prove something about `tree` with a built-in circuit. */
+export const canProve = ({ kind, zero_value: zeroValue, size }: Tree, can: Access['can']): boolean =>
+  can('submit') && (kind === 'sparse' ? can('leaves') : kind === 'fixed' && zeroValue === '0' && size > 0);
+
+export function PathCard({ tree }: { tree: Tree }) {
+  const canRead = useAccess().can('leaves');
+  const contents = contentsOf(tree.kind);
+  const [title, Lookup] = tree.kind === 'sparse' ? ['Key lookup', KeyLookup] : ['Leaf path', LeafLookup];
+  return (
+    <Card title={title}>
+      {canRead ? (
+        <Lookup tree={tree} />
+      ) : (
+        <Empty icon="trees" title={`The ${contents} are hidden`}>
+          Reading {contents} and paths requires an API key with the <code>leaves</code> scope.
+        </Empty>
+      )}
+    </Card>
+  );
+}
+
+function LeafLookup({ tree }: { tree: Tree }) {
+  const [leafIndex, setLeafIndex] = useState(0);
+  if (tree.size === 0) return <Empty icon="trees" title="The tree has no leaves" />;
+  return (
+    <>
+      <form className="filters" onSubmit={(event) => setLeafIndex(Number(takeFields(event)('index')))}>
+        <Field label="Leaf index" name="index" type="number" min={0} max={tree.size - 1} required defaultValue={0} />
+        <button type="submit" className="button">
+          Show path
+        </button>
+      </form>
+      <Path tree={tree} target={leafIndex} />
+    </>
+  );
+}
+
+function KeyLookup({ tree }: { tree: Tree }) {
+  const [query, setQuery] = useState<{ target: string; version: number | undefined }>();
+  function choose(event: FormEvent<HTMLFormElement>): void {
+    const field = takeFields(event);
+    const version = field('version');
+    setQuery({ target: field('key') ?? '', version: version === undefined ? undefined : Number(version) });
+  }
+  return (
+    <>
+      {/* An edit removes the answer, so that it cannot be mistaken for the answer about another key. */}
+      <form className="form" onSubmit={choose} onChange={() => setQuery(undefined)}>
+        <Field label="Key" name="key" required placeholder="Decimal, or hexadecimal with 0x" />
+        <div className="filters">
+          <Field label="Version" name="version" type="number" min={0} max={tree.version} placeholder="Current" />
+          <button type="submit" className="button">
+            Look up
+          </button>
+        </div>
+      </form>
+      {query && <Path tree={tree} {...query} />}
+    </>
+  );
+}
+
+/** Shows the path of `target`, which is a leaf index or a key. */
+function Path({ tree, target, version }: { tree: Tree; target: number | string; version?: number | undefined }) {
+  const isProvable = canProve(tree, useAccess().can);
+  const { tree_id: treeId } = tree;
+  const reading = useReading<TreePath | SparsePath>(
+    ['path', treeId, version ?? tree.version, target],
+    (client, call) =>
+      typeof target === 'number'
+        ? client.treePath(treeId, target, call)
+        : client.lookupKey(treeId, target, { version, ...call }),
+    false,
+  );
+  return (
+    <Loaded reading={reading}>
+      {(path) => {
+        const [subject, claim] =
+          'key' in path
+            ? [{ key: path.key }, path.exists ? 'presence' : 'absence']
+            : [{ leaf_index: path.leaf_index }, `leaf ${path.leaf_index}`];
+        const request = { tree_id: treeId, version: path.version, ...subject };
+        const prove: Action = async ({ client, signal }) =>
+          taskPath((await client.submitMerkleTask(request, { signal })).task_id);
+        return (
+          <>
+            {'key' in path ? <KeyAnswer path={path} /> : <LeafDrawing {...path} />}
+            <div className="actions">
+              {isProvable && <ActionButton action={prove}>Prove {claim}</ActionButton>}
+              <ActionButton icon="download" action={() => saveFile('path.json', formatJson(path))}>
+                path.json
+              </ActionButton>
+            </div>
+            {isProvable && 'key' in path && <p className="muted">{PUBLIC_KEY_NOTE}</p>}
+          </>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+function LeafDrawing({ root, leaf, leaf_index: leafIndex, siblings, path_indices: pathIndices, index }: TreePath) {
+  const steps = siblings.map((sibling, level) => ({
+    sibling,
+    isLeft: pathIndices[level] === 1,
+    // The path of a lean tree omits absent siblings, so its steps do not correspond to levels.
+    label: index === undefined ? `level ${level}` : '',
+  }));
+  return <Drawing root={root} steps={steps} end={{ name: `leaf ${leafIndex}`, value: leaf }} />;
+}
+
+function KeyAnswer({ path }: { path: SparsePath }) {
+  const { root, version, key, exists, value, siblings, old_key: oldKey, is_old0: isOld0 } = path;
+  // Zeros pad the path to the depth of the tree, and also stand for the empty subtrees along a shared prefix.
+  const steps = siblings
+    .map((sibling, bit) => ({ sibling, isLeft: ((BigInt(key) >> BigInt(bit)) & 1n) === 1n, label: `bit ${bit}` }))
+    .filter(({ sibling }) => sibling !== '0')
+    .reverse();
+  const absentEnd = isOld0 ? { name: 'empty subtree', value: '0' } : { name: 'other key', value: oldKey };
+  return (
+    <>
+      <Notice
+        tone={exists ? 'good' : 'neutral'}
+        title={`${exists ? 'Present in' : 'Absent from'} version ${version}`}
+      />
+      <Facts
+        facts={{
+          Key: <Value value={key} label="key" />,
+          Value: exists ? <Value value={value} label="value" /> : undefined,
+        }}
+      />
+      <Drawing root={root} steps={steps} end={exists ? { name: 'key', value: key } : absentEnd} />
+      <p className="muted">
+        Empty siblings ({siblings.length - steps.length} of {siblings.length}) are not drawn.
+      </p>
+    </>
+  );
+}
+
+interface DrawingProps {
+  root: string;
+  /** The siblings, from the end of the path to the root. */
+  steps: readonly { sibling: string; isLeft: boolean; label: string }[];
+  end: { name: string; value: string };
+}
+
+/** Dimensions of the drawing, in SVG units. The path runs down the line x = 0, and siblings branch off to its sides. */
+const LAYOUT = { width: 330, row: 25, box: 19, siblingX: 100 };
+
+function Drawing({ root, steps, end }: DrawingProps) {
+  const { width, row, siblingX } = LAYOUT;
+  const yOf = (level: number): number => (steps.length - level) * row;
+  const [top, bottom] = [-row / 4, yOf(0) + 1.25 * row];
+  return (
+    <svg className="path" viewBox={`${-width / 2} ${-row} ${width} ${bottom + 1.75 * row}`} role="img">
+      <title>{`The path from ${end.name} to the root, with ${plural(steps.length, 'sibling')}`}</title>
+      <path className="spine" d={`M0 ${top}V${bottom}`} />
+      {steps.map(({ sibling, isLeft, label }, level) => {
+        const [side, y, parentY] = [isLeft ? -1 : 1, yOf(level), yOf(level + 1)];
+        return (
+          <g key={y}>
+            <path className="branch" d={`M0 ${parentY}Q${side * 12} ${y} ${side * 44} ${y}`} />
+            <circle cy={parentY} r={3.5} />
+            <text className="level" x={-side * 14} y={y} textAnchor={isLeft ? 'start' : 'end'}>
+              {label}
+            </text>
+            <Node x={side * siblingX} y={y} value={sibling} />
+          </g>
+        );
+      })}
+      <Node x={0} y={top} value={root} name="root" />
+      <Node x={0} y={bottom} {...end} />
+    </svg>
+  );
+}
+
+function Node({ x, y, value, name }: { x: number; y: number; value: string; name?: string }) {
+  const [width, height] = name ? [230, LAYOUT.box + 6] : [116, LAYOUT.box];
+  return (
+    <g className={name ? 'node end' : 'node'} transform={`translate(${x} ${y})`}>
+      <title>{value}</title>
+      <rect x={-width / 2} y={-height / 2} width={width} height={height} rx={5} />
+      <text textAnchor="middle">{`${name ? `${name}: ` : ''}${abbreviate(value, 6)}`}</text>
+    </g>
+  );
+}
