@@ -33,7 +33,7 @@ export const abbreviate = (text: string, kept = 8): string =>
   text.length <= kept + 7 ? text : `${text.slice(0, kept)}…${text.slice(-6)}`;
 
 /** Returns what a kind of tree holds. */
-export const contentsOf = (kind: string): string => (kind === 'sparse' ? 'entries' : 'leaves');
+export const contentsOf = (kind: string | undefined): string => (kind === 'sparse' ? 'entries' : 'leaves');
 
 export const formatSize = ({ kind, size }: Tree): string =>
   plural(size, kind === 'sparse' ? 'entry' : 'leaf', contentsOf(kind));

@@ -87,7 +87,7 @@ function Path({ tree, target, version }: { tree: Tree; target: number | string; 
     <Loaded reading={reading}>
       {(path) => {
         const [subject, claim] =
-          'key' in path
+          path.kind === 'sparse'
             ? [{ key: path.key }, path.exists ? 'presence' : 'absence']
             : [{ leaf_index: path.leaf_index }, `leaf ${path.leaf_index}`];
         const request = { tree_id: treeId, version: path.version, ...subject };
@@ -95,14 +95,14 @@ function Path({ tree, target, version }: { tree: Tree; target: number | string; 
           taskPath((await client.submitMerkleTask(request, { signal })).task_id);
         return (
           <>
-            {'key' in path ? <KeyAnswer path={path} /> : <LeafDrawing {...path} />}
+            {path.kind === 'sparse' ? <KeyAnswer path={path} /> : <LeafDrawing {...path} />}
             <div className="actions">
               {isProvable && <ActionButton action={prove}>Prove {claim}</ActionButton>}
               <ActionButton icon="download" action={() => saveFile('path.json', formatJson(path))}>
                 path.json
               </ActionButton>
             </div>
-            {isProvable && 'key' in path && <p className="muted">{PUBLIC_KEY_NOTE}</p>}
+            {isProvable && path.kind === 'sparse' && <p className="muted">{PUBLIC_KEY_NOTE}</p>}
           </>
         );
       }}

@@ -6,8 +6,8 @@ import { Card, Facts, Loaded, Page, Paged, Table, Time, Value } from '../compone
 import { contentsOf, formatBytes, formatCount, formatSize, labelOf, plural, shortId } from '../format.ts';
 import { DialogButton, Field, type FieldValue, Form, TextArea } from '../forms.tsx';
 import { taskPath } from '../location.ts';
-import { AddForm } from './leaf-import.tsx';
 import { canProve, PathCard, PUBLIC_KEY_NOTE } from './path.tsx';
+import { AddForm } from './tree-import.tsx';
 
 const BATCH_ITEMS_MAX = 1_000;
 const VERSIONS_PER_PAGE = 10;

@@ -6,8 +6,8 @@ import { Card, Empty, Page, Paged, Table, Time, Value } from '../components.tsx'
 import { formatBytes, formatSize, shortId } from '../format.ts';
 import { Dialog, FileDrop } from '../forms.tsx';
 import { treePath } from '../location.ts';
-import { NewTreeForm } from './leaf-import.tsx';
-import { LEAF_FORMATS } from './leaf-picker.tsx';
+import { FILE_FORMATS } from './file-picker.tsx';
+import { NewTreeForm } from './tree-import.tsx';
 
 export function TreesView() {
   const canCreate = useAccess().can('trees');
@@ -59,7 +59,7 @@ export function TreesView() {
         </Paged>
       </Card>
       {canCreate && (
-        <FileDrop prompt="Drop a file to create a tree" hint={LEAF_FORMATS} onFile={(file) => setDraft({ file })} />
+        <FileDrop prompt="Drop a file to create a tree" hint={FILE_FORMATS} onFile={(file) => setDraft({ file })} />
       )}
       {draft && (
         <Dialog title="New tree" onClose={() => setDraft(undefined)}>

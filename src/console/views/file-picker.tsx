@@ -1,12 +1,22 @@
-/** The fields that choose a file of leaves, preview its columns and say how its rows become leaves. */
+/** The fields that choose a file, preview its columns and say how its rows become leaves or entries. */
 import { useEffect, useState } from 'react';
-import { hashRowsInBigInt, type LeafReader, POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core.ts';
-import { type LeafOptions, type LeafTable, openLeaves, readLeafTable } from '../../common/leaf-text.ts';
+import { hashRowsInBigInt, POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core.ts';
+import {
+  type EntryOptions,
+  entryColumnsOf,
+  type LeafOptions,
+  type LeafTable,
+  openEntries,
+  openLeaves,
+  readLeafTable,
+} from '../../common/leaf-text.ts';
 import { ErrorNotice, Notice, Table } from '../components.tsx';
 import { rowFileOf } from '../files.ts';
+import { contentsOf } from '../format.ts';
 import { Field, FileDrop, Select } from '../forms.tsx';
 
-export const LEAF_FORMATS = "One leaf per line, CSV, JSON, JSON Lines or a tree library's export.";
+export const FILE_FORMATS = "One value per line, CSV, JSON, JSON Lines or a tree library's export.";
+const ENTRY_FORMATS = 'One key per line, or keys and values in CSV, JSON or JSON Lines.';
 
 const PREVIEW = { rows: 2, columns: 64, chars: 20 };
 /** Values of the lists that denote no column. */
@@ -20,6 +30,8 @@ const columnIn = (value: string) => (value.startsWith(COLUMN) ? value.slice(COLU
 const LABELS: Readonly<Record<string, string>> = {
   '--column': '"Leaf"',
   '--hash-columns': '"Poseidon hash of columns"',
+  '--key-column': '"Key"',
+  '--value-column': '"Value"',
   '--index-column': '"Order"',
   '--first-index': '"First index"',
   '--file-order': '"As in the file, unchecked"',
@@ -36,6 +48,8 @@ export function withLabels(thrown: unknown): never {
   const message = thrown.message.replaceAll(/--[a-z-]+/g, (flag) => LABELS[flag] ?? flag);
   throw message === thrown.message ? thrown : new ZkraftError(thrown.code, message.replace(/\bpass /g, 'choose '));
 }
+
+type Options = LeafOptions & EntryOptions;
 
 interface Preview extends LeafTable {
   readonly samples: readonly { readonly column: string; readonly values: readonly string[] }[];
@@ -55,14 +69,17 @@ async function previewOf(file: File): Promise<Preview> {
   return { ...found, samples };
 }
 
-/** Returns the fields, the chosen file, what it says about its tree, and a function that returns a reader for it. */
-export function useLeafPicker(dropped?: File) {
+/**
+ * Returns the fields, the chosen file, what it says about its tree, and functions that open it as leaves and as entries.
+ * `kind` is the kind of the tree, if it is known.
+ */
+export function useFilePicker(kind: string | undefined, dropped?: File) {
   const [file, setFile] = useState(dropped);
   const [read, setRead] = useState<{ file: File; preview?: Preview; error?: ZkraftError }>();
-  const [options, setOptions] = useState<LeafOptions>({});
+  const [chosen, setChosen] = useState<Options>({});
   useEffect(() => {
     let isCurrent = true;
-    setOptions({});
+    setChosen({});
     if (file) {
       previewOf(file).then(
         (preview) => isCurrent && setRead({ file, preview }),
@@ -74,57 +91,102 @@ export function useLeafPicker(dropped?: File) {
     };
   }, [file]);
   const { preview, error } = (read?.file === file && read) || {};
-  const change = (changed: LeafOptions): void => setOptions({ ...options, ...changed });
+  const isSparse = kind === 'sparse';
+  const [keyColumn, valueColumn] = preview && preview.samples.length > 1 ? entryColumnsOf(preview.table) : [];
+  const options = { keyColumn, valueColumn, ...chosen };
+  const onChange = (changed: Options): void => setChosen({ ...chosen, ...changed });
+  const samples = preview?.samples ?? [];
+  const columns = Object.fromEntries(samples.map(({ column }) => [listValue(column), `Column ${column}`]));
+  const Columns = isSparse ? EntryColumns : LeafColumns;
 
-  const readerOf = (chosen: File, onRead: LeafOptions['onRead']): LeafReader => ({
-    open: (start = 0) => openLeaves(rowFileOf(chosen), { ...options, onRead }, start, hashRowsInBigInt),
+  const readersOf = (source: File, onRead: Options['onRead']) => ({
+    leaves: { open: (start = 0) => openLeaves(rowFileOf(source), { ...options, onRead }, start, hashRowsInBigInt) },
+    entries: { open: () => openEntries(rowFileOf(source), { ...options, onRead }) },
   });
   const fields = (
     <>
-      <FileDrop prompt="Drop or choose a file of leaves" hint={LEAF_FORMATS} file={file} onFile={setFile} />
+      <FileDrop
+        prompt={`Drop or choose a file of ${contentsOf(kind)}`}
+        hint={isSparse ? ENTRY_FORMATS : FILE_FORMATS}
+        file={file}
+        onFile={setFile}
+      />
       {error && <ErrorNotice error={error} />}
       {preview?.warning && (
         <Notice tone="warning" title="The root will differ">
           {preview.warning}
         </Notice>
       )}
-      {preview?.exported.root === undefined ? (
-        preview && <ColumnFields samples={preview.samples} options={options} onChange={change} />
+      {isSparse || preview?.exported.root === undefined ? (
+        preview && (
+          <>
+            <div>
+              <Table
+                rows={samples}
+                keyOf={({ column }) => column}
+                columns={[
+                  { title: 'Column', cell: ({ column }) => column },
+                  { title: 'First values', cell: ({ values }) => <code>{values.join(', ')}</code> },
+                ]}
+              />
+            </div>
+            <Columns {...{ columns, options, onChange }} />
+          </>
+        )
       ) : (
         <Select
           label="Export of a tree"
           value={options.leavesOnly ? SPECIAL : NONE}
           options={{ [NONE]: 'Check the root and the shape', [SPECIAL]: 'Use only the leaves' }}
-          onChange={(value) => change({ leavesOnly: value === SPECIAL })}
+          onChange={(value) => onChange({ leavesOnly: value === SPECIAL })}
         />
       )}
-      {file && <Field label="Resulting root" name="root" hint="Optional. Nothing is stored unless the root matches." />}
+      {file && (
+        <Field
+          label="Resulting root"
+          name="root"
+          hint={`Optional. ${isSparse ? 'The import is undone' : 'Nothing is stored'} unless the root matches.`}
+        />
+      )}
     </>
   );
-  return { file, fields, readerOf, exported: (!options.leavesOnly && preview?.exported) || {} };
+  return { file, fields, readersOf, exported: (!options.leavesOnly && preview?.exported) || {} };
 }
 
-function ColumnFields(
-  props: Pick<Preview, 'samples'> & { options: LeafOptions; onChange(changed: LeafOptions): void },
-) {
-  const { samples, options, onChange } = props;
+interface ColumnsProps {
+  /** The options of a list that selects a column. */
+  columns: Readonly<Record<string, string>>;
+  options: Options;
+  onChange(changed: Options): void;
+}
+
+function EntryColumns({ columns, options: { keyColumn, valueColumn }, onChange }: ColumnsProps) {
+  if (Object.keys(columns).length < 2) return <p className="muted">Each row is a key, and every value is 1.</p>;
+  return (
+    <>
+      <Select
+        label="Key"
+        value={listValue(keyColumn)}
+        options={{ ...(keyColumn === undefined && { [NONE]: 'Choose…' }), ...columns }}
+        onChange={(value) => onChange({ keyColumn: columnIn(value) })}
+      />
+      <Select
+        label="Value"
+        value={listValue(valueColumn)}
+        options={{ [NONE]: '1 for every key', ...columns }}
+        onChange={(value) => onChange({ valueColumn: columnIn(value) })}
+      />
+    </>
+  );
+}
+
+function LeafColumns({ columns, options, onChange }: ColumnsProps) {
   const { column, hashColumns, indexColumn, firstIndex = 0, fileOrder } = options;
-  const hasChoice = samples.length > 1;
-  const columns = Object.fromEntries(samples.map(({ column }) => [listValue(column), `Column ${column}`]));
+  const hasChoice = Object.keys(columns).length > 1;
   // The list of inputs ends with an empty one, which adds a column.
   const inputs = hashColumns ? [...hashColumns.map(listValue), NONE].slice(0, POSEIDON_INPUTS_MAX) : [];
   return (
     <>
-      <div>
-        <Table
-          rows={samples}
-          keyOf={({ column }) => column}
-          columns={[
-            { title: 'Column', cell: ({ column }) => column },
-            { title: 'First values', cell: ({ values }) => <code>{values.join(', ')}</code> },
-          ]}
-        />
-      </div>
       <Select
         label="Leaf"
         value={hashColumns ? SPECIAL : listValue(column)}

@@ -1,0 +1,182 @@
+/**
+ * The forms that import a file of leaves or entries into a new or existing tree. The whole file is validated before
+ * the first change, so an invalid row changes nothing.
+ */
+import { useState } from 'react';
+import { type ImportOptions, type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
+import { SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX } from '../../common/core.ts';
+import { type ActionContext, useCircuits } from '../api.ts';
+import { Notice } from '../components.tsx';
+import { contentsOf, formatCount } from '../format.ts';
+import { Field, type FieldValue, Form, Select } from '../forms.tsx';
+import { treePath } from '../location.ts';
+import { useFilePicker, withLabels } from './file-picker.tsx';
+
+const KINDS = { fixed: 'Fixed depth', lean: 'Lean (Semaphore v4)', sparse: 'Sparse (keys and values)' };
+/** The depths that a kind of tree allows, and the type of its built-in circuits. */
+const DEPTHS = {
+  fixed: { min: 1, max: 32, usual: 20, circuitType: 'merkle', note: '' },
+  sparse: {
+    min: 2,
+    max: SPARSE_DEPTH_MAX,
+    usual: SPARSE_DEPTH_DEFAULT,
+    circuitType: 'merkle-sparse',
+    note: 'Keys must differ in their low (depth − 1) bits, so use 161 for addresses. ',
+  },
+};
+/** A file of full-length leaves is divided into about ten appends, so that the progress is visible. */
+const APPEND_LEAVES = { min: 2 ** 11, max: 2 ** 16, perFileByte: 1 / 700 };
+
+/** Imports the chosen file. `onTree` receives the tree as soon as it exists. */
+async function importFile(
+  { client, signal, report }: ActionContext,
+  { file, readersOf }: ReturnType<typeof useFilePicker>,
+  kind: string,
+  field: FieldValue,
+  destination: string | NewTree,
+  onTree?: (tree: Tree) => void,
+): Promise<Tree> {
+  const contents = contentsOf(kind);
+  if (file === undefined) throw new ZkraftError('invalid_request', `choose a file of ${contents}`);
+  const { min, max, perFileByte } = APPEND_LEAVES;
+  let isChecked = false;
+  report({ text: 'Checking the file' });
+  const { leaves, entries } = readersOf(file, (bytes, total) => {
+    if (!isChecked) report({ text: 'Checking the file', fraction: bytes / total });
+  });
+  const options = {
+    resulting_root: field('root'),
+    mustCreate: true,
+    signal,
+    onProgress({ imported, count = 0, tree }) {
+      isChecked = true;
+      onTree?.(tree);
+      report({
+        text: `Imported ${formatCount(imported)} of ${formatCount(count)} ${contents}`,
+        fraction: imported / count,
+      });
+    },
+  } satisfies ImportOptions;
+  const importing =
+    kind === 'sparse'
+      ? client.importEntries(destination, entries, options)
+      : client.importLeaves(destination, leaves, {
+          ...options,
+          start: Number(field('start') ?? 0),
+          appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
+        });
+  return (await importing.catch(withLabels)).tree;
+}
+
+export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
+  const [chosenKind, setKind] = useState<Tree['kind']>();
+  const picker = useFilePicker(chosenKind, dropped);
+  const { file, exported } = picker;
+  const [depthText, setDepthText] = useState<string>();
+  // The tree of an interrupted import. Submitting the form again resumes the import.
+  const [created, setCreated] = useState<Tree>();
+  const circuits = useCircuits().data ?? [];
+  const kind = chosenKind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean');
+  const { min, max, usual, circuitType, note } = DEPTHS[kind === 'sparse' ? kind : 'fixed'];
+  const depths = circuits
+    .flatMap(({ circuit_type: type, depth }) => (type === circuitType && depth ? [depth] : []))
+    .sort((a, b) => a - b);
+  const usualDepth = depths.includes(usual) ? usual : (depths.at(-1) ?? usual);
+  const depth = depthText ?? String(exported.depth ?? usualDepth);
+
+  async function create(context: ActionContext, field: FieldValue): Promise<string> {
+    const { client, signal } = context;
+    const shape = {
+      kind,
+      ...(kind !== 'lean' && { depth: Number(depth) }),
+      ...(kind === 'fixed' && { zero_value: exported.zeroValue }),
+    };
+    const name = field('name');
+    if (file === undefined) return treePath((await client.createTree({ name, ...shape }, { signal })).tree_id);
+    let started: Tree | undefined;
+    try {
+      const destination = created?.tree_id ?? { name, ...shape };
+      return treePath(
+        (await importFile(context, picker, kind, field, destination, (tree) => (started = tree))).tree_id,
+      );
+    } catch (error) {
+      setCreated(started ?? created);
+      throw error;
+    }
+  }
+  return (
+    <Form submitLabel={created ? 'Resume import' : 'Create tree'} onSubmit={create}>
+      {!created && (
+        <Select
+          label="Kind"
+          value={kind}
+          options={KINDS}
+          onChange={(value) => {
+            setKind(value as Tree['kind']);
+            setDepthText(undefined);
+          }}
+          hint={kind === 'lean' && 'Proving the leaves of a lean tree requires a registered circuit.'}
+        />
+      )}
+      {picker.fields}
+      {created ? (
+        <Notice tone="warning" title="The import is incomplete">
+          The tree exists and keeps the {contentsOf(kind)} that were stored.
+        </Notice>
+      ) : (
+        <>
+          <Field
+            label="Name"
+            name="name"
+            maxLength={64}
+            defaultValue={file?.name
+              .replace(/\.\w+$/, '')
+              .replaceAll(/[^\w.-]+/g, '-')
+              .slice(0, 64)}
+            hint="Optional. Letters, digits, dots, hyphens and underscores."
+          />
+          {kind !== 'lean' && (
+            <Field
+              label="Depth"
+              type="number"
+              min={min}
+              max={max}
+              required
+              value={depth}
+              onChange={(event) => setDepthText(event.target.value)}
+              hint={`${note}This network has ${circuitType} circuits for ${depths.length > 0 ? `depth ${depths.join(', ')}` : 'no depth'}.`}
+            />
+          )}
+        </>
+      )}
+    </Form>
+  );
+}
+
+export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
+  const picker = useFilePicker(tree.kind);
+  // Keep the initial size while the tree grows, so that submitting the form again resumes the import.
+  const [start] = useState(tree.size);
+  async function add(context: ActionContext, field: FieldValue): Promise<void> {
+    await importFile(context, picker, tree.kind, field, tree.tree_id);
+    onDone();
+  }
+  return (
+    <Form submitLabel={`Add ${contentsOf(tree.kind)}`} onSubmit={add}>
+      {picker.fields}
+      {tree.kind === 'sparse' ? (
+        <p className="muted">A key that is already in the tree gets the value in the file.</p>
+      ) : (
+        <Field
+          label="Index of the file's first leaf"
+          name="start"
+          type="number"
+          min={0}
+          required
+          defaultValue={start}
+          hint="To resume an earlier import, enter the index at which it started. Stored leaves are compared and skipped."
+        />
+      )}
+    </Form>
+  );
+}
