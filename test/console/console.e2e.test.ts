@@ -277,6 +277,7 @@ const proveKeys: Step = async (tab, { client }) => {
   await tab.follow('Trees');
   await tab.drop('Drop a file to create a tree', 'denied.csv', 'reason,account\n20,2\n30,3\n');
   await tab.choose('Kind', 'Sparse (keys and values)');
+  await tab.see('20, 30');
   await tab.see('circuits for depth 4.');
   await tab.click('Create tree');
   await tab.see(/with "Key"/, page.getByRole('alert'));

@@ -58,7 +58,10 @@ interface Preview extends LeafTable {
 async function previewOf(file: File): Promise<Preview> {
   const found = await readLeafTable(rowFileOf(file));
   const { table } = found;
-  const rows = ((await table.batches().next()).value ?? []).slice(0, PREVIEW.rows);
+  const rows: NonNullable<typeof table.first>[] = [];
+  for await (const batch of table.batches()) {
+    if (rows.push(...batch.slice(0, PREVIEW.rows - rows.length)) === PREVIEW.rows) break;
+  }
   const samples = table.columns.slice(0, PREVIEW.columns).map((column) => {
     const values = rows.map(table.column(column, 'the preview')).map((value) => {
       const text = typeof value === 'string' ? value : (JSON.stringify(value) ?? '');

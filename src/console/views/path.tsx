@@ -8,7 +8,7 @@ import { abbreviate, contentsOf, plural } from '../format.ts';
 import { ActionButton, Field, takeFields } from '../forms.tsx';
 import { taskPath } from '../location.ts';
 
-export const PUBLIC_KEY_NOTE = 'The key and its value are public: anyone who has the proof can read them.';
+export const PUBLIC_KEY_NOTE = 'The key and its value are public in the proof.';
 
 /** Returns whether the caller can prove something about `tree` with a built-in circuit. */
 export const canProve = ({ kind, zero_value: zeroValue, size }: Tree, can: Access['can']): boolean =>

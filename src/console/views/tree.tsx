@@ -114,7 +114,7 @@ function TreeActions({ tree }: { tree: Tree }) {
 
 function BatchForm({ tree_id: treeId, kind, size }: Tree) {
   async function prove({ client, signal }: ActionContext, field: FieldValue) {
-    const bound = { external_hash: field('externalHash') };
+    const bound = { external_hash: field('externalHash') ?? '0' };
     const selected = field('selected') ?? '';
     const items =
       kind === 'sparse'
