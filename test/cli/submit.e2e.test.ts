@@ -26,6 +26,7 @@ test('zkraft submit rejects conflicting or inapplicable flags with exit code 2',
   for (const [flags, message] of [
     ['--tree t --path p', /exactly one of --circuit, --tree, --leaves and --path/],
     ['--tree t --index 1 --expected-public-signals f', /require --circuit/],
+    ['--leaves f --key 1', /--key requires --tree/],
     ['--path p --index 1', /--path selects its own leaf/],
     ['--tree t --items i --out o --external-hash 1', /omit --external-hash/],
     ['--circuit c --input i --rows r --out o', /--rows requires --circuit and --template/],

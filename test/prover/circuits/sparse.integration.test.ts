@@ -114,7 +114,7 @@ const TREE: Entries = [
 const PAIR = TREE.slice(0, 2);
 
 describe('honest lookups', () => {
-  it('the sparse circuit has 244 * depth + 373 constraints', () => assert.equal(count, 244 * DEPTH + 373));
+  it('the sparse circuit has 243 * (depth - 1) + 620 constraints', () => assert.equal(count, 243 * (DEPTH - 1) + 620));
 
   it('the sparse circuit accepts every lookup, and its calculator computes the hand-built witness', () => {
     const trees: Entries[] = [[], [[0n, 0n]], [[R - 1n, R - 1n]], TREE, range(8).map((i) => [BigInt(i), 0n])];
