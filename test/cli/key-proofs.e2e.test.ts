@@ -69,7 +69,7 @@ describe('proofs of keys', () => {
       ANSWERS.map((answer, i) => [root, ...answer, i].map(String)),
     );
     const key = JSON.parse(read('circuit', 'verification_key.json'));
-    for (const { proof, public_signals: signals } of results) assert.ok(await snarkjsVerify(key, proof, signals));
+    for (const { proof, public_signals: signals } of results) assert.ok(await snarkjsVerify(key, signals, proof));
   });
 
   it('prove --path proves a saved lookup locally, and rejects one that was edited', async () => {
@@ -80,6 +80,6 @@ describe('proofs of keys', () => {
     assert.deepEqual(JSON.parse(read('proof', 'public.json')), [root, ...ANSWERS[1], 9].map(String));
     await run('verify --vkey circuit/verification_key.json --proof proof/proof.json --public proof/public.json');
     writeFileSync(join(dir, 'lookup.json'), JSON.stringify({ ...lookup, exists: false, value: '0', is_old0: 1 }));
-    assert.match((await zkraft(prove.split(' '), {}, dir)).stderr, /unsatisfied_constraint|constraint/);
+    assert.match((await zkraft(prove.split(' '), {}, dir)).stderr, /unsatisfied_constraint/);
   });
 });

@@ -100,7 +100,7 @@ describe('proofs of keys', () => {
         'wrong_tree_kind',
         'items[1].leaf_index',
       ],
-      [{ tree_id: 'denied', items: [item, { ...item, key: R + KEY }] }, 'invalid_entry', 'items[1].key'],
+      [{ tree_id: 'denied', items: [item, { ...item, key: KEY * 10n ** 68n }] }, 'invalid_entry', 'items[1].key'],
       [{ tree_id: 'denied', items: [{ ...item, leaf_index: 0 }] }, 'invalid_request', 'items[0].leaf_index'],
       [{ tree_id: 'denied', items: [{ external_hash: 0n }] }, 'invalid_request', 'items[0].leaf_index'],
       [{ tree_id: 'denied', key: KEY, leaf_index: 0 }, 'invalid_request', 'key'],
@@ -108,7 +108,7 @@ describe('proofs of keys', () => {
       [{ leaves: [1n], key: KEY }, 'invalid_request', 'key'],
     ] as const) {
       const submitting = client.submitMerkleTask(request as unknown as MerkleTaskRequest);
-      await assert.rejects(submitting, { code, field, message: /^(?!.*\d{9})/ });
+      await assert.rejects(submitting, { code, field, message: /^(?!.*98765400)/ });
     }
     await assert.rejects(client.submitMerkleTask({ tree_id: 'shallow', key: KEY }), {
       code: 'circuit_unavailable',

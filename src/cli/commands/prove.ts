@@ -265,14 +265,16 @@ async function openCustomCircuit(argv: Args, { terminal }: CommandContext): Prom
 }
 
 async function readInput(file: string): Promise<CircuitInput> {
-  const { merkleInput, pathFromJson } = await import('../../prover/index.ts');
+  const { merkleInput, pathFromJson, sparseInput, sparsePathFromJson } = await import('../../prover/index.ts');
   const input = await readJson(file, 'input');
   if (input === null || typeof input !== 'object' || Array.isArray(input)) {
     throw new ZkraftError('invalid_input', '--input must contain a JSON object that maps signal names to values', {
       field: 'input',
     });
   }
-  // The output of `zkraft trees path` stands for the signals of the Merkle circuit, as exported by `circuits export`.
+  // A saved path or lookup stands for the signals of its built-in circuit, as exported by `circuits export`.
+  const lookup = 'success' in input ? sparsePathFromJson(input) : undefined;
+  if (lookup) return sparseInput(lookup, 0n);
   const isPath = ['success', 'leaf_index', 'siblings', 'path_indices'].every((name) => name in input);
   const path = isPath ? pathFromJson(input) : undefined;
   return path ? merkleInput({ ...path, externalHash: 0n, path }) : (input as CircuitInput);
