@@ -164,7 +164,7 @@ export async function without(circuitId: string, [find, replacement]: Guard): Pr
 /** Asserts that each assertion and each product in the directory of a built-in circuit contains one of `guards`. */
 export function assertAllGuarded(circuitId: string, guards: readonly Guard[]): void {
   const lines = [...sourcesOf(circuitId).values()].flatMap((source) => source.split('\n'));
-  const constraints = lines.filter((line) => /===|<==.* \* [a-z(]/.test(line));
+  const constraints = lines.filter((line) => /===|<==.*(?<!\b\d+) \* /.test(line));
   assert.ok(constraints.length > 0);
   assert.deepEqual(
     constraints.filter((line) => !guards.some(([find]) => line.includes(find))),
