@@ -15,7 +15,7 @@ import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '
 import { parseDepth, parseIndices, readJson, readKey } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
-import { keyOption, METADATA_OPTION, metadataOf, stringOption } from '../options.ts';
+import { METADATA_OPTION, metadataOf, stringOption } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
 const INLINE_LEAVES_MAX = 1000;
@@ -29,7 +29,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('path', stringOption('File with the path of one leaf, from zkraft trees path'))
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
-    .option('key', keyOption('Key of a sparse --tree to prove present or absent'))
+    .option('key', stringOption('Key of a sparse --tree to prove; - reads standard input'))
     .option('items', stringOption('File of leaf_index (or key) and external_hash: a resumable job'))
     .option('circuit', stringOption('ID of a circuit, with --input, --inputs or --template'))
     .option('input', stringOption('File with the input JSON for --circuit'))
