@@ -47,10 +47,10 @@ export class SortedEntries {
   readonly #source: OpenEntries;
   readonly #blocks: DataView[] = [];
   /** The numbers of the records, in path order. */
-  #order = new Float64Array();
+  #order = new Uint32Array();
 
   /**
-   * Reads and sorts a source, in 76 bytes per row, and checks that a tree of `depth` can hold it. Rejects with
+   * Reads and sorts a source, in 80 bytes per row, and checks that a tree of `depth` can hold it. Rejects with
    * `invalid_entry` (also for a key with two values), `key_collision`, `tree_full`, `cancelled` or an error of the source.
    */
   static async read(source: EntrySource, depth: number, signal?: AbortSignal): Promise<SortedEntries> {
@@ -61,8 +61,10 @@ export class SortedEntries {
       checkEntryCount(count + batch.length);
       for (const { key, value, place } of batch) entries.#put(count++, key, value, place);
     }
-    entries.#order = new Float64Array(count).map((_, record) => record);
-    entries.#sort(entries.#order, 0);
+    const order = new Float64Array(count);
+    for (let record = 0; record < count; record++) order[record] = record;
+    entries.#sort(order, 0);
+    entries.#order = new Uint32Array(order);
     entries.#checkNeighbours(depth);
     return entries;
   }

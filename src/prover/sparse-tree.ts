@@ -14,7 +14,7 @@ import { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 import type { CircuitInput } from './types.ts';
 
 /** Entries per step of a large change. A step needs about 1 kB for each. */
-const STEP_ENTRIES = 2 ** 15;
+const STEP_ENTRIES = 2 ** 13;
 /** A smaller change is hashed on the calling thread, because starting threads would take longer. */
 const THREADED_ENTRIES_MIN = 4096;
 

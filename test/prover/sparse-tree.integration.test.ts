@@ -12,7 +12,7 @@ const PAIR = [
   { key: 3n, value: 30n },
 ];
 /** Entries for two steps. */
-const MANY = Array.from({ length: 2 ** 15 + 100 }, (_, i) => ({ key: BigInt(i + 4), value: 1n }));
+const MANY = Array.from({ length: 2 ** 13 + 100 }, (_, i) => ({ key: BigInt(i + 4), value: 1n }));
 
 describe('SparseMerkleTree', () => {
   it('builds from a file, and runs changes and reads in call order', async () => {
@@ -50,7 +50,7 @@ describe('SparseMerkleTree', () => {
     assert.deepEqual([tree.root, await tree.entries()], [root, [...PAIR, last]]);
     const hashed: number[] = [];
     await tree.set(MANY, { onProgress: ({ entriesHashed }) => hashed.push(entriesHashed) });
-    assert.deepEqual([hashed, tree.size], [[2 ** 15, MANY.length], MANY.length + 3]);
+    assert.deepEqual([hashed, tree.size], [[2 ** 13, MANY.length], MANY.length + 3]);
     await tree.delete([...MANY, last].map(({ key }) => key));
     assert.equal(tree.root, ROOT);
   });
