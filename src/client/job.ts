@@ -62,7 +62,7 @@ export interface RowsJobRequest extends JobRequest {
 
 export type ItemsJobRequest = JobRequest &
   TreeSource & {
-    /** The items, or the path of a row file with the columns `leaf_index` and `external_hash`. */
+    /** The items, or the path of a row file with the columns `external_hash` and either `leaf_index` or `key`. */
     readonly items: string | Iterable<BatchItem>;
   };
 
