@@ -59,6 +59,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('timeout', stringOption('Maximum time to wait [default: 10m, or no limit for a job]'))
     .option('out', stringOption('Directory for TASK_ID/, or for results.jsonl of a job'))
     .showHidden('help-all', 'Show help including advanced options')
+    .hide('metadata')
     .hide('depth')
     .hide('tree-version')
     .hide('priority')
@@ -73,7 +74,6 @@ const submitFlags = (yargs: Argv<object>) =>
       'Prove a circuit for each row; run it again to resume',
     )
     .example('$0 submit --leaves examples/leaves.json --index 3', 'Prove one leaf of a small tree')
-    .example('$0 submit --tree denied --key 0x1f', 'Prove that a key is present in a sparse tree, or absent')
     .example('$0 submit --tree members --items items.csv --out ./job', 'Prove many items; run it again to resume');
 
 type Args = ArgsOf<typeof submitFlags>;
