@@ -127,7 +127,7 @@ export async function followTree(client: TreeClient, tree: string, options: Foll
   const found = await client.getTree(tree, { signal });
   if (found.kind === 'sparse') {
     const message =
-      'a follower appends and updates leaves, which a sparse tree does not have; use a fixed or lean tree, or set entries with zkraft trees update --key';
+      'a follower appends and updates leaves, which a sparse tree does not have; use a fixed or lean tree, or set entries with zkraft trees update TREE --key KEY --value VALUE';
     throw new ZkraftError('wrong_tree_kind', message, { field: 'tree' });
   }
   if (options.preset && found.kind !== 'lean') {
