@@ -274,31 +274,9 @@ async function* textsOf(file: RowFile, onRead?: OnRead): AsyncGenerator<string, 
   yield decode();
 }
 
-/** A line of printable ASCII characters without quotes. */
-const PLAIN_LINE = /^[!#-~][ !#-~]*\r?$/;
-
-/** Splits the lines of a CSV file as long as they are plain, which is much faster, and leaves the rest to csv-parse. */
 async function* parseCsv(texts: AsyncIterable<string>, delimiter: string, file: RowFile): ReturnType<Parser> {
   const { parse } = await import('csv-parse');
   const rows: Parsed[] = [];
-  let [plainLines, width, rest, isPlain] = [0, 0, '', true];
-  /** Takes the leading plain lines of `text`, and returns what the parser must read. */
-  function splitPlain(text: string): string {
-    const lines = (rest + text).split('\n');
-    let taken = 0;
-    for (const line of lines.slice(0, -1)) {
-      const value = line.split(delimiter).map((cell) => cell.trim());
-      if (!PLAIN_LINE.test(line) || (plainLines > 0 && value.length !== width)) break;
-      width = value.length;
-      rows.push({ value, line: ++plainLines });
-      taken += 1;
-    }
-    rest = lines.slice(taken).join('\n');
-    isPlain = taken > 0 && taken === lines.length - 1;
-    // A placeholder for the plain lines tells the parser the number of columns.
-    return isPlain ? '' : `${width > 0 ? `_${delimiter.repeat(width - 1)}\n` : ''}${rest}`;
-  }
-  const lineOf = (parsedLines: number): number => parsedLines + Math.max(0, plainLines - 1);
   const parser = parse({
     delimiter,
     trim: true,
@@ -306,29 +284,23 @@ async function* parseCsv(texts: AsyncIterable<string>, delimiter: string, file: 
     record_delimiter: ['\r\n', '\n', '\r'],
     max_record_size: ROW_CHARS_MAX,
     on_record(value, { lines }) {
-      if (lineOf(lines) > plainLines) rows.push({ value, line: lineOf(lines) });
+      rows.push({ value, line: lines });
       return null;
     },
   });
   const ended = new Promise<void>((resolve, reject) => {
-    parser.on('end', resolve).on('error', ({ lines = 0, code }: Error & { lines?: number; code?: string }) => {
+    parser.on('end', resolve).on('error', ({ lines, code }: Error & { lines?: number; code?: string }) => {
       // Omit the parser's message, which can quote private values.
-      reject(
-        invalid(
-          file,
-          `is not valid CSV at line ${lineOf(lines)} (${code}); check the quotes and the number of columns`,
-        ),
-      );
+      reject(invalid(file, `is not valid CSV at line ${lines} (${code}); check the quotes and the number of columns`));
     });
   });
   ended.catch(() => {});
   parser.resume();
   for await (const text of texts) {
-    const unsplit = isPlain ? splitPlain(text) : text;
-    if (unsplit && (await new Promise((resolve) => parser.write(unsplit, resolve)))) await ended;
+    if (await new Promise((resolve) => parser.write(text, resolve))) await ended;
     yield rows.splice(0);
   }
-  parser.end(isPlain ? splitPlain('') : '');
+  parser.end();
   await ended;
   yield rows;
 }

@@ -69,31 +69,6 @@ describe('readRows', () => {
     );
   });
 
-  it('reads CSV with the same cells, lines and errors whether or not its first lines are plain', async () => {
-    const cell = fc.constantFrom('1', 'a b', ' 2 ', '', '"x,y"', '#', 'é');
-    const plain = fc.constantFrom('1,2\n', 'a , b\r\n', '3,\n');
-    const odd = fc.tuple(fc.array(cell, { maxLength: 3 }), fc.constantFrom('\n', '\r\n', '\r', ''));
-    const line = fc.oneof(
-      { arbitrary: plain, weight: 4 },
-      { arbitrary: odd.map((parts) => parts.join('')), weight: 1 },
-    );
-    async function outcome(content: string, chunkBytes: number) {
-      const rows: unknown[] = [];
-      const table = await readRows(memoryFile(content, 'f.csv', chunkBytes));
-      for await (const batch of table.batches()) rows.push(...batch);
-      return rows;
-    }
-    await fc.assert(
-      fc.asyncProperty(fc.array(line), fc.integer({ min: 1, max: 40 }), async (lines, chunkBytes) => {
-        const [split, parsed] = ['0', '"0"'].map((first) =>
-          outcome(`${first},0\n${lines.join('')}`, chunkBytes).catch(String),
-        );
-        assert.deepEqual(await split, await parsed);
-      }),
-      { numRuns: 300 },
-    );
-  });
-
   it('errors describe the file and list its columns, but quote no value', async () => {
     for (const [content, selector, message] of [
       [
