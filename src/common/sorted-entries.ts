@@ -182,7 +182,9 @@ const offsetOf = (record: number): number => (record % BLOCK_RECORDS) * RECORD_B
 /** Returns the error for two keys, at the named `places`, whose first difference is in `bit`. */
 export function collision(places: string, bit: number, depth: number): ZkraftError {
   const remedy =
-    bit + 2 > SPARSE_DEPTH_MAX ? 'no depth can, so hash the keys first' : `use a depth of at least ${bit + 2}`;
+    bit + 2 > SPARSE_DEPTH_MAX
+      ? 'no depth can, so hash the keys first'
+      : `use a depth of at least ${bit + 2} (161 separates all addresses, and 254 all hashes)`;
   const message = `a tree of depth ${depth} cannot separate the keys of ${places}, which are equal in their low ${depth - 1} bits; ${remedy}`;
   return new ZkraftError('key_collision', message, { field: 'entries' });
 }

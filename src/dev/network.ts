@@ -118,7 +118,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     );
     step(0.94, 'starting the gateway');
     const onDemandKeys = new OnDemandKeys(join(dataDir, 'artifacts'), store, logger);
-    group.addClosable('transition keys', () => onDemandKeys.close());
+    group.addClosable('on-demand keys', () => onDemandKeys.close());
     const gateway = group.add(await launchGateway(config, { store, logger, provideKeys: onDemandKeys.provide }));
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
