@@ -159,7 +159,7 @@ function checkPointAddition(kernels: Kernels): string | undefined {
 }
 
 export function writeWords(view: DataView, at: number, value: bigint): void {
-  for (let i = 0; i < 4; i++) view.setBigUint64(at + 8 * i, BigInt.asUintN(64, value >> BigInt(64 * i)), true);
+  for (let i = 0, rest = value; i < 4; i++, rest >>= 64n) view.setBigUint64(at + 8 * i, rest, true);
 }
 
 export function readWords(view: DataView, at: number): bigint {

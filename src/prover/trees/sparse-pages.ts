@@ -41,8 +41,9 @@ export class SparseNode {
   readonly at: number;
   /** The level just below the parent branch, at which the node's hash applies. Undefined until a new node has a parent. */
   top: number | undefined;
-  /** A hash that replaces that of the record. */
-  hash: Uint8Array | undefined;
+  /** A buffer with the hash at level `top`, at the offset `hashAt`. It is that of the record until a new hash is due. */
+  hashBytes: Uint8Array;
+  hashAt: number;
   /** Number of entries in the subtree. */
   count = 1;
   /** Largest number of links on a path from the node downwards, as it was when the pages below were written. */
@@ -60,6 +61,8 @@ export class SparseNode {
     this.bytes = bytes;
     this.at = at;
     this.top = top;
+    this.hashBytes = bytes;
+    this.hashAt = at + 1;
     this.level = bytes[at] as number;
   }
 
@@ -88,8 +91,13 @@ export class SparseNode {
 
   /** Returns the hash at level `top`. */
   topHash(): Uint8Array {
-    return this.hash ?? this.element(1);
+    return this.hashBytes.subarray(this.hashAt, this.hashAt + ELEMENT_BYTES);
   }
+}
+
+/** Copies a few bytes. The built-in methods would allocate a view, which costs more than the loop. */
+export function copyBytes(source: Uint8Array, from: number, target: Uint8Array, at: number, length = ELEMENT_BYTES) {
+  for (let i = 0; i < length; i++) target[at + i] = source[from + i] as number;
 }
 
 const headBytes = ({ level, isEntry }: SparseNode): number =>
@@ -111,9 +119,9 @@ function decode(bytes: Buffer, at: number, top: number): SparseNode {
 /** Writes a node's record, and those below it in the same page. Returns the offset of their end. */
 function encode(node: SparseNode, target: Buffer, at: number): number {
   const end = at + headBytes(node);
-  node.bytes.copy(target, at, node.at, node.at + end - at);
+  copyBytes(node.bytes, node.at + KEY_AT, target, at + KEY_AT, end - at - KEY_AT);
   target[at] = node.level;
-  if (node.hash) target.set(node.hash, at + 1);
+  copyBytes(node.hashBytes, node.hashAt, target, at + 1);
   if (node.isEntry) return end;
   const fields = end - BRANCH_FIELDS_BYTES;
   target.writeUInt32LE(node.count, fields);

@@ -11,10 +11,10 @@ import { ELEMENT_BYTES, invariant, ZkraftError } from '../../common/index.ts';
 import { readWords, writeWords } from '../kernels/index.ts';
 import { unlessAborted } from './block-hasher.ts';
 import type { PageReader, TreeChange } from './paged-tree.ts';
-import { elementAt, viewOf } from './pages.ts';
+import { viewOf } from './pages.ts';
 import type { SparsePath } from './path.ts';
 import { capacityOf, depthOf, ELEMENT_RANGE, isElement, type TreeState } from './shape.ts';
-import { ENTRY_BYTES, ENTRY_LEVEL, KEY_AT, SparseNode, SparsePages, VALUE_AT } from './sparse-pages.ts';
+import { copyBytes, ENTRY_BYTES, ENTRY_LEVEL, KEY_AT, SparseNode, SparsePages, VALUE_AT } from './sparse-pages.ts';
 import type { TreeHasher } from './tree-hasher.ts';
 
 export interface SparseEntry {
@@ -221,6 +221,11 @@ class PendingHashes {
   }
 
   async compute(hasher: TreeHasher): Promise<void> {
+    // Each node has one slot for its newest hash, so that the batches of all levels do not stay in memory.
+    const slots = new Uint8Array(
+      ELEMENT_BYTES * this.#branches.reduce((sum, { length }) => sum + length, this.#entries.length),
+    );
+    let used = 0;
     const hash = async (
       nodes: SparseNode[],
       arity: 2 | 3,
@@ -230,22 +235,24 @@ class PendingHashes {
       const words = Buffer.alloc(nodes.length * arity * ELEMENT_BYTES);
       for (const [i, node] of nodes.entries()) write(node, words, i * arity * ELEMENT_BYTES);
       const hashes = await hasher.hashWords(words, arity);
-      // Copy the hashes, so that they do not keep the batches of all levels in memory.
-      for (const [i, node] of nodes.entries()) {
-        node.hash ??= Buffer.allocUnsafe(ELEMENT_BYTES);
-        node.hash.set(elementAt(hashes, i));
-      }
+      nodes.forEach((node, i) => {
+        if (node.hashBytes !== slots) node.hashAt = ELEMENT_BYTES * used++;
+        node.hashBytes = slots;
+        copyBytes(hashes, i * ELEMENT_BYTES, slots, node.hashAt);
+      });
     };
     await hash(this.#entries, 3, (entry, words, at) => {
-      words[at + entry.bytes.copy(words, at, entry.at + KEY_AT, entry.at + ENTRY_BYTES)] = 1;
+      copyBytes(entry.bytes, entry.at + KEY_AT, words, at, 2 * ELEMENT_BYTES);
+      words[at + 2 * ELEMENT_BYTES] = 1;
     });
     let branches: SparseNode[] = [];
     for (let level = this.#branches.length - 1; level >= 0; level--) {
       branches = branches.filter(({ top }) => (top as number) <= level).concat(this.#branches[level] ?? []);
       await hash(branches, 2, (branch, words, at) => {
-        if (level < branch.level) return words.set(branch.topHash(), at + branch.bit(level) * ELEMENT_BYTES);
-        for (const [side, child] of (branch.children ?? []).entries())
-          words.set(child.topHash(), at + side * ELEMENT_BYTES);
+        const put = (node: SparseNode, side: number) =>
+          copyBytes(node.hashBytes, node.hashAt, words, at + side * ELEMENT_BYTES);
+        if (level < branch.level) put(branch, branch.bit(level));
+        else branch.children?.forEach(put);
       });
     }
   }
