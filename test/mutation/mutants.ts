@@ -29,6 +29,11 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'failed-hash-kernel-reused',
+    description: 'A Poseidon kernel that failed its known-answer test is used by the next call.',
+    edits: [{ file: 'src/prover/backends/wasm/lane-hash.ts', find: 'this.#parameters.delete(arity);', replace: '' }],
+  },
+  {
     id: 'metadata-not-hashed',
     description: 'A submission with other metadata returns the existing task.',
     edits: [{ file: 'src/gateway/tasks/submission.ts', find: '[...hash], metadata]', replace: '[...hash]]' }],

@@ -75,7 +75,7 @@ describe('LaneHasher', () => {
       }
     });
 
-    it(`LaneHasher never uses a kernel that returns a wrong hash of ${arity} inputs in any SIMD lane`, async () => {
+    it(`LaneHasher never uses a kernel that returns a wrong hash of ${arity} inputs in any SIMD lane [mutant:failed-hash-kernel-reused]`, async () => {
       for (const name of KERNEL_NAMES) {
         const kernels = await instantiateKernels(await loadKernelModule(name), createKernelMemory(4));
         for (let lane = 0; lane < kernels.lanes; lane++) {
