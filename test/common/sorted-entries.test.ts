@@ -37,7 +37,7 @@ describe('SortedEntries', () => {
   it('names the two keys that need the deepest tree, and that depth', async () => {
     const entries = [1n, 2n, 1n + 2n ** 70n, 2n + 2n ** 100n].map((key) => ({ key }));
     for (const depth of [64, 101]) {
-      const message = /entries\[1\] and entries\[3\].* at least 102$/;
+      const message = /entries\[1\] and entries\[3\].* at least 102 /;
       await assert.rejects(read(entries, depth), { code: 'key_collision', message });
     }
     assert.equal((await read(entries, 102)).length, 4);
