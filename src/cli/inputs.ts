@@ -2,7 +2,6 @@
 import { createReadStream } from 'node:fs';
 import { constants, open, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { pipeline } from 'node:stream/promises';
 import { describeJsonError, parseElement, SPARSE_DEPTH_MAX, sha256Hex, ZkraftError } from '../common/index.ts';
 import type { CommandContext } from './run.ts';
 
@@ -161,18 +160,31 @@ export const writeLines = (out: string, identity: string, linesFrom: (start: num
     if (existing?.isFile() === false) throw new Error('it is not a regular file');
     const partial = `${file}.${sha256Hex(identity).slice(0, 16)}.partial`;
     // Writes have explicit positions, so that two processes which share the file write the same bytes.
-    const handle = await open(partial, constants.O_RDWR | constants.O_CREAT, 0o600);
+    await using handle = await open(partial, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o600);
+    // In a shared directory, another user could have created the file, to read the lines or to supply false ones.
+    const { uid, nlink } = await handle.stat();
+    if (uid !== (process.getuid?.() ?? uid) || nlink > 1)
+      throw new Error(`${partial} is a link or another user's file`);
     let [lines, start, offset] = [0, 0, 0];
-    for await (const chunk of createReadStream(partial) as AsyncIterable<Buffer>) {
-      for (let at = chunk.indexOf('\n'); at >= 0; at = chunk.indexOf('\n', at + 1))
-        [lines, start] = [lines + 1, offset + at + 1];
-      offset += chunk.length;
+    for await (const chunk of createReadStream(partial, 'latin1') as AsyncIterable<string>) {
+      // A crash of the machine can leave zero bytes in place of lines.
+      const [intact = ''] = chunk.split('\0', 1);
+      if (intact.includes('\n')) start = offset + intact.lastIndexOf('\n') + 1;
+      lines += intact.split('\n').length - 1;
+      offset += intact.length;
+      if (intact !== chunk) break;
     }
-    await pipeline(linesFrom(lines), handle.createWriteStream({ start }));
+    for await (const text of linesFrom(lines)) {
+      const bytes = Buffer.from(text);
+      if ((await handle.write(bytes, 0, bytes.length, start)).bytesWritten < bytes.length)
+        throw new Error('the disk is full');
+      start += bytes.length;
+    }
+    await handle.truncate(start);
     await rename(partial, file);
     for (const path of (await readdir(dirname(file))).map((name) => join(dirname(file), name))) {
       if (path.startsWith(file) && /^\.[0-9a-f]{16}\.partial$/.test(path.slice(file.length)))
-        await rm(path, { force: true });
+        await rm(path).catch(() => {});
     }
   });
 

@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import type { Argv, InferredOptionTypes } from 'yargs';
 import type { EntryReader, LeafReader } from '../common/index.ts';
 import {
+  checkTreeKind,
   type OnRead,
   openEntries,
   openRowFile,
@@ -85,10 +86,8 @@ export const entryFlags = <T>(yargs: Argv<T>, kindHelp: string) =>
     .options(ENTRY_OPTIONS)
     .option('kind', { ...stringOption(kindHelp), choices: ['fixed', 'lean', 'sparse'] as const })
     .check(({ kind, entries, leaves }) => {
-      if (kind === undefined || (kind === 'sparse' ? leaves : entries) === undefined) return true;
-      const [right, wrong] = kind === 'sparse' ? ['entries', 'leaves'] : ['leaves', 'entries'];
-      const message = `a ${kind} tree has ${right}, not ${wrong}; pass the file with --${right}, or change --kind`;
-      throw new ZkraftError('wrong_tree_kind', message, { field: wrong });
+      if (kind && (entries ?? leaves)) checkTreeKind({ kind }, entries ? 'entries' : 'leaves');
+      return true;
     });
 
 export const resultingRootOf = ({ 'resulting-root': root }: LeafArgs): bigint | undefined =>

@@ -14,6 +14,7 @@ import {
   checkEntryCount,
   checkExportedShape,
   checkRoot,
+  checkTreeKind,
   collision,
   type EntrySource,
   hashRowsInBigInt,
@@ -81,7 +82,7 @@ export async function importLeaves(
   // The first request does not use `OUTAGE_RETRIES`, so that a wrong URL is reported promptly.
   const existing = await findTree(target, destination, options);
   const shape = shapeOf(existing ?? (destination as NewTree));
-  checkKind(shape, 'leaves');
+  checkTreeKind(shape, 'leaves');
   checkInteger(start, 'start', 0, existing?.size ?? 0);
   let { count } = options;
   checkCapacity(shape, start, count ?? 0);
@@ -162,16 +163,16 @@ export async function importEntries(
   const destination = typeof given === 'string' ? given : { ...given, kind: given.kind ?? 'sparse' };
   const existing = await findTree(client, destination, options);
   const { kind, depth = SPARSE_DEPTH_DEFAULT } = existing ?? (destination as NewTree);
-  checkKind({ kind }, 'entries');
+  checkTreeKind({ kind }, 'entries');
   checkInteger(depth, 'depth', 2, SPARSE_DEPTH_MAX);
   const entries = await SortedEntries.read(source, depth, options.signal);
   let tree = existing ?? (await client.createTree(destination as NewTree, callOptions(options)));
   const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
-  // A tree without a root cannot be read with this API key.
-  const isCompared = tree.root !== null && tree.size <= DOWNLOADS_PER_ENTRY * Math.max(entries.size, CHANGE_ENTRIES);
+  const isCompared = tree.size <= DOWNLOADS_PER_ENTRY * Math.max(entries.size, CHANGE_ENTRIES);
   const missing = await missingEntries(client, isCompared ? tree : { ...tree, size: 0 }, entries, call);
   const skipped = entries.size - missing.length;
   onProgress?.({ imported: skipped, count: entries.size, tree });
+  const comparedVersion = tree.version;
   let changes = 0;
   /** The version before the first change. It is `tree.version - changes` unless another client has interfered. */
   let base = tree.version;
@@ -201,18 +202,19 @@ export async function importEntries(
     const message = `the tree already holds the ${skipped} entries of the source and ${tree.size - skipped} others, and its root is not the expected one`;
     throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root' });
   }
-  const isDisturbed = tree.version !== base + changes && tree.root !== null;
+  // The skipped entries are known to be present only in the version that was compared.
+  const isDisturbed = tree.version !== (skipped > 0 ? comparedVersion : base) + changes;
   if (isDisturbed && (await missingEntries(client, tree, entries, call)).length > 0) {
     const message =
-      'imported entries were replaced or lost, through another client or a database restore; run the import again';
+      'another client or a database restore changed the tree during the import, and entries were replaced or lost, or cannot be checked without the leaves scope; run the import again';
     throw new ZkraftError('tree_version_conflict', message);
   }
   return { tree, written: missing.length, skipped, repeated: entries.repeated };
 }
 
 /**
- * Returns the positions of the entries that the tree lacks or has with another value. Throws `key_collision` or
- * `tree_full` if the tree cannot take them.
+ * Returns the positions of the entries that the tree lacks or has with another value: all of them, if the API key may
+ * not read the tree's entries. Throws `key_collision` or `tree_full` if the tree cannot take them.
  */
 async function missingEntries(
   client: TreeClient,
@@ -221,8 +223,16 @@ async function missingEntries(
   call: CallOptions,
 ): Promise<Uint32Array> {
   const missing = new Uint32Array(entries.size);
-  let [next, count, shared] = [0, 0, 0];
-  for await (const page of size === 0 ? [] : client.treeEntries(tree_id, { ...call, version })) {
+  let [next, count, total] = [0, 0, entries.size];
+  async function* pages() {
+    try {
+      if (size > 0) yield* client.treeEntries(tree_id, { ...call, version });
+    } catch (error) {
+      if (ZkraftError.from(error).code !== 'forbidden') throw error;
+    }
+  }
+  for await (const page of pages()) {
+    total += page.length;
     for (const stored of page) {
       const key = BigInt(stored.key);
       for (; next < entries.size; next++) {
@@ -233,21 +243,14 @@ async function missingEntries(
         }
         // The stored key comes first if it has a 0 in the lowest bit that differs.
         if (difference !== 0n && (key & lowest) === 0n) break;
-        if (difference === 0n) shared += 1;
+        if (difference === 0n) total -= 1;
         if (difference !== 0n || entries.value(next) !== BigInt(stored.value)) missing[count++] = next;
       }
     }
   }
   while (next < entries.size) missing[count++] = next++;
-  checkEntryCount(size + entries.size - shared);
+  checkEntryCount(total);
   return missing.subarray(0, count);
-}
-
-function checkKind({ kind }: Shape, field: 'leaves' | 'entries'): void {
-  if ((kind === 'sparse') === (field === 'entries')) return;
-  const other = kind === 'sparse' ? 'entries' : 'leaves';
-  const message = `a ${kind} tree has ${other}, not ${field}; import them with --${other}, or with ${kind === 'sparse' ? 'importEntries' : 'importLeaves'} in the SDK`;
-  throw new ZkraftError('wrong_tree_kind', message, { field });
 }
 
 function shapeOf({ kind = 'fixed', depth, zero_value = 0n }: NewTree | Tree): Shape {

@@ -39,6 +39,16 @@ export const shapeFlags = ({ kind, depth, zeroValue }: Shape): string =>
     ? '--kind lean'
     : `${kind === 'sparse' ? '--kind sparse ' : ''}--depth ${depth}${zeroValue ? ` --zero-value ${zeroValue}` : ''}`;
 
+/** Throws `wrong_tree_kind`, naming `field`, unless a tree of this shape holds the `contents` that a request is about. */
+export function checkTreeKind({ kind }: Shape, contents: 'entries' | 'leaves', field: string = contents): void {
+  if ((kind === 'sparse') === (contents === 'entries')) return;
+  const text =
+    kind === 'sparse'
+      ? 'a sparse tree has entries, not leaves; use --entries or --key in a command, or key with /trees/{id}/entries or /trees/{id}/lookup'
+      : `a ${kind} tree has leaves, not entries; use --leaves, --index or --leaf in a command, or leaf_index or leaf with /trees/{id}/leaves, /trees/{id}/path or /trees/{id}/lookup`;
+  throw new ZkraftError('wrong_tree_kind', `${field}: ${text}`, { field });
+}
+
 /** Whether two shapes differ in a property that both define. */
 export const shapesDiffer = (a: Shape, b: Shape): boolean =>
   (['kind', 'depth', 'zeroValue'] as const).some((key) => (a[key] ?? b[key]) !== (b[key] ?? a[key]));

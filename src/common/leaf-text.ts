@@ -130,25 +130,37 @@ export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead'> {
   readonly valueColumn?: string | number | undefined;
 }
 
+const SELECT_COLUMNS = 'select the keys with --key-column, and the values with --value-column unless every value is 1';
+
 /** Reads the start of a file of entries. Throws `file_invalid` or an error of `RowFile.chunks`. */
 export async function openEntries(file: RowFile, options: EntryOptions = {}): Promise<OpenEntries> {
   const { format, keyColumn, valueColumn } = options;
   const hasColumns = (keyColumn ?? valueColumn) !== undefined;
   const table = await readRows(file, { format, hasColumns });
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
-  if (keys === undefined) {
-    const message = `${table.summary}; select the keys with --key-column, and the values with --value-column unless every value is 1`;
-    throw new ZkraftError('file_invalid', message, { field: 'key-column' });
+  const invalid = (problem: string) =>
+    new ZkraftError('file_invalid', `${table.summary}; ${problem}`, { field: 'key-column' });
+  if (keys === undefined) throw invalid(SELECT_COLUMNS);
+  // A stray character makes a key look like a header, and the key would then be missing from the tree.
+  if (/0x[0-9a-f]{8}|\d{10}/i.test(table.columns[Number(keys) - 1] ?? '')) {
+    throw invalid('the name of the key column, in the first row, looks like a malformed key; correct or remove it');
   }
   const reader = (selector: string | number, part: 'key' | 'value') =>
     elementReader(table, String(selector), `--${part}-column`, part);
   const keyOf = reader(keys, 'key');
-  const valueIn = values === undefined ? () => 1n : reader(values, 'value');
+  function one(row: Row): bigint {
+    if (hasColumns || !isRecord(row.value) || Object.keys(row.value).length < 2) return 1n;
+    throw invalid(`${table.locate(row)} has more columns, so ${SELECT_COLUMNS}`);
+  }
+  const valueIn = values === undefined ? one : reader(values, 'value');
   const ignored = values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== keys);
+  const mayCountRows = !hasColumns && values === '2' && /^[01],/.test(String(table.first?.value));
   return {
-    warning: ignored
-      ? `every value will be 1; to use the column ${ignored}, pass --value-column ${ignored}`
-      : undefined,
+    warning: [
+      table.first === undefined && `${file.name} has no entries`,
+      ignored && `every value will be 1; to use the column ${ignored}, pass --value-column ${ignored}`,
+      mayCountRows && 'column 1 is read as the keys; if it numbers the rows, pass --key-column 2',
+    ].find((text) => typeof text === 'string'),
     locate: (place) => table.locate({ value: undefined, number: place, line: table.first?.line && place }),
     async *batches() {
       for await (const rows of table.batches(options.onRead)) {
@@ -165,8 +177,8 @@ export function entryColumnsOf({ columns, first }: RowTable): [keys?: string, va
   // The members of such an object are not columns: it maps keys to values.
   if (isRecord(first?.value) && /^\d/.test(columns[0] ?? '')) return [];
   if (columns.length < 2) return ['1'];
-  // A decimal number followed by a hexadecimal one is more probably a row number and an address.
-  return columns.join() === '1,2' && !/^\d+,0x/i.test(String(first?.value)) ? ['1', '2'] : [];
+  // A hexadecimal second column more probably holds keys, after row numbers or other keys.
+  return columns.join() === '1,2' && !/,0x/i.test(String(first?.value)) ? ['1', '2'] : [];
 }
 
 export type LeafTable = Pick<OpenLeaves, 'exported' | 'warning'> & { readonly table: RowTable };

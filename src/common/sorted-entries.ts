@@ -189,10 +189,10 @@ export function collision(places: string, bit: number, depth: number): ZkraftErr
   return new ZkraftError('key_collision', message, { field: 'entries' });
 }
 
-export function checkEntryCount(count: number): void {
+export function checkEntryCount(count: number, field = 'entries'): void {
   if (count <= SPARSE_ENTRIES_MAX) return;
-  const message = `a sparse tree holds at most ${SPARSE_ENTRIES_MAX} entries, but would get at least ${count}; divide the entries among several trees`;
-  throw new ZkraftError('tree_full', message, { field: 'entries' });
+  const message = `a sparse tree holds at most ${SPARSE_ENTRIES_MAX} entries, but would get at least ${count}; delete entries, or divide them among several trees`;
+  throw new ZkraftError('tree_full', message, { field });
 }
 
 function openIterable(source: EntrySource): OpenEntries {

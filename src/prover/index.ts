@@ -111,7 +111,6 @@ export {
 export {
   capacityOf,
   checkProvableShape,
-  checkTreeKind,
   depthOf,
   SPARSE_DEPTHS,
   TREE_LEAVES_MAX,

@@ -98,7 +98,9 @@ export class SparseMerkleTree {
   }
 
   /** Deletes entries. An absent key is ignored. Rejects with `invalid_entry`. */
-  async delete(keys: Iterable<Entry['key']>): Promise<void> {
+  async delete(keys: Iterable<Entry['key']> & object): Promise<void> {
+    // A string is iterable too, and each of its digits would be a key.
+    if (typeof keys !== 'object') throw new ZkraftError('invalid_entry', 'keys must be an array', { field: 'keys' });
     const parsed = new Set(Array.from(keys, (key, i) => parseElement(key, `keys[${i}]`, 'invalid_entry')));
     await this.#change((apply) => apply({ set: [], delete: [...parsed] }, this.#hasher));
   }

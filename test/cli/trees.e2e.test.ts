@@ -1,7 +1,7 @@
 /** Tests `zkraft trees`, `zkraft submit` and the SDK's tree methods on a real network, with interrupted requests. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { linkSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -122,7 +122,9 @@ describe('stored trees', () => {
     await cli(`trees update map --updates ${file('set.json', '[{"key":"2","value":"20"},{"key":"0x5","value":"0"}]')}`);
     await cli('trees update map --key - --value 30', { stdin: '3\n' });
     await cli('trees update map --key 7');
-    await cli('trees remove map --key -', { stdin: '5\r\n7, 9\n' });
+    // The lines of an export are not lists of keys.
+    assert.equal((await cli('trees remove map --key -', { stdin: '5,2\n' })).error?.code, 'invalid_entry');
+    await cli('trees remove map --key -', { stdin: '5\r\n7\n\n 9\n' });
     const { root } = await cli('trees update map --cursor c');
     assert.equal(root, '11606692050559608095702647258508531758259986718515225490151807408482732812453');
     const [shown, history, version, absent, past, exported, ...wrong] = await Promise.all([
@@ -163,13 +165,20 @@ describe('stored trees', () => {
       await assert.rejects(running, { signal: 'SIGKILL' });
       file(files().find((name) => name.endsWith('.partial')) as string, written);
     }
-    await interrupt('0,100\n2,10');
+    // A crash of the machine can leave zero bytes in a file.
+    await interrupt(`0,100\n2,1\0\0\n${'1'.repeat(20)}`);
     assert.equal(files().length, 1);
     const requests: string[] = [];
     await throughProxy(command, (request) => requests.push(request));
     assert.match(requests.at(-1) as string, /entries\?version=1&start=1&/);
     assert.equal(readFileSync(join(dir, 'resumed.csv'), 'utf8'), '0,100\n2,102\n1,101\n');
     await interrupt('0,100\n');
+    const [partial, planted] = [files().find((name) => name.endsWith('.partial')), file('planted', '9,9\n')];
+    for (const link of [symlinkSync, linkSync]) {
+      rmSync(join(dir, partial as string));
+      link(join(dir, planted), join(dir, partial as string));
+      assert.equal((await cli(command)).error?.code, 'file_invalid');
+    }
     await client.changeEntries('resumed', { set: [{ key: 0n, value: 7n }] });
     await start(command);
     assert.equal(readFileSync(join(dir, 'resumed.csv'), 'utf8'), '0,7\n2,102\n1,101\n');
@@ -309,7 +318,10 @@ describe('stored trees', () => {
     const list = `--entries ${file('list.csv', `\ufeffaddress,reason,code\r\n${rows.join('')}${rows[0]}`)}`;
     const flags = `${list} --key-column address --value-column code`;
     assert.match((await cli(`trees import list ${flags}`)).error.message, /add --kind sparse --depth N/);
-    assert.match((await cli(`trees import list --kind sparse ${flags}`)).error.message, /line 3 and .*line 4.* 161$/);
+    assert.match(
+      (await cli(`trees import list --kind sparse ${flags}`)).error.message,
+      /line 3 and .*line 4.* at least 161 /,
+    );
     await assert.rejects(client.getTree('list'), { code: 'tree_not_found' });
     const { stdout } = await start(`trees import list --kind sparse --depth 161 ${flags} --resulting-root ${root}`);
     assert.match(stdout, /^Entries set: 4. Already in the tree: 0. Repeated rows: 1./);
@@ -327,7 +339,7 @@ describe('stored trees', () => {
     assert.equal(mismatch.error.code, 'tree_root_mismatch');
     for (const name of ['root', 'exists', 'siblings', 'old_key', 'old_value'])
       assert.deepEqual(path[name], stored[name]);
-    assert.match(asLeaves.error.message, /with --entries/);
+    assert.match(asLeaves.error.message, /--entries/);
     assert.equal(asEntries.error.code, 'wrong_tree_kind');
   });
 
@@ -342,7 +354,7 @@ describe('stored trees', () => {
     assert.deepEqual([again.written, again.tree.version], [0, 4]);
     await assert.rejects(client.importEntries('many', ENTRIES, { resulting_root: 7n }), /and 1 others/);
     const colliding = client.importEntries('many', [{ key: 9000n }, { key: OTHER_ENTRY.key + 2n ** 63n }]);
-    await assert.rejects(colliding, { code: 'key_collision', message: /entries\[1\] and of a stored.* 65$/ });
+    await assert.rejects(colliding, { code: 'key_collision', message: /entries\[1\] and of a stored.* at least 65 / });
   });
 
   it("an import of entries with a wrong root restores the entries, but undoes no other client's change [mutant:import-undoes-others]", async () => {
@@ -372,6 +384,17 @@ describe('stored trees', () => {
       importWith('lost', () => client.rollbackTree('lost', 0)),
       { code: 'tree_version_conflict' },
     );
+  });
+
+  it('an import of entries fails if another client deletes an entry that it has skipped [mutant:import-skipped-lost]', async () => {
+    await client.importEntries({ name: 'skipped' }, [{ key: 1n }]);
+    const racing = interceptingClient(async (send) => {
+      await client.changeEntries('skipped', { delete: [1n] });
+      return await send();
+    });
+    await assert.rejects(racing.importEntries('skipped', [{ key: 1n }, { key: 2n }]), {
+      code: 'tree_version_conflict',
+    });
   });
 
   it('a tree change is applied only once when the SDK retries after a lost response', async () => {

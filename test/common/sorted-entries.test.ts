@@ -88,14 +88,31 @@ describe('openEntries', () => {
       '{"2":20,"3":30}',
       '{"0xab":1}',
       '0xab,scam',
+      '0xab,0xcd',
+      '[["0xab","0xcd"]]',
+      '[{"key":2},{"key":3,"value":30}]',
     ]) {
       await assert.rejects(read(file(content)), /--key-column/, content);
     }
   });
 
-  it('warns if it ignores a column named value', async () => {
-    const { warning } = await openEntries(memoryFile('address,value\n2,20', 'f'), { keyColumn: 'address' });
-    assert.match(warning ?? '', /--value-column value/);
+  it('does not take a damaged first key for a header', async () => {
+    const address = `0x${'ab'.repeat(20)}`;
+    for (const first of [`\u200b${address}`, `'${address}`, `eth:${address}`, '~123456789012']) {
+      await assert.rejects(read(file(`${first}\n2\n`, {}, 'f.csv')), /f.csv.* first row/, first);
+      await assert.rejects(read(file(`x,${first}\ny,2\n`, { keyColumn: 2 })), /first row/, first);
+    }
+    assert.equal((await read(file(`holder,balance of ${address}\n2,7`, { keyColumn: 'holder' }))).length, 1);
+  });
+
+  it('warns if it ignores a column named value, finds no rows, or may take row numbers for keys', async () => {
+    const warningOf = async (content: string, options = {}) =>
+      String((await openEntries(memoryFile(content, 'f'), options)).warning);
+    assert.match(await warningOf('address,value\n2,20', { keyColumn: 'address' }), /--value-column value/);
+    assert.match(await warningOf('{"address":"2","tags":[]}', { keyColumn: 'address' }), /no entries/);
+    assert.match(await warningOf('1,777\n2,888'), /--key-column 2/);
+    assert.equal(await warningOf('1,777\n2,888', { keyColumn: 1, valueColumn: 2 }), 'undefined');
+    assert.equal(await warningOf('2,888\n1,777'), 'undefined');
   });
 
   it('names the line or the element of a damaged key, but not the key', async () => {

@@ -1,4 +1,4 @@
-/** Tests `POST /tasks/merkle` for keys of sparse trees, with real stored trees and a placeholder circuit. */
+/** Tests `POST /tasks/merkle` and the SDK's import for sparse trees, with real stored trees and a placeholder circuit. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { type Client, createClient, type MerkleTaskRequest } from '../../src/client/index.ts';
@@ -18,16 +18,16 @@ const manifest = { ...merkle.manifest, circuitId, circuitType: type, depth: 254,
 const CIRCUITS = [merkle, { ...merkle, circuitId, digest: sha256Hex(circuitId), manifest }];
 artifacts.circuits.findVersion = async (_owner, id) => CIRCUITS.find((circuit) => circuit.circuitId === id);
 
-describe('proofs of keys', () => {
+describe('keys of sparse trees', () => {
   let base: TestGateway;
   let gateway: TestGateway['gateway'];
   let client: Client;
   let root: bigint;
 
-  async function clientWith(scopes: Scope[]): Promise<Client> {
+  async function clientWith(scopes: Scope[], fetch = globalThis.fetch): Promise<Client> {
     const { key, hash } = newApiKey();
     await base.store.keys.create({ name: 'alice', hash, scopes }, { actor: 'test', requestId: 'test' });
-    return createClient({ url: gateway.url, apiKey: key, retry: { retriesMax: 0 } });
+    return createClient({ url: gateway.url, apiKey: key, fetch, retry: { retriesMax: 0 } });
   }
 
   before(async () => {
@@ -115,5 +115,33 @@ describe('proofs of keys', () => {
       message: /zkraft setup --circuit merkle-sparse-8 --publish/,
     });
     assert.equal(await base.countTasks(), count);
+  });
+
+  test('an import without the leaves scope sends all entries, undoes a collision, and fails if it is disturbed', async () => {
+    const writer = await clientWith(['read', 'trees']);
+    const keys = Array.from({ length: 4097 }, (_, i) => ({ key: BigInt(i) }));
+    const last = 2n ** 20n - 1n;
+    const { tree } = await writer.importEntries({ name: 'blind' }, [{ key: 0n }, { key: last }]);
+    await assert.rejects(writer.importEntries('blind', [...keys, { key: last + 2n ** 63n }]), {
+      code: 'key_collision',
+      message: /^the key of entries\[4097\] and a key in the tree.* same entries as before/,
+    });
+    const undone = await writer.getTree('blind');
+    assert.deepEqual([undone.root, undone.version], [tree.root, 3]);
+    const { written, skipped } = await writer.importEntries('blind', [{ key: 0n }, { key: 1n }]);
+    assert.deepEqual([written, skipped], [2, 0]);
+    let changes = 0;
+    const disturbed = await clientWith(['read', 'trees'], async (url, init) => {
+      if (init?.method === 'PATCH' && ++changes === 2) await writer.changeEntries('blind', { delete: [0n] });
+      return await fetch(url, init);
+    });
+    await assert.rejects(disturbed.importEntries('blind', keys), { code: 'tree_version_conflict' });
+  });
+
+  test('an import of a few entries does not download a large tree', async () => {
+    const keys = Array.from({ length: 2 ** 15 + 1 }, (_, i) => ({ key: BigInt(i) }));
+    await client.importEntries({ name: 'large' }, keys);
+    const { tree, written, skipped } = await client.importEntries('large', [{ key: 0n }, { key: KEY }]);
+    assert.deepEqual([tree.size, written, skipped], [keys.length + 1, 2, 0]);
   });
 });

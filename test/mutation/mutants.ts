@@ -670,6 +670,11 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/client/import.ts', find: ', expected_version: base + changes', replace: '' }],
   },
   {
+    id: 'import-skipped-lost',
+    description: 'An import succeeds although another client has deleted an entry that it skipped.',
+    edits: [{ file: 'src/client/import.ts', find: 'skipped > 0 ? comparedVersion : base', replace: 'base' }],
+  },
+  {
     id: 'expected-root-ignored',
     description: 'A tree change applies whatever its expected_root is.',
     edits: [

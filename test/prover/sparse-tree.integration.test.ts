@@ -30,6 +30,7 @@ describe('SparseMerkleTree', () => {
     assert.deepEqual([present.exists, present.value, absent.exists, absent.oldKey], [true, 60n, false, 2n]);
     assert.deepEqual([input.key, input.value, input.externalHash].map(String), ['3', '30', '5']);
     assert.deepEqual([tree.root, tree.size, tree.depth, await tree.entries()], [ROOT, 2, 4, PAIR]);
+    await assert.rejects(tree.delete('23' as never), { code: 'invalid_entry' });
     await tree.delete([2n, 3n]);
     assert.deepEqual([tree.root, await tree.entries()], [0n, []]);
   });

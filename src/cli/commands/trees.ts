@@ -275,10 +275,10 @@ const remove = gatewayCommand(
   (yargs) =>
     treeArgument(yargs)
       .option('index', stringOption(`Up to ${UPDATES_MAX} indices, such as 3 or 0,3,5..9`))
-      .option('key', keyOption(`Up to ${UPDATES_MAX} keys, separated by commas or lines`, 'index'))
+      .option('key', keyOption(`Up to ${UPDATES_MAX} keys, with commas between them`, 'index'))
       .options(CHANGE_OPTIONS)
       .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version')
-      .example('$0 trees remove denied --key - < keys.txt', 'Delete entries of a sparse tree'),
+      .example('$0 trees remove denied --key - < keys.txt', 'Delete the entries of a file with one key per line'),
   async (argv, context) => {
     const { client, terminal, signal } = context;
     const { tree, index, key } = argv;
@@ -287,8 +287,9 @@ const remove = gatewayCommand(
       return printTree(terminal, await client.removeLeaves(tree, parseIndices(index, 'index', UPDATES_MAX), options));
     }
     if (key === undefined) throw new ZkraftError('usage', 'specify --index or --key (see zkraft trees remove --help)');
-    const texts = (key === '-' ? await readStdin('keys', context) : key).split(/\s*[,\n]\s*/);
-    const keys = texts.map((text, i) => parseElement(text, `key ${i + 1} of --key`, 'invalid_entry'));
+    // Standard input has one key per line. If commas separated keys, the values of an export would be deleted as keys.
+    const texts = key === '-' ? (await readStdin('keys', context)).split(/\n\s*/) : key.split(',');
+    const keys = texts.map((text, i) => parseElement(text.trim(), `key ${i + 1} of --key`, 'invalid_entry'));
     printTree(terminal, await client.changeEntries(tree, { delete: keys }, options));
   },
 );

@@ -12,9 +12,8 @@ import {
 } from '../../api/common.ts';
 import * as schemas from '../../api/trees.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
-import { type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
+import { checkTreeKind, type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
 import {
-  checkTreeKind,
   depthOf,
   pathToJson,
   SPARSE_DEPTHS,

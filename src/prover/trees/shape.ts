@@ -1,5 +1,12 @@
 /** The kinds of Merkle tree, their limits, and validation of depths, leaves and leaf indices. */
-import { R, SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX, SPARSE_ENTRIES_MAX, ZkraftError } from '../../common/core.ts';
+import {
+  checkTreeKind,
+  R,
+  SPARSE_DEPTH_DEFAULT,
+  SPARSE_DEPTH_MAX,
+  SPARSE_ENTRIES_MAX,
+  ZkraftError,
+} from '../../common/core.ts';
 import type { TreeShape } from '../types.ts';
 
 export type { TreeShape };
@@ -58,16 +65,6 @@ export const depthOf = ({ shape, size }: Pick<TreeState, 'shape' | 'size'>): num
 export function capacityOf(shape: TreeShape): number {
   if (shape.kind === 'sparse') return SPARSE_ENTRIES_MAX;
   return shape.kind === 'fixed' ? Math.min(TREE_LEAVES_MAX, 2 ** shape.depth) : TREE_LEAVES_MAX;
-}
-
-/** Throws `wrong_tree_kind`, naming `field`, unless a tree of this shape holds the `contents` that a request is about. */
-export function checkTreeKind({ kind }: Pick<TreeShape, 'kind'>, contents: 'entries' | 'leaves', field: string): void {
-  if ((kind === 'sparse') === (contents === 'entries')) return;
-  const text =
-    kind === 'sparse'
-      ? 'a sparse tree has entries, not leaves; use key (--key or --entries in a command), with /trees/{id}/entries or /trees/{id}/lookup'
-      : `a ${kind} tree has leaves, not entries; use leaf_index or leaf (--index, --leaf or --leaves in a command), with /trees/{id}/leaves, /trees/{id}/path or /trees/{id}/lookup`;
-  throw new ZkraftError('wrong_tree_kind', `${field}: ${text}`, { field });
 }
 
 /** Returns the value of a removed leaf. */

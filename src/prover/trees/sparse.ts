@@ -7,13 +7,13 @@
  * `data_corrupt` if a page is missing, and with the errors of `TreeHasher.run` if hashing fails.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { ELEMENT_BYTES, invariant, ZkraftError } from '../../common/index.ts';
+import { checkEntryCount, ELEMENT_BYTES, invariant, ZkraftError } from '../../common/index.ts';
 import { readWords, writeWords } from '../kernels/index.ts';
 import { unlessAborted } from './block-hasher.ts';
 import type { PageReader, TreeChange } from './paged-tree.ts';
 import { viewOf } from './pages.ts';
 import type { SparsePath } from './path.ts';
-import { capacityOf, depthOf, ELEMENT_RANGE, isElement, type TreeState } from './shape.ts';
+import { depthOf, ELEMENT_RANGE, isElement, type TreeState } from './shape.ts';
 import { copyBytes, ENTRY_BYTES, ENTRY_LEVEL, KEY_AT, SparseNode, SparsePages, VALUE_AT } from './sparse-pages.ts';
 import type { TreeHasher } from './tree-hasher.ts';
 
@@ -120,10 +120,7 @@ export async function changeEntries(
   const top = await merge(pages.top, [...edits], 0);
   if (top === pages.top) return { state, pages: new Map() };
   const size = top?.count ?? 0;
-  if (size > capacityOf(shape)) {
-    const text = `the tree would have ${size} entries, but holds at most ${capacityOf(shape)}; delete entries, or use another tree`;
-    throw new ZkraftError('tree_full', text, { field: 'set' });
-  }
+  checkEntryCount(size, 'set');
   if (top) hashes.place(top, 0);
   await unlessAborted(() => hashes.compute(hasher), signal);
   return { state: { shape, size, root: top ? toBigInt(top.topHash()) : 0n }, pages: await pages.write(top) };

@@ -2,13 +2,20 @@
 
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { fromBytesBE, invariant, packElements, toBytesBE, unpackElements, ZkraftError } from '../../common/index.ts';
+import {
+  checkTreeKind,
+  fromBytesBE,
+  invariant,
+  packElements,
+  toBytesBE,
+  unpackElements,
+  ZkraftError,
+} from '../../common/index.ts';
 import {
   appendLeaves,
   capacityOf,
   changeEntries,
   checkLeafIndex,
-  checkTreeKind,
   depthOf,
   type EntryChanges,
   emptyTree,
