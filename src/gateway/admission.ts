@@ -140,6 +140,7 @@ export class RequestAdmission {
   readonly #held: Grant[];
   #slot: Grant | undefined;
   #quota: { readonly account: QuotaAccount; tasks: number; bytes: number; isStored: boolean } | undefined;
+  #peakBytes = 0;
   #isAnswered = false;
   #isClosed = false;
 
@@ -165,6 +166,13 @@ export class RequestAdmission {
   reserve(bytes: number): void {
     this.#memory.grow(bytes);
   }
+
+  /** Reserves memory for steps that run one after another, of which only the largest counts. */
+  readonly reservePeak = (bytes: number): void => {
+    if (bytes <= this.#peakBytes) return;
+    this.reserve(bytes - this.#peakBytes);
+    this.#peakBytes = bytes;
+  };
 
   /**
    * Reserves part of the owner's quotas until the response is ready, and fails as `QuotaAccount.reserve` does. The amount

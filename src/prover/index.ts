@@ -122,11 +122,11 @@ export {
 export {
   changeEntries,
   type EntryChanges,
-  LOOKUP_KEYS,
   lookupKeys,
   readEntries,
   type SparseEntry,
 } from './trees/sparse.ts';
+export type { MemoryMeter } from './trees/sparse-pages.ts';
 export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 export * from './types.ts';
 export * from './validation/index.ts';

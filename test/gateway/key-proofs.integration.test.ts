@@ -33,7 +33,12 @@ describe('keys of sparse trees', () => {
   before(async () => {
     base = await testGateway();
     const authentication = { mode: 'keys', keys: [], lookup: base.store.keys } as const;
-    gateway = await gatewayOn(base.store, { artifacts, authentication });
+    gateway = await gatewayOn(base.store, {
+      artifacts,
+      authentication,
+      memoryBytesMax: 64 * 2 ** 20,
+      'server.body_limit_bytes': 2 ** 20,
+    });
     client = await clientWith(['submit', 'read', 'trees', 'leaves']);
     await client.createTree({ name: 'denied', kind: 'sparse', depth: 254 });
     root = BigInt((await client.changeEntries('denied', { set: [{ key: KEY, value: VALUE }] })).root ?? 0);
@@ -65,7 +70,7 @@ describe('keys of sparse trees', () => {
     }
   });
 
-  test('a full batch of keys at the largest depth is accepted, and an idempotency key covers the keys', async () => {
+  test('a full batch of keys at the largest depth fits in a quarter of the default memory share, and an idempotency key covers the keys', async () => {
     const items = Array.from({ length: 1_000 }, (_, i) => ({ key: R - BigInt(i + 1), external_hash: BigInt(i) }));
     const submit = (some: typeof items) =>
       client.submitMerkleBatch({ tree_id: 'denied', items: some }, { idempotencyKey: 'batch' });

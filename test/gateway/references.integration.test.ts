@@ -520,22 +520,27 @@ describe('paths in the input of a circuit', () => {
     assert.equal((await prove(batch(1000))).status, 202);
   });
 
-  test('the paths of keys reserve memory for the depth of the tree and for their siblings [mutant:key-lookup-memory] [mutant:key-sibling-memory]', async () => {
-    await createSparse('shallow', [0n, 1n]);
-    await createSparse('deep', [0n, 1n << 250n, 1n], 254);
-    await using via = await start({ memoryBytesMax: 64 * 2 ** 20, 'server.body_limit_bytes': 1024 });
-    /** Submits 16 paths for each input. Paths that name different versions are looked up one group after another. */
-    const outcome = async (tree_id: string, key: bigint, inputs: number, versions = 1) => {
-      const named = (i: number) => range(16).map((p) => [`p${p}`, { tree_id, key, version: 1 + (i % versions) }]);
-      const paths = range(inputs).map((i) => Object.fromEntries(named(i)));
-      return (await prove({ paths, inputs: paths.map(() => ({ x: '$p0.length' })) }, { via })).json.code;
+  test('the paths of keys reserve memory for their lengths, not for the depth of the tree [mutant:key-lookup-memory] [mutant:key-sibling-memory]', async () => {
+    // Each of the numbers 0 to 63 begins a path with 240 branches. The paths of 64 to 127 are short.
+    const comb = (low: number) => range(240).map((bit) => BigInt(low) + (128n << BigInt(bit)));
+    await createSparse('s', comb(0), 254);
+    for (const low of range(63))
+      await client.changeEntries('s', { set: comb(low + 1).map((key) => ({ key, value: 1n })) });
+    await using via = await start({ memoryBytesMax: 16 * 2 ** 20, 'server.body_limit_bytes': 1024 });
+    const outcome = async (inputs: number, keyOf: (i: number) => number, version?: (i: number) => number) => {
+      const paths = range(inputs).map((i) => ({ m: { tree_id: 's', key: BigInt(keyOf(i)), version: version?.(i) } }));
+      return (await prove({ paths, inputs: paths.map(() => ({ x: '$m.length' })) }, { via })).json.code;
     };
-    assert.deepEqual([await outcome('shallow', 1n, 40), await outcome('deep', 1n, 40)], [undefined, 'rate_limited']);
-    for (const cursor of range(39).map(String)) await client.changeEntries('deep', {}, { cursor });
-    assert.deepEqual(
-      [await outcome('deep', 1n, 80, 40), await outcome('deep', 0n, 80, 40)],
-      [undefined, 'rate_limited'],
-    );
+    assert.equal(await outcome(600, (i) => 64 + (i % 64)), undefined);
+    assert.equal(await outcome(64, (i) => i), 'rate_limited');
+    // The paths of different versions are looked up one after another, so only their siblings add up.
+    const inTurn = (inputs: number) =>
+      outcome(
+        inputs,
+        () => 0,
+        (i) => 1 + (i % 40),
+      );
+    assert.deepEqual([await inTurn(200), await inTurn(600)], [undefined, 'rate_limited']);
   });
 
   test('the SDK rejects data that looks like a reference, at any depth [mutant:sdk-data-becomes-reference]', async () => {

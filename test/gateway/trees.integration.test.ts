@@ -478,6 +478,34 @@ describe('stored trees', () => {
       assert.ok(metrics.includes(`tree_${name}_total{type="entries"} 1\n`));
   });
 
+  test('keys with long common prefixes count against the quota, and a change that reads too many nodes must be split [mutant:sparse-change-unbounded]', async (t) => {
+    const id = await createTree(0, { name: 's', kind: 'sparse', depth: 254 });
+    // Each of the numbers 0 to 511 begins a path with 240 branches. Their hashes do not matter, and would take long.
+    const comb = (low: number) => range(240, 10).map((bit) => BigInt(low) + (1n << BigInt(bit)));
+    const set = range(512, 0)
+      .flatMap(comb)
+      .map((key) => ({ key, value: 1n }));
+    const noHasher = { hashWords: async (words, arity) => new Uint8Array(words.length / arity) } as TreeHasher;
+    const quota = { ownerBytesMax: Infinity, ownerTreesMax: 1 };
+    await store.trees.change({ owner, requestId: 'test' }, id, { type: 'entries', set, delete: [] }, quota, noHasher);
+    const tips = range(512, 0).map((low) => `${comb(low).at(-1)}`);
+    assertError(await call('PATCH', '/s/entries', { delete: tips }), 413, 'body_too_large', /split it/);
+
+    // Each of these keys has 32 bytes, but rewrites the 40 kB of pages on its path.
+    const { storage_bytes: bytes } = await read('/s');
+    const via = await extraGateway(t, { treeLimits: { ownerBytesMax: bytes + 100_000 } });
+    const replace = (count: number) =>
+      call('PATCH', '/s/entries', { set: tips.slice(0, count).map((key) => entry(key, 2)) }, { via });
+    assertError(await replace(4), 429, 'storage_quota_exceeded');
+    const { version, storage_bytes: counted } = (await replace(1)).json;
+    const [stored] = await sql(
+      `SELECT (SELECT sum(length(content)) FROM tree_pages WHERE tree_id = $1)::int
+         + sum(256 + coalesce(length(updates), 0))::int AS bytes FROM tree_versions WHERE tree_id = $1`,
+      id,
+    );
+    assert.deepEqual([version, counted], [2, stored.bytes]);
+  });
+
   test('a rollback undoes an append, and an earlier root or version selects a path', async () => {
     const roots = {
       '11 22': '1827964288545250284843299140819229108810328753457865284098308150451142241746',

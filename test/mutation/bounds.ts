@@ -82,13 +82,9 @@ const GATEWAY: readonly Mutant[] = [
   },
   {
     id: 'key-lookup-memory',
-    description: 'The lookup of keys reserves no memory for the depth of a sparse tree.',
+    description: 'The nodes that a lookup of keys reads reserve no memory.',
     edits: [
-      {
-        file: 'src/gateway/tasks/references.ts',
-        find: 'Math.max(0, ...lookupBytes)',
-        replace: 'Math.min(0, ...lookupBytes)',
-      },
+      { file: 'src/prover/trees/sparse.ts', find: 'pathBytes + nodeBytes', replace: 'pathBytes + 0 * nodeBytes' },
     ],
   },
   {
@@ -409,7 +405,13 @@ const POSTGRESQL: readonly Mutant[] = [
   {
     id: 'sparse-change-unbounded',
     description: 'A change of a sparse tree reads any number of nodes.',
-    edits: [{ file: 'src/prover/trees/sparse-pages.ts', find: 'this.#bytesLeft -= bytes;', replace: '' }],
+    edits: [
+      {
+        file: 'src/store/trees/index.ts',
+        find: 'bytes <= CHANGE_READ_BYTES_MAX',
+        replace: 'bytes * 0 <= CHANGE_READ_BYTES_MAX',
+      },
+    ],
   },
   {
     id: 'tree-bytes-unbounded',

@@ -22,10 +22,8 @@ import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   checkProvableShape,
   depthFor,
-  LOOKUP_KEYS,
   MerkleTree,
   pathFromJson,
-  SPARSE_DEPTHS,
   type SparsePath,
   sparseInput,
   type TreeHasher,
@@ -36,7 +34,6 @@ import { circuitTask, encodeSignals, merkleTask } from '../../tasks/index.ts';
 import type { Resources } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { ENCODED_COPIES, mapItems } from './prove-request.ts';
-import { keyLookupBytes } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
@@ -63,7 +60,7 @@ export interface MerkleDependencies extends Pick<Settings, 'zkp.merkle_tree_dept
   readonly resources: Pick<Resources, 'inline_trees'>;
 }
 
-/** Memory for one selected leaf: the pages of its path, the path and the task. */
+/** Memory for one selected leaf: the pages of its path, the path and the task. A key reserves what its path needs. */
 const ITEM_BYTES = 16 * 1024;
 const INLINE_TREE_TTL_MS = 30_000;
 
@@ -96,17 +93,15 @@ export class MerkleRequests {
 
   /** Validates a body that matches `merkleBody`. A list of leaf indices or items is a batch, even if its length is 1. */
   parse(body: MerkleBody, submitter: Submitter): TaskRequest {
-    const { owner, admission } = submitter;
+    const { admission } = submitter;
     checkCombination(body);
     const selection = readSelection(body);
     // The proof of a key publishes its entry. The check precedes the replay of an idempotency key.
     const hasKeys = selection.some((item) => 'key' in item);
     if (hasKeys) submitter.requireScope('leaves');
-    admission.reserve(selection.length * ITEM_BYTES);
-    // An item's memory covers its siblings, but not the nodes of a lookup. The tree's depth is not known yet.
-    if (hasKeys) admission.reserve(keyLookupBytes(Math.min(selection.length, LOOKUP_KEYS), SPARSE_DEPTHS.max));
+    else admission.reserve(selection.length * ITEM_BYTES);
     const isBatch = body.items !== undefined || body.leaf_indices !== undefined;
-    const source = this.#source(body, owner, selection);
+    const source = this.#source(body, submitter, selection);
     const selected = selection.map((item) => [
       'key' in item ? String(item.key) : item.leafIndex,
       item.externalHash.toString(16),
@@ -139,13 +134,14 @@ export class MerkleRequests {
     };
   }
 
-  #source(body: MerkleBody, owner: string, selection: readonly Selected[]): Source {
-    if (body.tree_id !== undefined) return this.#treeSource(body.tree_id, body, owner, selection);
+  #source(body: MerkleBody, submitter: Submitter, selection: readonly Selected[]): Source {
+    if (body.tree_id !== undefined) return this.#treeSource(body.tree_id, body, submitter, selection);
     const leaves = selection.map((item) => {
       if ('leafIndex' in item) return item;
       throw fieldError('invalid_request', item.field, 'applies only to a stored sparse tree: send its tree_id');
     });
-    return body.leaves === undefined ? this.#pathSource(body) : this.#leavesSource(body.leaves, body, owner, leaves);
+    if (body.leaves === undefined) return this.#pathSource(body);
+    return this.#leavesSource(body.leaves, body, submitter.owner, leaves);
   }
 
   #leavesSource(texts: readonly string[], body: MerkleBody, owner: string, selection: readonly SelectedLeaf[]): Source {
@@ -191,18 +187,21 @@ export class MerkleRequests {
     return tree;
   }
 
-  #treeSource(idOrName: string, body: MerkleBody, owner: string, selection: readonly Selected[]): Source {
+  #treeSource(idOrName: string, body: MerkleBody, submitter: Submitter, selection: readonly Selected[]): Source {
     const { trees, hasher } = this.#deps;
     return {
       identity: ['tree', idOrName, body.version, body.depth],
       read: async () => {
-        const { treeId, shape, version, paths } = await trees.paths(
+        const { owner, admission } = submitter;
+        const found = await trees.paths(
           owner,
           idOrName,
           { version: body.version },
           selection,
           hasher,
+          admission.reservePeak,
         );
+        const { treeId, shape, version, paths } = found;
         if (shape.kind !== 'sparse') checkProvableShape(shape, 'tree_id');
         return { circuit: await this.#circuit(shape.depth, body, shape.kind), paths, trees: [{ id: treeId, version }] };
       },

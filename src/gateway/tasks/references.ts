@@ -9,14 +9,7 @@ import { randomInt } from 'node:crypto';
 import type { NamedPaths, PathSelector } from '../../api/submissions.ts';
 import type { UsedTree } from '../../api/tasks.ts';
 import { type ErrorCode, fromBytesBE, parseElement, sha256, ZkraftError } from '../../common/index.ts';
-import {
-  LOOKUP_KEYS,
-  type SparsePath,
-  type TreeHasher,
-  type TreePath,
-  type TreeShape,
-  zeroValueOf,
-} from '../../prover/index.ts';
+import { type SparsePath, type TreeHasher, type TreePath, type TreeShape, zeroValueOf } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import {
   BATCH_SIZE_MAX,
@@ -51,18 +44,13 @@ export interface PathDependencies {
 const SOURCES_MAX = BATCH_SIZE_MAX;
 /** Maximum number of paths that are read together. Their pages are in memory at the same time. */
 const READ_PATHS_MAX = BATCH_SIZE_MAX;
-/** Memory for a path that has been read, and for the pages of one that is being read. */
+/** Memory for a path that has been read, and for the pages of a leaf's path while it is being read. */
 const PATH_BYTES = 3 * 1024;
 const PAGES_BYTES = 16 * 1024;
-/** Memory for one sibling of a sparse path, and for the nodes and the part of a page that a lookup reads at one level. */
+/** Memory for one sibling of a sparse path that has been read. */
 const SIBLING_BYTES = 64;
-const LEVEL_BYTES = 768;
 /** Number of levels by which paths are ordered. It covers every leaf index in a stored tree. */
 const ORDER_BITS = 24;
-
-/** Returns the memory that one lookup of `count` keys in a sparse tree needs, if their paths have the full depth. */
-export const keyLookupBytes = (count: number, depth: number): number =>
-  count * depth * SIBLING_BYTES + Math.min(count, LOOKUP_KEYS) * (PAGES_BYTES + depth * LEVEL_BYTES);
 
 /** One path of one input. */
 interface Selector {
@@ -178,7 +166,8 @@ export class RequestPaths {
   async read(): Promise<void> {
     const { owner, admission } = this.#submitter;
     const selectors = this.#items.flat();
-    admission.reserve(selectors.length * PATH_BYTES + Math.min(selectors.length, READ_PATHS_MAX) * PAGES_BYTES);
+    const leaves = selectors.filter(({ target }) => !('key' in target));
+    admission.reserve(selectors.length * PATH_BYTES + Math.min(leaves.length, READ_PATHS_MAX) * PAGES_BYTES);
     // A tree is opened once, whether it is given by name or by ID. That fixes the version of all paths that name none.
     const opened = new Map<string, StoredTree>();
     const sources = new Map<string, { tree: StoredTree; at: VersionSelector; selectors: Selector[] }>();
@@ -192,20 +181,16 @@ export class RequestPaths {
       sources.set(sourceKey(tree.id, at), source);
       source.selectors.push(selector);
     }
-    // One group of keys is looked up at a time.
-    const lookupBytes = [...sources.values()].map(({ tree: { shape }, selectors: { length } }) =>
-      shape.kind === 'sparse' ? keyLookupBytes(Math.min(length, READ_PATHS_MAX), shape.depth) : 0,
-    );
-    admission.reserve(Math.max(0, ...lookupBytes));
     for (const source of sources.values()) await this.#readSource(source.tree, source.at, source.selectors);
   }
 
   async #readSource(stored: StoredTree, first: VersionSelector, selectors: readonly Selector[]): Promise<void> {
     const { trees, hasher } = this.#deps;
+    const { owner, admission } = this.#submitter;
     for (let from = 0, at = first; from < selectors.length; from += READ_PATHS_MAX) {
       const group = selectors.slice(from, from + READ_PATHS_MAX);
       const targets = group.map(({ target }) => target);
-      const reading = trees.paths(this.#submitter.owner, stored.id, at, targets, hasher);
+      const reading = trees.paths(owner, stored.id, at, targets, hasher, admission.reservePeak);
       const { version, root, shape, paths } = await within(group[0] as Selector, reading);
       at = { version };
       const tree = this.#trees.get(sourceKey(stored.id, at)) ?? describeTree({ ...stored, version, root });
@@ -215,7 +200,7 @@ export class RequestPaths {
         let { siblings } = path;
         if (shape.kind === 'sparse') {
           siblings = siblings.slice(0, siblings.findLastIndex((sibling) => sibling !== 0n) + 1);
-          this.#submitter.admission.reserve(siblings.length * SIBLING_BYTES);
+          admission.reserve(siblings.length * SIBLING_BYTES);
         }
         if (siblings.length > (selector.padTo ?? Infinity)) {
           throw fieldError(

@@ -16,7 +16,6 @@ import { checkTreeKind, type ErrorCode, parseElement, unpackElements, ZkraftErro
 import {
   depthOf,
   pathToJson,
-  SPARSE_DEPTHS,
   type SparsePath,
   sparsePathToJson,
   type TreeHasher,
@@ -41,7 +40,6 @@ import {
 } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
-import { keyLookupBytes } from '../tasks/references.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import { readLeafArray, readLeafLines } from './uploads.ts';
@@ -592,7 +590,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       },
     },
     async (request) => {
-      const { owner, params, body } = request;
+      const { owner, params, body, admission } = request;
       if ((body.leaf === undefined) === (body.key === undefined)) {
         throw new ZkraftError('invalid_request', 'send exactly one of leaf and, for a sparse tree, key', {
           field: 'leaf',
@@ -603,15 +601,17 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         const selection = [{ leaf: parseElement(body.leaf, 'leaf', 'invalid_leaf'), field: 'leaf' }];
         return successBody(request, describePath(await trees.paths(owner, params.id, at, selection, hasher)));
       }
-      request.admission.reserve(keyLookupBytes(1, SPARSE_DEPTHS.max));
       const selection = [{ key: parseElement(body.key, 'key', 'invalid_entry'), field: 'key' }];
-      const { treeId, shape, version, paths } = await trees.paths(owner, params.id, at, selection, hasher);
-      return successBody(request, {
-        tree_id: treeId,
-        kind: shape.kind,
-        version,
-        ...sparsePathToJson(paths[0] as SparsePath),
-      });
+      const { treeId, version, paths } = await trees.paths(
+        owner,
+        params.id,
+        at,
+        selection,
+        hasher,
+        admission.reservePeak,
+      );
+      const path = sparsePathToJson(paths[0] as SparsePath);
+      return successBody(request, { tree_id: treeId, kind: 'sparse' as const, version, ...path });
     },
   );
 }

@@ -32,6 +32,9 @@ const NODE_BYTES = 256;
 /** Number of small steps, such as visiting a node, that an operation takes in one turn of the event loop. */
 const STEPS_PER_TURN = 4_096;
 
+/** Receives the estimated memory that an operation now uses, in bytes. It can throw to end the operation. */
+export type MemoryMeter = (bytes: number) => void;
+
 /** An entry or a branch. Nodes belong to one operation, which may modify them, but never their `bytes`. */
 export class SparseNode {
   /** The bit of the keys that selects a branch's child, or `ENTRY_LEVEL`. */
@@ -142,7 +145,8 @@ export class SparsePages {
   /** The highest stored node, or undefined if the tree is empty. */
   top: SparseNode | undefined;
   readonly #read: PageReader;
-  #bytesLeft: number;
+  readonly #meter: MemoryMeter | undefined;
+  #bytes = 0;
   #nextId = 1;
   #steps = 0;
   /** The pages whose branch was replaced. */
@@ -150,9 +154,9 @@ export class SparsePages {
   /** The branches whose children need a new page. */
   readonly #sealed: SparseNode[] = [];
 
-  /** Reads page 0 of a tree with `size` entries. Reads reject with `body_too_large` once they need over `bytesMax`. */
-  static async open(size: number, read: PageReader, bytesMax = Infinity): Promise<SparsePages> {
-    const pages = new SparsePages(read, bytesMax);
+  /** Reads page 0 of a tree with `size` entries. `meter` follows the pages and nodes that have been read. */
+  static async open(size: number, read: PageReader, meter?: MemoryMeter): Promise<SparsePages> {
+    const pages = new SparsePages(read, meter);
     if (size === 0) return pages;
     const page = pages.#pageIn(await read([0]), 0);
     pages.#nextId = page.readUInt32LE(0);
@@ -161,9 +165,9 @@ export class SparsePages {
     return pages;
   }
 
-  private constructor(read: PageReader, bytesMax: number) {
+  private constructor(read: PageReader, meter: MemoryMeter | undefined) {
     this.#read = read;
-    this.#bytesLeft = bytesMax;
+    this.#meter = meter;
   }
 
   /** Counts steps of work, and returns whether the caller should now yield to the event loop. */
@@ -273,10 +277,7 @@ export class SparsePages {
   }
 
   #use(bytes: number): void {
-    this.#bytesLeft -= bytes;
-    if (this.#bytesLeft >= 0) return;
-    const text =
-      'the change touches too many nodes, because its keys have very long paths; split it into smaller changes';
-    throw new ZkraftError('body_too_large', text);
+    this.#bytes += bytes;
+    this.#meter?.(this.#bytes);
   }
 }

@@ -14,7 +14,16 @@ import type { PageReader, TreeChange } from './paged-tree.ts';
 import { viewOf } from './pages.ts';
 import type { SparsePath } from './path.ts';
 import { depthOf, ELEMENT_RANGE, isElement, type TreeState } from './shape.ts';
-import { copyBytes, ENTRY_BYTES, ENTRY_LEVEL, KEY_AT, SparseNode, SparsePages, VALUE_AT } from './sparse-pages.ts';
+import {
+  copyBytes,
+  ENTRY_BYTES,
+  ENTRY_LEVEL,
+  KEY_AT,
+  type MemoryMeter,
+  SparseNode,
+  SparsePages,
+  VALUE_AT,
+} from './sparse-pages.ts';
 import type { TreeHasher } from './tree-hasher.ts';
 
 export interface SparseEntry {
@@ -30,25 +39,22 @@ export interface EntryChanges {
   readonly delete: readonly bigint[];
 }
 
-export interface EntryChangeOptions {
-  readonly signal?: AbortSignal | undefined;
-  /** Limit on the estimated memory for the stored nodes that the change reads, in bytes. Default: none. */
-  readonly readBytesMax?: number | undefined;
-}
-
-/** Number of keys that a lookup handles at a time. This bounds its memory, however long the paths are. */
-export const LOOKUP_KEYS = 128;
+/** Number of keys whose nodes a lookup holds at a time. */
+const LOOKUP_KEYS = 128;
+/** Estimated memory for a path's fields, for each of its levels, and for each sibling that is not 0. */
+const PATH_BYTES = { fields: 512, level: 8, sibling: 56 };
 
 /**
  * Applies a change, and hashes each node on the changed paths once. The result has an empty page for each page that the
- * change removes. Rejects with `invalid_entry`, `key_collision`, `tree_full`, `body_too_large` or `cancelled`.
+ * change removes. Rejects with `invalid_entry`, `key_collision`, `tree_full` or `cancelled`. `meter` covers the
+ * stored nodes that the change reads.
  */
 export async function changeEntries(
   state: TreeState,
   changes: EntryChanges,
   read: PageReader,
   hasher: TreeHasher,
-  { signal, readBytesMax }: EntryChangeOptions = {},
+  { signal, meter }: { readonly signal?: AbortSignal | undefined; readonly meter?: MemoryMeter } = {},
 ): Promise<TreeChange> {
   const { shape } = state;
   const depth = depthOf(state);
@@ -57,7 +63,7 @@ export async function changeEntries(
   const edits = newEntries([...changes.set, ...changes.delete.map((key) => ({ key, value: 0n }))], keyField);
   /** Returns the position of an entry in `edits`, or -1 for a stored one. */
   const indexOf = (entry: SparseNode): number => (entry.bytes === edits[0]?.bytes ? entry.at / ENTRY_BYTES : -1);
-  const pages = await SparsePages.open(state.size, read, readBytesMax);
+  const pages = await SparsePages.open(state.size, read, meter);
   const hashes = new PendingHashes();
   await pages.walk(edits, (node, edit, next) => {
     if (!node.children || node.firstDifference(edit, node.top as number, node.level) < node.level) return;
@@ -126,14 +132,20 @@ export async function changeEntries(
   return { state: { shape, size, root: top ? toBigInt(top.topHash()) : 0n }, pages: await pages.write(top) };
 }
 
-/** Returns a path for each key, present or absent, in the same order. Rejects with `invalid_entry`. */
+/**
+ * Returns a path for each key, present or absent, in the same order. Rejects with `invalid_entry`. `meter` covers the
+ * nodes and the finished paths.
+ */
 export async function lookupKeys(
   state: TreeState,
   keys: readonly bigint[],
   read: PageReader,
   hasher: TreeHasher,
+  meter?: MemoryMeter,
 ): Promise<SparsePath[]> {
+  const depth = depthOf(state);
   const paths: SparsePath[] = [];
+  let pathBytes = keys.length * (PATH_BYTES.fields + depth * PATH_BYTES.level);
   for (let at = 0; at < keys.length; at += LOOKUP_KEYS) {
     const group = keys.slice(at, at + LOOKUP_KEYS).map((key) => ({ key, value: 0n }));
     const searches = newEntries(group, () => 'key').map((wanted) => ({
@@ -141,7 +153,7 @@ export async function lookupKeys(
       siblings: [] as SparseNode[],
       end: undefined as SparseNode | undefined,
     }));
-    const pages = await SparsePages.open(state.size, read);
+    const pages = await SparsePages.open(state.size, read, (nodeBytes) => meter?.(pathBytes + nodeBytes));
     const hashes = new PendingHashes();
     await pages.walk(searches, (node, search, next) => {
       const { wanted, siblings } = search;
@@ -163,12 +175,14 @@ export async function lookupKeys(
     await hashes.compute(hasher);
     for (const [i, { siblings: nodes, end }] of searches.entries()) {
       const { key } = group[i] as SparseEntry;
-      const siblings = new Array<bigint>(depthOf(state)).fill(0n);
+      const siblings = new Array<bigint>(depth).fill(0n);
       for (const node of nodes) siblings[(node.top as number) - 1] = toBigInt(node.topHash());
       const found = end && entryOf(end);
       const [own, other] = found?.key === key ? [found] : [undefined, found];
       const old = { oldKey: other?.key ?? 0n, oldValue: other?.value ?? 0n, isOld0: !found };
       paths.push({ root: state.root, key, exists: own !== undefined, value: own?.value ?? 0n, siblings, ...old });
+      pathBytes += nodes.length * PATH_BYTES.sibling;
+      meter?.(pathBytes);
       if (pages.isTurnOver(nodes.length)) await nextTurn();
     }
     if (paths.length < keys.length) await nextTurn();

@@ -21,6 +21,7 @@ import {
   emptyTree,
   type LeafUpdate,
   lookupKeys,
+  type MemoryMeter,
   readEntries,
   readLeaves,
   readPaths,
@@ -86,7 +87,7 @@ export const TREE_POOL_LIMITS = {
 const DELETE_STEPS_MAX = 8;
 const READ_ATTEMPTS_MAX = 3;
 const ROOT_TAG_BYTES = 16;
-/** Memory for the nodes that a change of a sparse tree reads. Random keys in the largest tree need less. */
+/** Memory for the nodes that a change of a sparse tree reads. Random keys in the largest tree need about 40 MiB. */
 const CHANGE_READ_BYTES_MAX = 64 * 2 ** 20;
 
 const VERSION_COLUMNS = `version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
@@ -194,10 +195,9 @@ export class TreeStore {
   /**
    * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can reject with
    * `tree_version_conflict`, `tree_root_mismatch`, `tree_full`, `invalid_leaf_index`, `wrong_tree_kind`, an error of
-   * `changeEntries`, `storage_quota_exceeded` or
-   * `idempotency_conflict`. If the tree proves its transitions, it accepts no rollback, `planChain` is required, and the
-   * store inserts that chain in the same transaction. A rollback, or a change that only removes leaves or entries, may exceed the
-   * owner's quotas, within a reserve.
+   * `changeEntries`, `body_too_large`, `storage_quota_exceeded` or `idempotency_conflict`. If the tree proves its
+   * transitions, it accepts no rollback, `planChain` is required, and the store inserts that chain in the same transaction.
+   * A rollback, or a change that only removes leaves or entries, may exceed the owner's quotas, within a reserve.
    */
   change(
     caller: TreeCaller,
@@ -432,6 +432,7 @@ export class TreeStore {
   /**
    * Returns paths of one version, in the order of `selection`. Rejects with `wrong_tree_kind`, `invalid_leaf_index` or
    * `leaf_not_found` for the first request that selects no path. Errors about `at` name the field `version` or `root`.
+   * `meter` follows the memory of a lookup of keys, which depends on the lengths of their paths.
    */
   async paths<Request extends PathRequest | KeyRequest>(
     owner: string,
@@ -439,6 +440,7 @@ export class TreeStore {
     at: VersionSelector,
     selection: readonly Request[],
     hasher: TreeHasher,
+    meter?: MemoryMeter,
   ): Promise<TreePaths<PathOf<Request>>> {
     const requests: readonly (PathRequest | KeyRequest)[] = selection;
     for (let attempt = 1; ; attempt++) {
@@ -449,7 +451,7 @@ export class TreeStore {
         const keys = requests.flatMap((request) => ('key' in request ? request.key : []));
         // Keep no pages of a sparse tree, because long paths have many.
         const paths = await (keys.length > 0
-          ? lookupKeys(tree, keys, (ids) => open().read(ids), hasher)
+          ? lookupKeys(tree, keys, (ids) => open().read(ids), hasher, meter)
           : leafPaths(open(), key, tree, requests as PathRequest[], hasher));
         const { id: treeId, shape, version, root } = tree;
         return { treeId, shape, version, root, paths: paths as PathOf<Request>[] };
@@ -529,9 +531,8 @@ async function applyChange(
   change: LeafChange | EntryChange,
   hasher: TreeHasher,
 ): Promise<TreeChange> {
-  if (change.type === 'entries') {
-    return await changeEntries(tree, change, pages.read, hasher, { readBytesMax: CHANGE_READ_BYTES_MAX });
-  }
+  if (change.type === 'entries')
+    return await changeEntries(tree, change, pages.read, hasher, { meter: checkReadBytes });
   const index = new LookupIndex(pages, key, tree);
   if (change.type === 'update') {
     const changed = await updateLeaves(tree, change.updates, pages.read, hasher);
@@ -542,6 +543,13 @@ async function applyChange(
   // Wait for both operations even if one fails, so that no statement runs after the transaction has ended.
   await Promise.allSettled(work);
   return (await Promise.all(work))[0];
+}
+
+function checkReadBytes(bytes: number): void {
+  if (bytes <= CHANGE_READ_BYTES_MAX) return;
+  const text =
+    'the change touches too many nodes, because its keys have very long paths; split it into smaller changes';
+  throw new ZkraftError('body_too_large', text);
 }
 
 async function leafPaths(

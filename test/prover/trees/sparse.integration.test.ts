@@ -36,14 +36,8 @@ const readerOf =
     return new Map(ids.map((id) => [id, pages.get(id) ?? assert.fail(`page ${id} does not exist`)]));
   };
 
-async function change(version: Version, changes: Partial<EntryChanges>, options = {}, using = hasher) {
-  const result = await changeEntries(
-    version.state,
-    { set: [], delete: [], ...changes },
-    readerOf(version),
-    using,
-    options,
-  );
+async function change(version: Version, changes: Partial<EntryChanges>, using = hasher) {
+  const result = await changeEntries(version.state, { set: [], delete: [], ...changes }, readerOf(version), using);
   const pages = new Map([...new Map([...version.pages, ...result.pages])].filter(([, page]) => page.length > 0));
   return { state: result.state, pages, written: result.pages };
 }
@@ -196,7 +190,7 @@ describe('sparse trees', () => {
     const before = await change(await empty(64), ones(keys.slice(0, 1_500)));
     const inputs: string[] = [];
     const changes = { ...ones(keys.slice(1_000)), delete: keys.slice(0, 500) };
-    const version = await change(before, changes, {}, recordingHasher(inputs));
+    const version = await change(before, changes, recordingHasher(inputs));
     assert.equal(new Set(inputs).size, inputs.length);
     assert.equal(
       inputs.filter((input) => input.length === 128).length,
@@ -205,7 +199,7 @@ describe('sparse trees', () => {
     );
 
     inputs.length = 0;
-    const again = await change(version, changes, {}, recordingHasher(inputs));
+    const again = await change(version, changes, recordingHasher(inputs));
     assert.deepEqual([again.state, again.written.size, inputs.length], [version.state, 0, 0]);
   });
 
@@ -234,12 +228,17 @@ describe('sparse trees', () => {
     }
   });
 
-  it('rejects a change whose paths need more memory than its limit [mutant:sparse-change-unbounded]', async () => {
-    const comb = Array.from({ length: 253 }, (_, bit) => 2n ** BigInt(bit));
-    const version = await change(await empty(254), ones(comb));
-    const limit = { readBytesMax: 100_000 };
-    await change(version, { delete: [1n] }, limit);
-    await rejectsWith(change(version, { delete: [2n ** 252n] }, limit), 'body_too_large', undefined, /split it/);
+  it('holds 2^22 entries and no more', async () => {
+    // The even and the odd keys have one page each. Page 0 then claims more even keys, and no change reads their page.
+    const small = await change(await empty(30), ones(Array.from({ length: 64 }, (_, key) => BigInt(key))));
+    const size = 2 ** 22 - 1;
+    const first = Buffer.from(small.pages.get(0) as Uint8Array);
+    first.writeUInt32LE(size, 37);
+    first.writeUInt32LE(size - 32, 81);
+    const almost = { state: { ...small.state, size }, pages: new Map([...small.pages, [0, first]]) };
+    const full = await change(almost, ones([65n]));
+    await rejectsWith(change(full, ones([67n])), 'tree_full', 'set', /4194304/);
+    assert.equal((await change(full, { ...ones([67n]), delete: [1n] })).state.size, 2 ** 22);
   });
 
   it('rejects keys that the depth cannot separate, unless the change deletes one of them', async () => {
