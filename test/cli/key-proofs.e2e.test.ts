@@ -72,9 +72,11 @@ describe('proofs of keys', () => {
     for (const { proof, public_signals: signals } of results) assert.ok(await snarkjsVerify(key, signals, proof));
   });
 
-  it('prove --path proves a saved lookup locally, and rejects one that was edited', async () => {
+  it('submit --path and prove --path prove a saved lookup, and prove rejects one that was edited', async () => {
     const lookup = await client.lookupKey('denied', DEEP);
     writeFileSync(join(dir, 'lookup.json'), JSON.stringify(lookup));
+    const signals = `root = ${root}\n  key = ${DEEP}\n  exists = 1\n  value = ${R - 1n}\n  externalHash = 8\n1 of 1`;
+    assert.ok((await run('submit --path lookup.json --external-hash 8')).includes(signals));
     const prove = 'prove --path lookup.json --external-hash 9 --data-dir network --out proof';
     await run(prove);
     assert.deepEqual(JSON.parse(read('proof', 'public.json')), [root, ...ANSWERS[1], 9].map(String));

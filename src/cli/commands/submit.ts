@@ -9,7 +9,7 @@ import type {
   TreeSource,
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
-import { parseDurationMs, timerMs, ZkraftError } from '../../common/index.ts';
+import { parseDurationMs, parseElement, timerMs, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readJson, readKey } from '../inputs.ts';
@@ -26,7 +26,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
     .option('tree', stringOption('ID or name of a stored tree'))
     .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
-    .option('path', stringOption('File with the path of one leaf, from zkraft trees path'))
+    .option('path', stringOption('File with the path of one leaf or key, from zkraft trees path'))
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
     .option('key', stringOption('Key of a sparse --tree to prove; - reads standard input'))
@@ -107,10 +107,9 @@ export const submit = gatewayCommand(
       const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
       return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
     }
+    if (argv.path !== undefined) return await submitPath(argv.path, argv, context, collector);
     const requests = await singleRequests(argv, context);
-    const requested = requests.map(({ path, leaf_index: leafIndex }) => ({
-      leafIndex: path?.leaf_index ?? leafIndex,
-    }));
+    const requested = requests.map(({ leaf_index: leafIndex }) => ({ leafIndex }));
     const submitted = [];
     for (const request of requests)
       submitted.push(await client.submitMerkleTask({ ...common, ...request }, { signal }));
@@ -183,14 +182,25 @@ async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource
   return { leaves, depth: (await provableTree({ ...argv, threads: 0 }, context)).depth };
 }
 
-/** Returns the requests for `--path`, `--key` or `--index`. Requests for a stored tree all use the same version. */
+/** Submits the saved path of a leaf or a key, and returns the exit code. */
+async function submitPath(file: string, argv: Args, { client, signal }: GatewayContext, collector: ProofCollector) {
+  const { pathFromJson, sparseCircuitId, sparseInput, sparsePathFromJson } = await import('../../prover/index.ts');
+  const json = await readJson(file, 'path');
+  const common = { ...sharedFields(argv), fresh: argv.fresh };
+  const lookup = sparsePathFromJson(json);
+  if (lookup !== undefined) {
+    const input = sparseInput(lookup, parseElement(argv['external-hash'] ?? 0n, '--external-hash')) as CircuitInput;
+    const request = { ...common, circuit_id: sparseCircuitId(lookup.siblings.length), input };
+    return await collector.collectTasks([await client.submitProof(request, { signal })], [{}]);
+  }
+  const { leafIndex, ...path } = pathFromJson(json);
+  const request = { ...common, external_hash: argv['external-hash'], path: { ...path, leaf_index: leafIndex } };
+  return await collector.collectTasks([await client.submitMerkleTask(request, { signal })], [{ leafIndex }]);
+}
+
+/** Returns the requests for `--key` or `--index`. Requests for a stored tree all use the same version. */
 async function singleRequests(argv: Args, context: GatewayContext): Promise<MerkleTaskRequest[]> {
   const { client, signal } = context;
-  if (argv.path !== undefined) {
-    const { pathFromJson } = await import('../../prover/index.ts');
-    const { leafIndex, ...path } = pathFromJson(await readJson(argv.path, 'path'));
-    return [{ path: { ...path, leaf_index: leafIndex } }];
-  }
   if (argv.tree !== undefined && argv.key !== undefined)
     return [{ tree_id: argv.tree, version: integerFlag(argv, 'tree-version'), key: await readKey(argv.key, context) }];
   const indices = parseIndices(argv.index ?? '', 'index');

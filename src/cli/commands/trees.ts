@@ -194,6 +194,8 @@ const importFile = gatewayCommand(
         : client.importLeaves(target, leafFileOf(argv, terminal, onRead), { ...options, start, appendLeavesMax });
     const { tree, ...counts } = await importing
       .catch((error) => {
+        if (signal.aborted)
+          throw new ZkraftError('cancelled', 'interrupted; run the same command to resume the import');
         if (error?.code !== 'tree_not_found' || isValidated) throw error;
         const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
         throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add ${flags}`);
@@ -591,7 +593,9 @@ async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, sign
   const circuits = await client.circuits({ signal, retriesMax: 0 }).catch(() => undefined);
   const depths = circuits
     ?.flatMap(({ circuit_id }) => new RegExp(`^${family}-(\\d+)$`).exec(circuit_id)?.[1] ?? [])
-    .map(Number);
+    .map(Number)
+    // A shallower sparse tree might not separate the keys.
+    .filter((other) => kind !== 'sparse' || other >= depth);
   if (depths === undefined || depths.includes(depth)) return;
   const others =
     depths.length === 0
@@ -599,7 +603,8 @@ async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, sign
       : `, or create a tree with one of these depths: ${depths.sort((a, b) => a - b).join(', ')}`;
   terminal.warn(
     `the network has no keys for depth ${depth}, so the built-in Merkle circuit cannot prove this tree's ${contents}. ` +
-      `If you need that circuit, run zkraft setup ${flag}${depth} --publish (requires the admin scope)${others}.`,
+      `If you need that circuit, run zkraft setup ${flag}${depth} --publish (requires the admin scope)${others}.` +
+      (kind === 'sparse' ? ' zkraft dev generates these keys on first use.' : ''),
   );
 }
 
