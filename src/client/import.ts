@@ -209,7 +209,13 @@ export async function importEntries(
       'another client or a database restore changed the tree during the import, and entries were replaced or lost, or cannot be checked without the leaves scope; run the import again';
     throw new ZkraftError('tree_version_conflict', message);
   }
-  return { tree, written: missing.length, skipped, repeated: entries.repeated };
+  const result = { tree, written: missing.length, skipped, repeated: entries.repeated };
+  const safeDepth = Math.min(SPARSE_DEPTH_MAX, entries.largestKey.toString(2).length + 1);
+  if (depth >= safeDepth) return result;
+  const warning =
+    `a tree of depth ${depth} separates keys only by their low ${depth - 1} bits, and these keys are longer. Whoever chooses keys can search for two ` +
+    'that the tree cannot hold together. Unless you choose all keys, use depth 161 for addresses and 254 for hashes';
+  return { ...result, warning };
 }
 
 /**

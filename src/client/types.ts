@@ -497,6 +497,8 @@ export interface EntryImportResult {
   readonly skipped: number;
   /** Number of rows of the source that repeat both the key and the value of another row. */
   readonly repeated: number;
+  /** Set if some keys are longer than the bits that the tree's depth separates, so that later keys could collide. */
+  readonly warning?: string;
 }
 
 /**

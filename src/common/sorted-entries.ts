@@ -44,6 +44,7 @@ const REVERSED_BITS = Uint8Array.from({ length: 256 }, (_, byte) =>
 export class SortedEntries {
   /** Number of rows that were dropped because they repeat both the key and the value of another row. */
   repeated = 0;
+  largestKey = 0n;
   readonly #source: OpenEntries;
   readonly #blocks: DataView[] = [];
   /** The numbers of the records, in path order. */
@@ -108,6 +109,7 @@ export class SortedEntries {
     const at = offsetOf(record);
     if (at === 0) this.#blocks.push(new DataView(new ArrayBuffer(BLOCK_RECORDS * RECORD_BYTES)));
     const block = this.#block(record);
+    if (key > this.largestKey) this.largestKey = key;
     for (let i = at, rest = key; rest > 0n; i += 8, rest >>= 64n) block.setBigUint64(i, rest, true);
     for (let i = at + VALUE_AT, rest = value; rest > 0n; i += 8, rest >>= 64n) block.setBigUint64(i, rest, true);
     block.setUint32(at + PLACE_AT, place);

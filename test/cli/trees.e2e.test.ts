@@ -323,8 +323,13 @@ describe('stored trees', () => {
       /line 3 and .*line 4.* at least 161 /,
     );
     await assert.rejects(client.getTree('list'), { code: 'tree_not_found' });
-    const { stdout } = await start(`trees import list --kind sparse --depth 161 ${flags} --resulting-root ${root}`);
+    const { stdout, stderr } = await start(
+      `trees import list --kind sparse --depth 161 ${flags} --resulting-root ${root}`,
+    );
     assert.match(stdout, /^Entries set: 4. Already in the tree: 0. Repeated rows: 1./);
+    assert.doesNotMatch(stderr, /keys are longer/);
+    const shallow = await start(`trees import shallow --depth 160 --entries ${file('one.txt', `${2n ** 159n}`)}`);
+    assert.match(shallow.stderr, /low 159 bits, and these keys are longer/);
     await cli('trees export list --out list.txt');
     const [copy, local, mismatch, path, stored, asLeaves, asEntries] = await Promise.all([
       cli('trees import list-copy --depth 161 --entries list.txt'),

@@ -210,6 +210,7 @@ const importFile = gatewayCommand(
       ...(others > 0 ? [`The tree has ${others} more${where}.`] : []),
       ...treeLines(tree),
     ]);
+    if ('warning' in counts && counts.warning) terminal.warn(counts.warning);
     await warnOfMissingKeys(tree, context);
   },
 );
