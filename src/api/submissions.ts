@@ -127,7 +127,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
           maximum: 254,
           'x-error-code': 'invalid_depth',
           description:
-            `tree depth, 1 to 32; defaults to ${defaultDepth} if the leaves fit, otherwise to the smallest of the depths ` +
+            `tree depth, 1 to 32, or up to 254 for a sparse tree; defaults to ${defaultDepth} if the leaves fit, otherwise to the smallest of the depths ` +
             '8, 16, 20 and 32 at which the leaves fit; a stored tree or a path determines its own depth',
           examples: [8],
         }),

@@ -2014,8 +2014,9 @@ export interface MerkleBody {
    */
   items?: readonly BatchItem[];
   /**
-   * Tree depth, 1 to 32; defaults to 8 if the leaves fit, otherwise to the smallest of the depths 8, 16, 20
-   * and 32 at which the leaves fit; a stored tree or a path determines its own depth.
+   * Tree depth, 1 to 32, or up to 254 for a sparse tree; defaults to 8 if the leaves fit, otherwise to the
+   * smallest of the depths 8, 16, 20 and 32 at which the leaves fit; a stored tree or a path determines its
+   * own depth.
    */
   depth?: number;
   /**

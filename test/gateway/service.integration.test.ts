@@ -537,7 +537,7 @@ describe('the OpenAPI document', () => {
       document.paths['/api/v1/tasks/merkle'].post.requestBody.content['application/json'].schema;
     assert.equal(additionalProperties, false);
     assert.deepEqual([properties.leaves.minItems, properties.leaves.maxItems], [1, 1000]);
-    assert.deepEqual([properties.depth.minimum, properties.depth.maximum], [1, 32]);
+    assert.deepEqual([properties.depth.minimum, properties.depth.maximum], [1, 254]);
     assert.deepEqual([properties.priority.minimum, properties.priority.maximum], [0, 9]);
   });
 
