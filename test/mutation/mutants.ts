@@ -492,8 +492,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/gateway/tasks/merkle-request.ts',
-        find: "if (hasKeys) submitter.requireScope('leaves');",
-        replace: '',
+        find: "submitter.requireScope('leaves');",
+        replace: "submitter.requireScope('submit');",
       },
     ],
   },
