@@ -18,6 +18,7 @@ import type { CircuitInput, InputSignal, WitnessLimits } from '../types.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, collectGarbage, memoryExceeded, withDeadline } from './limits.ts';
+import { rewriteCalculator } from './rewrite.ts';
 
 /** Source location of a constraint that the inputs do not satisfy. */
 export interface FailedConstraint {
@@ -121,6 +122,8 @@ class CalculatorException extends Error {
 
 export class WitnessCalculator {
   readonly wires: number;
+  /** Whether zkraft's field routines replace the calculator's own. */
+  readonly isRewritten: boolean;
   readonly #module: WebAssembly.Module;
   readonly #limits: WitnessLimits | undefined;
   #memoryBytes = 0;
@@ -133,7 +136,7 @@ export class WitnessCalculator {
    * Compiles and validates the WebAssembly module synchronously. Throws `circuit_wasm_invalid` or `out_of_memory`. With
    * `limits`, the constructor and every method can also throw `witness_timeout` or `witness_memory_exceeded`.
    */
-  constructor(wasm: Uint8Array, limits?: WitnessLimits) {
+  constructor(wasm: Uint8Array, limits?: WitnessLimits, { rewrite = true } = {}) {
     this.#limits = limits;
     if (wasm.length > WASM_BYTES_MAX)
       throw invalidCalculator(`it has ${wasm.length} bytes, more than ${WASM_BYTES_MAX}`);
@@ -143,7 +146,10 @@ export class WitnessCalculator {
       throw invalidCalculator('it is not a WebAssembly module; use the .wasm file that circom --wasm writes');
     }
     try {
-      this.#module = new WebAssembly.Module(limits ? capModule(wasm, limits.memoryBytes) : wasm);
+      const rewritten = rewrite ? rewriteCalculator(wasm) : undefined;
+      this.isRewritten = rewritten !== undefined;
+      const code = rewritten ?? wasm;
+      this.#module = new WebAssembly.Module(limits ? capModule(code, limits.memoryBytes) : code);
     } catch (error) {
       throw moduleError(error);
     }
