@@ -18,7 +18,7 @@ import type { CircuitInput, InputSignal, WitnessLimits } from '../types.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, collectGarbage, memoryExceeded, withDeadline } from './limits.ts';
-import { rewriteCalculator } from './rewrite.ts';
+import { rewriteCalculator, WIRE_BUFFER } from './rewrite.ts';
 
 /** Source location of a constraint that the inputs do not satisfy. */
 export interface FailedConstraint {
@@ -83,6 +83,8 @@ interface CalculatorExports {
   readonly getInputSize?: () => number;
   readonly getWitness: (wire: number) => void;
   readonly getMessageChar: () => number;
+  /** Added by `rewriteCalculator`. */
+  readonly readWires: (wire: number, end: number, sharedMemoryAt: number) => void;
 }
 
 const REQUIRED_EXPORTS: readonly (keyof CalculatorExports)[] = [
@@ -173,7 +175,7 @@ export class WitnessCalculator {
     const signals = readSignals(input);
     return this.#withInstance((instance) => {
       instance.compute(signals, options);
-      return requireFieldElements(instance.readWitness(this.wires));
+      return requireFieldElements(instance.readWitness(this.wires, this.isRewritten));
     });
   }
 
@@ -193,7 +195,7 @@ export class WitnessCalculator {
   locateInput(name: string, publics: number): { position: number; length: number | undefined } | undefined {
     return this.#withInstance((instance) => {
       const length = instance.mark(name);
-      const witness = instance.readWitness(publics + 1);
+      const witness = instance.readWitness(publics + 1, false);
       // If the circuit has only one input value, the outputs have now been computed and may also equal `MARKER`.
       // Outputs precede the public inputs, so search backwards.
       for (let wire = publics; wire > 0; wire--) {
@@ -357,11 +359,19 @@ class CalculatorInstance {
     }
   }
 
-  readWitness(wires: number): Witness {
-    const { getWitness } = this.#exports;
+  readWitness(wires: number, isRewritten: boolean): Witness {
+    const { getWitness, readWires, memory } = this.#exports;
     const element = this.#sharedWords();
     const words = new Uint32Array(wires * ELEMENT_WORDS);
-    for (let wire = 0; wire < wires; wire++) {
+    let wire = 0;
+    if (isRewritten) {
+      const buffer = new Uint32Array(memory.buffer, WIRE_BUFFER.at, WIRE_BUFFER.wires * ELEMENT_WORDS);
+      for (; wire + WIRE_BUFFER.wires <= wires; wire += WIRE_BUFFER.wires) {
+        readWires(wire, wire + WIRE_BUFFER.wires, element.byteOffset);
+        words.set(buffer, wire * ELEMENT_WORDS);
+      }
+    }
+    for (; wire < wires; wire++) {
       getWitness(wire);
       words.set(element, wire * ELEMENT_WORDS);
     }

@@ -1,20 +1,18 @@
 /**
  * Enforces `WitnessLimits` on a witness calculator that is not trusted.
  *
- * A calculator defines its own memory, so the host can limit that memory only by rewriting the module. The binary
- * format is defined in chapter 5 of the WebAssembly Core Specification.
+ * A calculator defines its own memory, so the host can limit that memory only by rewriting the module.
  */
 import { setFlagsFromString } from 'node:v8';
 import { type Context, createContext, runInNewContext, Script } from 'node:vm';
 import { systemCodeOf, timerMs, ZkraftError } from '../../common/index.ts';
+import { leb128, ModuleReader, readSections, SECTION, writeSections } from './module.ts';
 
-const PREAMBLE_BYTES = 8;
 const PAGE_BYTES = 65_536;
 const PAGES_MAX = 65_536;
 /** Maximum size of the module's function table. circom generates one entry per template instance. */
 const TABLE_ENTRIES_MAX = 100_000;
 
-const SECTION = { type: 1, table: 4, memory: 5, start: 8, dataCount: 12 } as const;
 const FUNCTION_TYPE = 0x60;
 const FUNCTION_REFERENCE = 0x70;
 const INTEGER_TYPES = [0x7f, 0x7e];
@@ -39,18 +37,10 @@ export const memoryExceeded = (memoryBytes: number): ZkraftError =>
  * declares a feature with which it could allocate other memory or block the thread.
  */
 export function capModule(wasm: Uint8Array, memoryBytes: number): Uint8Array {
-  const module = new ModuleReader(wasm);
-  const parts = [module.take(PREAMBLE_BYTES)];
-  while (!module.isAtEnd) {
-    const id = module.byte();
-    const payload = module.take(module.integer());
-    // Drop custom sections, which hold only debugging data.
-    if (id === 0) continue;
-    if (parts.length > 2 * SECTION.dataCount) throw new Error('it has a duplicate section');
-    const capped = capSection(id, new ModuleReader(payload), memoryBytes) ?? payload;
-    parts.push(Uint8Array.of(id, ...leb128(capped.length)), capped);
-  }
-  return Buffer.concat(parts);
+  const sections = readSections(wasm);
+  for (const [id, payload] of sections)
+    sections.set(id, capSection(id, new ModuleReader(payload), memoryBytes) ?? payload);
+  return writeSections(sections);
 }
 
 /** Checks a section. Returns its new payload, or undefined if the section needs no change. */
@@ -78,7 +68,7 @@ function capSection(id: number, section: ModuleReader, memoryBytes: number): Uin
  * would be allocated on the JavaScript heap, outside the memory limit.
  */
 function checkTypes(section: ModuleReader): void {
-  const readsIntegers = (): boolean => section.take(section.integer()).every((type) => INTEGER_TYPES.includes(type));
+  const readsIntegers = (): boolean => section.sized().every((type) => INTEGER_TYPES.includes(type));
   for (let remaining = section.integer(); remaining > 0; remaining--) {
     // A function type lists its parameters and then its results.
     if (section.byte() !== FUNCTION_TYPE || !readsIntegers() || !readsIntegers()) {
@@ -88,42 +78,6 @@ function checkTypes(section: ModuleReader): void {
 }
 
 const unsupported = (feature: string): Error => new Error(`it has ${feature}, which circom never generates`);
-
-const leb128 = (value: number): number[] =>
-  value < 128 ? [value] : [128 + (value % 128), ...leb128(Math.floor(value / 128))];
-
-class ModuleReader {
-  readonly #bytes: Uint8Array;
-  #at = 0;
-
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
-  }
-
-  get isAtEnd(): boolean {
-    return this.#at === this.#bytes.length;
-  }
-
-  take(count: number): Uint8Array {
-    if (count > this.#bytes.length - this.#at) throw new Error('it is truncated');
-    this.#at += count;
-    return this.#bytes.subarray(this.#at - count, this.#at);
-  }
-
-  byte(): number {
-    return this.take(1)[0] as number;
-  }
-
-  /** Reads an unsigned LEB128 integer of at most five bytes. */
-  integer(): number {
-    for (let value = 0, i = 0; i < 5; i++) {
-      const byte = this.byte();
-      value += (byte % 128) * 128 ** i;
-      if (byte < 128) return value;
-    }
-    throw new Error('it has a malformed integer');
-  }
-}
 
 let caller: { readonly script: Script; readonly context: Context } | undefined;
 

@@ -1,0 +1,89 @@
+/**
+ * Reads and writes the sections of a WebAssembly module, as defined in chapter 5 of the WebAssembly Core Specification.
+ * Malformed data causes a plain `Error`.
+ */
+
+const PREAMBLE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
+
+export const SECTION = {
+  type: 1,
+  import: 2,
+  function: 3,
+  table: 4,
+  memory: 5,
+  export: 7,
+  start: 8,
+  code: 10,
+  data: 11,
+  dataCount: 12,
+} as const;
+
+/** The payload of each section by ID, in the order of the module. */
+export type Sections = Map<number, Uint8Array>;
+
+/** Returns views of the sections, without the custom sections, which hold only debugging data. */
+export function readSections(wasm: Uint8Array): Sections {
+  const module = new ModuleReader(wasm);
+  if (Buffer.compare(module.take(PREAMBLE.length), PREAMBLE) !== 0) throw new Error('it has an unknown version');
+  const sections: Sections = new Map();
+  while (!module.isAtEnd) {
+    const [id, payload] = [module.byte(), module.sized()];
+    if (sections.has(id)) throw new Error('it has a duplicate section');
+    if (id !== 0) sections.set(id, payload);
+  }
+  return sections;
+}
+
+export const writeSections = (sections: Sections): Uint8Array =>
+  Buffer.concat([PREAMBLE, ...[...sections].flatMap(([id, payload]) => [Uint8Array.of(id), ...sized(payload)])]);
+
+export const leb128 = (value: number): number[] =>
+  value < 128 ? [value] : [128 + (value % 128), ...leb128(Math.floor(value / 128))];
+
+/** Returns the length of `bytes`, followed by `bytes`. */
+export const sized = (bytes: Uint8Array): Uint8Array[] => [Uint8Array.from(leb128(bytes.length)), bytes];
+
+export class ModuleReader {
+  readonly #bytes: Uint8Array;
+  #at = 0;
+
+  /** A missing section reads as an empty vector. */
+  constructor(bytes: Uint8Array = Uint8Array.of(0)) {
+    this.#bytes = bytes;
+  }
+
+  get isAtEnd(): boolean {
+    return this.#at === this.#bytes.length;
+  }
+
+  take(count = this.#bytes.length - this.#at): Uint8Array {
+    if (count > this.#bytes.length - this.#at) throw new Error('it is truncated');
+    this.#at += count;
+    return this.#bytes.subarray(this.#at - count, this.#at);
+  }
+
+  byte(): number {
+    if (this.isAtEnd) throw new Error('it is truncated');
+    return this.#bytes[this.#at++] as number;
+  }
+
+  /** Reads an unsigned LEB128 integer of at most five bytes. */
+  integer(): number {
+    for (let value = 0, i = 0; i < 5; i++) {
+      const byte = this.byte();
+      value += (byte % 128) * 128 ** i;
+      if (byte < 128) return value;
+    }
+    throw new Error('it has a malformed integer');
+  }
+
+  /** Reads a length, and then that many bytes. */
+  sized(): Uint8Array {
+    return this.take(this.integer());
+  }
+
+  /** Reads a count, and then that many items one at a time. */
+  *vector<T>(readItem: (reader: ModuleReader) => T): Generator<T> {
+    for (let remaining = this.integer(); remaining > 0; remaining--) yield readItem(this);
+  }
+}
