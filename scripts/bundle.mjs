@@ -38,9 +38,10 @@ const DECLARED_SUBSYSTEMS = ['client', 'common', 'prover'];
 
 /** The first statements of each installed bundle. They run before the bundle loads any package. */
 const PROLOGUE = `'use strict';
-if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + '/proving-thread.cjs')) {
+if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + '/types/package.json')) {
   const message = 'zkraft was included in an application bundle, where it cannot find its thread and WebAssembly files. ' +
-    'Mark the package as external (with esbuild, pass --external:zkraft) and install it next to the bundle.';
+    'Mark the package as external under the name by which it is imported (with esbuild, pass --external:zkraft, ' +
+    '--external:@zkraft/* or --external:snarkjs), and install it next to the bundle.';
   throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });
 }
 const __urlOf = (path) => require('node:url').pathToFileURL(require('node:path').join(__dirname, path)).href;`;
@@ -60,7 +61,7 @@ function preserveModuleUrls(outdir) {
 }
 
 /** Returns the licence notices of the packages to which the files in `paths` belong. */
-function licenceNotices(root, paths) {
+export function licenceNotices(root, paths) {
   const directories = new Set(paths.flatMap((path) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? []));
   const notices = [...directories].sort().map((directory) => {
     const read = (file) => readFileSync(join(root, directory, file), 'utf8').trim();

@@ -1,42 +1,61 @@
-/** An application in a temporary directory that depends on the `npm pack` tarball of this checkout. */
+/** An application in a temporary directory that depends on tarballs of this checkout's packages. */
 import { execFile } from 'node:child_process';
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
 
 /** Time after which a process is assumed to hang. */
 const HANG_TIMEOUT_MS = 480_000;
 
+export type PackageName = 'zkraft' | '@zkraft/client' | '@zkraft/snarkjs';
+
+const NPM_FLAGS = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=warn'];
+
+const tarballOf = (name: PackageName): string => `${name.replace('@', '').replace('/', '-')}-${VERSION}.tgz`;
+
 export class Application {
   readonly directory = mkdtempSync(join(tmpdir(), 'zkraft-application-'));
 
-  #tarball = '';
+  /** The packages of this checkout on which the application depends, by the name under which it imports them. */
+  readonly #own: Readonly<Record<string, PackageName>>;
 
-  /** Installs the tarball and `packages` with npm, which needs the registry. Returns npm's standard error. */
+  /** The name `snarkjs` also gets an override: `new Application({ snarkjs: '@zkraft/snarkjs' })`. */
+  constructor(own: Readonly<Record<string, PackageName>> = { zkraft: 'zkraft' }) {
+    this.#own = own;
+  }
+
+  /** Installs the tarballs and `packages` with npm, which needs the registry. Returns npm's standard error. */
   async install(packages: readonly string[]): Promise<string> {
-    const flags = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=warn'];
-    return (await this.#execute('npm', ['install', ...flags, await this.#pack(), ...packages])).stderr;
+    await this.#pack();
+    return (await this.#execute('npm', ['install', ...NPM_FLAGS, ...packages])).stderr;
   }
 
   /**
-   * Unpacks the tarball. Instead of installing `packages` and the tarball's dependencies, creates symbolic links to the
-   * copies in this checkout. `node_modules/.bin` gets `zkraft` and the given `programs`.
+   * Unpacks the tarballs. Instead of installing `packages` and the tarballs' dependencies, creates symbolic links to the
+   * copies in this checkout. `node_modules/.bin` gets the tarballs' programs and the given `programs`.
    */
   async link(packages: readonly string[], programs: readonly string[] = []): Promise<void> {
-    const target = this.path('node_modules/zkraft');
-    mkdirSync(target, { recursive: true });
-    await this.run('tar', ['-xzf', await this.#pack(), '-C', target, '--strip-components=1']);
-    const { dependencies, bin } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
-    for (const name of new Set([...Object.keys(dependencies), ...packages, ...programs.map((p) => `.bin/${p}`)])) {
+    await this.#pack();
+    const names = new Set([...packages, ...programs.map((program) => `.bin/${program}`)]);
+    mkdirSync(this.path('node_modules/.bin'), { recursive: true });
+    for (const [name, own] of Object.entries(this.#own)) {
+      const target = this.path(`node_modules/${name}`);
+      mkdirSync(target, { recursive: true });
+      await this.run('tar', ['-xzf', tarballOf(own), '-C', target, '--strip-components=1']);
+      const { dependencies, bin = {} } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
+      for (const dependency of Object.keys(dependencies)) if (!(dependency in this.#own)) names.add(dependency);
+      for (const [program, file] of Object.entries<string>(bin)) {
+        chmodSync(join(target, file), 0o755);
+        symlinkSync(join(target, file), this.path(`node_modules/.bin/${program}`));
+      }
+    }
+    for (const name of names) {
       const link = this.path(`node_modules/${name}`);
       mkdirSync(dirname(link), { recursive: true });
       symlinkSync(join(PACKAGE_ROOT, 'node_modules', name), link);
     }
-    mkdirSync(this.path('node_modules/.bin'), { recursive: true });
-    chmodSync(join(target, bin.zkraft), 0o755);
-    symlinkSync(join(target, bin.zkraft), this.path('node_modules/.bin/zkraft'));
   }
 
   path(name: string): string {
@@ -63,15 +82,21 @@ export class Application {
     return (await this.#execute(command, args)).stdout.trim();
   }
 
-  /** Runs one of this checkout's tools on the tarball that was installed. */
-  check(tool: 'attw' | 'publint', ...flags: string[]): Promise<string> {
-    return this.node(join(PACKAGE_ROOT, 'node_modules/.bin', tool), this.#tarball, ...flags);
+  /** Runs one of this checkout's tools on a tarball that was installed. */
+  check(tool: 'attw' | 'publint', name: PackageName, ...flags: string[]): Promise<string> {
+    return this.node(join(PACKAGE_ROOT, 'node_modules/.bin', tool), tarballOf(name), ...flags);
   }
 
-  async #pack(): Promise<string> {
-    this.write('package.json', '{}');
-    this.#tarball = this.path(await this.run('npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']));
-    return this.#tarball;
+  /** Writes the tarballs, and a package.json that depends on them. */
+  async #pack(): Promise<void> {
+    const own = Object.values(this.#own);
+    if (own.includes('zkraft')) await this.run('npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']);
+    if (own.some((name) => name !== 'zkraft')) await this.node(join(PACKAGE_ROOT, 'scripts/pack.mjs'));
+    const dependencies = Object.fromEntries(
+      Object.entries(this.#own).map(([name, own]) => [name, `file:${this.path(tarballOf(own))}`]),
+    );
+    const overrides = 'snarkjs' in dependencies ? { snarkjs: '$snarkjs' } : {};
+    this.write('package.json', JSON.stringify({ dependencies, overrides }));
   }
 
   #execute(command: string, args: readonly string[]) {

@@ -124,7 +124,7 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
   after(() => app.remove());
 
   it('publint has no errors, warnings or suggestions', async () => {
-    assert.match(await app.check('publint', '--strict'), /All good/);
+    assert.match(await app.check('publint', 'zkraft', '--strict'), /All good/);
   });
 
   it('every relative link in a Markdown file of the package points to a file of the package', () => {

@@ -1,7 +1,7 @@
 /**
  * Groth16 functions with the signatures and results of snarkjs 0.7. All calls share one prover and one verifier, which
  * start on first use. Settings come from the environment, because snarkjs's signatures have no parameter for these
- * settings. See docs/guides/prove-locally.md.
+ * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
 import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
 import {
@@ -18,6 +18,7 @@ import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKey
 import { createVerifier } from '../verifier/node.ts';
 import { cloneableInput } from '../witness/input.ts';
 import { cachedCircuit, toFileSource, type ZKArtifact } from './circuit-cache.ts';
+import { defineCurve, forward } from './original.ts';
 
 /** A proof in snarkjs JSON format. Coordinates are decimal strings. */
 export interface Groth16Proof {
@@ -75,6 +76,28 @@ const sharedProver = lazily(async () => {
   });
 });
 
+const original = {
+  ...forward('groth16', ['fullProve', 'prove', 'verify', 'exportSolidityCallData']),
+  ...forward('wtns', ['calculate']),
+};
+
+/** Returns whether a proof or a verification key is for BLS12-381, the only other curve of snarkjs. */
+const isBls = (json: unknown): boolean => /^bls/i.test(Object(json).curve);
+
+/** Returns the circuit and the shared prover, or undefined if the key is for BLS12-381. Applies the key policy. */
+async function prepare(zkeyFile: ZKArtifact, wasmFile?: ZKArtifact) {
+  try {
+    const [circuit, prover] = await Promise.all([cachedCircuit(zkeyFile, wasmFile), sharedProver()]);
+    applyKeyPolicy(circuit.verificationKey);
+    return { circuit, prover };
+  } catch (error) {
+    if (error instanceof ZkraftError && error.message.includes('is for the BLS12-381 curve')) return undefined;
+    throw error;
+  } finally {
+    defineCurve();
+  }
+}
+
 let hasWarned = false;
 
 /** Throws `key_refused` for a key that allows forgery. If the environment permits such keys, warns once instead. */
@@ -105,36 +128,47 @@ const proveOptions = (logger?: Logger | null) => ({
 const copyResult = ({ proof, publicSignals }: ProveResult): ProofWithSignals =>
   JSON.parse(JSON.stringify({ proof, publicSignals }));
 
-/** Calculates the witness for `input` and creates a proof. snarkjs's two option arguments have no effect. */
+/** Calculates the witness for `input` and creates a proof. The options have an effect only in the original snarkjs. */
 export async function fullProve(
   input: CircuitInput,
   wasmFile: ZKArtifact,
   zkeyFile: ZKArtifact,
   logger?: Logger | null,
-  _witnessOptions?: unknown,
-  _proverOptions?: unknown,
+  witnessOptions?: unknown,
+  proverOptions?: unknown,
 ): Promise<ProofWithSignals> {
   // Copy the input before the first `await`, as snarkjs does, so that the caller can reuse the object immediately.
   const signals = cloneableInput(input);
-  const [circuit, prover] = await Promise.all([cachedCircuit(zkeyFile, wasmFile), sharedProver()]);
-  applyKeyPolicy(circuit.verificationKey);
-  return copyResult(await prover.prove(circuit, signals, proveOptions(logger)));
+  const ready = await prepare(zkeyFile, wasmFile);
+  if (!ready) return await original.fullProve(signals, wasmFile, zkeyFile, logger, witnessOptions, proverOptions);
+  try {
+    return copyResult(await ready.prover.prove(ready.circuit, signals, proveOptions(logger)));
+  } catch (error) {
+    if (!(error instanceof ZkraftError && error.message.includes('compiled by circom 1'))) throw error;
+  }
+  const witness: { type: string; data?: Uint8Array } = { type: 'mem' };
+  try {
+    await original.calculate(signals, wasmFile, witness, witnessOptions);
+    return await prove(zkeyFile, witness, logger);
+  } finally {
+    witness.data?.fill(0);
+  }
 }
 
-/** Creates a proof from a witness in .wtns format. snarkjs's option argument has no effect. */
+/** Creates a proof from a witness in .wtns format. The options have an effect only in the original snarkjs. */
 export async function prove(
   zkeyFile: ZKArtifact,
   witnessFile: ZKArtifact,
   logger?: Logger | null,
-  _options?: unknown,
+  options?: unknown,
 ): Promise<ProofWithSignals> {
   // Copy an in-memory witness before the first `await`, so that the caller can reuse the buffer immediately.
   const file = openFile(toFileSource(witnessFile), 'wtns');
   const wtns = isOnDisk(file) ? file.path : file.slice();
   try {
-    const [circuit, prover] = await Promise.all([cachedCircuit(zkeyFile), sharedProver()]);
-    applyKeyPolicy(circuit.verificationKey);
-    return copyResult(await prover.proveWitness(circuit, wtns, proveOptions(logger)));
+    const ready = await prepare(zkeyFile);
+    if (!ready) return await original.prove(zkeyFile, wtns, logger, options);
+    return copyResult(await ready.prover.proveWitness(ready.circuit, wtns, proveOptions(logger)));
   } finally {
     if (typeof wtns !== 'string') wtns.fill(0);
   }
@@ -151,6 +185,8 @@ export async function verify(
   proof: ProofLike,
   logger?: Logger | null,
 ): Promise<boolean> {
+  if (isBls(verificationKey)) return await original.verify(verificationKey, publicSignals, proof, logger);
+  defineCurve();
   const key = normalizeVerificationKey(verificationKey);
   applyKeyPolicy(key);
   // Copy the arguments before the first `await`, so that the result describes their values at the time of the call.
@@ -174,5 +210,6 @@ export async function verify(
  * elements, so that tests can send invalid proofs to a contract.
  */
 export async function exportSolidityCallData(proof: ProofLike, publicSignals: readonly IntegerLike[]): Promise<string> {
+  if (isBls(proof)) return await original.exportSolidityCallData(proof, publicSignals);
   return formatCalldata(toCalldata(proof, publicSignals));
 }

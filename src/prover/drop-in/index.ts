@@ -1,5 +1,53 @@
-/** `zkraft/snarkjs`: the `groth16` functions of snarkjs, implemented by zkraft. This module does not load snarkjs. */
+/**
+ * `zkraft/snarkjs`, also packed as `@zkraft/snarkjs`: the interface of snarkjs 0.7.6. zkraft implements `groth16`. All
+ * other functions are those of the original snarkjs, which is loaded when one of them is first called.
+ */
+import * as groth16 from './groth16.ts';
+import { forward } from './original.ts';
+
 export type { CircuitInput as CircuitSignals } from '../types.ts';
 export type { ZKArtifact } from './circuit-cache.ts';
 export type { Groth16Proof, Logger, PublicSignals } from './groth16.ts';
-export * as groth16 from './groth16.ts';
+export { groth16 };
+
+// The declarations of libraries import these names of @types/snarkjs, which this package's declarations hide.
+export type NumericString = string;
+export type SignalValueType = NumericString | number | bigint | SignalValueType[];
+export type PlonkProof = Record<string, string | string[]>;
+export type FflonkProof = Record<string, string | Record<string, string | string[]>>;
+
+const PROOF_SYSTEM = ['setup', 'fullProve', 'prove', 'verify', 'exportSolidityCallData'] as const;
+
+export const curves = forward('curves', ['getCurveFromName', 'getCurveFromQ', 'getCurveFromR']);
+export const fflonk = forward('fflonk', [...PROOF_SYSTEM, 'exportSolidityVerifier']);
+export const plonk = forward('plonk', [...PROOF_SYSTEM]);
+export const powersOfTau = forward('powersOfTau', [
+  'beacon',
+  'challengeContribute',
+  'contribute',
+  'convert',
+  'exportChallenge',
+  'exportJson',
+  'importResponse',
+  'newAccumulator',
+  'preparePhase2',
+  'truncate',
+  'verify',
+]);
+export const r1cs = forward('r1cs', ['exportJson', 'info', 'print']);
+export const wtns = forward('wtns', ['calculate', 'check', 'debug', 'exportJson']);
+export const zKey = forward('zKey', [
+  'beacon',
+  'bellmanContribute',
+  'contribute',
+  'exportBellman',
+  'exportJson',
+  'exportSolidityVerifier',
+  'exportVerificationKey',
+  'importBellman',
+  'newZKey',
+  'verifyFromInit',
+  'verifyFromR1cs',
+]);
+
+export default { curves, fflonk, groth16, plonk, powersOfTau, r1cs, wtns, zKey };

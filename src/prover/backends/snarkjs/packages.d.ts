@@ -9,6 +9,10 @@ declare module 'snarkjs' {
   };
 }
 
+declare module 'snarkjs-original' {
+  export * from 'snarkjs';
+}
+
 declare module 'circomlibjs' {
   interface Poseidon {
     (inputs: readonly bigint[]): Uint8Array;

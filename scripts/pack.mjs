@@ -1,0 +1,160 @@
+/**
+ * Writes the tarballs of `@zkraft/client` and `@zkraft/snarkjs` to a directory: `node scripts/pack.mjs [DIRECTORY]`.
+ * Each package is a subset of an up-to-date `dist/`, plus its files in `packages/`. See docs/design/build.md.
+ */
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join, relative, resolve } from 'node:path';
+import { build } from 'esbuild';
+import { ROOT } from './build.mjs';
+import { licenceNotices } from './bundle.mjs';
+
+const readManifest = (directory) => JSON.parse(readFileSync(join(ROOT, directory, 'package.json'), 'utf8'));
+const zkraft = readManifest('.');
+const dependencies = (...names) => Object.fromEntries(names.map((name) => [name, zkraft.dependencies[name]]));
+
+/**
+ * - `subpaths` maps each export to the export of zkraft that it equals.
+ * - `threads` lists the modules that no export imports.
+ * - `vendored` lists packages that are imported on first use, and of which only the needed code is included.
+ * - `copies` maps paths in the package to paths in the repository.
+ */
+const PACKAGES = {
+  client: {
+    subpaths: {
+      '.': './client',
+      './node': './client/node',
+      './verifier': './verifier',
+      './kernels/*.wasm': './kernels/*.wasm',
+    },
+    vendored: ['@noble/hashes/sha3', 'csv-parse', 'micro-eth-signer/abi.js'],
+    manifest: {
+      description: 'The client SDK of the zkraft proving network, and a Groth16 verifier for Node.js and browsers.',
+      dependencies: dependencies('eventsource-parser'),
+    },
+  },
+  snarkjs: {
+    subpaths: { '.': './snarkjs' },
+    // Libraries locate the templates relative to the main file, which must therefore be where snarkjs has it.
+    main: './build/main.cjs',
+    threads: ['dist/bundles/proving-thread.cjs'],
+    copies: Object.fromEntries(
+      ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
+    ),
+    manifest: {
+      description: 'A replacement for snarkjs with a faster Groth16 prover. Forwards everything else to snarkjs.',
+      license: 'MIT AND GPL-3.0',
+      bin: { snarkjs: 'build/cli.cjs' },
+      dependencies: { ...dependencies('lru-cache', 'piscina'), 'snarkjs-original': 'npm:snarkjs@0.7.6' },
+      bundleDependencies: ['snarkjs-original'],
+    },
+  },
+};
+
+const RELATIVE_IMPORT = /\b(?:from|import) ?\(?['"](\.[^'"]+)['"]/g;
+
+const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.values(entry).flatMap(targetsOf));
+
+/**
+ * Copies the modules or declarations in `paths`, and all that they import, to `stage`. `redirects` maps the specifier of
+ * a package to the file in `stage` that replaces it.
+ */
+function copyModules(paths, stage, redirects) {
+  const found = new Set(paths.map((path) => join(path)));
+  for (const path of found) {
+    let text = readFileSync(join(ROOT, path), 'utf8').replace(/^\/\/# sourceMappingURL=.*/m, '');
+    for (const [, specifier] of text.matchAll(RELATIVE_IMPORT)) {
+      found.add(join(dirname(path), path.endsWith('.d.ts') ? specifier.replace(/\.[jt]s$/, '.d.ts') : specifier));
+    }
+    for (const [specifier, target] of Object.entries(redirects)) {
+      text = text.replace(new RegExp(`(?<=\\()['"]${specifier}['"]`, 'g'), `'${relative(dirname(path), target)}'`);
+    }
+    text = text.replace(/(?<=\()['"]snarkjs['"]/g, "'snarkjs-original'");
+    // src/common/package.ts resolves this specifier from its own location, also when it is in a bundle.
+    text = text.replaceAll('zkraft/package.json', '../../../package.json');
+    mkdirSync(join(stage, dirname(path)), { recursive: true });
+    writeFileSync(join(stage, path), text);
+  }
+}
+
+/**
+ * Copies an installed package and its dependencies to `stage`, without their tests. A dependency of snarkjs publishes
+ * 36 MB of test data, which is more than all the code together.
+ */
+function copyInstalled(name, stage) {
+  const found = new Set([`node_modules/snarkjs`]);
+  for (const path of found) {
+    const filter = (file) => !['node_modules', 'test'].includes(relative(join(ROOT, path), file));
+    cpSync(join(ROOT, path), join(stage, path.replace('node_modules/snarkjs', `node_modules/${name}`)), {
+      recursive: true,
+      filter,
+    });
+    for (const dependency of Object.keys(readManifest(path).dependencies ?? {})) {
+      let parent = path;
+      while (parent !== '.' && !existsSync(join(ROOT, parent, 'node_modules', dependency))) parent = dirname(parent);
+      found.add(join(parent, 'node_modules', dependency));
+    }
+  }
+}
+
+async function assemble(name, stage) {
+  const { subpaths, main, threads = [], vendored = [], copies, manifest } = PACKAGES[name];
+  const exports = Object.fromEntries(Object.entries(subpaths).map(([subpath, of]) => [subpath, zkraft.exports[of]]));
+  const redirects = {};
+  const included = [];
+  for (const specifier of vendored) {
+    redirects[specifier] = `dist/vendor/${specifier.replace(/\W/g, '-')}.js`;
+    const { metafile } = await build({
+      absWorkingDir: ROOT,
+      entryPoints: [specifier],
+      outfile: join(stage, redirects[specifier]),
+      bundle: true,
+      format: 'esm',
+      platform: 'node',
+      metafile: true,
+    });
+    included.push(...Object.keys(metafile.inputs));
+  }
+  if (included.length > 0) writeFileSync(join(stage, 'licences.txt'), `${licenceNotices(ROOT, included)}\n`);
+  copyModules([...targetsOf(exports).filter((path) => !path.includes('*')), ...threads], stage, redirects);
+  for (const dependency of manifest.bundleDependencies ?? []) copyInstalled(dependency, stage);
+  const binaries = readdirSync(join(ROOT, 'dist/src'), { recursive: true }).filter((path) => path.endsWith('.wasm'));
+  for (const path of ['LICENSE', 'dist/bundles/types/package.json', ...binaries.map((path) => `dist/src/${path}`)]) {
+    cpSync(join(ROOT, path), join(stage, path));
+  }
+  for (const [path, source] of Object.entries({ ...copies, '.': `packages/${name}` })) {
+    cpSync(join(ROOT, source), join(stage, path), { recursive: true });
+  }
+
+  // `main`, `types` and `typesVersions` are for tools that ignore `exports`.
+  const legacyTypes = Object.entries(subpaths).map(([path, of]) => [
+    path.slice(2),
+    zkraft.typesVersions['*'][of.slice(2)],
+  ]);
+  const {
+    '': [types],
+    ...subpathTypes
+  } = Object.fromEntries(legacyTypes);
+  const bundle = targetsOf(exports['.']).find((path) => path.endsWith('.cjs'));
+  const { version, keywords, license, type, sideEffects, engines } = zkraft;
+  const contents = {
+    ...{ name: `@zkraft/${name}`, version, keywords, license, type, sideEffects, engines, main: bundle, types },
+    exports: { ...exports, './package.json': './package.json' },
+    typesVersions: { '*': subpathTypes },
+    ...manifest,
+  };
+  writeFileSync(join(stage, 'package.json'), JSON.stringify(contents, null, 2).replaceAll(bundle, main ?? bundle));
+}
+
+const destination = resolve(process.argv[2] ?? '.');
+const staging = mkdtempSync(join(tmpdir(), 'zkraft-packages-'));
+try {
+  const names = Object.keys(PACKAGES);
+  for (const name of names) await assemble(name, join(staging, name));
+  mkdirSync(destination, { recursive: true });
+  const args = ['pack', '--silent', ...names.map((name) => join(staging, name))];
+  execFileSync('npm', args, { cwd: destination, stdio: 'inherit' });
+} finally {
+  rmSync(staging, { recursive: true, force: true });
+}

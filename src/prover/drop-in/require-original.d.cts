@@ -1,0 +1,2 @@
+declare function requireOriginal(): Record<string, Record<string, (...args: unknown[]) => unknown>>;
+export = requireOriginal;
