@@ -20,6 +20,8 @@ export const CIRCUIT_NAMES = [
   'merkle-20',
   'semaphore-20',
   'sha256',
+  'rsa',
+  'email',
   'dense-16',
   'dense-17',
   'dense-18',

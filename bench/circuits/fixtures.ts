@@ -4,6 +4,7 @@
  * Every key is a standard zkey, in the format that a trusted setup ceremony produces. The extra section that zkraft's
  * setup adds is removed, because only zkraft could benefit from that section.
  */
+import { generateKeyPairSync, sign } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -20,6 +21,7 @@ import { runMeasured } from '../harness/external-process.ts';
 import type { CIRCUIT_NAMES } from '../options.ts';
 import { snarkjsCli } from '../prover/snarkjs-curve.ts';
 import { type CircuitPaths, pathsIn } from './files.ts';
+import { type PinnedPackage, unpackPackage } from './npm-package.ts';
 import { downloadSemaphore } from './semaphore.ts';
 
 export interface FixtureContext {
@@ -34,7 +36,9 @@ interface BuiltInCircuit {
 }
 
 /** Derives a full-size field element from a label. Small input values would make proving unrealistically fast. */
-export const element = (label: string): bigint => BigInt(`0x${Buffer.from(sha256(label)).toString('hex')}`) % R;
+export const element = (label: string): bigint => integerOf(sha256(label)) % R;
+
+const integerOf = (bigEndian: Uint8Array): bigint => BigInt(`0x${Buffer.from(bigEndian).toString('hex')}`);
 
 const merkle: BuiltInCircuit = {
   write: (directory, context) => compileAndSetUp(builtInSource('merkle-20'), directory, context),
@@ -109,12 +113,79 @@ component main = Dense(${2 ** (bits - 10)});
   };
 }
 
+/** The sources of ZK Email's circuits (MIT licence). */
+const ZK_EMAIL: readonly PinnedPackage[] = [
+  {
+    name: '@zk-email/circuits',
+    version: '6.3.4',
+    sha512: 'owfgfUyjgMOZuinEIK1vDNgwDU7aQyJMeED+pjcEWHHoPYcuxKLBiBiI+kfN9Rwd2kjZgM50zJ3yRg+1N9hTHw==',
+  },
+  {
+    name: '@zk-email/zk-regex-circom',
+    version: '2.3.2',
+    sha512: 'GXp4Z/93iF54hfJwlWl52HFiqpmLCeSHFc4HlYpxj5EWHQK6ibFQMLUWTJsdA3eh/erjO4UX+HlEIJ/gHhLg9g==',
+  },
+];
+/** ZK Email represents a 2048-bit integer as 17 limbs of 121 bits. */
+const [LIMBS, LIMB_BITS] = [17, 121];
+const HEADER = Buffer.from('from:a@example.org\r\nsubject:hello\r\n'.repeat(20));
+const HEADER_BYTES_MAX = 1024;
+
+const limbsOf = (bigEndian: Uint8Array): string[] =>
+  Array.from({ length: LIMBS }, (_, i) => `${BigInt.asUintN(LIMB_BITS, integerOf(bigEndian) >> BigInt(LIMB_BITS * i))}`);
+
+/** Returns a circuit that checks a signature of `HEADER`. Its input is signed with a new RSA key. */
+function zkEmail(
+  file: string,
+  main: string,
+  inputOf: (modulus: string[], signature: string[]) => object,
+): BuiltInCircuit {
+  return {
+    async write(directory, context) {
+      context.onStage('downloading the sources');
+      const sources = join(directory, 'sources');
+      for (const pinned of ZK_EMAIL) {
+        await mkdir(join(sources, pinned.name), { recursive: true });
+        await unpackPackage(pinned, join(sources, pinned.name), { signal: context.signal });
+      }
+      const text = `pragma circom 2.1.6;\ninclude "@zk-email/circuits/${file}";\ncomponent main ${main};\n`;
+      await compileAndSetUp({ text, includePaths: [sources], simplification: 1 }, directory, context);
+    },
+    input() {
+      const { privateKey, publicKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
+      const modulus = Buffer.from(publicKey.export({ format: 'jwk' }).n ?? '', 'base64url');
+      return inputOf(limbsOf(modulus), limbsOf(sign('sha256', HEADER, privateKey)));
+    },
+  };
+}
+
+const rsa = zkEmail(
+  'lib/rsa.circom',
+  `{ public [modulus] } = RSAVerifier65537(${LIMB_BITS}, ${LIMBS})`,
+  (modulus, signature) => ({ modulus, signature, message: limbsOf(sha256(HEADER)) }),
+);
+
+const email = zkEmail(
+  'email-verifier.circom',
+  // The circuit ignores the body of the message.
+  `{ public [pubkey] } = EmailVerifier(${HEADER_BYTES_MAX}, 0, ${LIMB_BITS}, ${LIMBS}, 1, 0, 0, 0)`,
+  (pubkey, signature) => {
+    // The circuit expects SHA-256's padding: a one bit, zeros, and the 64-bit length at the end of a 64-byte block.
+    const length = 64 * Math.ceil((HEADER.length + 9) / 64);
+    const padded = Buffer.concat([HEADER, Buffer.of(0x80)], HEADER_BYTES_MAX);
+    padded.writeUInt32BE(8 * HEADER.length, length - 4);
+    return { pubkey, signature, emailHeader: Array.from(padded, String), emailHeaderLength: `${length}` };
+  },
+);
+
 export type CircuitName = (typeof CIRCUIT_NAMES)[number];
 
 const BUILT_IN: Readonly<Record<CircuitName, BuiltInCircuit>> = {
   'merkle-20': merkle,
   'semaphore-20': semaphore,
   sha256: sha256Circuit,
+  rsa,
+  email,
   'dense-16': dense(16),
   'dense-17': dense(17),
   'dense-18': dense(18),
@@ -125,7 +196,10 @@ const BUILT_IN: Readonly<Record<CircuitName, BuiltInCircuit>> = {
 async function compileAndSetUp(source: CircomSource, directory: string, context: FixtureContext): Promise<void> {
   const { signal, onStage } = context;
   onStage('compiling');
-  const { r1cs, wasm } = await compileCircuit(source, { signal });
+  // The symbols of a large circuit have hundreds of megabytes, and are not needed.
+  const symPath = join(directory, 'circuit.sym');
+  const { r1cs, wasm } = await compileCircuit(source, { signal, symPath });
+  await rm(symPath);
   const { zkey } = await singlePartySetup(r1cs, {
     signal,
     onProgress: ({ done, total }) => onStage(`generating the key (${total && 10 * Math.floor((10 * done) / total)}%)`),
