@@ -15,7 +15,7 @@ const prover = () => import('./prover/index.ts');
 export const BENCHMARKS: readonly Benchmark[] = [
   benchmark({
     name: 'circuits',
-    summary: 'Compare whole commands and warm proofs with snarkjs and rapidsnark',
+    summary: 'Compare whole commands, witnesses and proofs of real circuits with other provers',
     options: OPTIONS.circuits,
     load: async () => (await import('./circuits/index.ts')).circuits,
   }),

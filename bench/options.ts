@@ -28,7 +28,7 @@ export const CIRCUIT_NAMES = [
   'dense-19',
   'dense-20',
 ] as const;
-export const CIRCUIT_MEASURES = ['first', 'repeat', 'warm'] as const;
+const CIRCUIT_MEASURES = ['first', 'repeat', 'witness', 'warm', 'task'] as const;
 export const TREE_MEASURES = ['local', 'library', 'path', 'update', 'rollback', 'task', 'queue', 'references'] as const;
 
 /** The prover's thread limit. */
@@ -65,14 +65,17 @@ const ownCircuit = (input: string) => ({
 export const OPTIONS = {
   circuits: {
     circuits: optional(
-      'List of merkle-20, semaphore-20, sha256 and dense-16 to dense-20 [default: the first four, unless --zkey is set]',
+      'List of merkle-20, semaphore-20, sha256, rsa, email and dense-16 to dense-20 [default: the first four, unless --zkey is set]',
       names(CIRCUIT_NAMES),
     ),
     ...ownCircuit('JSON input for your own circuit'),
     measures: option('Timings to take', CIRCUIT_MEASURES, names(CIRCUIT_MEASURES)),
     contenders: option('JavaScript provers to measure', 'zkraft,snarkjs', names(['zkraft', 'snarkjs'])),
-    rapidsnark: optional('Also measure the rapidsnark executable at this path', existingFile),
-    runs: option('Samples per prover', 3, smallCount),
+    rapidsnark: optional(
+      'Also compare calls with a finished witness with the rapidsnark executable at this path',
+      existingFile,
+    ),
+    runs: optional('Samples per prover [default: 3, or 1 if a sample takes 20 s]', smallCount),
     threads,
     node: optional('Node.js executable to measure [default: the current one]', text),
   },

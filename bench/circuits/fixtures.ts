@@ -132,7 +132,10 @@ const HEADER = Buffer.from('from:a@example.org\r\nsubject:hello\r\n'.repeat(20))
 const HEADER_BYTES_MAX = 1024;
 
 const limbsOf = (bigEndian: Uint8Array): string[] =>
-  Array.from({ length: LIMBS }, (_, i) => `${BigInt.asUintN(LIMB_BITS, integerOf(bigEndian) >> BigInt(LIMB_BITS * i))}`);
+  Array.from(
+    { length: LIMBS },
+    (_, i) => `${BigInt.asUintN(LIMB_BITS, integerOf(bigEndian) >> BigInt(LIMB_BITS * i))}`,
+  );
 
 /** Returns a circuit that checks a signature of `HEADER`. Its input is signed with a new RSA key. */
 function zkEmail(

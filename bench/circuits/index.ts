@@ -1,6 +1,6 @@
 /**
  * `zkraft bench circuits`: compares zkraft with snarkjs and rapidsnark. The benchmark times complete command-line
- * calls. It also times proof generation in a process that is already running.
+ * calls. It also times witnesses and proofs in a process that is already running.
  */
 import { createReadStream } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -20,15 +20,16 @@ import { comparisonText } from '../harness/statistics.ts';
 import { CIRCUIT_NAMES, type Options, ownCircuitOf } from '../options.ts';
 import { pathsIn } from './files.ts';
 import { builtInCircuit, deriveFiles } from './fixtures.ts';
-import { measureCircuit } from './measure.ts';
-import { circuitResult, RAPIDSNARK_NOTE } from './report.ts';
+import { measureCircuit, measuresOf } from './measure.ts';
+import { circuitResult, MEASURES, type Measure } from './report.ts';
 
 const DEFAULT_CIRCUITS = CIRCUIT_NAMES.slice(0, 4);
 
 /** Measures each circuit, and saves the findings after each. */
 export async function circuits(options: Options<'circuits'>, context: BenchContext): Promise<Findings> {
-  const { measures, threads, runs, node: executable = process.execPath } = options;
+  const { threads, node: executable = process.execPath } = options;
   const { signal, workDir } = context;
+  const measures = measuresOf(options);
   const cacheDir = options['cache-dir'] ?? join(context.dataDir, 'bench');
   const own = ownCircuitOf(options);
   const sources = own ? [...(options.circuits ?? []), own] : (options.circuits ?? DEFAULT_CIRCUITS);
@@ -42,27 +43,24 @@ export async function circuits(options: Options<'circuits'>, context: BenchConte
     const preparation = { signal, onStage: (stage: string) => onProgress(0, stage) };
     const paths = isBuiltIn ? await builtInCircuit(source, cacheDir, preparation) : { ...pathsIn(workDir), ...source };
     const zkey = openZkey(openFile(paths.zkey, 'zkey'));
-    const run = { circuit, constraints: countConstraints(zkey), zkey_bytes: zkey.file.length, threads, runs };
+    const run = { circuit, constraints: countConstraints(zkey), zkey_bytes: zkey.file.length, threads };
     if (!isBuiltIn) await deriveFiles(paths, preparation);
     // Read the whole key into the page cache. Otherwise, only the first prover would wait for the disk.
     await finished(createReadStream(paths.zkey, { signal, highWaterMark: 2 ** 20 }).resume());
     const samples = await measureCircuit(paths, options, { ...context, onProgress });
     results.push(...measures.map((measure) => circuitResult(run, measure, samples)));
-    await context.save(circuitFindings(node, results));
+    await context.save(circuitFindings(node, measures, results));
   }
-  return circuitFindings(node, results);
+  return circuitFindings(node, measures, results);
 }
 
-function circuitFindings(node: string, results: readonly Result[]): Findings {
+function circuitFindings(node: string, measures: readonly Measure[], results: readonly Result[]): Findings {
   const { title, rows } = results[0] as Result;
   return {
     node,
     headline: { subject: title, figure: comparisonText(rows) },
     results,
-    notes: [
-      "A ratio is a prover's median divided by zkraft's. Calls include witness generation; warm proofs exclude it.",
-      ...(rows.some(({ name }) => name === 'rapidsnark') ? [RAPIDSNARK_NOTE] : []),
-    ],
+    notes: ["A ratio is a row's median divided by zkraft's.", ...measures.map((measure) => MEASURES[measure].note)],
   };
 }
 

@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import { VERSION, ZkraftError } from '../../src/common/index.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
+import { usage } from '../harness/flags.ts';
 import type { Sample } from '../harness/statistics.ts';
-import { CIRCUIT_MEASURES, type Options } from '../options.ts';
+import type { Options } from '../options.ts';
 import { type RunningContender, startContender } from '../prover/compare.ts';
 import { loadSnarkjs, snarkjsCli, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import type { CircuitPaths } from './files.ts';
-import { MEASURE_TITLES, type Measure, type ProofSample, type ProverName } from './report.ts';
-import type { Claim } from './warm.ts';
+import { type CircuitSample, MEASURES, type Measure, type ProverName } from './report.ts';
 
 type CircuitsOptions = Options<'circuits'>;
 type MeasureContext = Pick<BenchContext, 'main' | 'workDir' | 'signal' | 'onProgress'>;
@@ -19,17 +19,38 @@ type MeasureContext = Pick<BenchContext, 'main' | 'workDir' | 'signal' | 'onProg
 interface Step {
   readonly prover: ProverName;
   readonly measures: readonly [Measure, ...Measure[]];
-  sample(round: number): Promise<Omit<ProofSample, 'prover' | 'measures'> & Claim>;
+  sample(round: number): Promise<Omit<CircuitSample, 'prover' | 'measures'>>;
   close?(): Promise<void>;
 }
 
-const WARM_UP_PROOFS = 12;
+/** Each warm measure with a prover and the contender that its process runs. */
+const WARM_STEPS = [
+  ['witness', 'zkraft', 'circuit witness'],
+  ['witness', 'original calculator', 'circuit witness'],
+  ['warm', 'zkraft', 'circuit'],
+  ['warm', 'snarkjs', 'snarkjs circuit'],
+  ['task', 'zkraft', 'circuit'],
+  ['task', 'without tables', 'circuit'],
+] as const;
+
+const DEFAULT_RUNS = 3;
+const WARM_UP_SAMPLES = 12;
 const WARM_UP_MS = 3_000;
 /**
- * The warm-up is skipped if the first proof takes at least this long, because V8 optimizes the hot code in a small part
- * of that time.
+ * A sample this long needs no warm-up, because V8 optimizes the hot code in a small part of the time. It also averages
+ * out brief changes in load, so it is repeated only if `--runs` is set.
  */
-const LONG_PROOF_MS = 20_000;
+const LONG_SAMPLE_MS = 20_000;
+
+/** Returns the measures to take. Throws `usage` if there are none. */
+export function measuresOf({ measures, contenders, rapidsnark }: CircuitsOptions): Measure[] {
+  const ofSnarkjs = (measure: Measure) => measure !== 'witness' && measure !== 'task';
+  const selected: Measure[] = contenders.includes('zkraft') ? measures : measures.filter(ofSnarkjs);
+  // rapidsnark's command cannot compute a witness or keep a key loaded, so it has a measure of its own.
+  if (rapidsnark !== undefined) return [...selected, 'wtns'];
+  if (selected.length === 0) throw usage('contenders', `must include zkraft for the measures ${measures.join(', ')}`);
+  return selected;
+}
 
 /** Reads a JSON file. Some releases of rapidsnark pad their output files with NUL bytes. */
 const readJson = async (path: string): Promise<unknown> =>
@@ -40,20 +61,21 @@ export async function measureCircuit(
   paths: CircuitPaths,
   options: CircuitsOptions,
   context: MeasureContext,
-): Promise<ProofSample[]> {
-  const { runs, contenders } = options;
+): Promise<CircuitSample[]> {
+  const { runs = DEFAULT_RUNS, contenders } = options;
   const steps = [
     ...commandSteps(paths, options, context),
-    ...contenders.map((prover) => warmStep(prover, paths, options, context.signal)),
-  ].filter(({ measures }) => measures.some((measure) => options.measures.includes(measure)));
-  const samples: (ProofSample & Claim)[] = [];
+    ...WARM_STEPS.map((step) => warmStep(step, paths, options, context.signal)),
+  ]
+    .filter(({ measures }) => measures.some((measure) => measuresOf(options).includes(measure)))
+    .filter(({ prover }) => prover === 'rapidsnark' || contenders.includes(prover === 'snarkjs' ? prover : 'zkraft'));
+  const samples: CircuitSample[] = [];
   try {
     for (let round = 0; round < runs; round++) {
-      for (const { prover, measures, sample } of steps) {
-        context.onProgress(
-          samples.length / (runs * steps.length),
-          `${MEASURE_TITLES[measures[0]].toLowerCase()} with ${prover}, run ${round + 1} of ${runs}`,
-        );
+      for (const [i, { prover, measures, sample }] of steps.entries()) {
+        if (options.runs === undefined && (samples[i]?.wallMs ?? 0) >= LONG_SAMPLE_MS) continue;
+        const stage = `${MEASURES[measures[0]].title} (${prover}), run ${round + 1} of ${runs}`;
+        context.onProgress((round + i / steps.length) / runs, stage);
         samples.push({ prover, measures, ...(await sample(round)) });
       }
     }
@@ -61,13 +83,14 @@ export async function measureCircuit(
     for (const step of steps) await step.close?.();
   }
   context.onProgress(1, 'verifying the proofs');
-  await checkProofs(await readJson(paths.verificationKey), samples);
+  const proofs = samples.filter(({ measures }) => !measures.includes('witness'));
+  await checkProofs(await readJson(paths.verificationKey), proofs);
   return samples;
 }
 
 /** Returns the steps that time a whole process. */
 function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: MeasureContext): Step[] {
-  const { node = process.execPath, threads, rapidsnark, contenders } = options;
+  const { node = process.execPath, threads, rapidsnark = '' } = options;
   const { workDir, main, signal } = context;
   const [out, dataDir] = [join(workDir, 'out'), join(workDir, 'data')];
   const [proofPath, publicPath] = [join(out, 'proof.json'), join(out, 'public.json')];
@@ -83,18 +106,18 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
     return { ...measured, name, proof, publicSignals };
   }
 
-  async function callZkraft() {
+  async function callZkraft(witness = ['--wasm', paths.wasm, '--input', paths.input]) {
     const { stdout, ...sample } = await call(`zkraft ${VERSION}`, node, [
-      ...[...main.args, 'prove', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--out', out],
+      ...[...main.args, 'prove', '--zkey', paths.zkey, ...witness, '--out', out],
       // The proofs are discarded, so a development key is harmless.
       ...['--allow-insecure-key', '--threads', `${threads}`, '--data-dir', dataDir, '--json'],
     ]);
     return { ...sample, loadMs: (JSON.parse(stdout) as { timings_ms: { loadMs: number } }).timings_ms.loadMs };
   }
 
-  async function firstCall() {
+  async function firstCall(witness?: string[]) {
     await rm(dataDir, { recursive: true, force: true });
-    return await callZkraft();
+    return await callZkraft(witness);
   }
 
   async function repeatCall(round: number) {
@@ -110,36 +133,35 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
     return await call(`snarkjs ${versionOf(snarkjsFile())}`, node, ['--require', preload, snarkjsCli(), ...args]);
   }
 
-  const steps: Step[] = [];
-  if (contenders.includes('zkraft')) steps.push({ prover: 'zkraft', measures: ['first'], sample: firstCall });
-  if (contenders.includes('snarkjs'))
-    steps.push({ prover: 'snarkjs', measures: ['first', 'repeat'], sample: callSnarkjs });
-  if (contenders.includes('zkraft')) steps.push({ prover: 'zkraft', measures: ['repeat'], sample: repeatCall });
-  if (rapidsnark !== undefined) {
-    const sample = () => call('rapidsnark', rapidsnark, [paths.zkey, paths.wtns, proofPath, publicPath]);
-    steps.push({ prover: 'rapidsnark', measures: CIRCUIT_MEASURES, sample });
-  }
-  return steps;
+  const callRapidsnark = () => call('rapidsnark', rapidsnark, [paths.zkey, paths.wtns, proofPath, publicPath]);
+
+  return [
+    { prover: 'zkraft', measures: ['first'], sample: () => firstCall() },
+    { prover: 'snarkjs', measures: ['first', 'repeat'], sample: callSnarkjs },
+    { prover: 'zkraft', measures: ['repeat'], sample: repeatCall },
+    { prover: 'zkraft', measures: ['wtns'], sample: () => firstCall(['--wtns', paths.wtns]) },
+    { prover: 'rapidsnark', measures: ['wtns'], sample: callRapidsnark },
+  ];
 }
 
-/** Returns a step that times proofs in one long-running process, which starts in the first round. */
+/** Returns a step that times an operation in one long-running process, which starts in the first round. */
 function warmStep(
-  prover: ProverName,
+  [measure, prover, contender]: (typeof WARM_STEPS)[number],
   paths: CircuitPaths,
   { node = process.execPath, threads }: CircuitsOptions,
   signal: AbortSignal,
 ): Step {
-  const contender = prover === 'zkraft' ? 'witness' : 'snarkjs witness';
+  const params = { ...paths, measure, prover };
   // `sampleAfterWarmUp` replaces the contender's own warm-up.
-  const request = { contender, params: paths, threads, kernel: 'auto', circuitDir: '', warmUp: 0 } as const;
+  const request = { contender, params, threads, kernel: 'auto', circuitDir: '', warmUp: 0 } as const;
   let started: RunningContender | undefined;
   return {
     prover,
-    measures: ['warm'],
+    measures: [measure],
     async sample(round) {
       started ??= await startContender(request, node, signal);
       const sample = await (round === 0 ? sampleAfterWarmUp(started) : started.sample(round));
-      return { ...sample, name: started.ready.name, ...(JSON.parse((await started.result()) ?? '') as Claim) };
+      return { ...sample, name: started.ready.name, ...JSON.parse((await started.result()) ?? '') };
     },
     close: async () => await started?.close(),
   };
@@ -147,16 +169,16 @@ function warmStep(
 
 /** Warms up a new contender process and returns its first sample. */
 export async function sampleAfterWarmUp(contender: Pick<RunningContender, 'sample'>): Promise<Sample> {
-  for (let proofs = 0, elapsedMs = 0; proofs < WARM_UP_PROOFS && elapsedMs < WARM_UP_MS; proofs++) {
+  for (let taken = 0, elapsedMs = 0; taken < WARM_UP_SAMPLES && elapsedMs < WARM_UP_MS; taken++) {
     const sample = await contender.sample(0);
-    if (proofs === 0 && sample.wallMs >= LONG_PROOF_MS) return sample;
+    if (taken === 0 && sample.wallMs >= LONG_SAMPLE_MS) return sample;
     elapsedMs += sample.wallMs;
   }
   return await contender.sample(0);
 }
 
 /** Throws `bench_failed` unless snarkjs accepts every proof and all proofs have the same public signals. */
-async function checkProofs(verificationKey: unknown, samples: readonly (ProofSample & Claim)[]): Promise<void> {
+async function checkProofs(verificationKey: unknown, samples: readonly CircuitSample[]): Promise<void> {
   const { snarkjs } = await loadSnarkjs(1);
   for (const { name, proof, publicSignals } of samples) {
     // rapidsnark writes null for a circuit without public signals.

@@ -1,19 +1,22 @@
-/** The contenders of the `warm` measure. Each runs in its own process and proves the same witness repeatedly. */
+/** The contenders of the warm measures. Each runs in its own process and repeats one operation on the same input. */
 import { readFile, stat } from 'node:fs/promises';
+import { VERSION } from '../../src/common/index.ts';
+import type { Witness } from '../../src/prover/formats/index.ts';
+import type { CircuitInput } from '../../src/prover/index.ts';
+import { failure } from '../harness/benchmark.ts';
 import type { Contender, ContenderFactory } from '../prover/contender.ts';
 import type { CircuitPaths } from './files.ts';
+import type { Claim, Measure, ProverName } from './report.ts';
 
-/** A proof and its public signals, as a prover wrote them. */
-export interface Claim {
-  readonly proof: unknown;
-  readonly publicSignals: unknown;
-}
+type WarmParams = CircuitPaths & { readonly measure: Measure; readonly prover: ProverName };
 
 /** Size of the largest file that `readFile` accepts. */
 const READ_BYTES_MAX = 2 ** 31 - 1;
 
-/** Returns contender methods that time `prove` and report the most recent proof as JSON. */
-function timeProofs(prove: () => Promise<Claim>): Pick<Contender, 'operations' | 'run' | 'result'> {
+const readInput = async (path: string): Promise<CircuitInput> => JSON.parse(await readFile(path, 'utf8'));
+
+/** Returns contender methods that time `prove`, and report the most recent proof and `readyMs` as JSON. */
+function timeProofs(prove: () => Promise<Claim>, readyMs?: number): Pick<Contender, 'operations' | 'run' | 'result'> {
   let last: Claim | undefined;
   return {
     operations: 1,
@@ -21,21 +24,50 @@ function timeProofs(prove: () => Promise<Claim>): Pick<Contender, 'operations' |
       last = await prove();
       return undefined;
     },
-    result: async () => JSON.stringify({ proof: last?.proof, publicSignals: last?.publicSignals }),
+    result: async () => JSON.stringify({ proof: last?.proof, publicSignals: last?.publicSignals, readyMs }),
   };
 }
+
+/** Computes witnesses with the call that a proving thread makes, and compares them with the witness from snarkjs. */
+export const makeCalculator: ContenderFactory = async ({ params }) => {
+  const { encodeWtns } = await import('../../src/prover/formats/index.ts');
+  const { WitnessCalculator } = await import('../../src/prover/witness/index.ts');
+  const { prover, ...paths } = params as WarmParams;
+  const rewrite = prover === 'zkraft';
+  const calculator = new WitnessCalculator(await readFile(paths.wasm), undefined, { rewrite });
+  const name = rewrite ? `zkraft ${VERSION} (${calculator.isRewritten ? '' : 'not '}rewritten)` : prover;
+  const input = await readInput(paths.input);
+  let last: Witness;
+  return {
+    name,
+    async run(_, operations) {
+      for (let i = 0; i < operations; i++) last = calculator.run(input);
+      return undefined;
+    },
+    async result() {
+      if ((await readFile(paths.wtns)).equals(encodeWtns(last))) return '{}';
+      throw failure(`${name} and snarkjs computed different witnesses`);
+    },
+    close: async () => {},
+  };
+};
 
 export const makeOurs: ContenderFactory = async ({ params, threads }) => {
   const { circuitFromFiles, createProver } = await import('../../src/prover/index.ts');
   const { describeOurs } = await import('../prover/ours.ts');
-  const paths = params as CircuitPaths;
-  const circuit = await circuitFromFiles({ zkey: paths.zkey, allowInsecureKey: true });
-  const wtns = await readFile(paths.wtns);
-  const prover = await createProver({ threads });
+  const { measure, prover: name, zkey, wasm, ...paths } = params as WarmParams;
+  const wtns = measure === 'warm' ? await readFile(paths.wtns) : undefined;
+  const input = await readInput(paths.input);
+  const startedMs = performance.now();
+  const circuit = await circuitFromFiles({ zkey, ...(!wtns && { wasm }), allowInsecureKey: true });
+  const prover = await createProver({ threads, ...(name === 'without tables' && { tableBytesMax: 0 }) });
   await prover.warm(circuit);
+  const readyMs = performance.now() - startedMs;
   return {
-    ...(await describeOurs(prover.backend)),
-    ...timeProofs(() => prover.proveWitness(circuit, wtns)),
+    ...(name === 'zkraft' ? await describeOurs(prover.backend) : { name }),
+    ...(wtns
+      ? timeProofs(() => prover.proveWitness(circuit, wtns))
+      : timeProofs(() => prover.prove(circuit, input), readyMs)),
     close: () => prover.close(),
   };
 };

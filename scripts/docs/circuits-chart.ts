@@ -1,85 +1,37 @@
-/** Draws the README's chart from the saved reports of `zkraft bench circuits`. The chart shows every saved result. */
-import { readdirSync, readFileSync } from 'node:fs';
+/** Draws the README's chart from the saved report of `zkraft bench circuits`. */
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import {
-  MEASURE_TITLES,
-  type Measure,
-  PROVERS,
-  type ProverName,
-  RAPIDSNARK_NOTE,
-} from '../../bench/circuits/report.ts';
-import { duration, type Figures, type Report } from '../../bench/harness/report.ts';
-import { CIRCUIT_MEASURES as MEASURES } from '../../bench/options.ts';
+import type { Measure, ProverName } from '../../bench/circuits/report.ts';
+import { duration, machineText, type Report, type Row } from '../../bench/harness/report.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
-/** The results of one circuit in one report. */
-interface CircuitResult {
-  readonly circuit: string;
-  readonly constraints: number;
-  readonly node: number;
-  readonly runs: number;
-  figures(measure: Measure, prover: ProverName): Figures | undefined;
-}
+type Column = readonly [title: string, measure: Measure, figure: 'wall_ms' | 'peak_rss_mb'];
 
-function circuitResults({ node, results }: Report): CircuitResult[] {
-  const byCircuit = new Map(results.map(({ params }) => [String(params.circuit), params]));
-  return [...byCircuit].map(([circuit, { constraints, runs }]) => ({
-    circuit,
-    constraints: Number(constraints),
-    node: Number.parseInt(node, 10),
-    runs: Number(runs),
-    figures: (measure, prover) =>
-      results
-        .find(({ params }) => params.circuit === circuit && params.measure === measure)
-        ?.rows.find(({ name }) => name.startsWith(prover))?.figures,
-  }));
-}
-
-interface Column {
-  readonly title: string;
-  readonly subtitle: string;
-  value(result: CircuitResult, prover: ProverName): number | undefined;
-  format(value: number): string;
-}
-
-const SUBTITLES = {
-  first: 'whole process, empty cache',
-  repeat: 'whole process, filled cache',
-  warm: 'key and witness in memory',
-};
-
-const COLUMNS: readonly Column[] = [
-  ...MEASURES.map(
-    (measure): Column => ({
-      title: MEASURE_TITLES[measure],
-      subtitle: SUBTITLES[measure],
-      value: (result, prover) => result.figures(measure, prover)?.wall_ms,
-      format: duration,
-    }),
-  ),
-  {
-    title: 'Peak memory',
-    subtitle: 'of the first call',
-    value: (result, prover) => result.figures('first', prover)?.peak_rss_mb,
-    format: (mib) => `${mib} MiB`,
-  },
+/** Pairs of columns under a heading. A column shows one measure, so it never mixes whole and warm processes. */
+const GROUPS: readonly (readonly [heading: string, Column, Column])[] = [
+  ['Warm process', ['Witness', 'witness', 'wall_ms'], ['Proof from a witness', 'warm', 'wall_ms']],
+  ['Whole process, from the inputs', ['Time', 'first', 'wall_ms'], ['Peak memory', 'first', 'peak_rss_mb']],
+  ['Whole process, given a witness', ['Time', 'wtns', 'wall_ms'], ['Peak memory', 'wtns', 'peak_rss_mb']],
 ];
+const COLUMNS = GROUPS.flatMap(([, ...columns]) => columns);
+const LEGEND: readonly ProverName[] = ['zkraft', 'snarkjs', 'rapidsnark', 'original calculator'];
 
 // Layout, in pixels.
 const MARGIN = 16;
-const LABEL_WIDTH = 170;
-const COLUMN_WIDTH = 182;
-const BAR_WIDTH_MAX = 108;
+const LABEL_WIDTH = 150;
+const COLUMN_WIDTH = 132;
+const GROUP_WIDTH = 2 * COLUMN_WIDTH + MARGIN;
+const BAR_WIDTH_MAX = 66;
 const LINE_HEIGHT = 16;
 const HEADER_HEIGHT = 84;
-const ROW_HEIGHT = 64;
-const WIDTH = LABEL_WIDTH + COLUMNS.length * COLUMN_WIDTH;
+const ROW_HEIGHT = 48;
+const WIDTH = LABEL_WIDTH + GROUPS.length * GROUP_WIDTH;
 
 /** The chart paints its own background, so that it is readable even if the page and the browser use different themes. */
 const STYLE = `<style>
 text { font: 12px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
 .bold { font-weight: 700 } .note { fill: #59636e } .background { fill: #fff } .rule { fill: #8884 }
-.zkraft { fill: #2f81f7 } .snarkjs { fill: #e08a1e } .rapidsnark { fill: #8b949e }
+.zkraft { fill: #2f81f7 } .snarkjs { fill: #e08a1e } .rapidsnark { fill: #8b949e } .original { fill: #a371f7 }
 @media (prefers-color-scheme: dark) { text { fill: #e6edf3 } .note { fill: #9ea7b1 } .background { fill: #0d1117 } }
 </style>`;
 
@@ -89,72 +41,63 @@ const text = (x: number, y: number, content: string, style = 'plain'): string =>
 const rect = (x: number, y: number, width: number, height: number, style: string): string =>
   `<rect class="${style}" x="${x}" y="${y}" width="${width}" height="${height}"/>`;
 
-/** Draws one bar for each prover, scaled to the largest value in the group. */
-function barGroup(
-  x: number,
-  top: number,
-  column: Column,
-  result: CircuitResult,
-  provers: readonly ProverName[],
-): string[] {
-  const values = provers.flatMap((prover) => column.value(result, prover) ?? []);
-  if (values.length === 0) return [text(x, top, 'not measured', 'note')];
-  return provers.flatMap((prover, i) => {
+/** Returns the CSS class of a prover or a row, which is the first word of its name. */
+const classOf = (name: string): string => name.replace(/ .*/, '');
+
+/** Draws one bar for each row, scaled to the largest value. */
+function bars(x: number, top: number, rows: readonly Row[], figure: Column[2]): string[] {
+  const values = rows.flatMap(({ figures }) => figures[figure] ?? []);
+  if (values.length === 0 || values.length < rows.length) return [text(x, top, 'not measured', 'note')];
+  return values.flatMap((value, i) => {
     const y = top + i * LINE_HEIGHT;
-    const value = column.value(result, prover);
-    if (value === undefined) return [text(x, y, `${prover} not measured`, 'note')];
     const width = Math.max(1, Math.round((BAR_WIDTH_MAX * value) / Math.max(...values)));
     const isBest = values.length > 1 && value === Math.min(...values);
     return [
-      rect(x, y - 10, width, 12, prover),
-      text(x + width + 5, y, column.format(value), isBest ? 'bold' : 'plain'),
+      rect(x, y - 10, width, 12, classOf(rows[i]?.name ?? '')),
+      text(x + width + 5, y, figure === 'wall_ms' ? duration(value) : `${value} MiB`, isBest ? 'bold' : 'plain'),
     ];
   });
 }
 
-/** Returns an SVG image with one row for each result, ordered by Node version and then by circuit size. */
-export function circuitsChart(reports: readonly Report[]): string {
-  const machines = new Set(
-    reports.flatMap(({ machine, results }) =>
-      results.map(({ params }) => `${machine.cpu}, ${machine.cores} cores, ${params.threads} threads`),
-    ),
-  );
-  if (machines.size !== 1) throw new Error('all reports in the chart must have the same machine and thread count');
-  const rows = reports.flatMap(circuitResults).sort((a, b) => a.node - b.node || a.constraints - b.constraints);
-  const provers = PROVERS.filter((prover) =>
-    rows.some((result) => MEASURES.some((measure) => result.figures(measure, prover))),
+/** Returns an SVG image with one row for each circuit. */
+export function circuitsChart(report: Report): string {
+  const { results } = report;
+  const circuits = [...new Map(results.map(({ params }) => [String(params.circuit), Number(params.constraints)]))];
+  const rowsOf = (circuit: string, measure: Measure) =>
+    results.find(({ params }) => params.circuit === circuit && params.measure === measure)?.rows ?? [];
+  const singleRuns = results.flatMap(({ params, rows }) =>
+    rows.filter(({ figures }) => figures.runs === 1).map(({ name }) => `${classOf(name)} on ${params.circuit}`),
   );
   const notes = [
-    `${[...machines].join()}. Each group of bars has its own linear scale, and its best value is bold.`,
-    `Calls include witness generation.${provers.includes('rapidsnark') ? ` However, ${RAPIDSNARK_NOTE}` : ''}`,
+    `${machineText(report)}, ${results[0]?.params.threads} threads. Each pair of bars has its own linear scale.`,
+    `Times are medians of interleaved runs.${singleRuns.length > 0 ? ` Single runs: ${[...new Set(singleRuns)].join(', ')}.` : ''}`,
   ];
-  const columnX = (i: number): number => LABEL_WIDTH + i * COLUMN_WIDTH;
-  const notesTop = HEADER_HEIGHT + rows.length * ROW_HEIGHT + MARGIN;
+  const columnX = (i: number): number => LABEL_WIDTH + Math.floor(i / 2) * GROUP_WIDTH + (i % 2) * COLUMN_WIDTH;
+  const notesTop = HEADER_HEIGHT + circuits.length * ROW_HEIGHT + MARGIN;
   const height = notesTop + notes.length * LINE_HEIGHT;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}" role="img">`,
-    `<title>Proving time and peak memory of ${provers.join(', ')}</title>`,
+    '<title>Time and peak memory of zkraft and other provers</title>',
     STYLE,
     rect(0, 0, WIDTH, height, 'background'),
     text(MARGIN, 26, 'Shorter is better', 'bold'),
-    ...provers.flatMap((prover, i) => [
-      rect(LABEL_WIDTH + 90 * i, 16, 12, 12, prover),
-      text(LABEL_WIDTH + 90 * i + 17, 26, prover),
+    ...LEGEND.flatMap((prover, i) => [
+      rect(LABEL_WIDTH + 100 * i, 16, 12, 12, classOf(prover)),
+      text(LABEL_WIDTH + 100 * i + 17, 26, prover),
     ]),
-    ...COLUMNS.flatMap(({ title, subtitle }, i) => [
-      text(columnX(i), 58, title, 'bold'),
-      text(columnX(i), 74, subtitle, 'note'),
+    ...GROUPS.flatMap(([heading], i) => [
+      rect(columnX(2 * i) - MARGIN / 2, 44, 1, notesTop - MARGIN - 44, 'rule'),
+      text(columnX(2 * i), 58, heading, 'bold'),
     ]),
-    ...rows.flatMap((result, row) => {
-      const { node, runs } = result;
+    ...COLUMNS.map(([title], i) => text(columnX(i), 74, title, 'note')),
+    ...circuits.flatMap(([circuit, constraints], row) => {
       const top = HEADER_HEIGHT + row * ROW_HEIGHT;
       const y = top + 20;
       return [
         rect(MARGIN, top, WIDTH - 2 * MARGIN, 1, 'rule'),
-        text(MARGIN, y, result.circuit, 'bold'),
-        text(MARGIN, y + LINE_HEIGHT, `${result.constraints.toLocaleString('en')} constraints`, 'note'),
-        text(MARGIN, y + 2 * LINE_HEIGHT, `Node ${node}, ${runs === 1 ? 'one run' : `median of ${runs}`}`, 'note'),
-        ...COLUMNS.flatMap((column, i) => barGroup(columnX(i), y, column, result, provers)),
+        text(MARGIN, y, circuit, 'bold'),
+        text(MARGIN, y + LINE_HEIGHT, `${constraints.toLocaleString('en')} constraints`, 'note'),
+        ...COLUMNS.flatMap(([, measure, figure], i) => bars(columnX(i), y, rowsOf(circuit, measure), figure)),
       ];
     }),
     ...notes.map((note, i) => text(MARGIN, notesTop + i * LINE_HEIGHT, note, 'note')),
@@ -162,12 +105,5 @@ export function circuitsChart(reports: readonly Report[]): string {
   ].join('\n');
 }
 
-/** Returns the path and text of the chart, or an empty list if bench/results has no circuits report. */
-export function chartPages(): [path: string, text: string][] {
-  const directory = join(PACKAGE_ROOT, 'bench/results');
-  const reports = readdirSync(directory)
-    .filter((file) => /^circuits.*\.json$/.test(file))
-    .sort()
-    .map((file) => JSON.parse(readFileSync(join(directory, file), 'utf8')) as Report);
-  return reports.length === 0 ? [] : [['docs/circuits.svg', circuitsChart(reports)]];
-}
+export const chartPage = (): string =>
+  circuitsChart(JSON.parse(readFileSync(join(PACKAGE_ROOT, 'bench/results/circuits.json'), 'utf8')));

@@ -8,7 +8,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { chartPages } from './circuits-chart.ts';
+import { chartPage } from './circuits-chart.ts';
 import { commandsPage } from './commands.ts';
 import { errorsPage } from './errors.ts';
 import { httpPage } from './http.ts';
@@ -23,7 +23,7 @@ export async function pages(): Promise<ReadonlyMap<string, string>> {
     ['docs/reference/commands.md', await commandsPage()],
     ['docs/reference/metrics.md', await metricsPage()],
     ['docs/reference/http.md', await httpPage()],
-    ...chartPages(),
+    ['docs/circuits.svg', chartPage()],
   ]);
 }
 

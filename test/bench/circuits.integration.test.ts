@@ -74,14 +74,22 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
       );
       assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), report);
       assert.deepEqual(
-        report.results.map(({ params }) => params.measure),
-        ['first', 'repeat', 'warm'],
-        'the circuit replaces the default circuits',
+        report.results.map(({ params, rows }) => [
+          params.measure,
+          ...rows.map(({ name }) => name.replace(/ \d.*/, '')),
+        ]),
+        [
+          ['first', 'zkraft', 'snarkjs'],
+          ['repeat', 'zkraft', 'snarkjs'],
+          ['witness', 'zkraft', 'original calculator'],
+          ['warm', 'zkraft', 'snarkjs'],
+          ['task', 'zkraft', 'without tables'],
+          ['wtns', 'zkraft', 'rapidsnark'],
+        ],
       );
-      for (const { params, rows } of report.results) {
+      for (const { params } of report.results)
         assert.deepEqual([params.constraints, params.zkey_bytes], [1, readFileSync(paths.zkey).length]);
-        assert.match(rows.map(({ name }) => name).join(), /^zkraft .*,snarkjs .*,rapidsnark$/);
-      }
+      for (const key of ['ready_ms', 'peak_rss_mb']) assertAbove(rowsOf(report, /task/), key, 0);
       const first = rowsOf(report, /first/);
       if (process.platform === 'linux')
         for (const key of ['cpu_ms', 'peak_rss_mb']) assertAbove(first.slice(0, 2), key, 0);
@@ -93,14 +101,8 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
     const order = async (flags: Record<string, string>) =>
       (await measureFake(flags)).map(({ prover, loadMs }) => loadMs ?? prover);
     const rapidsnark = fakeRapidsnark(writesProof(9));
-    assert.deepEqual(await order({ measures: 'first,repeat', runs: '2', rapidsnark }), [
-      1,
-      2,
-      'rapidsnark',
-      1,
-      2,
-      'rapidsnark',
-    ]);
+    const round = [1, 2, 1, 'rapidsnark'];
+    assert.deepEqual(await order({ measures: 'first,repeat', runs: '2', rapidsnark }), [...round, ...round]);
     assert.deepEqual(await order({ measures: 'repeat' }), [2]);
   });
 
@@ -112,6 +114,17 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
     ] as const) {
       await assert.rejects(measureFake({ rapidsnark: fakeRapidsnark(script) }), { code: 'bench_failed', message });
     }
+  });
+
+  it('the witness measure compares both calculators with the witness from snarkjs', async () => {
+    writeFileSync(paths.wtns, writeWtns([1n, 9n, 3n]));
+    const names = (await measureFake({ measures: 'witness' })).map(({ name }) => name);
+    assert.match(names.join(), /^zkraft .*rewritten\),original calculator$/);
+    writeFileSync(paths.wtns, writeWtns([1n, 9n, 4n]));
+    await assert.rejects(measureFake({ measures: 'witness' }), {
+      code: 'bench_failed',
+      message: /different witnesses/,
+    });
   });
 
   it('deriveFiles rejects an invalid circuit input without quoting the input', async () => {

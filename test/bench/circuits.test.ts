@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { sampleAfterWarmUp } from '../../bench/circuits/measure.ts';
-import { circuitResult, type ProofSample } from '../../bench/circuits/report.ts';
+import { type CircuitSample, circuitResult, type Measure, type ProverName } from '../../bench/circuits/report.ts';
 import { runMeasured } from '../../bench/harness/external-process.ts';
 import type { Report } from '../../bench/index.ts';
 import { circuitsChart } from '../../scripts/docs/circuits-chart.ts';
@@ -36,64 +36,61 @@ describe('runMeasured', () => {
 });
 
 describe('circuits reports', () => {
-  const sample = (prover: ProofSample['prover'], measures: ProofSample['measures'], wallMs: number): ProofSample => ({
+  const sample = (prover: ProverName, measures: Measure[], wallMs: number): CircuitSample => ({
     prover,
     name: prover,
     measures,
     wallMs,
-    cpuMs: wallMs,
-    peakRssMb: 30,
   });
   const samples = [
     ...[900, 200, 100].map((wallMs) => ({ ...sample('zkraft', ['first'], wallMs), loadMs: wallMs / 2 })),
-    sample('zkraft', ['repeat'], 80),
     sample('snarkjs', ['first', 'repeat'], 400),
-    sample('rapidsnark', ['first', 'repeat', 'warm'], 100),
+    sample('zkraft', ['repeat'], 80),
+    sample('zkraft', ['wtns'], 150),
+    sample('rapidsnark', ['wtns'], 50),
   ];
-  const reportWith = (threads: number): Report => ({
+  const report: Report = {
     bench: 'circuits',
     machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
     node: '20.19.0',
     headline: { subject: '', figure: '' },
-    results: (['first', 'repeat'] as const).map((measure) =>
-      circuitResult(
-        { circuit: 'a<b', constraints: 2_000, zkey_bytes: 10 * 2 ** 20, threads, runs: 3 },
-        measure,
-        samples,
-      ),
+    results: (['first', 'repeat', 'wtns'] as const).map((measure) =>
+      circuitResult({ circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 }, measure, samples),
     ),
     notes: [],
-  });
-  const report = reportWith(2);
+  };
 
-  it('each measure has medians, ratios, memory use relative to the zkey size, and the load time', () => {
+  it('each measure has medians, ratios, the load time and the number of runs, with zkraft in the first row', () => {
     assert.deepEqual(
       report.results.flatMap(({ rows }) =>
-        rows.map(({ name, figures: f }) => [name, f.wall_ms, f.ratio_wall, f.memory_to_zkey, f.key_load_ms]),
+        rows.map(({ name, figures: f }) => [name, f.wall_ms, f.ratio_wall, f.key_load_ms, f.runs]),
       ),
       [
-        ['zkraft', 200, undefined, 3, 100],
-        ['snarkjs', 400, 2, 3, undefined],
-        ['rapidsnark', 100, 0.5, 3, undefined],
-        ['zkraft', 80, undefined, 3, undefined],
-        ['snarkjs', 400, 5, 3, undefined],
-        ['rapidsnark', 100, 1.25, 3, undefined],
+        ['zkraft', 200, undefined, 100, 3],
+        ['snarkjs', 400, 2, undefined, 1],
+        ['zkraft', 80, undefined, undefined, 1],
+        ['snarkjs', 400, 5, undefined, 1],
+        ['zkraft', 150, undefined, undefined, 1],
+        ['rapidsnark', 50, 0.3333, undefined, 1],
       ],
     );
   });
 
-  it('circuitsChart draws bars proportional to the proving times, and marks the fastest prover even if that prover is not zkraft', () => {
-    const svg = circuitsChart([report]);
-    const bars = [...svg.matchAll(/<rect class="(\w+)".* width="(\d+)".*\n<text class="(\w+)".*>(\d+ ms)</g)];
+  it('circuitsChart draws each measure in its own column, and marks the fastest prover even if that prover is not zkraft', () => {
+    const svg = circuitsChart(report);
+    const headingAt = (x?: string) => new RegExp(`<text class="bold" x="${x}" y="58">(.*)<`).exec(svg)?.[1];
+    const bars = [...svg.matchAll(/<rect class="(\w+)" x="(\d+)".* width="(\d+)".*\n<text class="(\w+)".*>(\d+ ms)</g)];
     assert.deepEqual(
-      bars.slice(0, 3).map((match) => match.slice(1).join(' ')),
-      ['zkraft 54 plain 200 ms', 'snarkjs 108 plain 400 ms', 'rapidsnark 27 bold 100 ms'],
+      bars.map(([, prover, x, ...rest]) => `${headingAt(x)}: ${prover} ${rest.join(' ')}`),
+      [
+        'Whole process, from the inputs: zkraft 33 bold 200 ms',
+        'Whole process, from the inputs: snarkjs 66 plain 400 ms',
+        'Whole process, given a witness: zkraft 66 plain 150 ms',
+        'Whole process, given a witness: rapidsnark 22 bold 50 ms',
+      ],
     );
     assert.match(svg, />a&lt;b</);
     assert.match(svg, />not measured</);
-  });
-
-  it('circuitsChart rejects reports with different thread counts', () => {
-    assert.throws(() => circuitsChart([report, reportWith(4)]), /same machine and thread count/);
+    assert.match(svg, /Single runs: snarkjs on a&lt;b/);
   });
 });
