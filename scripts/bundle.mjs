@@ -4,6 +4,7 @@
  */
 import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { build, transform } from 'esbuild';
 
 /** The bundles that start threads or read the package's files, and therefore run only from their installed location. */
@@ -44,7 +45,17 @@ if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + 
     '--external:@zkraft/* or --external:snarkjs), and install it next to the bundle.';
   throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });
 }
-const __urlOf = (path) => require('node:url').pathToFileURL(require('node:path').join(__dirname, path)).href;`;
+// File tracers, such as that of Next.js, recognize these expressions and deploy the files that the bundle opens.
+const __files = () => [
+  require('node:path').join(__dirname, 'proving-thread.cjs'),
+  require('node:path').join(__dirname, '../src/common'),
+  require('node:path').join(__dirname, '../src/prover'),
+];
+// Test environments such as jsdom remove or replace these globals.
+const { setImmediate, setTimeout, clearTimeout } = require('node:timers');
+const { TextDecoder, TextEncoder } = require('node:util');
+const { URL } = require('node:url');
+const __urlOf = (path) => new URL(path, require('node:url').pathToFileURL(__filename)).href;`;
 
 /**
  * Returns a plugin that gives each bundled module the `import.meta.url` of its compiled file in `dist/src`, so that
@@ -109,6 +120,20 @@ async function inlineKeccak(root, dist) {
   });
 }
 
+/** Writes the verifier for edge runtimes, and the kernel module that it imports. */
+async function bundleEdge(dist, outdir) {
+  const { withoutSharing } = await import(pathToFileURL(join(dist, 'src/prover/kernels/unshared.js')));
+  const kernel = withoutSharing(readFileSync(join(dist, 'src/prover/kernels/binaries/int2.wasm')));
+  writeFileSync(join(outdir, 'int2-unshared.wasm'), kernel);
+  await build({
+    entryPoints: [join(dist, 'src/prover/verifier/edge.js')],
+    outfile: join(outdir, 'verifier-edge.mjs'),
+    bundle: true,
+    format: 'esm',
+    external: ['*.wasm?module'],
+  });
+}
+
 /** Replaces the `bundles` directory in `dist`. `dist` must be an absolute path. */
 export async function bundle(dist) {
   await inlineKeccak(dirname(dist), dist);
@@ -138,6 +163,7 @@ export async function bundle(dist) {
     // The embedded verifier never evaluates the default kernel URLs, which are the only use of import.meta.url.
     define: { 'import.meta.url': 'undefined' },
   });
+  await bundleEdge(dist, outdir);
   await bundleWeb(dirname(dist), join(outdir, 'web'));
   // TypeScript takes the module format of a declaration file from the nearest package.json.
   const filter = (path) => path.endsWith('.d.ts') || statSync(path).isDirectory();

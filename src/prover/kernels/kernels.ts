@@ -293,8 +293,11 @@ export async function compileKernelModule(
   name: KernelTier,
   bytes: ArrayBufferView | ArrayBuffer,
 ): Promise<KernelModule> {
+  return kernelModuleOf(name, await WebAssembly.compile(bytes as ArrayBuffer));
+}
+
+export function kernelModuleOf(name: KernelTier, module: WebAssembly.Module): KernelModule {
   const { lanes, pairBytes }: Shape = KERNEL_MODULES[name];
-  const module = await WebAssembly.compile(bytes as ArrayBuffer);
   return { name, lanes, packBytes: (pairBytes * lanes) / 2, cellBytes: CELL_BYTES, module };
 }
 

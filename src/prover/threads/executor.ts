@@ -143,7 +143,11 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
 
 /** Disables Node's listener leak warning. Many calls may share one signal, and each call removes its own listener. */
 export function allowManyListeners(signal: AbortSignal | undefined): void {
-  if (signal instanceof EventTarget) setMaxListeners(0, signal);
+  try {
+    if (signal) setMaxListeners(0, signal);
+  } catch {
+    // Node rejects a signal that it did not create, such as jsdom's. Such a signal has no limit.
+  }
 }
 
 /** Waits for `promise`, or rejects with `prover_aborted` if `signal` is aborted first. */

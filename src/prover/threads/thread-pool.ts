@@ -32,6 +32,19 @@ const THREAD_EXEC_ARGV = process.allowedNodeEnvironmentFlags.has('--experimental
   ? ['--no-experimental-require-module']
   : [];
 
+/**
+ * Deno reports the exit of a terminated thread while the thread is still running and writing to shared memory. A
+ * cancelled call therefore runs to its end there.
+ */
+const CAN_TERMINATE = process.versions.deno === undefined;
+
+/** Piscina's idle timeout needs Node's timer objects. Under jsdom, the global `setTimeout` returns a number instead. */
+function hasNodeTimers(): boolean {
+  const timer = globalThis.setTimeout(() => {});
+  globalThis.clearTimeout(timer);
+  return typeof timer === 'object';
+}
+
 /** Time after which a call on a borrowed thread no longer makes other jobs wait. Starting a thread is much faster. */
 const BORROW_MS = 1_000;
 
@@ -65,8 +78,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   readonly #queueMax: number;
   readonly #waiting: Queued<Calls, Event>[] = [];
   readonly #running = new Map<number, Queued<Calls, Event>>();
-  /** Threads that may have run a call and whose exit has not been observed yet. */
-  readonly #known = new Set<Worker>();
+  /** Threads that may have run a call and have not exited, each with a promise of its exit. */
+  readonly #exits = new Map<Worker, Promise<unknown>>();
   #nextId = 1;
   #closing: Promise<void> | undefined;
 
@@ -76,7 +89,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     this.#piscina = new Piscina({
       filename: options.file.href,
       minThreads: options.onDemand ? 1 : options.threads,
-      idleTimeout: options.onDemand ? 60_000 : 5_000,
+      idleTimeout: hasNodeTimers() ? (options.onDemand ? 60_000 : 5_000) : Number.POSITIVE_INFINITY,
       maxThreads: options.threads,
       execArgv: THREAD_EXEC_ARGV,
       recordTiming: false,
@@ -169,7 +182,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     entry.settle({ error });
     const at = this.#waiting.indexOf(entry);
     if (at >= 0) this.#waiting.splice(at, 1);
-    else if (this.#running.has(entry.id)) entry.stop.abort();
+    else if (this.#running.has(entry.id) && CAN_TERMINATE) entry.stop.abort();
     if (at >= 0) entry.options.onReleased?.();
   }
 
@@ -190,7 +203,13 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       const next = this.#takeNext();
       if (!next) return;
       this.#running.set(next.id, next);
-      for (const thread of this.#piscina.threads) this.#known.add(thread);
+      for (const thread of this.#piscina.threads) {
+        if (this.#exits.has(thread)) continue;
+        this.#exits.set(
+          thread,
+          new Promise((resolve) => thread.once('exit', () => resolve(this.#exits.delete(thread)))),
+        );
+      }
       try {
         next.options.onStart?.(performance.now() - next.queuedAtMs);
       } catch (error) {
@@ -239,14 +258,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   /** Waits until every thread that was removed from the pool has exited. Termination is asynchronous. */
   async #waitForRemovedThreads(): Promise<void> {
     const alive = new Set(this.#piscina.threads);
-    const ending = [...this.#known].filter((thread) => !alive.has(thread));
-    await Promise.all(
-      ending.map(async (thread) => {
-        // Do not wait for a thread that has already exited, which Node indicates with a `threadId` of -1.
-        if (thread.threadId !== -1) await new Promise((resolve) => thread.once('exit', resolve));
-        this.#known.delete(thread);
-      }),
-    );
+    await Promise.all([...this.#exits].map(([thread, exit]) => alive.has(thread) || exit));
   }
 
   #threadLostError(cause: unknown): ZkraftError {

@@ -8,10 +8,9 @@
  * 3. The threads compute the parts of the MSMs (see groth16/partition.ts).
  * 4. One thread blinds and verifies the proof.
  */
-import { setMaxListeners } from 'node:events';
 import { ZkraftError } from '../../../common/index.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
-import { type CallOptions, unlessAborted } from '../../threads/executor.ts';
+import { allowManyListeners, type CallOptions, unlessAborted } from '../../threads/executor.ts';
 import type { ProveResult, ProveStage } from '../../types.ts';
 import type { ProvingThreads, TimedProveOptions } from '../backend.ts';
 import type { CommonCalls } from '../common-calls.ts';
@@ -46,7 +45,7 @@ export class ParallelProof {
     this.#host = host;
     this.#options = options;
     this.#deadlineMs = performance.now() + options.timeoutMs;
-    setMaxListeners(0, this.#stop.signal);
+    allowManyListeners(this.#stop.signal);
   }
 
   /** Computes and verifies the proof. Time spent waiting for the key to load does not count toward the timeout. */
