@@ -48,7 +48,7 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
    * Measures a fake `zkraft prove`. In place of a load time, the fake reports how many calls have used the data
    * directory.
    */
-  function measureFake(flags: Record<string, string>) {
+  function measureFake(flags: Record<string, string | undefined>) {
     const script = `const fs = require('node:fs');
       const flag = (name) => process.argv[process.argv.indexOf(name) + 1];
       fs.mkdirSync(flag('--data-dir'), { recursive: true });
@@ -104,6 +104,18 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
     const round = [1, 2, 1, 'rapidsnark'];
     assert.deepEqual(await order({ measures: 'first,repeat', runs: '2', rapidsnark }), [...round, ...round]);
     assert.deepEqual(await order({ measures: 'repeat' }), [2]);
+  });
+
+  it('a sample that takes 20 s is repeated only if --runs is set', async (t) => {
+    assert.equal((await measureFake({ runs: undefined })).length, 3);
+    let nowMs = 0;
+    t.mock.method(performance, 'now', () => (nowMs += 20_000));
+    assert.equal((await measureFake({ runs: undefined })).length, 1);
+    assert.equal((await measureFake({ runs: '2' })).length, 2);
+  });
+
+  it('the benchmark rejects measures that none of the selected provers has', async () => {
+    await assert.rejects(measureFake({ contenders: 'snarkjs', measures: 'witness,task' }), { field: 'contenders' });
   });
 
   it('the benchmark fails if a prover writes no proof, an invalid proof or a proof of another statement', async () => {
