@@ -42,7 +42,7 @@ const PROLOGUE = `'use strict';
 if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + '/types/package.json')) {
   const message = 'zkraft was included in an application bundle, where it cannot find its thread and WebAssembly files. ' +
     'Mark the package as external under the name by which it is imported (with esbuild, pass --external:zkraft, ' +
-    '--external:@zkraft/* or --external:snarkjs), and install it next to the bundle.';
+    '--external:@zkraft/* or --external:snarkjs; with Next.js, set serverExternalPackages), and install it next to the bundle.';
   throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });
 }
 // File tracers, such as that of Next.js, recognize these expressions and deploy the files that the bundle opens.

@@ -28,6 +28,7 @@ const PACKAGES = {
       './verifier': './verifier',
       './kernels/*.wasm': './kernels/*.wasm',
     },
+    copies: { 'dist/bundles/int2-unshared.wasm': 'dist/bundles/int2-unshared.wasm' },
     vendored: ['@noble/hashes/sha3', 'csv-parse', 'micro-eth-signer/abi.js'],
     manifest: {
       description: 'The client SDK of the zkraft proving network, and a Groth16 verifier for Node.js and browsers.',
@@ -52,7 +53,7 @@ const PACKAGES = {
   },
 };
 
-const RELATIVE_IMPORT = /\b(?:from|import) ?\(?['"](\.[^'"]+)['"]/g;
+const RELATIVE_IMPORT = /\b(?:from|import) ?\(?['"](\.[^'"?]+)['"]/g;
 
 const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.values(entry).flatMap(targetsOf));
 
