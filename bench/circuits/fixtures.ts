@@ -79,7 +79,7 @@ const sha256Circuit: BuiltInCircuit = {
  * Returns repeated squarings that fill a domain of 2^`bits` rows, where `bits` is at least 11. The circuit repeats one
  * template and is not simplified, so that circom compiles the circuit quickly.
  */
-function dense(bits: number): BuiltInCircuit {
+export function denseSource(bits: number): CircomSource {
   const text = `pragma circom 2.1.6;
 template Squarings(n) {
   signal input in;
@@ -107,11 +107,13 @@ template Dense(blocks) {
 }
 component main = Dense(${2 ** (bits - 10)});
 `;
-  return {
-    write: (directory, context) => compileAndSetUp({ text, simplification: 0 }, directory, context),
-    input: () => ({ in: `${element('dense')}` }),
-  };
+  return { text, simplification: 0 };
 }
+
+const dense = (bits: number): BuiltInCircuit => ({
+  write: (directory, context) => compileAndSetUp(denseSource(bits), directory, context),
+  input: () => ({ in: `${element('dense')}` }),
+});
 
 /** The sources of ZK Email's circuits (MIT licence). */
 const ZK_EMAIL: readonly PinnedPackage[] = [

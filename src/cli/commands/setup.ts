@@ -1,23 +1,27 @@
-/** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file. */
+/** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file or constraint system. */
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { ZkraftError } from '../../common/index.ts';
+import { makeDirectory, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
 import { CircomBuild, DEVELOPMENT_KEYS, INCLUDE_OPTION } from '../circom-build.ts';
 import { defineCommand } from '../command.ts';
 import { connectUnlessDirect } from '../gateway-calls.ts';
-import { parseDepths } from '../inputs.ts';
+import { parseDepths, readBytes, writeOut } from '../inputs.ts';
 import type { NetworkKeys } from '../key-publishing.ts';
 import { type NetworkArgs, networkFlags } from '../network.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import type { CommandContext } from '../run.ts';
 import { withStore } from './admin/database.ts';
 
+/** The largest file that Node.js reads at once. */
+const R1CS_BYTES_MAX = 2 ** 31 - 1;
+
 interface Args extends NetworkArgs {
   readonly json: boolean;
   readonly depth?: string;
   readonly circuit?: string;
   readonly circom?: string;
+  readonly r1cs?: string;
   readonly include?: readonly string[];
   readonly out?: string;
   readonly ptau?: string;
@@ -42,14 +46,19 @@ export const setup = defineCommand(
       })
       .option('circom', stringOption('Compile this circom file and generate development keys for it'))
       .option('include', INCLUDE_OPTION)
-      .option('out', stringOption('Directory for the files that --circom generates'))
+      .option('r1cs', {
+        ...stringOption('Generate development keys for this constraint system, if it is too large for --circom'),
+        conflicts: 'circom',
+      })
+      .option('out', stringOption('Directory for the files that --circom or --r1cs generates'))
       .option('json', JSON_OPTION)
       .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
       .example('$0 setup --circuit merkle-append-20-256,merkle-update-20-4', 'Generate keys for tree transition proofs')
       .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
       .example('$0 setup --depth 8,16 --publish', 'Generate keys and publish them to a network'),
   async (argv, { terminal, signal }) => {
-    if (argv.circom !== undefined) return await setUpSource(argv.circom, argv, { terminal, signal });
+    const file = argv.circom ?? argv.r1cs;
+    if (file !== undefined) return await setUpSource(file, argv, { terminal, signal });
     if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw usageError();
     const depths = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
     const { merkleCircuitId, openDirectoryArtifacts, requireBuiltInCircuit } = await import('../../prover/index.ts');
@@ -135,23 +144,28 @@ async function setUpBuiltIns(
 const usageError = (): ZkraftError =>
   new ZkraftError(
     'usage',
-    'specify either --depth or --circuit, optionally with --ptau and --publish, or --circom with --out; to give a network your own circuit, run zkraft circuits add ID --circom FILE',
+    'specify either --depth or --circuit, optionally with --ptau and --publish, or --circom or --r1cs with --out; to give a network your own circuit, run zkraft circuits add ID --circom FILE',
   );
 
-/** Compiles a circom file, runs a single-party setup and writes the results to `--out`. */
+/** Compiles a circom file or reads an r1cs file, runs a single-party setup and writes the results to `--out`. */
 async function setUpSource(
   file: string,
-  { out, include, depth, circuit, ptau, publish }: Args,
+  { out, include, r1cs, depth, circuit, ptau, publish }: Args,
   { terminal, signal }: CommandContext,
 ): Promise<number> {
   if (out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) throw usageError();
   const build = new CircomBuild(out, { terminal, signal });
-  const { files } = build;
+  const { zkey, verification_key } = build.files;
+  const files = r1cs === undefined ? build.files : { zkey, verification_key };
   if (existsSync(files.zkey)) {
     const message = `${files.zkey} already exists; choose another --out, or delete the key if no verifier depends on it`;
     throw new ZkraftError('already_set_up', message, { field: 'out' });
   }
-  await build.generateKeys((await build.compile(file, include)).r1cs);
+
+  await writeOut(out, makeDirectory);
+  await build.generateKeys(
+    r1cs === undefined ? (await build.compile(file, include)).r1cs : await readBytes(file, 'r1cs', R1CS_BYTES_MAX),
+  );
   terminal.result(
     { success: true, trusted_setup: 'single-party', files },
     Object.values(files).map((path) => `Wrote ${path}`),

@@ -14,7 +14,16 @@ import {
   keyCounts,
   multiplyFixedBase,
 } from '../backends/wasm/index.ts';
-import { parseR1cs, type R1cs, SCALAR_BYTES, verificationKeyOf, type ZkeyHeader } from '../formats/index.ts';
+import {
+  COEFFICIENT_BYTES,
+  G1_BYTES,
+  G2_BYTES,
+  parseR1cs,
+  type R1cs,
+  SCALAR_BYTES,
+  verificationKeyOf,
+  type ZkeyHeader,
+} from '../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../kernels/index.ts';
 import { coefficientSection, domainSizeOf } from './qap.ts';
 import { TRAPDOOR_BYTES } from './trapdoor.ts';
@@ -84,12 +93,12 @@ type VerificationKeyCall = {
  * Largest QAP domain size that the single-party setup supports. This limit bounds the time and memory use of key
  * generation.
  */
-const SETUP_DOMAIN_MAX = 2 ** 20;
+const SETUP_DOMAIN_MAX = 2 ** 22;
 /**
- * Largest supported wire count. The key has points even for wires that no constraint uses, so the domain limit alone
- * does not bound memory use.
+ * Largest key in MiB. The key is one array, which Node.js 20 limits to 4 GiB. The domain limit alone does not bound the
+ * size, because the key also has points for every wire and an entry for every term.
  */
-const SETUP_WIRES_MAX = 4 * SETUP_DOMAIN_MAX;
+const SETUP_KEY_MIB_MAX = 4_000;
 
 export const setupCalls = (kernels: Kernels) => ({
   read: ({ r1cs }: ReadCall) => readCircuit(r1cs),
@@ -134,8 +143,13 @@ function readCircuit(bytes: Uint8Array): ParsedCircuit {
   if (domainSize > SETUP_DOMAIN_MAX) {
     fail(`needs a domain of ${domainSize} points, but the single-party setup supports at most ${SETUP_DOMAIN_MAX}`);
   }
-  if (r1cs.wires > SETUP_WIRES_MAX) {
-    fail(`has ${r1cs.wires} wires, but the single-party setup supports at most ${SETUP_WIRES_MAX}`);
+  const { g1, g2 } = keyCounts(r1cs, domainSize);
+  const entries = r1cs.terms[0] + r1cs.terms[1] + r1cs.publics;
+  const mib = Math.ceil((g1 * G1_BYTES + g2 * G2_BYTES + entries * COEFFICIENT_BYTES) / 2 ** 20);
+  if (mib > SETUP_KEY_MIB_MAX) {
+    fail(
+      `has ${r1cs.wires} wires and needs a key of ${mib} MiB, but the single-party setup supports at most ${SETUP_KEY_MIB_MAX} MiB`,
+    );
   }
   return { r1cs, domainSize };
 }

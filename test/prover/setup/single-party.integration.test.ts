@@ -152,7 +152,7 @@ describe('singlePartySetup', () => {
     const rows = new Array(2 ** 20).fill([[], [], []]);
     const huge = writeR1cs({ wires: 1, outputs: 0, publicInputs: 0, privateInputs: 0, rows });
     await assert.rejects(singlePartySetup(huge, { threads: 0 }), isCodedError('r1cs_invalid', /domain.*\.ptau/));
-    const wide = writeR1cs({ wires: 2 ** 22 + 1, outputs: 0, publicInputs: 0, privateInputs: 0, rows: [] });
+    const wide = writeR1cs({ wires: 11_000_000, outputs: 0, publicInputs: 0, privateInputs: 0, rows: [] });
     await assert.rejects(singlePartySetup(wide, { threads: 0 }), isCodedError('r1cs_invalid', /wires.*\.ptau/));
   });
 });
