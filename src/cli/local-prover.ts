@@ -6,13 +6,14 @@ import { settingsOf } from './options.ts';
 import type { Terminal } from './terminal.ts';
 
 export function proverConfig(
-  argv: { readonly backend?: BackendChoice; readonly threads?: string | number | undefined },
+  argv: { readonly backend?: BackendChoice | undefined; readonly threads?: string | number | undefined },
   terminal: Terminal,
 ): ProverConfig {
   const settings = settingsOf({ ...argv });
   const threads = parseThreads(argv.threads);
   return {
-    backend: argv.backend ?? 'auto',
+    backend: argv.backend ?? settings.get('zkp.backend'),
+    command: settings.get('zkp.command'),
     kernel: settings.get('zkp.kernel'),
     gpuAdapter: settings.get('zkp.gpu_adapter'),
     cacheDir: resolve(settings.get('data.dir'), 'key-checks'),

@@ -22,7 +22,8 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 
-const RESULT_LINE_CHARS_MAX = 1024 * 1024;
+/** A line has each public signal three times, so 4,096 signals with the longest names take 1.5 MB. */
+const RESULT_LINE_CHARS_MAX = 2 * 1024 * 1024;
 /** Results link each proof to its row, so only the owner of the files may read them. */
 const FILE_MODE = 0o600;
 

@@ -693,7 +693,7 @@ export const ERROR_TABLE = {
     'INTERNAL',
     true,
     1,
-    'A prover thread or the child process that drives the GPU crashed, could not start or returned no result.',
+    'A prover thread, the child process that drives the GPU or the program of zkp.command crashed, could not start or returned no result.',
   ),
   out_of_memory: row(
     503,
@@ -723,7 +723,7 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     false,
     1,
-    'Proving the circuit needs more memory than the prover can use. The message states the required and the available amount.',
+    'Proving the circuit needs more memory than the prover can use. Add memory or, above the 4 GiB that WebAssembly can address, prove with the command backend (zkp.backend and zkp.command).',
   ),
   zkey_invalid: row(400, 'INVALID_ARGUMENT', false, 2, 'The file is not a valid BN254 Groth16 proving key.'),
   r1cs_invalid: row(

@@ -7,7 +7,7 @@
 import { ZkraftError } from './errors.ts';
 
 /** Maximum number of declarations in a registration. It exceeds the number of signals that a manifest can name. */
-export const DECLARATIONS_MAX = 4096;
+export const DECLARATIONS_MAX = 8192;
 
 interface SymFile {
   readonly bytes: number;

@@ -433,7 +433,12 @@ export const SETTINGS = {
   'zkp.backend': setting(
     oneOf(...BACKEND_CHOICES),
     'auto',
-    'Backend that creates proofs. The value auto means wasm. A backend that cannot run on this machine is an error. Coordinators verify with wasm unless the value is snarkjs.',
+    'Backend that creates proofs. The value auto means wasm, and command runs zkp.command. A backend that cannot run on this machine is an error. Coordinators verify with wasm unless the value is snarkjs.',
+  ),
+  'zkp.command': setting(
+    list(),
+    [],
+    'Program and arguments of the command backend, such as prover,{zkey},{wtns},{proof},{public}. The four placeholders stand for the paths of the proving key, the witness and the two JSON files that the program must write. No shell is used.',
   ),
   'zkp.gpu_adapter': setting(
     text(256),

@@ -180,6 +180,7 @@ export function createWorkerProver(config: Config, logger: Logger): Promise<Prov
     backend: config.get('zkp.backend'),
     kernel: config.get('zkp.kernel'),
     gpuAdapter: config.get('zkp.gpu_adapter'),
+    command: config.get('zkp.command'),
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: threadsOf(config),
     memoryBytesMax: memoryBytesOf(config),

@@ -91,7 +91,7 @@ export async function createProver(config: ProverConfig = {}): Promise<Prover> {
       field: 'circuitsMax',
     });
   }
-  const settings = { ...config, circuitsMax };
+  const settings = { ...config, circuitsMax, queueMax };
   const { name, module } = await loadBackend(config.backend ?? 'auto');
   const selected = module.usesKernels === false ? undefined : await selectKernels(config.kernel);
   let memory: WebAssembly.Memory | undefined;

@@ -42,13 +42,11 @@ export interface CircuitDescription {
   readonly circuit_type: 'custom';
 }
 
-/** Upper bound on the size of an encoded input, which must fit in one message to a worker. */
-const TASK_INPUT_BYTES_MAX = 2 * 1024 * 1024;
-
 const BOUND_SIGNAL_BYTES = 3 + ELEMENT_BYTES;
 const SIGNAL_HEADER_BYTES = 6;
-/** Upper bound on the encoded size of the input signals. The rest of the input is reserved for bound signals. */
-const SIGNALS_BYTES_MAX = TASK_INPUT_BYTES_MAX - 2 - PUBLIC_SIGNALS_MAX * BOUND_SIGNAL_BYTES;
+/** Upper bound on the encoded size of the input signals. With the bound signals, they must fit in one message to a worker. */
+const SIGNALS_BYTES_MAX = 2_000_000;
+const BOUND_MASK = new RegExp(`^(?:0|[1-9a-f][0-9a-f]{0,${PUBLIC_SIGNALS_MAX / 4 - 1}})$`);
 const INPUT_NAME = /^[\w$.[\]]{1,256}$/;
 /** Number of names and values that `encodeSignals` converts per turn of the event loop. */
 const VALUES_PER_TURN = 1_024;
@@ -220,7 +218,7 @@ export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' |
   isPayload: (fields) =>
     Object.keys(fields).length === 3 &&
     typeof fields.bound === 'string' &&
-    /^(?:0|[1-9a-f][0-9a-f]{0,255})$/.test(fields.bound) &&
+    BOUND_MASK.test(fields.bound) &&
     typeof fields.digest === 'string' &&
     DIGEST_HEX.test(fields.digest),
 

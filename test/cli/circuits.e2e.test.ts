@@ -7,10 +7,12 @@ import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { ProofCollector } from '../../src/cli/proof-collector.ts';
 import { Terminal } from '../../src/cli/terminal.ts';
-import { type Client, createClient, exportCircuit } from '../../src/client/node.ts';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { type Client, createClient, exportCircuit, proveRows, rowRef } from '../../src/client/node.ts';
+import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { singlePartySetup } from '../../src/prover/index.ts';
+import { writeR1cs } from '../support/chain-circuit.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
+import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
 import { closeSnarkjs, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -142,6 +144,41 @@ describe('registered circuits', () => {
     }
     const exported = await exportCircuit(client, request);
     assert.deepEqual(exported.files, ['circuit.wasm', 'circuit.zkey', 'verification_key.json', 'Verifier.sol']);
+  });
+
+  it('a circuit with 4,096 full-size public signals and long names is proved alone and in a job', async () => {
+    const names = Array.from({ length: 4095 }, (_, i) => `s${i}`.padEnd(100, '_'));
+    const { r1cs, wasm, symbols } = await cachedCompile({
+      text: `pragma circom 2.2.0;
+        template Wide() { signal input ${names}, a, b; signal output out <== a * b; }
+        component main {public [${names}]} = Wide();`,
+    });
+    const { zkey, verificationKey } = await cachedSetup(r1cs);
+    await client.addCircuit({ circuit_id: 'wide', zkey, wasm, sym: Buffer.from(symbols) });
+    const signals = Array.from({ length: 4096 }, (_, i) => `${R - 1n - BigInt(i)}`);
+    const input = { ...Object.fromEntries(names.map((name, i) => [name, signals[i + 1] as string])), a: -1, b: 1 };
+    const task = await client.prove({ circuit_id: 'wide', input, expected_public_signals: signals });
+    assert.deepEqual(task.public_signals, signals);
+    assert.deepEqual(Object.keys(task.named_public_signals), ['out', ...names]);
+    assert.ok(await snarkjsVerify(verificationKey, signals, task.proof as never));
+    assert.equal((await cli(`calldata --task ${task.task_id}`)).arguments[3].length, 4096);
+
+    // Five results need two pages. The second run reads the results file of the first.
+    const template = { input: { ...input, b: rowRef('b') } };
+    const rows = [1, 2, 3, 4, 5].map((b) => ({ b }));
+    const job = () => proveRows(client, { circuit_id: 'wide', template, rows, out: join(dir, 'wide') });
+    assert.deepEqual([(await job()).proved, (await job()).proved], [5, 5]);
+    await client.deleteCircuit('wide');
+  });
+
+  it('a circuit with 4,097 public signals is refused', async () => {
+    const { zkey } = await cachedSetup(
+      writeR1cs({ wires: 4098, outputs: 0, publicInputs: 4097, privateInputs: 0, rows: [] }),
+    );
+    await assert.rejects(client.addCircuit({ circuit_id: 'wider', zkey, wasm: files.wasm }), {
+      code: 'circuit_too_large',
+      message: /4097 public signals, and the limit is 4096/,
+    });
   });
 
   it('a circuit can be suspended, resumed and removed, and its verification keys remain available', async () => {

@@ -14,21 +14,21 @@ import type { ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
 import { createTestNode, MemoryNodeStorage } from '../raft/node/memory-node.ts';
 
 /** The limit that SECURITY.md states. */
-const ENTRY_BYTES_MAX = 160 * 1024;
+const ENTRY_BYTES_MAX = 176 * 1024;
 const NAME = 'n'.repeat(128);
 const DIGEST = 'd'.repeat(64);
 const NOW_MS = 2e12;
 
 /** Encodes the largest assignment that the scheduler plans for tasks that `failedWorkers` workers have failed. */
-function largestAssignment(failedWorkers: number): Uint8Array {
+function largestAssignment(failedWorkers: number, signals = 1): Uint8Array {
   const worker = { slots: 1, chunkMax: 1e9, freeBytes: 1e9, running: new Map() } as WorkerView;
   const cost = { measured: true, witnessMs: 0, proveMs: 1, keyBytes: 1, proofBytes: 1 };
-  const circuit = { cost, manifest: { publicSignals: ['out'] } } as unknown as ScheduledVersion;
+  const circuit = { cost, manifest: { publicSignals: new Array(signals).fill('out') } } as unknown as ScheduledVersion;
   const failure = { workerId: NAME, identity: NAME, invitation: `certificate:${NAME}`, fault: 'infrastructure' };
   const item = {
     id: randomUUID(),
     requestId: 'r'.repeat(64),
-    payload: { kind: 'circuit', bound: 'f'.repeat(PUBLIC_SIGNALS_MAX / 4), digest: DIGEST },
+    payload: { kind: 'circuit', bound: 'f'.repeat(Math.ceil(signals / 4)), digest: DIGEST },
     inputBytes: 8_192,
     attempt: 25,
     failures: { excused: 20, recent: new Array(failedWorkers).fill({ ...failure, code: 'c'.repeat(32) }) },
@@ -54,7 +54,10 @@ test("the largest entries that an owner's tasks can cause are within the limit [
   const entries = [
     completion(PUBLIC_SIGNALS_MAX),
     encodeCommand({ kind: 'tasks_preempted', leases: new Array(512).fill(lease) }, NOW_MS),
-    ...[0, 1, 2, 8].map(largestAssignment),
+    // A chunk of 128 tasks has at most 190 public signals.
+    ...[1, 190, PUBLIC_SIGNALS_MAX].flatMap((signals) =>
+      [0, 1, 2, 8].map((failed) => largestAssignment(failed, signals)),
+    ),
   ];
   for (const { length } of entries) assert.ok(length <= ENTRY_BYTES_MAX, `an entry has ${length} bytes`);
 });

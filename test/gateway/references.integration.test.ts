@@ -502,7 +502,7 @@ describe('paths in the input of a circuit', () => {
     for (const [body, message] of [
       [{ paths: { m }, input: repeated(20_000) }, /references stand for more than/],
       [{ paths: { m }, input: { siblings: '$m.siblings' }, circuit_id: 'vast' }, /references stand for more than/],
-      [{ paths: { m }, input: {}, expected_public_signals: repeated(5).x }, /at most 1024 values/],
+      [{ paths: { m }, input: {}, expected_public_signals: repeated(17).x }, /at most 4096 values/],
       [{ paths: Array(30).fill({ m }), inputs: Array(30).fill(repeated(100)) }, /^the encoded inputs exceed/],
       [{ paths: versions, inputs: versions.map(() => ({})) }, /more than 1000 different trees/],
     ] as const) {

@@ -218,8 +218,8 @@ const GATEWAY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/gateway/circuits/cache.ts',
-        find: 'set(key, circuit, owner)',
-        replace: 'set(key, circuit, undefined)',
+        find: 'set(key, circuit, owner,',
+        replace: 'set(key, circuit, undefined,',
       },
     ],
   },
@@ -942,6 +942,13 @@ const WORKER: readonly Mutant[] = [
         find: 'cache.set(key, result, owner, size)',
         replace: 'cache.set(key, result, owner?.slice(0, 0), size)',
       },
+    ],
+  },
+  {
+    id: 'commands-unbounded',
+    description: 'The command backend runs any number of programs at once.',
+    edits: [
+      { file: 'src/prover/backends/command/backend.ts', find: 'Math.max(1, context.threads.threads)', replace: '64' },
     ],
   },
   {

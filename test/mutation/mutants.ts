@@ -783,6 +783,24 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/client/values.ts', find: "value.startsWith('$')", replace: "value.startsWith('$$')" }],
   },
   {
+    id: 'command-inherits-secrets',
+    description: "The program of the command backend inherits the worker's whole environment.",
+    edits: [
+      { file: 'src/prover/backends/command/backend.ts', find: 'INHERITED.test(name)', replace: 'INHERITED && name' },
+    ],
+  },
+  {
+    id: 'command-signals-unchecked',
+    description: 'The command backend does not compare the public signals of the program with those of the witness.',
+    edits: [
+      {
+        file: 'src/prover/backends/command/backend.ts',
+        find: 'claimed.join() !== publicSignals.join()',
+        replace: '!claimed',
+      },
+    ],
+  },
+  {
     id: 'cursor-moves-back',
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [

@@ -47,7 +47,7 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ['registry.ts'],
     ['thread-calls.ts'],
     ['webgpu'],
-    ['wasm', 'snarkjs'],
+    ['wasm', 'snarkjs', 'command'],
     ['backend.ts'],
     ['common-calls.ts'],
     ['memory-budget.ts', 'proof-steps.ts'],

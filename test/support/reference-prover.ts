@@ -24,7 +24,6 @@ import { invariant, ZkraftError } from '../../src/common/index.ts';
 import { G1, type G1Point, G2, type G2Point, rootOfUnity } from '../../src/prover/bn254/bn254.ts';
 import { g1ToJson, g2ToJson } from '../../src/prover/bn254/decimal-points.ts';
 import { Fr } from '../../src/prover/bn254/prime-field.ts';
-import type { Affine, Curve, Jacobian } from '../../src/prover/bn254/weierstrass.ts';
 import { viewOf } from '../../src/prover/formats/container.ts';
 import {
   COEFFICIENT_BYTES,
@@ -71,14 +70,11 @@ export function proveGroth16Reference(zkey: Zkey, witness: Witness, blinding: Bl
   if (!Fr.isCanonical(r) || !Fr.isCanonical(s))
     throw new RangeError('proveGroth16Reference: r and s must be canonical Fr elements');
   const w = wireValues(witness);
-  const g1 = (bytes: Uint8Array, scalars: readonly bigint[]): G1Point => msmReference(G1, g1Points(bytes), scalars);
+  const g1 = (bytes: Uint8Array, scalars: readonly bigint[]): G1Point => G1.msm(g1Points(bytes), scalars);
 
   const unblindedA = sumG1(header.alpha1, g1(sections.a, w));
   const a = G1.multiply(unblindedA, r);
-  const shiftedB = [msmReference(G2, g2Points(sections.b2), w), G2.multiply(header.delta2, s)].reduce(
-    G2.add,
-    header.beta2,
-  );
+  const shiftedB = [G2.msm(g2Points(sections.b2), w), G2.multiply(header.delta2, s)].reduce(G2.add, header.beta2);
   const b = G2.multiply(shiftedB, Fr.inverse(r));
   const c = sumG1(
     g1(sections.c, w.slice(header.publics + 1)),
@@ -141,52 +137,6 @@ function canonical<T>(point: T | undefined): T {
   throw new ZkraftError('zkey_invalid', 'the proving key has a point with a coordinate that is not below q', {
     field: 'zkey',
   });
-}
-
-/**
- * Multi-scalar multiplication (MSM) in BigInt, by Pippenger's bucket method with 8-bit windows (Bernstein et al.,
- * eprint 2012/549, section 4). It is tested against `Curve.naiveMsm`.
- */
-
-const WINDOW_BITS = 8;
-const BUCKETS = 1 << WINDOW_BITS;
-
-/**
- * Returns the sum of scalars[i] * points[i]. Throws a RangeError if the lengths differ or a scalar is not a canonical
- * Fr element.
- */
-export function msmReference<T>(curve: Curve<T>, points: readonly Affine<T>[], scalars: readonly bigint[]): Affine<T> {
-  if (points.length !== scalars.length)
-    throw new RangeError('msmReference: points and scalars must have the same length');
-  if (!scalars.every((k) => Fr.isCanonical(k))) throw new RangeError('msmReference: a scalar is outside [0, r)');
-  const windows = Fr.modulus.toString(16).length / (WINDOW_BITS / 4);
-  let sum = curve.infinity;
-  for (let window = windows - 1; window >= 0; window--) {
-    for (let bit = 0; bit < WINDOW_BITS; bit++) sum = curve.doubleJacobian(sum);
-    sum = curve.addJacobian(sum, windowSum(curve, points, scalars, BigInt(window * WINDOW_BITS)));
-  }
-  return curve.toAffine(sum);
-}
-
-/** Returns the sum of d_i * points[i], where d_i is the 8-bit window of scalars[i] that starts at bit `shift`. */
-function windowSum<T>(
-  curve: Curve<T>,
-  points: readonly Affine<T>[],
-  scalars: readonly bigint[],
-  shift: bigint,
-): Jacobian<T> {
-  const buckets: Jacobian<T>[] = new Array(BUCKETS).fill(curve.infinity);
-  points.forEach((point, i) => {
-    const digit = Number(((scalars[i] as bigint) >> shift) & BigInt(BUCKETS - 1));
-    if (digit !== 0) buckets[digit] = curve.addMixed(buckets[digit] as Jacobian<T>, point);
-  });
-  let running = curve.infinity;
-  let sum = curve.infinity;
-  for (let digit = BUCKETS - 1; digit > 0; digit--) {
-    running = curve.addJacobian(running, buckets[digit] as Jacobian<T>);
-    sum = curve.addJacobian(sum, running);
-  }
-  return sum;
 }
 
 /**

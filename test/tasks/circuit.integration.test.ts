@@ -57,9 +57,9 @@ describe('the payload of a circuit task', () => {
     assert.deepEqual((await task(TRIGGER_INPUT)).payload, benign.payload);
   });
 
-  it('isTaskPayload accepts a payload with at most 1,024 bound signals', async () => {
-    const manifest = { ...PRODUCT_MANIFEST, publicSignals: new Array(1024).fill('s') };
-    const { payload } = await task(BENIGN_INPUT, new Array(1024).fill(6n), manifest);
+  it('isTaskPayload accepts a payload with at most 4,096 bound signals', async () => {
+    const manifest = { ...PRODUCT_MANIFEST, publicSignals: new Array(4096).fill('s') };
+    const { payload } = await task(BENIGN_INPUT, new Array(4096).fill(6n), manifest);
     const changes = [{}, { bound: `1${payload.bound}` }, { digest: '' }, { extra: 1 }];
     assert.deepEqual(
       changes.map((change) => isTaskPayload({ ...payload, ...change })),

@@ -30,6 +30,7 @@ export const info = defineCommand(
     const backends = await describeBackends({
       kernel: config.get('zkp.kernel'),
       gpuAdapter: config.get('zkp.gpu_adapter'),
+      command: config.get('zkp.command'),
     });
     const gpu = argv['gpu-test'] ? await testGpu(config.get('zkp.gpu_adapter'), context) : undefined;
     const postgres = await describePostgresBinaries();

@@ -38,14 +38,13 @@ import type { CommandContext } from '../run.ts';
 
 const proveFlags = (yargs: Argv<object>) =>
   entryFlags(
-    leafFlags(settingsFlags(yargs, ['data']) as Argv<object>),
+    leafFlags(settingsFlags(yargs, ['data', 'zkp.command']) as Argv<object>),
     'Kind of the tree [default: sparse with --entries]',
   )
     .option('out', { ...stringOption('Output directory for the proof and verification key'), demandOption: true })
     .option('backend', {
       choices: BACKEND_CHOICES,
-      default: 'auto' as const,
-      describe: 'Prover backend; auto means wasm',
+      describe: 'Prover backend; auto means wasm [default: the setting zkp.backend]',
     })
     .option('timeout', stringOption('Time limit, such as 5m. Key generation counts only with --indices and --items'))
     .option('index', stringOption('Zero-based index of the leaf to prove'))

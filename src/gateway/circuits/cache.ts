@@ -14,22 +14,27 @@ import type { GatewayOptions } from '../options.ts';
 const CACHE_TTL_MS = 1_000;
 const VERSIONS_MAX = 512;
 const KEYS_MAX = 64;
+/** Limit on the signals that the manifests in one cache list. A signal takes up to about 300 bytes. */
+const SIGNALS_MAX = 2 ** 17;
 /** Maximum time that a request waits for `provideKeys`. The limit is below the SDK's default request timeout. */
 const KEYS_WAIT_MS = 20_000;
+
+const sizeOf = ({ manifest: { publicSignals, publicInputs = [], privateInputs = [] } }: PinnedCircuit): number =>
+  publicSignals.length + publicInputs.length + privateInputs.length;
 
 export class Circuits {
   readonly #artifacts: NetworkArtifacts;
   readonly #allowsSingleParty: boolean;
   readonly #provideKeys: GatewayOptions['provideKeys'];
   /** Versions that accept tasks, by circuit ID, requested version and owner. */
-  readonly #usable = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX, ttlMs: CACHE_TTL_MS });
+  readonly #usable = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX, sizeMax: SIGNALS_MAX, ttlMs: CACHE_TTL_MS });
   /**
    * Lookups in flight, shared by concurrent requests. The lookups are kept outside `#usable`, so that requests for
    * unknown IDs cannot evict cached versions.
    */
   readonly #lookups = new Map<string, Promise<CircuitVersion>>();
   /** Circuit versions by manifest digest. Entries do not expire, because a manifest never changes. */
-  readonly #manifests = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX });
+  readonly #manifests = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX, sizeMax: SIGNALS_MAX });
   readonly #keys = new FairCache<Uint8Array>({ max: KEYS_MAX });
 
   constructor(
@@ -56,7 +61,7 @@ export class Circuits {
       const error = statusError(circuit) ?? this.#setupError(circuit);
       if (error) throw error;
       // Do not cache the result if `invalidate` removed the lookup, because the result may be out of date.
-      if (this.#lookups.get(key) === lookup) this.#usable.set(key, circuit, owner);
+      if (this.#lookups.get(key) === lookup) this.#usable.set(key, circuit, owner, sizeOf(circuit));
       return circuit;
     } finally {
       if (this.#lookups.get(key) === lookup) this.#lookups.delete(key);
@@ -111,7 +116,7 @@ export class Circuits {
   async get(owner: string | undefined, circuitId: string, version?: string): Promise<CircuitVersion> {
     const circuit = await this.#artifacts.circuits.findVersion(owner, circuitId, version);
     if (circuit) {
-      this.#manifests.set(circuit.digest, circuit, circuit.owner);
+      this.#manifests.set(circuit.digest, circuit, circuit.owner, sizeOf(circuit));
       return circuit;
     }
     throw new ZkraftError(
@@ -129,7 +134,7 @@ export class Circuits {
     const cached = this.#manifests.get(digest);
     if (cached) return cached;
     const circuit = await this.#artifacts.circuits.findVersion(owner, circuitId, digest);
-    if (circuit) this.#manifests.set(digest, circuit, circuit.owner);
+    if (circuit) this.#manifests.set(digest, circuit, circuit.owner, sizeOf(circuit));
     return circuit;
   }
 

@@ -18,7 +18,7 @@ import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 export const PROVE_ERRORS: readonly ErrorCode[] = ['invalid_input', 'public_signals_mismatch', ...PATH_ERRORS];
 
 /** Limits for a request body that contains circuit inputs. */
-export const INPUT_JSON_LIMITS: JsonLimits = { keysMax: 4_096, valuesMax: 200_000 };
+export const INPUT_JSON_LIMITS: JsonLimits = { keysMax: 2 * PUBLIC_SIGNALS_MAX, valuesMax: 200_000 };
 
 /**
  * Returns the maximum encoded size of one task's input signals. It is 1 MiB, and grows with a raised body limit up to

@@ -15,7 +15,7 @@ import { BLOB_BYTES_MAX, PRIVATE_INPUTS_MAX, PUBLIC_SIGNALS_MAX } from './types.
 
 /** Pattern of circuit IDs. An ID has at most 63 characters, so it cannot be mistaken for a 64-character digest. */
 export const CIRCUIT_ID = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
-export const MANIFEST_BYTES_MAX = 1024 * 1024;
+export const MANIFEST_BYTES_MAX = 2 * 1024 * 1024;
 /**
  * Maximum number of entries in `publicInputs`. A signal in nested circom buses is covered by one entry for each nesting
  * level.

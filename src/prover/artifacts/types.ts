@@ -37,8 +37,8 @@ export interface CircuitCost {
   readonly witnessBytes: number;
 }
 
-export const PUBLIC_SIGNALS_MAX = 1024;
-/** Maximum number of entries in `privateInputs`. It keeps a manifest with the longest names below 1 MiB. */
+export const PUBLIC_SIGNALS_MAX = 4096;
+/** Maximum number of entries in `privateInputs`. It keeps a manifest with the longest names below 2 MiB. */
 export const PRIVATE_INPUTS_MAX = 2048;
 
 export interface CircuitManifest {

@@ -54,7 +54,7 @@ export interface BackendModule<Calls = unknown> {
 }
 
 export interface BackendContext<Calls = unknown> {
-  readonly settings: ProverSettings & { readonly circuitsMax: number };
+  readonly settings: ProverSettings & { readonly circuitsMax: number; readonly queueMax: number };
   readonly threads: ProvingThreads<Calls>;
   /** The kernels that the threads run, and the memory that they share. Undefined if `usesKernels` is false. */
   readonly kernels: (SelectedKernels & { readonly memory: WebAssembly.Memory }) | undefined;
@@ -82,6 +82,11 @@ export interface ProverSettings {
   readonly kernel?: KernelChoice;
   /** Substring of the name of the GPU for the `webgpu` backend. Default: a high-performance adapter. */
   readonly gpuAdapter?: string;
+  /**
+   * The program of the `command` backend and its arguments, in which `{zkey}`, `{wtns}`, `{proof}` and `{public}` stand
+   * for the paths of those files. At most one process runs for each thread.
+   */
+  readonly command?: readonly string[];
   /**
    * Directory that records which keys have passed the G2 subgroup check, so that later loads skip the check. By
    * default, nothing is recorded on disk.

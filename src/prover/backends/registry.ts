@@ -11,6 +11,7 @@ const BACKENDS = {
   wasm: () => import('./wasm/backend.ts'),
   webgpu: () => import('./webgpu/backend.ts'),
   snarkjs: () => import('./snarkjs/backend.ts'),
+  command: () => import('./command/backend.ts'),
 } satisfies Record<string, () => Promise<BackendModule<ThreadCalls>>>;
 
 export type BackendName = keyof typeof BACKENDS;

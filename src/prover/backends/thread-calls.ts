@@ -4,6 +4,7 @@
  * Proving keys and witness calculators are passed by reference, as shared memory or as a path.
  */
 import type { WitnessProvider } from '../witness/provider.ts';
+import { commandCalls } from './command/calls.ts';
 import { commonCalls } from './common-calls.ts';
 import { snarkjsCalls, snarkjsVerifier } from './snarkjs/index.ts';
 import { wasmCalls } from './wasm/calls.ts';
@@ -19,6 +20,7 @@ const callsWithKernels = (thread: WasmThread, witnesses: WitnessProvider) => ({
   ...commonCalls(thread, witnesses),
   ...wasmCalls(thread, witnesses),
   ...gpuAssistCalls(thread, witnesses),
+  ...commandCalls(witnesses),
 });
 
 export type ThreadCalls = ReturnType<typeof callsWithKernels> & ReturnType<typeof snarkjsCalls>;

@@ -46,7 +46,7 @@ export function verifyGroth16Reference(
   const b = readG2(proof.pi_b, 'pi_b', 'proof_malformed');
   const c = readG1(proof.pi_c, 'pi_c', 'proof_malformed');
 
-  const inputs = G1.naiveMsm(ic, [1n, ...signals]);
+  const inputs = G1.msm(ic, [1n, ...signals]);
   return pairingProductIsOne([
     [G1.neg(a), b],
     [alpha, beta],

@@ -32,10 +32,10 @@ export interface Curve<T> {
    */
   multiply(p: Affine<T>, k: bigint): Affine<T>;
   /**
-   * Returns the sum of scalars[i] * points[i], with one scalar multiplication per point. Suitable for small inputs and
-   * tests.
+   * Returns the sum of scalars[i] * points[i], for non-negative scalars, by Pippenger's bucket method (Bernstein et al.,
+   * eprint 2012/549, section 4).
    */
-  naiveMsm(points: readonly Affine<T>[], scalars: readonly bigint[]): Affine<T>;
+  msm(points: readonly Affine<T>[], scalars: readonly bigint[]): Affine<T>;
   toJacobian(p: Affine<T>): Jacobian<T>;
   toAffine(p: Jacobian<T>): Affine<T>;
   /** Converts all points to affine form with a single inversion. */
@@ -97,10 +97,26 @@ export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; re
       return curve.toAffine(sum);
     },
 
-    naiveMsm(points, scalars) {
-      if (points.length !== scalars.length)
-        throw new RangeError('naiveMsm: points and scalars must have the same length');
-      return points.reduce<Affine<T>>((sum, p, i) => curve.add(sum, curve.multiply(p, scalars[i] as bigint)), null);
+    msm(points, scalars) {
+      if (points.length !== scalars.length) throw new RangeError('msm: points and scalars must have the same length');
+      if (scalars.some((k) => k < 0n)) throw new RangeError('msm: a scalar must not be negative');
+      const width = Math.max(1, Math.floor(Math.log2(points.length)) - 3);
+      const bits = scalars.reduce((all, k) => all | k, 0n).toString(2).length;
+      let sum = infinity;
+      for (let shift = width * Math.floor((bits - 1) / width); shift >= 0; shift -= width) {
+        for (let bit = 0; bit < width; bit++) sum = curve.doubleJacobian(sum);
+        const buckets = new Array<Jacobian<T>>(2 ** width).fill(infinity);
+        points.forEach((p, i) => {
+          const digit = Number(BigInt.asUintN(width, (scalars[i] as bigint) >> BigInt(shift)));
+          if (digit > 0) buckets[digit] = curve.addMixed(buckets[digit] as Jacobian<T>, p);
+        });
+        let running = infinity;
+        for (const bucket of buckets.slice(1).reverse()) {
+          running = curve.addJacobian(running, bucket);
+          sum = curve.addJacobian(sum, running);
+        }
+      }
+      return curve.toAffine(sum);
     },
 
     toJacobian: (p) => (p === null ? infinity : { X: p.x, Y: p.y, Z: F.one }),

@@ -157,7 +157,12 @@ async function loadAndProve(
   report('key', 0);
   // Stream the key's points from the file, unless there is a sample input and the points fit in `tableBytesMax`.
   const tableBytesMax = sampleInput ? Math.floor(memoryBytesMax / 3) : 0;
-  const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: 1, tableBytesMax });
+  const host = await WasmHost.create({
+    selected: await selectKernels('auto'),
+    circuitsMax: 1,
+    tableBytesMax,
+    isLoadOnly: !sampleInput,
+  });
   const thread = await WasmThread.create(host.threadData);
   const { digest } = manifest.files.zkey;
   const startedAtMs = performance.now();

@@ -69,7 +69,7 @@ describe('circuit manifests', () => {
       assert.throws(() => parseManifest(text(other)), isCodedError('artifact_corrupt'), other);
     }
     assert.throws(
-      () => parseManifest(new Uint8Array(2 ** 20 + 1).fill(0x20)),
+      () => parseManifest(new Uint8Array(2 ** 21 + 1).fill(0x20)),
       isCodedError('artifact_corrupt', /at most/),
     );
     assert.throws(() => parseManifest(Uint8Array.of(0xff, 0xfe)), isCodedError('artifact_corrupt', /not JSON/));

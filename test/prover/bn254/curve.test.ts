@@ -129,10 +129,23 @@ describe('reference curve arithmetic', () => {
     }
   });
 
-  it('multiply rejects a negative scalar, and naiveMsm requires one scalar per point', () => {
+  it('msm is correct for every window size up to five bits', () => {
+    const multiples = [G1.generator as G1Point];
+    while (multiples.length < 256) multiples.push(G1.add(multiples.at(-1) ?? null, G1.generator));
+    for (const length of [1, 32, 64, 128, 256]) {
+      const ks = Array.from({ length }, (_, i) => 7n ** BigInt(100 + i) % Fr.modulus);
+      const total = ks.reduce((sum, k, i) => sum + k * BigInt(i + 1), 0n);
+      assert.ok(
+        G1.equals(G1.msm(multiples.slice(0, length), ks), G1.multiply(G1.generator, total)),
+        `${length} points`,
+      );
+    }
+  });
+
+  it('multiply rejects a negative scalar, and msm requires one scalar per point', () => {
     assert.throws(() => G1.multiply(G1.generator, -1n), RangeError);
-    assert.throws(() => G1.naiveMsm([G1.generator], []), RangeError);
-    assert.ok(G1.equals(G1.naiveMsm([G1.generator, null, G1.generator], [3n, 9n, 4n]), G1.multiply(G1.generator, 7n)));
+    assert.throws(() => G1.msm([G1.generator], []), RangeError);
+    assert.ok(G1.equals(G1.msm([G1.generator, null, G1.generator], [3n, 9n, 4n]), G1.multiply(G1.generator, 7n)));
   });
 
   it('isOnCurve and isInG2 return false for points that are not on the curve', () => {

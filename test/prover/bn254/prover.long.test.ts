@@ -16,7 +16,6 @@ import { lagrangeAt } from '../../support/lagrange.ts';
 import { ceremonyCase, chainCase, merkleCase, noPublicSignalsCase, type ProofCase } from '../../support/proof-cases.ts';
 import {
   inverseNttReference,
-  msmReference,
   nttByDefinition,
   nttReference,
   proveGroth16Reference,
@@ -68,7 +67,7 @@ describe('reference NTT', () => {
 });
 
 describe('reference MSM', () => {
-  it('msmReference matches the naive MSM in G1 and G2', () => {
+  it('msm equals the sum of the products in G1 and G2', () => {
     const special = [0n, 1n, Fr.modulus - 1n, 2n, 255n, 256n, 1n << 253n];
     const ks = [...special, ...scalars(6), 0n, 3n, 3n, 5n, Fr.modulus - 5n];
     const p1: G1Point[] = ks.map((_, i) => (i === 3 ? null : G1.multiply(G1.generator, BigInt(i + 1))));
@@ -78,16 +77,10 @@ describe('reference MSM', () => {
       list[ks.length - 3] = list[ks.length - 4];
       list[ks.length - 1] = list[ks.length - 2];
     }
-    assert.ok(G1.equals(msmReference(G1, p1, ks), G1.naiveMsm(p1, ks)));
-    assert.ok(G2.equals(msmReference(G2, p2, ks), G2.naiveMsm(p2, ks)));
-    assert.equal(msmReference(G1, [], []), null);
-    assert.equal(msmReference(G1, [p1[0] as G1Point, p1[0] as G1Point], [7n, Fr.modulus - 7n]), null);
-  });
-
-  it('msmReference rejects out-of-range scalars and a scalar count that differs from the point count', () => {
-    assert.throws(() => msmReference(G1, [G1.generator], [Fr.modulus]), RangeError);
-    assert.throws(() => msmReference(G1, [G1.generator], [-1n]), RangeError);
-    assert.throws(() => msmReference(G1, [G1.generator], []), RangeError);
+    assert.ok(G1.equals(G1.msm(p1, ks), p1.map((p, i) => G1.multiply(p, ks[i] as bigint)).reduce(G1.add)));
+    assert.ok(G2.equals(G2.msm(p2, ks), p2.map((p, i) => G2.multiply(p, ks[i] as bigint)).reduce(G2.add)));
+    assert.equal(G1.msm([], []), null);
+    assert.equal(G1.msm([p1[0] as G1Point, p1[0] as G1Point], [7n, Fr.modulus - 7n]), null);
   });
 });
 

@@ -149,8 +149,8 @@ describe('singlePartySetup', () => {
   it('singlePartySetup rejects malformed r1cs files, oversized circuits and invalid thread counts', async () => {
     await assert.rejects(singlePartySetup(new Uint8Array(100), { threads: 1 }), isCodedError('r1cs_invalid'));
     await assert.rejects(singlePartySetup(circuit.r1cs, { threads: -1 }), isCodedError('invalid_input', /threads/));
-    const rows = new Array(2 ** 20).fill([[], [], []]);
-    const huge = writeR1cs({ wires: 1, outputs: 0, publicInputs: 0, privateInputs: 0, rows });
+    const rows = [[[], [], []]] as const;
+    const huge = writeR1cs({ wires: 2 ** 22, outputs: 0, publicInputs: 2 ** 22 - 1, privateInputs: 0, rows });
     await assert.rejects(singlePartySetup(huge, { threads: 0 }), isCodedError('r1cs_invalid', /domain.*\.ptau/));
     const wide = writeR1cs({ wires: 11_000_000, outputs: 0, publicInputs: 0, privateInputs: 0, rows: [] });
     await assert.rejects(singlePartySetup(wide, { threads: 0 }), isCodedError('r1cs_invalid', /wires.*\.ptau/));

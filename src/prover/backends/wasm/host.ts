@@ -25,7 +25,7 @@ const ADDRESS_SPACE_BYTES = 2 ** 32 - 2 * RESERVED_BYTES;
 /** Default of `MemoryLimits.tableBytesMax`. */
 export const TABLE_BYTES_MAX = 2 ** 30;
 
-export interface HostOptions {
+export interface HostOptions extends Pick<MemoryLimits, 'isLoadOnly'> {
   readonly selected: SelectedKernels;
   readonly circuitsMax: number;
   readonly tableBytesMax?: number | undefined;
@@ -92,7 +92,11 @@ export class WasmHost {
       options;
     this.kernels = kernels;
     this.#options = options;
-    this.#limits = { tableBytesMax, memoryBytesMax: Math.min(memoryBytesMax, ADDRESS_SPACE_BYTES) };
+    this.#limits = {
+      tableBytesMax,
+      memoryBytesMax: Math.min(memoryBytesMax, ADDRESS_SPACE_BYTES),
+      isLoadOnly: options.isLoadOnly,
+    };
     this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, this.#limits.memoryBytesMax);
   }
 

@@ -42,6 +42,8 @@ import {
 
 /** Maximum number of prepared verification keys in the cache. The least recently used key is evicted first. */
 const KEYS_MAX = 32;
+/** Size of the prepared keys beyond which all but the newest can be evicted. A public signal takes about 2 KB. */
+const KEYS_BYTES_MAX = 64 * 1024 * 1024;
 const BYTES_MAX = 512 * 1024 * 1024;
 
 interface Entry {
@@ -155,7 +157,7 @@ export class Verifier {
     }
     this.#keys.set(name, entry);
     for (const [oldest, { region, work }] of this.#keys) {
-      if (this.#keys.size <= KEYS_MAX) break;
+      if (oldest === name || (this.#keys.size <= KEYS_MAX && this.#regions.usedBytes <= KEYS_BYTES_MAX)) break;
       this.#keys.delete(oldest);
       this.#regions.free(region, { wipe: false });
       this.#regions.free(work, { wipe: false });

@@ -72,13 +72,13 @@ export function naiveMsm(
 ): PlainPoint | null {
   return group === 'g1'
     ? g1Plain(
-        G1.naiveMsm(
+        G1.msm(
           logarithms.map((k) => multiples.g1.of(k)),
           scalars,
         ),
       )
     : g2Plain(
-        G2.naiveMsm(
+        G2.msm(
           logarithms.map((k) => multiples.g2.of(k)),
           scalars,
         ),

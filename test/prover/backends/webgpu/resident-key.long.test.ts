@@ -18,7 +18,7 @@ import { singlePartySetup } from '../../../../src/prover/setup/index.ts';
 import { chainCircuit } from '../../../support/chain-circuit.ts';
 import { withoutFolded } from '../../../support/folded-points.ts';
 import { onEachGpuAdapter } from '../../../support/gpu-adapters.ts';
-import { msmReference, quotientScalars } from '../../../support/reference-prover.ts';
+import { quotientScalars } from '../../../support/reference-prover.ts';
 import type { Request, Result } from './resident-key-body.ts';
 
 const BODY = new URL('./resident-key-body.js', import.meta.url);
@@ -35,11 +35,11 @@ function expectedMsms(zkey: Uint8Array, witnesses: readonly (readonly bigint[])[
   const g2 = (bytes: Uint8Array): G2Point[] =>
     Array.from({ length: bytes.length / G2_BYTES }, (_, i) => readG2Montgomery(viewOf(bytes), i * G2_BYTES) as G2Point);
   return {
-    a: g1ToMontgomery(witnesses.map((w) => msmReference(G1, g1(a), w))),
-    b2: g2ToMontgomery(witnesses.map((w) => msmReference(G2, g2(b2), w))),
+    a: g1ToMontgomery(witnesses.map((w) => G1.msm(g1(a), w))),
+    b2: g2ToMontgomery(witnesses.map((w) => G2.msm(g2(b2), w))),
     c: g1ToMontgomery(
       witnesses.map((w) =>
-        msmReference(G1, [...g1(c), ...g1(h)], [...w.slice(key.header.publics + 1), ...quotientScalars(key, w)]),
+        G1.msm([...g1(c), ...g1(h)], [...w.slice(key.header.publics + 1), ...quotientScalars(key, w)]),
       ),
     ),
   };

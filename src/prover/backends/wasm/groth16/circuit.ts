@@ -81,6 +81,8 @@ export interface MemoryLimits {
   readonly tableBytesMax: number;
   /** Limit in bytes on the total memory of all loaded keys and running proofs. */
   readonly memoryBytesMax: number;
+  /** If true, the key is only validated, so a proof need not fit. */
+  readonly isLoadOnly?: boolean | undefined;
 }
 
 /** Returns the location in the zkey of a table's points. */
@@ -155,7 +157,7 @@ export function planKey(kernels: Kernels, key: ZkeyFile, limits: MemoryLimits): 
   const residentBytes = fixedBytes + pointBytes + resident.proof.bytes;
   if (pointBytes <= limits.tableBytesMax && residentBytes <= limits.memoryBytesMax) return resident;
   const streamed = plan(true);
-  const streamedBytes = fixedBytes + streamed.proof.bytes;
+  const streamedBytes = fixedBytes + (limits.isLoadOnly ? 0 : streamed.proof.bytes);
   if (streamedBytes <= limits.memoryBytesMax) return streamed;
   throw new ZkraftError(
     'circuit_too_large',
@@ -163,7 +165,7 @@ export function planKey(kernels: Kernels, key: ZkeyFile, limits: MemoryLimits): 
       `but the limit is ${Math.floor(limits.memoryBytesMax / 2 ** 20)} MiB; ` +
       (streamedBytes < 2 ** 32
         ? 'give the process more memory'
-        : 'WebAssembly cannot address more than 4096 MiB, so split the circuit or use a native prover'),
+        : 'WebAssembly cannot address more than 4096 MiB, so prove with the command backend (zkp.backend and zkp.command), and register the circuit without a sample input'),
     { field: 'zkey' },
   );
 }

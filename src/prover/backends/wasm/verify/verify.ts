@@ -187,7 +187,7 @@ export class Workspace {
     // BigInt arithmetic.
     const { IC, vk_alpha_1 } = prepared.key;
     const bases = [...IC, vk_alpha_1].map((point, i) => readG1(point, `base ${i}`, 'internal'));
-    const sum = G1.naiveMsm(
+    const sum = G1.msm(
       [...bases.slice(from, from + scalars.length), ...bases.slice(0, plusFirst ? 1 : 0)],
       [...scalars, ...(plusFirst ? [1n] : [])],
     );

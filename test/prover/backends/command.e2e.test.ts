@@ -1,0 +1,201 @@
+/** Tests the `command` backend with the snarkjs CLI, and with a program that misbehaves. */
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, afterEach, before, it } from 'node:test';
+import { snarkjsCli } from '../../../bench/prover/snarkjs-curve.ts';
+import { createClient } from '../../../src/client/index.ts';
+import { isProcessAlive, PACKAGE_ROOT, tryReadFile } from '../../../src/common/index.ts';
+import { type CircuitArtifacts, circuitFromFiles, createProver, type Prover } from '../../../src/prover/index.ts';
+import { areaCircuit } from '../../support/area-circuit.ts';
+import { start, startDev, zkraft } from '../../support/cli.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
+import { cachedCompile, cachedSetup } from '../../support/compiled-circuits.ts';
+import { send } from '../../support/network/process.ts';
+import { until } from '../../support/polling.ts';
+import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+
+const [dir, scratch] = [temporaryDirectory('command'), temporaryDirectory('command-scratch')];
+const TMPDIR = process.env.TMPDIR;
+const [zkey, wasm, input, plan] = ['c.zkey', 'c.wasm', 'input.json', 'plan'].map((name) => join(dir, name)) as [
+  string,
+  string,
+  string,
+  string,
+];
+const SNARKJS = [process.execPath, snarkjsCli(), 'groth16', 'prove', '{zkey}', '{wtns}', '{proof}', '{public}'];
+const SCRIPTED = [
+  process.execPath,
+  join(PACKAGE_ROOT, 'test/support/external-prover.mjs'),
+  plan,
+  '{zkey}',
+  '{wtns}',
+  '{proof}',
+  '--public={public}',
+  '$HOME; *',
+];
+
+let area: Awaited<ReturnType<typeof areaCircuit>>;
+let circuit: CircuitArtifacts;
+let prover: Prover;
+/** The files of a valid proof of `area.input`. */
+let valid: { proof: string; public: string };
+
+const setPlan = (value: object) => writeFileSync(plan, JSON.stringify(value));
+const runs = () =>
+  (tryReadFile(`${plan}.log`) ?? '')
+    .split('\n')
+    .slice(0, -1)
+    .map((line) => JSON.parse(line));
+const scripted = () => createProver({ backend: 'command', command: SCRIPTED, threads: 1, queueMax: 1 });
+const proveArgs = (command: readonly string[]) => [
+  ...['prove', '--zkey', zkey, '--wasm', wasm, '--input', input, '--out', join(dir, 'out'), '--threads', '1', '--json'],
+  ...['--zkp-command', JSON.stringify(command)],
+];
+
+before(async () => {
+  area = await areaCircuit();
+  writeFileSync(zkey, area.zkey);
+  writeFileSync(wasm, area.wasm);
+  writeFileSync(input, JSON.stringify(area.input));
+  circuit = await circuitFromFiles({ zkey, wasm });
+  valid = { proof: JSON.stringify((await snarkjsProve(area.zkey, area.wtns)).proof), public: '["42"]' };
+  Object.assign(process.env, {
+    TMPDIR: scratch,
+    AWS_SECRET_ACCESS_KEY: 'a secret of the worker',
+    CUDA_VISIBLE_DEVICES: '1',
+  });
+  prover = await scripted();
+});
+after(() => Promise.all([prover.close(), closeSnarkjs()]));
+
+/** Checks that no file and no process of a proof remains. */
+async function assertClean(): Promise<void> {
+  assert.deepEqual(readdirSync(scratch), []);
+  await until(() => !runs().some(({ pids }) => pids.some(isProcessAlive)));
+}
+afterEach(() => assertClean().finally(() => rmSync(`${plan}.log`, { force: true })));
+
+it('the program gets a private witness, the path of the key, literal arguments and no secrets [mutant:command-inherits-secrets]', async () => {
+  setPlan(valid);
+  const { proof, publicSignals, backend } = await prover.prove(circuit, area.input);
+  assert.deepEqual([proof, publicSignals, backend], [JSON.parse(valid.proof), ['42'], 'command']);
+  const [{ pids: _, env, ...seen }] = runs();
+  const witness = Buffer.from(area.wtns).toString('hex');
+  assert.deepEqual(seen, { modes: [0o700, 0o600], zkey: realpathSync(zkey), witness, literal: '$HOME; *' });
+  assert.ok(env.includes('CUDA_VISIBLE_DEVICES') && !env.includes('AWS_SECRET_ACCESS_KEY'), env.join());
+});
+
+it("rapidsnark's NUL padding and its null for no public signals are accepted", async () => {
+  const compiled = await cachedCompile({
+    text: 'pragma circom 2.1.6; template Main() { signal input a; a * a === a; } component main = Main();',
+  });
+  const closed = await circuitFromFiles({ zkey: (await cachedSetup(compiled.r1cs)).zkey, wasm: compiled.wasm });
+  await using reference = await createProver({ threads: 0 });
+  const { curve: _, ...proof } = (await reference.prove(closed, { a: 1 })).proof;
+  setPlan({ proof: `${JSON.stringify(proof)}\0\0\0`, public: 'null\0\0' });
+  assert.deepEqual((await prover.prove(closed, { a: 1 })).publicSignals, []);
+});
+
+it('a wrong result or a failure is an error that quotes no output of the program [mutant:command-signals-unchecked]', async () => {
+  const proof = JSON.parse(valid.proof);
+  for (const [change, code, message] of [
+    [{ proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) }, 'self_check_failed', /command backend/],
+    [{ public: '["43"]' }, 'prover_crashed', /other public signals/],
+    [{ exitCode: 3 }, 'prover_crashed', /exited with code 3/],
+    [{ proof: undefined }, 'prover_crashed', /did not write \{proof\}/],
+    [{ proof: 'secret' }, 'prover_crashed', /\{proof\} that is not valid/],
+    [{ public: '["secret"]' }, 'prover_crashed', /\{public\} that is not valid/],
+    [{ public: valid.public.padEnd(2 ** 23 + 1) }, 'prover_crashed', /more than 8388608 bytes/],
+  ] as const) {
+    setPlan({ ...valid, ...change });
+    await assert.rejects(prover.prove(circuit, area.input), (error: Error) => {
+      assert.doesNotMatch(`${error.stack} ${error.cause}`, /secret/);
+      return isCodedError(code, message)(error);
+    });
+    await assertClean();
+  }
+  setPlan(valid);
+  // The program's result is a valid proof, but of another statement.
+  await assert.rejects(prover.prove(circuit, { w: 6, h: 8 }), isCodedError('prover_crashed', /other public signals/));
+  await assert.rejects(prover.prove(circuit, { w: 6 }), isCodedError('invalid_input'));
+});
+
+it('one program runs per thread, and a cancellation ends it and its children [mutant:commands-unbounded]', async () => {
+  setPlan({ hangs: true });
+  const cancel = new AbortController();
+  const first = prover.prove(circuit, area.input, { signal: cancel.signal });
+  await until(() => runs().length === 1);
+  setPlan(valid);
+  const second = prover.prove(circuit, area.input);
+  await assert.rejects(prover.prove(circuit, area.input), isCodedError('overloaded'));
+  assert.equal(readdirSync(scratch).length, 1);
+  cancel.abort();
+  await assert.rejects(first, isCodedError('prover_aborted'));
+  assert.deepEqual((await second).publicSignals, ['42']);
+});
+
+it('a timeout and close() end the program', async (t) => {
+  setPlan({ hangs: true });
+  const timers = t.mock.method(globalThis, 'setTimeout');
+  const slow = prover.prove(circuit, area.input, { timeoutMs: 777_777 });
+  await until(() => runs().length === 1);
+  timers.mock.calls.find(({ arguments: [, ms] }) => ms === 777_777)?.arguments[0]?.();
+  await assert.rejects(slow, isCodedError('prover_timeout'));
+  await assertClean();
+
+  const closing = await scripted();
+  const rejected = assert.rejects(closing.prove(circuit, area.input), isCodedError('shutting_down'));
+  await until(() => runs().length === 2);
+  await closing.close();
+  assert.deepEqual(readdirSync(scratch), []);
+  await rejected;
+});
+
+it('the next start removes the witness of a killed process, but not that of a running one', async () => {
+  setPlan({ hangs: true });
+  const cli = start([...proveArgs(SCRIPTED), '--backend', 'command']);
+  await until(() => runs().length === 1);
+  await (await scripted()).close();
+  await cli.kill();
+  send(-runs()[0].pids[0], 'SIGKILL');
+  assert.ok(readdirSync(scratch, { recursive: true }).some((path) => path.includes('witness.wtns')));
+  await (await scripted()).close();
+});
+
+it('a missing program or placeholder is an error at start-up', async () => {
+  for (const [command, message] of [
+    [[], /is not set/],
+    [SNARKJS.slice(0, -1), /no argument with \{public\}/],
+    [['no-such-prover', ...SNARKJS.slice(1)], /no-such-prover, which is not an executable/],
+    [[dir, ...SNARKJS.slice(1)], /not an executable/],
+  ] as const) {
+    await assert.rejects(
+      createProver({ backend: 'command', command, threads: 0 }),
+      isCodedError('backend_unavailable', message),
+    );
+  }
+});
+
+it('zkraft prove takes the backend from the settings, and proves with the snarkjs CLI', async () => {
+  const run = await zkraft(proveArgs(['env', 'A=1', ...SNARKJS]), { ZKRAFT_ZKP_BACKEND: 'command' });
+  assert.deepEqual([run.code, run.json().backend], [0, 'command'], run.stdout);
+  const proof = JSON.parse(readFileSync(join(dir, 'out', 'proof.json'), 'utf8'));
+  assert.ok(await snarkjsVerify(area.verificationKey, ['42'], proof));
+});
+
+it('a worker proves registered and built-in circuits with the snarkjs CLI', async (t) => {
+  // PostgreSQL may run as another user, who cannot use the scratch directory.
+  process.env.TMPDIR = TMPDIR ?? '/tmp';
+  const dev = await startDev(join(dir, 'network'), ['--zkp-backend', 'command', '--zkp-command', SNARKJS.join()], [4]);
+  t.after(() => dev.stop());
+  const client = createClient({ url: dev.gatewayUrl });
+  await client.addCircuit({ circuit_id: 'area', zkey: area.zkey, wasm: area.wasm });
+  const task = await client.prove({ circuit_id: 'area', input: area.input });
+  assert.ok(await snarkjsVerify(area.verificationKey, ['42'], task.proof as never));
+  const { task_id: taskId } = await client.submitMerkleTask({ leaves: [1n, 2n], leaf_index: 1, depth: 4 });
+  assert.equal((await client.waitForTask(taskId)).status, 'completed');
+  const metrics = await (await fetch(`${dev.ready.worker_url}/metrics`)).text();
+  assert.match(metrics, /backend="command"/);
+});
