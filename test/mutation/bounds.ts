@@ -880,8 +880,8 @@ const WORKER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/prover/witness/index.ts',
-        find: '&& this.#limits) collectGarbage();',
-        replace: '&& false) collectGarbage();',
+        find: 'if (release() > SPARE_BYTES_MAX) collectGarbage();',
+        replace: 'if (release() < 0) collectGarbage();',
       },
     ],
   },

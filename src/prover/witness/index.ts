@@ -18,7 +18,9 @@ import type { CircuitInput, InputSignal, WitnessLimits } from '../types.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, collectGarbage, memoryExceeded, withDeadline } from './limits.ts';
+import { readSections, writeSections } from './module.ts';
 import { rewriteCalculator, WIRE_BUFFER } from './rewrite.ts';
+import { importMemory, keepMemory, type MemoryPages, SPARE_BYTES_MAX, takeMemory } from './spare-memory.ts';
 
 /** Source location of a constraint that the inputs do not satisfy. */
 export interface FailedConstraint {
@@ -37,11 +39,6 @@ const ELEMENT_WORDS = 8;
 const WASM_BYTES_MAX = 1024 * 1024 * 1024;
 /** Maximum number of wires in a circuit. At 32 bytes per wire, the largest witness is 1 GiB. */
 const WIRES_MAX = 1 << 25;
-/**
- * Memory from which an untrusted instance is freed at once. Smaller instances are left to V8, which collects after about
- * 64 MiB, because a forced collection takes several milliseconds.
- */
-const LARGE_INSTANCE_BYTES = 16 * 2 ** 20;
 const TEMPLATE_CHARS_MAX = 64;
 const MESSAGE_CHARS_MAX = 2_000;
 /** The value with which `locateInput` marks an input. Unset signals are zero. */
@@ -128,6 +125,8 @@ export class WitnessCalculator {
   readonly isRewritten: boolean;
   readonly #module: WebAssembly.Module;
   readonly #limits: WitnessLimits | undefined;
+  /** The size of the module's memory, if the module imports it. */
+  readonly #pages: MemoryPages | undefined;
   #memoryBytes = 0;
   /**
    * The instance that the constructor created for validation. The first run uses this instance and clears this field.
@@ -135,7 +134,8 @@ export class WitnessCalculator {
   #unused: CalculatorInstance | undefined;
 
   /**
-   * Compiles and validates the WebAssembly module synchronously. Throws `circuit_wasm_invalid` or `out_of_memory`. With
+   * Compiles and validates the WebAssembly module synchronously. Unless `rewrite` is false, first replaces the field
+   * routines that it recognizes. Throws `circuit_wasm_invalid` or `out_of_memory`. With
    * `limits`, the constructor and every method can also throw `witness_timeout` or `witness_memory_exceeded`.
    */
   constructor(wasm: Uint8Array, limits?: WitnessLimits, { rewrite = true } = {}) {
@@ -150,8 +150,10 @@ export class WitnessCalculator {
     try {
       const rewritten = rewrite ? rewriteCalculator(wasm) : undefined;
       this.isRewritten = rewritten !== undefined;
-      const code = rewritten ?? wasm;
-      this.#module = new WebAssembly.Module(limits ? capModule(code, limits.memoryBytes) : code);
+      const sections = rewritten || limits ? readSections(rewritten ?? wasm) : undefined;
+      if (sections && limits) capModule(sections, limits.memoryBytes);
+      if (sections && rewritten) this.#pages = importMemory(sections);
+      this.#module = new WebAssembly.Module(sections ? writeSections(sections) : wasm);
     } catch (error) {
       throw moduleError(error);
     }
@@ -209,7 +211,8 @@ export class WitnessCalculator {
   #withInstance<T>(use: (instance: CalculatorInstance) => T): T {
     let instance: CalculatorInstance | undefined;
     const run = (): T => {
-      instance = this.#unused ?? new CalculatorInstance(this.#module, this.#limits);
+      instance =
+        this.#unused ?? new CalculatorInstance(this.#module, this.#limits, this.#pages && takeMemory(this.#pages));
       this.#unused = undefined;
       const result = use(instance);
       this.#memoryBytes = Math.max(this.#memoryBytes, instance.memoryBytes);
@@ -220,19 +223,22 @@ export class WitnessCalculator {
         return this.#limits ? withDeadline(this.#limits.timeoutMs, run) : run();
       } catch (error) {
         // The stack trace of the original error would keep the instance and its memory alive.
-        throw this.#limits ? ZkraftError.fromJSON(moduleError(error).toJSON()) : moduleError(error);
+        throw ZkraftError.fromJSON(moduleError(error).toJSON());
       }
     };
-    const takeBytes = (): number => {
-      const bytes = instance?.memoryBytes ?? 0;
+    const release = (): number => {
+      if (instance === undefined || instance === this.#unused) return 0;
+      const { memory, memoryBytes } = instance;
+      if (memory && this.#pages) keepMemory(memory, this.#pages);
       instance = undefined;
-      return bytes;
+      return memoryBytes;
     };
-    // The two helpers have returned when the collection runs, so no stack frame refers to the instance.
+    // The two helpers have returned when the collection runs, so no stack frame refers to the instance. Smaller
+    // instances are left to V8, which collects after about 64 MiB, because a forced collection takes milliseconds.
     try {
       return attempt();
     } finally {
-      if (takeBytes() >= LARGE_INSTANCE_BYTES && this.#limits) collectGarbage();
+      if (release() > SPARE_BYTES_MAX) collectGarbage();
     }
   }
 }
@@ -256,12 +262,15 @@ function moduleError(error: unknown): ZkraftError {
 
 /** An instance of a calculator's module, which computes at most one witness. */
 class CalculatorInstance {
+  /** The memory that the module imports, if it does not define its own. */
+  readonly memory: WebAssembly.Memory | undefined;
   readonly #exports: CalculatorExports;
   readonly #limits: WitnessLimits | undefined;
   /** The first error message, which describes the innermost template. */
   #message = '';
 
-  constructor(module: WebAssembly.Module, limits: WitnessLimits | undefined) {
+  constructor(module: WebAssembly.Module, limits: WitnessLimits | undefined, memory: WebAssembly.Memory | undefined) {
+    this.memory = memory;
     this.#limits = limits;
     const recordMessage = (): void => {
       this.#message ||= this.#takeMessage();
@@ -279,6 +288,7 @@ class CalculatorInstance {
       },
       showSharedRWMemory: () => {},
       printDebug: () => {},
+      ...(memory && { memory }),
     };
     const exported = new Set(WebAssembly.Module.exports(module).map(({ name }) => name));
     if (exported.has('getPWitness')) {

@@ -6,9 +6,8 @@
 import { setFlagsFromString } from 'node:v8';
 import { type Context, createContext, runInNewContext, Script } from 'node:vm';
 import { systemCodeOf, timerMs, ZkraftError } from '../../common/index.ts';
-import { leb128, ModuleReader, readSections, SECTION, writeSections } from './module.ts';
+import { leb128, ModuleReader, PAGE_BYTES, SECTION, type Sections } from './module.ts';
 
-const PAGE_BYTES = 65_536;
 const PAGES_MAX = 65_536;
 /** Maximum size of the module's function table. circom generates one entry per template instance. */
 const TABLE_ENTRIES_MAX = 100_000;
@@ -32,15 +31,14 @@ export const memoryExceeded = (memoryBytes: number): ZkraftError =>
   );
 
 /**
- * Returns a copy of the module whose memory cannot exceed `memoryBytes` and whose table cannot grow. Throws
+ * Changes a module so that its memory cannot exceed `memoryBytes` and its table cannot grow. Throws
  * `witness_memory_exceeded` if the initial memory is too large. Throws a plain error if the module is malformed, or
  * declares a feature with which it could allocate other memory or block the thread.
  */
-export function capModule(wasm: Uint8Array, memoryBytes: number): Uint8Array {
-  const sections = readSections(wasm);
-  for (const [id, payload] of sections)
+export function capModule(sections: Sections, memoryBytes: number): void {
+  for (const [id, payload] of sections) {
     sections.set(id, capSection(id, new ModuleReader(payload), memoryBytes) ?? payload);
-  return writeSections(sections);
+  }
 }
 
 /** Checks a section. Returns its new payload, or undefined if the section needs no change. */

@@ -5,6 +5,12 @@
 
 const PREAMBLE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
 
+/** Bounds the memory that reading a hostile module takes. circom generates two functions per template instance. */
+const ITEMS_MAX = 250_000;
+const FUNCTION_KIND = 0;
+
+export const PAGE_BYTES = 65_536;
+
 export const SECTION = {
   type: 1,
   import: 2,
@@ -36,6 +42,49 @@ export function readSections(wasm: Uint8Array): Sections {
 
 export const writeSections = (sections: Sections): Uint8Array =>
   Buffer.concat([PREAMBLE, ...[...sections].flatMap(([id, payload]) => [Uint8Array.of(id), ...sized(payload)])]);
+
+/** Adds encoded items to a section, and returns the index of the first. */
+export function appendItems(sections: Sections, id: number, items: readonly ArrayLike<number>[]): number {
+  const section = new ModuleReader(sections.get(id));
+  const count = section.integer();
+  const parts = [leb128(count + items.length), section.take(), ...items];
+  sections.set(id, Buffer.concat(parts.map((part) => Uint8Array.from(part))));
+  return count;
+}
+
+export interface ParsedModule {
+  readonly sections: Sections;
+  /** The number of imports, which are all functions. */
+  readonly imports: number;
+  /** The encoded type of each of the module's own functions. */
+  readonly signatures: readonly Uint8Array[];
+  /** The index of each exported function. Other exports map to -1. */
+  readonly exports: ReadonlyMap<string, number>;
+  /** The code of the first `bodiesMax` functions, and the remainder of the code section. */
+  readonly bodies: readonly Uint8Array[];
+  readonly otherCode: Uint8Array;
+}
+
+export function parseModule(wasm: Uint8Array, bodiesMax = ITEMS_MAX): ParsedModule {
+  const sections = readSections(wasm);
+  const section = (id: number): ModuleReader => new ModuleReader(sections.get(id));
+  const types = section(SECTION.type).vector((type) =>
+    Buffer.concat([type.take(1), ...sized(type.sized()), ...sized(type.sized())]),
+  );
+  const imports = section(SECTION.import).vector((entry) => {
+    const [, , kind] = [entry.sized(), entry.sized(), entry.byte(), entry.integer()];
+    if (kind !== FUNCTION_KIND) throw new Error('it imports something other than a function');
+  }).length;
+  const exports = section(SECTION.export).vector((entry) => {
+    const [name, kind, index] = [Buffer.from(entry.sized()).toString(), entry.byte(), entry.integer()];
+    return [name, kind === FUNCTION_KIND ? index : -1] as const;
+  });
+  const signatures = section(SECTION.function).vector((entry) => types[entry.integer()] ?? Uint8Array.of());
+  const code = section(SECTION.code);
+  if (code.integer() !== signatures.length) throw new Error('a function has no code');
+  const bodies = signatures.slice(0, bodiesMax).map(() => code.sized());
+  return { sections, imports, signatures, exports: new Map(exports), bodies, otherCode: code.take() };
+}
 
 export const leb128 = (value: number): number[] =>
   value < 128 ? [value] : [128 + (value % 128), ...leb128(Math.floor(value / 128))];
@@ -82,8 +131,10 @@ export class ModuleReader {
     return this.take(this.integer());
   }
 
-  /** Reads a count, and then that many items one at a time. */
-  *vector<T>(readItem: (reader: ModuleReader) => T): Generator<T> {
-    for (let remaining = this.integer(); remaining > 0; remaining--) yield readItem(this);
+  /** Reads a count, and then that many items. */
+  vector<T>(readItem: (reader: ModuleReader) => T): T[] {
+    const length = this.integer();
+    if (length > ITEMS_MAX) throw new Error('a section has too many items');
+    return Array.from({ length }, () => readItem(this));
   }
 }
