@@ -1,6 +1,6 @@
 /**
- * Loads one proving key into the prover's shared memory, and adds precomputed tables once the key has been used enough
- * to justify the cost of building the tables. This code runs on the main thread and delegates the arithmetic to threads
+ * Loads one proving key into the prover's shared memory, and adds precomputed tables to a small key once it has been
+ * used enough to justify their cost. This code runs on the main thread and delegates the arithmetic to threads
  * (groth16/prepare.ts). See docs/design/kernels.md.
  */
 import { invariant, ZkraftError } from '../../../common/index.ts';
@@ -18,12 +18,10 @@ import {
 } from './groth16/index.ts';
 import { aligned, type Region } from './memory-regions.ts';
 import {
-  costOf,
   type MsmShape,
   type PointSource,
   type PointTable,
   plainShape,
-  planMsm,
   planTable,
   precomputeWorkBytes,
   readWorkBytes,
@@ -37,8 +35,13 @@ import { planWorkBytes, type QuotientPlan } from './quotient/index.ts';
 const LOAD_SLICE_POINTS = 2 ** 16;
 /** Number of points per precomputation call. Each point takes up to 250 doublings. */
 const PRECOMPUTE_SLICE_POINTS = 1024;
-/** Multiples are not precomputed if they would save less than this fraction of an MSM's cost. */
-const SAVING_MIN = 0.05;
+/**
+ * Largest domain whose key gets precomputed tables. A table lets an MSM use wider windows, but a larger MSM uses nearly
+ * the widest window without one, and was measured to be no faster with it.
+ */
+const PRECOMPUTED_DOMAIN_MAX = 2 ** 16;
+/** Approximate fraction of an MSM's cost that a precomputed table saves. */
+const SAVING = 0.25;
 
 /** The threads on which key preparation runs. */
 export interface PrepareRunner {
@@ -78,8 +81,6 @@ interface Upgrade {
   readonly shape: MsmShape;
   /** Number of point doublings needed to build one table entry. */
   readonly entryCost: number;
-  /** Estimated fraction of an MSM's cost that the precomputed table saves. */
-  readonly saving: number;
   /** The precomputed table, once its memory has been allocated. */
   table?: PointTable;
   /** Number of entries that have been built. */
@@ -153,7 +154,7 @@ export class LoadedKey {
     else freeRegions();
   }
 
-  /** Builds every precomputed table that fits in memory and saves at least SAVING_MIN of its MSM's cost. */
+  /** Builds every precomputed table that fits in memory, unless the key is too large to gain from tables. */
   async precomputeAll(options: PrepareOptions = {}): Promise<void> {
     while (this.#building) await this.#building.catch(() => {});
     await this.#precompute(MSM_NAMES, Number.POSITIVE_INFINITY, options);
@@ -168,9 +169,8 @@ export class LoadedKey {
     if (this.#building) return;
     const usage = MSM_NAMES.map((_, i) => Number(Atomics.load(this.#circuit.usage, i)));
     const due = MSM_NAMES.filter((name, i) => {
-      if (usage[i] === 0) return false;
-      const { saving, entryCost } = this.#upgradeOf(name);
-      return (usage[i] as number) * saving >= entryCost * this.#circuit.tables[name].points;
+      const saved = SAVING * (usage[i] as number);
+      return saved > 0 && saved >= this.#upgradeOf(name).entryCost * this.#circuit.tables[name].points;
     });
     const total = usage.reduce((sum, additions) => sum + additions);
     const costMax = total - this.#lastUsage;
@@ -182,16 +182,9 @@ export class LoadedKey {
   #upgradeOf(name: MsmName): Upgrade {
     let upgrade = this.#upgrades.get(name);
     if (upgrade === undefined) {
-      const { kernels, tableBytesMax } = this.#environment;
-      const { tables, isStreamed } = this.#circuit;
-      const { group, points } = tables[name];
-      const plainBytes = (table: PointTable): number => tableBytes(kernels, plainShape(table.group), table.points);
-      const total = Object.values(tables).reduce((sum, table) => sum + plainBytes(table), 0);
-      // Subtract the plain tables from the memory budget. Divide the rest among the tables in proportion to size.
-      const budget = isStreamed ? 0 : ((tableBytesMax - total) * plainBytes(tables[name])) / total;
-      const shape = planTable(kernels, group, points, budget);
-      const saving = 1 - costOf(shape, points) / costOf(planMsm(tables[name], points), points);
-      upgrade = { shape, saving, entryCost: (shape.stored - 1) * shape.spacingBits, built: 0 };
+      const { group, points } = this.#circuit.tables[name];
+      const shape = planTable(this.#environment.kernels, group, points, Number.POSITIVE_INFINITY);
+      upgrade = { shape, entryCost: (shape.stored - 1) * shape.spacingBits, built: 0 };
       this.#upgrades.set(name, upgrade);
     }
     return upgrade;
@@ -199,7 +192,7 @@ export class LoadedKey {
 
   /** Builds further entries of the named tables until the work reaches `costMax` point doublings. */
   async #precompute(names: readonly MsmName[], costMax: number, options: PrepareOptions): Promise<void> {
-    if (this.#isFreed) return;
+    if (this.#isFreed || this.#circuit.isStreamed || this.#circuit.domainSize > PRECOMPUTED_DOMAIN_MAX) return;
     const environment = this.#environment;
     const { kernels } = environment;
     const steps: Step[] = [];
@@ -207,7 +200,7 @@ export class LoadedKey {
     let cost = 0;
     for (const name of names) {
       const [upgrade, source] = [this.#upgradeOf(name), this.#circuit.tables[name]];
-      if (upgrade.built === source.points || upgrade.saving < SAVING_MIN) continue;
+      if (upgrade.built === source.points) continue;
       const table = upgrade.table ?? this.#allocateTable(source, upgrade.shape);
       if (table === undefined) continue;
       upgrade.table = table;
@@ -239,7 +232,9 @@ export class LoadedKey {
   }
 
   #allocateTable(source: PointTable, shape: MsmShape): PointTable | undefined {
-    const region = this.#environment.allocateSpare(tableBytes(this.#environment.kernels, shape, source.points));
+    const { kernels, tableBytesMax, allocateSpare } = this.#environment;
+    const bytes = tableBytes(kernels, shape, source.points);
+    const region = this.bytes + bytes <= tableBytesMax ? allocateSpare(bytes) : undefined;
     if (region === undefined) return undefined;
     this.#regions.push(region);
     return { ...source, spacingBits: shape.spacingBits, stored: shape.stored, at: region.at };
