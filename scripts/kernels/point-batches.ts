@@ -25,6 +25,8 @@ import { POINT_SCRATCH_PACKS } from '../../src/prover/kernels/layout-constants.t
 import type { Sizes } from './control.ts';
 import { ADDRESSES } from './point-kernels.ts';
 
+const CACHE_LINE_BYTES = 64;
+
 const get = (name: string): string => `(local.get $${name})`;
 const plus = (x: string, n: number): string => (n === 0 ? x : `(i32.add ${x} (i32.const ${n}))`);
 const step = (name: string, n: number): string => `(local.set $${name} ${plus(get(name), n)})`;
@@ -78,12 +80,31 @@ export function pointFunctions(options: CurveOptions): string {
   const [t, slope, x3] = [slot(0), slot(1), slot(2)];
   const [x1, y1] = [slot(4), slot(5)];
 
+  /**
+   * Generates a loop that loads the listed points into the cache. WebAssembly has no prefetch instruction, but the CPU
+   * overlaps the cache misses of this short loop, which it cannot do across the long steps of the forward pass. The
+   * result is stored only so that the compiler keeps the loads.
+   */
+  const touch = (lists: readonly string[]): string => {
+    const offsets = Array.from({ length: Math.ceil((2 * y) / CACHE_LINE_BYTES) }, (_, i) => i * CACHE_LINE_BYTES);
+    const loads = lists.flatMap((list) => {
+      const address = `(i32.shl (i32.load (i32.add ${get(list)} ${get('left')})) (i32.const 4))`;
+      return offsets.map((offset) => `(i32.load offset=${offset} ${address})`);
+    });
+    return `(local.set $left (i32.mul ${get('n')} (i32.const ${4 * lanes})))
+  (loop $touch
+    ${step('left', -4)}
+    (i32.store ${get('work')} ${loads.reduce((all, load) => `(i32.xor ${all} ${load})`)})
+    (br_if $touch ${get('left')}))`;
+  };
+
   /** Generates the forward pass, the shared inversion and the backward pass. */
   const batch = (lists: readonly string[], steps: Steps): string => `
   (local $before i32) (local $left i32) ${ADDRESSES.map((a) => `(local $${a} i32)`).join(' ')}
   (local.set $before ${plus(get('work'), POINT_SCRATCH_PACKS * packBytes)})
   (local.set $n (i32.div_u ${get('n')} (i32.const ${lanes})))
   (if (i32.eqz ${get('n')}) (then (return (i32.const 0))))
+  ${touch(lists)}
   (call $fq_copy ${get('before')} (i32.const ${one}))
   (local.set $left ${get('n')})
   (loop $forward

@@ -12,6 +12,10 @@ import { fill, Terminal, wrapText } from './terminal.ts';
 /** Top-level commands by the title of their group in `zkraft --help`. */
 export type CommandGroups = Readonly<Record<string, readonly CommandModule[]>>;
 
+interface YargsInternals {
+  getInternalMethods(): { getUsageInstance(): { cacheHelpMessage(): void } };
+}
+
 const COLUMNS_MAX = 120;
 /** The space that yargs leaves free around an example: two columns on each side. */
 const EXAMPLE_MARGIN = 4;
@@ -47,6 +51,8 @@ export function createParser(
       const terminal = new Terminal(argv.includes('--json'));
       process.exit(report(terminal, ZkraftError.from(error ?? usage(message, commands, argv))));
     });
+  // After starting a command, yargs formats the help in case the command fails. That is slow, and `fail` never shows it.
+  (parser as unknown as YargsInternals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
   if (commands.some((command) => argv.includes(commandName(command)))) {
     return withCopyableExamples(parser, width)
       .command(commands)

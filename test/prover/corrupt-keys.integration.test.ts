@@ -52,7 +52,7 @@ after(async () => {
 });
 
 const entryName = (zkey: Uint8Array): string =>
-  `${createHash('sha512-256').update(readRange(zkey, B2)).digest('hex')}.in-g2`;
+  `${createHash('sha256').update(readRange(zkey, B2)).digest('hex')}.in-g2`;
 
 function addEntry(name: string, contents = ''): void {
   mkdirSync(cacheDir, { recursive: true });

@@ -1,18 +1,24 @@
 /** A worker with the real prover and circuit cache. Only the coordinator is fake. */
 import assert from 'node:assert/strict';
+import { EventEmitter, once } from 'node:events';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import type { SendHeartbeatRequest } from '../../src/common/rpc/index.ts';
 import {
+  circuitFromFiles,
   createProver,
   loadCircuit,
   MerkleTree,
   openDirectoryArtifacts,
   proofFromBytes,
 } from '../../src/prover/index.ts';
+import { circuitTask, encodeSignals } from '../../src/tasks/index.ts';
+import { systemClock } from '../../src/worker/clock.ts';
 import { startWorker } from '../../src/worker/index.ts';
+import { TaskRunner } from '../../src/worker/task-runner.ts';
 import { FakeCoordinator } from '../support/fake-coordinator.ts';
+import { hostileCircuit, PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { assignmentFor } from '../support/worker-fixtures.ts';
@@ -71,5 +77,42 @@ it('a worker downloads the keys and proves a chunk, reporting wrong_path only fo
   } finally {
     await worker.close();
     leader.stop();
+  }
+});
+
+it("while one task's witness occupies a thread, the worker's other thread proves the tasks that arrive later", async () => {
+  // The witness for b = 666 never ends.
+  const circuit = await circuitFromFiles(await hostileCircuit('loop'));
+  await using prover = await createProver({ threads: 2 });
+  const [events, emitter] = [[] as string[], new EventEmitter()];
+  const record = (event: string): void => {
+    events.push(event);
+    emitter.emit(event);
+  };
+  const until = (event: string) => once(emitter, event, { signal: AbortSignal.timeout(60_000) });
+  const prove = prover.prove.bind(prover);
+  prover.prove = (artifacts, input, options) =>
+    prove(artifacts, input, { ...options, onStage: (stage) => record(`${input.b} ${stage}`) });
+  const runner = new TaskRunner({
+    ...{ concurrency: 2, queueMax: 8, prover, circuit: async () => circuit, clock: systemClock },
+    ...{ onStart() {}, onLongRunning() {}, onStageMs() {} },
+    onEnd: ({ lease }, { kind }) => record(`${lease.taskId} ${kind}`),
+  });
+  const assign = async (b: string): Promise<void> =>
+    runner.add({
+      ...circuitTask(PRODUCT_MANIFEST, await encodeSignals({ a: '6', b })),
+      circuit: { circuitId: circuit.circuitId, manifestDigest: circuit.digest },
+      lease: { taskId: b, workerId: 'w1', attempt: 1, epoch: 1 },
+      ...{ requestId: '', preparationMs: 600_000, timeoutMs: 600_000 },
+      witnessLimits: { memoryBytes: 2 ** 24, timeoutMs: 600_000 },
+    });
+  try {
+    // The worker is idle, so it plans to split this proof across both threads.
+    await Promise.all([until('666 witness'), assign('666')]);
+    await Promise.all([until('8 proved'), assign('7'), assign('8')]);
+    const stagesOf = (b: string) => ['witness', 'prove', 'verify', 'proved'].map((stage) => `${b} ${stage}`);
+    assert.deepEqual(events, ['666 witness', ...stagesOf('7'), ...stagesOf('8')]);
+  } finally {
+    runner.releaseAll();
   }
 });

@@ -50,11 +50,12 @@ export function twistFrobenius(p: G2Point): G2Point {
  *
  * With x = BN_X and psi = `twistFrobenius`, a point P of the twist is in G2 if and only if
  * (x + 1) P + psi(x P) + psi^2(x P) = 2 psi^3(x P) (Dai, Lin, Zhao and Zhou, eprint 2022/348). This test needs a 63-bit
- * multiplication instead of a multiplication by the 254-bit group order.
+ * multiplication instead of a multiplication by the 254-bit group order. `multiply` may replace that multiplication
+ * with a faster one, which must be correct for every point of the twist.
  */
-export function isInG2(p: G2Point): boolean {
+export function isInG2(p: G2Point, multiply = G2.multiply): boolean {
   if (!G2.isOnCurve(p)) return false;
-  const xp = G2.multiply(p, BN_X);
+  const xp = multiply(p, BN_X);
   const first = twistFrobenius(xp);
   const second = twistFrobenius(first);
   const minusThird = G2.neg(twistFrobenius(second));

@@ -77,8 +77,13 @@ function inverseModulo(a: bigint, modulus: bigint): bigint {
   let [t0, t1] = [0n, 1n];
   while (r1 !== 0n) {
     const quotient = r0 / r1;
-    [r0, r1] = [r1, r0 - quotient * r1];
-    [t0, t1] = [t1, t0 - quotient * t1];
+    // Swapping by destructuring would be several times slower until V8 has optimized this function.
+    const r2 = r0 - quotient * r1;
+    const t2 = t0 - quotient * t1;
+    r0 = r1;
+    r1 = r2;
+    t0 = t1;
+    t1 = t2;
   }
   return t0 < 0n ? t0 + modulus : t0;
 }

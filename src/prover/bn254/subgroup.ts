@@ -19,7 +19,7 @@ const INDIVIDUAL_CHECKS_MAX = 32;
 
 /** Returns whether all points are in G2. The supplier of the points must not be able to predict `randomBytes`. */
 export function areAllInG2(points: readonly G2Point[], randomBytes: (count: number) => Uint8Array): boolean {
-  if (points.length <= INDIVIDUAL_CHECKS_MAX) return points.every(isInG2);
+  if (points.length <= INDIVIDUAL_CHECKS_MAX) return points.every((p) => isInG2(p));
   if (!points.every((p) => G2.isOnCurve(p))) return false;
   for (let round = 0; round < ROUNDS; round++) {
     const weights = randomBytes(points.length);

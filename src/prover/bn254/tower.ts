@@ -69,13 +69,13 @@ export const Fq2: Fq2Field = {
 /** The quadratic and cubic non-residue of Fq2 that defines both the tower and the twist. */
 export const XI: Fq2Element = { c0: 9n, c1: 1n };
 
+const GAMMA = power(Fq2, XI, (q - 1n) / 6n);
+
 /**
  * The factors XI^(k * (q - 1) / 6) for k = 0 to 5, where q is the modulus of Fq. The Frobenius map (raising to the
  * power q) multiplies the basis element w^k of Fq12 by the factor at index k.
  */
-export const FROBENIUS_GAMMA: readonly Fq2Element[] = [0n, 1n, 2n, 3n, 4n, 5n].map((k) =>
-  power(Fq2, XI, (k * (q - 1n)) / 6n),
-);
+export const FROBENIUS_GAMMA: readonly Fq2Element[] = [0n, 1n, 2n, 3n, 4n, 5n].map((k) => power(Fq2, GAMMA, k));
 
 const gamma = (k: number): Fq2Element => FROBENIUS_GAMMA[k] as Fq2Element;
 

@@ -10,7 +10,6 @@ import { ZkraftError } from '../../common/index.ts';
 import { G1, type G1Point, G2, type G2Point, pairingProductIsOne } from '../bn254/index.ts';
 import type { KeyPolicy } from '../claims.ts';
 import {
-  checkHeaderPoints,
   checkZkeyPoints,
   openZkey,
   parseZkey,
@@ -36,8 +35,7 @@ export interface KeyCheckOptions extends KeyPolicy {
  * number of constraints. Throws `zkey_invalid` if an IC point is invalid and `key_refused` if the key is unsafe.
  */
 export function checkKeyHeader({ file, header, ranges }: ZkeyFile, options: KeyCheckOptions = {}): VerificationKey {
-  checkHeaderPoints(header, 'key_refused');
-  const contained = verificationKeyOf({ header, sections: { ic: readRange(file, ranges.ic) } });
+  const contained = verificationKeyOf({ header, sections: { ic: readRange(file, ranges.ic) } }, 'key_refused');
   if (options.allowInsecureKey !== true) checkVerificationKey(contained);
   if (options.verificationKey !== undefined) requireEqual(contained, options.verificationKey);
   return contained;

@@ -55,7 +55,7 @@ import {
   SCALAR_BYTES,
   writeInteger,
 } from './field-bytes.ts';
-import { parseVerificationKey } from './groth16-json.ts';
+import { normalizeVerificationKey } from './groth16-json.ts';
 
 /** ID of the section that holds `FoldedPoints`: "zk" in ASCII, chosen to avoid snarkjs's IDs 1 to 10. */
 const FOLDED_ID = 0x6b7a;
@@ -387,7 +387,7 @@ export function checkZkeyPoints(zkey: Zkey, code: ErrorCode): void {
 }
 
 /** Validates the six header points, none of which may be infinity. */
-export function checkHeaderPoints(header: ZkeyHeader, code: ErrorCode): void {
+function checkHeaderPoints(header: ZkeyHeader, code: ErrorCode): void {
   for (const name of ['alpha1', 'beta1', 'delta1'] as const) {
     const point = header[name];
     if (point === null) rejectPoint(name, 'is the point at infinity', code);
@@ -501,17 +501,23 @@ export function verificationKeyFromZkey(file: BinaryFile): VerificationKey {
   return verificationKeyOf({ header, sections: { ic: readRange(file, ranges.ic) } });
 }
 
-/** Extracts the verification key from the header and IC section of a parsed zkey. */
-export function verificationKeyOf(zkey: { header: ZkeyHeader; sections: Pick<ZkeySections, 'ic'> }): VerificationKey {
-  const { header, sections } = zkey;
+/**
+ * Extracts the verification key from the header and IC section of a parsed zkey. Throws `headerCode` if a point of the
+ * header is invalid, and otherwise `zkey_invalid`.
+ */
+export function verificationKeyOf(
+  { header, sections }: { header: ZkeyHeader; sections: Pick<ZkeySections, 'ic'> },
+  headerCode: ErrorCode = 'zkey_invalid',
+): VerificationKey {
+  checkHeaderPoints(header, headerCode);
+  checkG1Points('ic', sections.ic, 'zkey_invalid');
   const view = viewOf(sections.ic);
   const ic: G1Json[] = [];
   for (let at = 0; at < sections.ic.length; at += G1_BYTES) {
     ic.push(g1Of(readG1Montgomery(view, at), `IC[${at / G1_BYTES}]`));
   }
-  // Parse the JSON form, so that the key passes the same checks as an untrusted verification key.
   try {
-    const key = parseVerificationKey({
+    const key = normalizeVerificationKey({
       protocol: 'groth16',
       curve: 'bn128',
       nPublic: header.publics,

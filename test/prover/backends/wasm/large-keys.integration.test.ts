@@ -151,6 +151,18 @@ describe('large keys', () => {
     assert.deepEqual(prove(host, key.circuit, wtns), expected);
   });
 
+  it('a key with a domain of more than 2^16 points gets no precomputed tables, however much it is used', async () => {
+    const { path } = await tiled('wide', { tiles: 2 ** 17 / parseZkey(small.zkey).header.domainSize, wirePairs: 0 });
+    const fixture = await hostFixture({ cacheDir });
+    const key = await fixture.use('key', openFile(path, 'zkey')).ready;
+    const { circuit, bytes } = key;
+    fixture.beforeCall = () => assert.fail('no table must be built');
+    circuit.usage.fill(2n ** 40n);
+    await key.precomputeIfDue();
+    await key.precomputeAll();
+    assert.deepEqual([circuit.domainSize, key.bytes], [2 ** 17, bytes]);
+  });
+
   it('three threads compute a valid proof from a streamed key, and report the error if the key file then changes', async (t) => {
     const { path, wtns } = await tiled('threads', { tiles: 1024, wirePairs: 100 });
     const prover = await createProver({ backend: 'wasm', threads: 3, mode: 'latency', tableBytesMax: 1 << 20 });

@@ -13,6 +13,7 @@ import {
   readWorkBytes,
   subgroupWorkBytes,
 } from '../../../../src/prover/backends/wasm/index.ts';
+import { Verifier } from '../../../../src/prover/backends/wasm/verifier.ts';
 import { Fq2, G1, G2, type G2Point } from '../../../../src/prover/bn254/index.ts';
 import {
   g2ToMontgomery,
@@ -22,6 +23,7 @@ import {
   viewOf,
   writeInteger,
 } from '../../../../src/prover/formats/index.ts';
+import { selectKernels } from '../../../../src/prover/kernels/index.ts';
 import { allKernels, TestMemory } from '../../../support/kernels.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 import { twistPointOutsideG2 } from '../../../support/twist-point.ts';
@@ -68,6 +70,10 @@ const ofOrder10069 = G2.multiply(outsideG2, ((2n * Q - R) / 10069n) * R);
 const shifted = G2.add(G2.generator, ofOrder10069);
 /** Two points outside G2 whose sum is in G2. */
 const cancelling = [shifted, G2.add(G2.generator, G2.neg(ofOrder10069))];
+
+/** The multiplication that key loading uses. */
+const verifier = await Verifier.create((await selectKernels()).verifying);
+const multiply: typeof G2.multiply = (point, scalar) => verifier.combineG2([point, scalar], [null, 0n]);
 
 it('multiplication by r confirms that the fixtures for isTableInG2 are outside G2', () => {
   for (const point of [outsideG2, ofOrder10069, ...cancelling]) assert.notEqual(G2.multiply(point, R), null);
@@ -157,7 +163,7 @@ for (const kernels of await allKernels()) {
     const passes = (...sections: Uint8Array[]): boolean => {
       const memory = new TestMemory(kernels);
       const table = readTable(kernels, memory, sourceOf('g2', Buffer.concat(sections)));
-      return isTableInG2(kernels, table, memory.allocate(subgroupWorkBytes(kernels, table.points)));
+      return isTableInG2(kernels, table, memory.allocate(subgroupWorkBytes(kernels, table.points)), multiply);
     };
     const valid = section('g2', [...sequence(60), 0, 5, -5]);
 

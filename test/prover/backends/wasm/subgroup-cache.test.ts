@@ -19,7 +19,7 @@ const { zkey } = await chainCase(4, 7n);
 const b2Of = (key: Uint8Array): Uint8Array => parseZkey(key, { level: 'header' }).sections.b2;
 const entryOf = (dir: string, key: Uint8Array) => ({
   dir,
-  digest: createHash('sha512-256').update(b2Of(key)).digest('hex'),
+  digest: createHash('sha256').update(b2Of(key)).digest('hex'),
 });
 
 function withLastB2Point(point: Uint8Array): Uint8Array {

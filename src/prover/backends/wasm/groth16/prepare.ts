@@ -59,7 +59,7 @@ export const prepareCalls = (kernels: Kernels, verifier: Verifier) => ({
 
   /** Validates points and stores them in `table`. Returns a warning if the subgroup check cache cannot be written. */
   async 'read-points'(call: ReadPoints): Promise<string | undefined> {
-    if (call.checksSubgroup) return await readG2Points(kernels, call);
+    if (call.checksSubgroup) return await readG2Points(kernels, verifier, call);
     readPoints(kernels, call.source, call.table, call.workAt);
     return undefined;
   },
@@ -80,14 +80,15 @@ export type PrepareCalls = ReturnType<typeof prepareCalls>;
 
 async function readG2Points(
   kernels: Kernels,
+  verifier: Verifier,
   { source, table, cacheDir, workAt }: ReadPoints,
 ): Promise<string | undefined> {
-  const hash = cacheDir === undefined ? undefined : createHash('sha512-256');
+  const hash = cacheDir === undefined ? undefined : createHash('sha256');
   readPoints(kernels, source, table, workAt, hash);
   const entry = hash && cacheDir !== undefined ? { dir: cacheDir, digest: hash.digest('hex') } : undefined;
   if (entry && hasPassedSubgroupCheck(entry)) return undefined;
   // The subgroup test is batched, so it cannot identify the offending point.
-  if (!isTableInG2(kernels, table, workAt))
+  if (!isTableInG2(kernels, table, workAt, (point, scalar) => verifier.combineG2([point, scalar], [null, 0n])))
     rejectPoint(source.name, 'has points outside the subgroup of order r', 'key_refused');
   return entry && recordSubgroupCheck(entry);
 }

@@ -205,16 +205,16 @@ export const subgroupWorkBytes = (kernels: Kernels, points: number): number =>
 
 /**
  * Returns whether all points of a plain table are in the subgroup G2. The points must be on the twisted curve. The
- * function tests random linear combinations of the points; ../../reference/subgroup.ts explains the method. `workAt` is
- * the address of `subgroupWorkBytes` bytes of scratch space.
+ * function tests random linear combinations of the points; bn254/subgroup.ts explains the method. `workAt` is
+ * the address of `subgroupWorkBytes` bytes of scratch space. `multiply` is passed to `isInG2`.
  */
-export function isTableInG2(kernels: Kernels, table: PointTable, workAt: number): boolean {
+export function isTableInG2(kernels: Kernels, table: PointTable, workAt: number, multiply = G2.multiply): boolean {
   const shape = subgroupShape(table.points);
   const msm = new BucketMsm(kernels, shape, table.points, workAt);
   for (let bits = 0; bits < SECURITY_BITS; bits += shape.spacingBits) {
     msm.clear();
     msm.addRandomCombination(table);
-    if (!isInG2(g2Of(msm.total()))) return false;
+    if (!isInG2(g2Of(msm.total()), multiply)) return false;
   }
   return true;
 }

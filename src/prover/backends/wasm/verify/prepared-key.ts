@@ -9,7 +9,7 @@
  * multiplied by the corresponding public signal. Alpha, beta, gamma and delta are points of the key.
  */
 
-import { BN_X, Fq, Fq12, FROBENIUS_GAMMA, G1, G2, readG1, readG2 } from '../../../bn254/core.ts';
+import { BN_X, Fq, Fq12, FROBENIUS_GAMMA, G1, G2, readG1, readG2Unchecked } from '../../../bn254/core.ts';
 import { parseVerificationKey, type VerificationKey } from '../../../formats/core.ts';
 import type { Kernels } from '../../../kernels/core.ts';
 import { type FixedBases, fixedBasesBytes, fixedBasesWorkBytes, writeFixedBases } from './fixed-bases.ts';
@@ -80,9 +80,10 @@ export function prepareVerificationKey(kernels: Kernels, vkey: unknown, at: numb
   const memory = new LaneMemory(kernels, at);
   memory.requireUpTo(at + preparationBytes(kernels, key.nPublic));
   const allocator = memory.allocator(at + 2 * WORDS_BYTES);
+  // `parseVerificationKey` has made the slow subgroup checks.
   const code = 'vkey_invalid';
   const alpha = readG1(key.vk_alpha_1, 'vk_alpha_1', code);
-  const beta = readG2(key.vk_beta_2, 'vk_beta_2', code);
+  const beta = readG2Unchecked(key.vk_beta_2, 'vk_beta_2', code);
   const ic = key.IC.map((point, i) => readG1(point, `IC[${i}]`, code));
 
   const fq = (...values: readonly bigint[]): number => {
@@ -92,7 +93,7 @@ export function prepareVerificationKey(kernels: Kernels, vkey: unknown, at: numb
     });
     return packs;
   };
-  const lines = (q: ReturnType<typeof readG2>): number => {
+  const lines = (q: ReturnType<typeof readG2Unchecked>): number => {
     const packs = allocator.packs(LINES * FIXED_LINE_PACKS);
     writeFixedLines(memory, packs, G2.neg(q) as typeof q);
     return packs;
@@ -119,8 +120,8 @@ export function prepareVerificationKey(kernels: Kernels, vkey: unknown, at: numb
     inputBase: fq(first.x, first.y),
     lines: {
       beta: lines(beta),
-      gamma: lines(readG2(key.vk_gamma_2, 'vk_gamma_2', code)),
-      delta: lines(readG2(key.vk_delta_2, 'vk_delta_2', code)),
+      gamma: lines(readG2Unchecked(key.vk_gamma_2, 'vk_gamma_2', code)),
+      delta: lines(readG2Unchecked(key.vk_delta_2, 'vk_delta_2', code)),
     },
   };
   const points = [...ic, alpha];
