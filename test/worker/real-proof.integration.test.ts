@@ -102,7 +102,7 @@ it("while one task's witness occupies a thread, the worker's other thread proves
     runner.add({
       ...circuitTask(PRODUCT_MANIFEST, await encodeSignals({ a: '6', b })),
       circuit: { circuitId: circuit.circuitId, manifestDigest: circuit.digest },
-      lease: { taskId: b, workerId: 'w1', attempt: 1, epoch: 1 },
+      lease: { taskId: b, workerId: 'w1', attempt: 1, epoch: 1n },
       ...{ requestId: '', preparationMs: 600_000, timeoutMs: 600_000 },
       witnessLimits: { memoryBytes: 2 ** 24, timeoutMs: 600_000 },
     });

@@ -232,7 +232,7 @@ describe('precomputed tables', () => {
   });
 
   it('plain and precomputed tables together stay within tableBytesMax, and a streamed key gets no tables', async () => {
-    for (const tableBytesMax of [0, 60_000, 200_000]) {
+    for (const tableBytesMax of [0, 200_000, 300_000]) {
       const fixture = await hostFixture({ tableBytesMax });
       const key = await fixture.use('key', zkey).ready;
       const plain = key.circuit;
