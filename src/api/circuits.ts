@@ -121,6 +121,10 @@ const circuit = Type.Object(
       }),
     ),
     constraints: Type.Integer(),
+    calculator_rewrite: Type.Enum(['applied', 'unrecognized', 'off'], {
+      description:
+        "whether zkraft's field routines replaced those of the witness calculator when the circuit was registered; off means that zkp.rewrite_calculators was false on the gateway. Each worker follows its own value of that setting",
+    }),
     cost: Type.Object({
       measured: Type.Boolean({
         description: "true if measured with a sample input, false if estimated from the circuit's size",

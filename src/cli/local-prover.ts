@@ -15,6 +15,7 @@ export function proverConfig(
     backend: argv.backend ?? settings.get('zkp.backend'),
     command: settings.get('zkp.command'),
     kernel: settings.get('zkp.kernel'),
+    rewriteCalculators: settings.get('zkp.rewrite_calculators'),
     gpuAdapter: settings.get('zkp.gpu_adapter'),
     cacheDir: resolve(settings.get('data.dir'), 'key-checks'),
     onWarning: (message) => terminal.warn(message),

@@ -101,6 +101,12 @@ export interface Circuit {
     bound: boolean;
   }[];
   constraints: number;
+  /**
+   * Whether zkraft's field routines replaced those of the witness calculator when the circuit was
+   * registered; off means that zkp.rewrite_calculators was false on the gateway. Each worker follows its own
+   * value of that setting.
+   */
+  calculator_rewrite: 'applied' | 'unrecognized' | 'off';
   cost: {
     /** True if measured with a sample input, false if estimated from the circuit's size. */
     measured: boolean;

@@ -450,6 +450,11 @@ export const SETTINGS = {
     'auto',
     'Implementation of field arithmetic in WebAssembly: fma2 (fused multiply-add), int2 (portable integer fallback) or fma4 (four SIMD lanes; experimental). The value auto selects fma2 if it works on this machine, and int2 otherwise.',
   ),
+  'zkp.rewrite_calculators': setting(
+    flag,
+    true,
+    "Replace circom's field routines in a recognized witness calculator with faster ones that give the same results. If false, workers, local proving and the gateway's validation run every calculator unchanged.",
+  ),
   'zkp.compile_cache_size': setting(
     count(1, 64),
     DEFAULT_CIRCUITS_MAX,

@@ -179,6 +179,7 @@ export function createWorkerProver(config: Config, logger: Logger): Promise<Prov
   return createProver({
     backend: config.get('zkp.backend'),
     kernel: config.get('zkp.kernel'),
+    rewriteCalculators: config.get('zkp.rewrite_calculators'),
     gpuAdapter: config.get('zkp.gpu_adapter'),
     command: config.get('zkp.command'),
     circuitsMax: config.get('zkp.compile_cache_size'),

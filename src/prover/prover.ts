@@ -98,7 +98,7 @@ export async function createProver(config: ProverConfig = {}): Promise<Prover> {
   const start = async (): Promise<[Backend, ProvingThreads]> => {
     const kernels = selected && { ...selected, memory: createKernelMemory() };
     memory = kernels?.memory;
-    const threads = await startThreads(count, queueMax, { kernels });
+    const threads = await startThreads(count, queueMax, { kernels, rewriteCalculators: config.rewriteCalculators });
     try {
       return [await module.create({ settings, threads, kernels, budget }), threads];
     } catch (error) {

@@ -7,9 +7,10 @@ import { WitnessProvider } from './witness/provider.ts';
 
 export interface ProvingThreadData {
   readonly kernels: WasmThreadData | undefined;
+  readonly rewriteCalculators?: boolean | undefined;
 }
 
-export const createProvingCalls = ({ kernels }: ProvingThreadData): Promise<Partial<ThreadCalls>> =>
-  createThreadCalls(kernels, new WitnessProvider(builtInWitnesses(kernels?.kernel)));
+export const createProvingCalls = ({ kernels, rewriteCalculators }: ProvingThreadData): Promise<Partial<ThreadCalls>> =>
+  createThreadCalls(kernels, new WitnessProvider(builtInWitnesses(kernels?.kernel), rewriteCalculators));
 
 export default serveCalls(createProvingCalls);

@@ -56,6 +56,10 @@ describe('registered circuits', () => {
       stdout,
       /Setup +single-party[\s\S]*\(measured\)[\s\S]*\n0 +\S+ +unbound\n1 +a +bound\n[\s\S]*ready, default/,
     );
+    assert.match(
+      (await run('circuits show product')).stdout,
+      /^Calculator +runs with zkraft's field routines, except/m,
+    );
     const id = /Uploading the zkey file\nValidating \(registration (\S+)\)/.exec(stderr)?.[1];
     firstVersion = (await cli(`circuits registration ${id}`)).circuit_version;
     assert.ok(stdout.includes(firstVersion));

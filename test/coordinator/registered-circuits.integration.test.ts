@@ -16,7 +16,16 @@ import type { FakeRow } from './fake-store.ts';
 import type { CoordinatorFixture } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
 
-const COST = { measured: true, witnessMs: 0, proveMs: 100, loadMs: 0, keyBytes: 10, proofBytes: 10, witnessBytes: 1 };
+const COST: CircuitCost = {
+  rewrite: 'applied',
+  measured: true,
+  witnessMs: 0,
+  proveMs: 100,
+  loadMs: 0,
+  keyBytes: 10,
+  proofBytes: 10,
+  witnessBytes: 1,
+};
 const UNBOUND = { kind: 'circuit', bound: '0', digest: sha256Hex('') } as const;
 const MIB = 2 ** 20;
 

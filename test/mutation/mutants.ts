@@ -778,6 +778,17 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/gateway/tasks/references.ts', find: 'randomInt(2) === 1', replace: 'randomInt(2) === 2' }],
   },
   {
+    id: 'rewrite-ignores-constants',
+    description: "A calculator is rewritten although it changes the constants of circom's field routines.",
+    edits: [
+      {
+        file: 'src/prover/witness/rewrite.ts',
+        find: 'memory.subarray(LIBRARY_MEMORY.from)',
+        replace: 'memory.fill(0)',
+      },
+    ],
+  },
+  {
     id: 'sdk-data-becomes-reference',
     description: 'The SDK sends a plain string that the gateway reads as a reference.',
     edits: [{ file: 'src/client/values.ts', find: "value.startsWith('$')", replace: "value.startsWith('$$')" }],

@@ -374,6 +374,12 @@ const SETUP_CHECKS: Readonly<Record<string, string>> = {
   unverified: 'not verified against a ptau file',
 };
 
+const REWRITES: Readonly<Record<Circuit['calculator_rewrite'], string>> = {
+  applied: "runs with zkraft's field routines, except on workers with zkp.rewrite_calculators off",
+  unrecognized: 'runs with its own field routines, because zkraft does not recognize them',
+  off: 'validated with its own field routines, because the gateway had zkp.rewrite_calculators off; workers follow their own setting',
+};
+
 function printCircuit(terminal: Terminal, circuit: Circuit): void {
   const { cost, signals, suspended_reason: suspendedReason, timeout_ms: timeoutMs } = circuit;
   const ms = (value: number): string => `${Math.ceil(value)} ms`;
@@ -387,6 +393,7 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
     Setup: `${circuit.trusted_setup} (${SETUP_CHECKS[circuit.setup_check] ?? circuit.setup_check})`,
     Contributions: circuit.contributions,
     'Ptau SHA-256': circuit.ptau_digest,
+    Calculator: REWRITES[circuit.calculator_rewrite],
     Time: `witness ${ms(cost.witness_ms)}, proof ${ms(cost.prove_ms)} on one thread, key load ${ms(cost.load_ms)} (${basis})`,
     Memory: `key ${mib(cost.key_bytes)}, each proof ${mib(cost.proof_bytes)} (${basis})`,
     'Time limit': timeoutMs === undefined ? undefined : formatDurationMs(timeoutMs),

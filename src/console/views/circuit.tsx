@@ -82,11 +82,12 @@ const Details = (circuit: Circuit) => (
   </Card>
 );
 
-const Cost = ({ cost, timeout_ms: timeoutMs }: Circuit) => (
+const Cost = ({ cost, calculator_rewrite: rewrite, timeout_ms: timeoutMs }: Circuit) => (
   <Card title="Cost" note={cost.measured ? 'measured with the sample input' : 'estimated from the size'}>
     <Facts
       facts={{
         'Witness generation': formatMs(cost.witness_ms),
+        'Calculator rewrite': rewrite,
         'Proving, one thread': formatMs(cost.prove_ms),
         'Key loading': formatMs(cost.load_ms),
         'Memory for the key': formatBytes(cost.key_bytes),

@@ -333,6 +333,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
     public_signals: [...manifest.publicSignals],
     signals: manifest.publicSignals.map((name, position) => ({ position, name, bound: bound.has(position) })),
     constraints: manifest.constraints,
+    calculator_rewrite: cost.rewrite,
     cost: {
       measured: cost.measured,
       witness_ms: cost.witnessMs,

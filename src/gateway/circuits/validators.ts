@@ -37,7 +37,8 @@ const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
   'internal',
 ]);
 
-export interface ValidatorDependencies extends Pick<Settings, 'circuits.validation_memory_bytes_max'> {
+export interface ValidatorDependencies
+  extends Pick<Settings, 'circuits.validation_memory_bytes_max' | 'zkp.rewrite_calculators'> {
   readonly artifacts: NetworkArtifacts;
   readonly uploads: Pick<UploadStore, 'commit'>;
   readonly circuitLimits: CircuitLimits;
@@ -173,6 +174,7 @@ export class Validators {
         ...(files.ptau !== undefined && { ptau: pathOf('ptau') }),
       },
       ...(base && { base: base.manifest }),
+      rewriteCalculators: this.#deps['zkp.rewrite_calculators'],
       ...(publicInputNames && { publicInputNames }),
       ...(declarations && { declarations }),
       ...(sampleInput !== undefined && { sampleInput: JSON.parse(sampleInput) }),

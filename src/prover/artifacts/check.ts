@@ -62,7 +62,8 @@ export function checkCircuitFiles(files: CircuitFiles, signal?: AbortSignal): Pr
 /** Implements `checkCircuitFiles` inside its thread. */
 export async function runFileCheck({ zkey, wasm, vkey, wireNames, checksPoints }: CircuitFiles): Promise<CheckedFiles> {
   const key = openZkey(zkey);
-  const calculator = new WitnessCalculator(wasm);
+  // The reference for a built-in generator is circom's calculator as it was compiled.
+  const calculator = new WitnessCalculator(wasm, undefined, { rewrite: false });
   requireSameCircuit(calculator, key.header);
   const wireMap = wireNames && (await buildCheckedWireMap(wireNames, calculator));
   const verificationKey = checkKeyHeader(key, { verificationKey: vkey && parseVerificationKey(parseVkeyJson(vkey)) });

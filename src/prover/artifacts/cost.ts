@@ -35,5 +35,7 @@ export function estimateCost(manifest: CircuitManifest): CircuitCost {
     proofBytes:
       16 * MIB + calculatorBytesOf(manifest, { witnessBytes, measured: false }) + 128 * wires + 200 * domainSize,
     witnessBytes,
+    // Only built-in circuits skip validation, and the compiler that zkraft uses for them is a recognized one.
+    rewrite: 'applied',
   };
 }

@@ -35,6 +35,8 @@ export interface CircuitCost {
   readonly proofBytes: number;
   /** WebAssembly memory of one instance of the witness calculator. */
   readonly witnessBytes: number;
+  /** Whether the validation replaced the calculator's field routines, and if not, why. */
+  readonly rewrite: 'applied' | 'unrecognized' | 'off';
 }
 
 export const PUBLIC_SIGNALS_MAX = 4096;

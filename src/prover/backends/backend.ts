@@ -80,6 +80,8 @@ export interface ProverSettings {
    * self-test, and otherwise `int2`. `auto` never selects `fma4`.
    */
   readonly kernel?: KernelChoice;
+  /** Whether to replace the field routines of recognized witness calculators with faster ones. Default: true. */
+  readonly rewriteCalculators?: boolean;
   /** Substring of the name of the GPU for the `webgpu` backend. Default: a high-performance adapter. */
   readonly gpuAdapter?: string;
   /**

@@ -65,13 +65,14 @@ function lazily<T>(create: () => Promise<T>): () => Promise<T> {
 
 const sharedVerifier = lazily(createVerifier);
 const sharedProver = lazily(async () => {
-  const { ZKRAFT_THREADS: threads } = process.env;
+  const { ZKRAFT_THREADS: threads, ZKRAFT_ZKP_REWRITE_CALCULATORS: rewrite = '' } = process.env;
   if (threads && !(/^\d+$/.test(threads) && Number(threads) <= THREADS_MAX)) {
     const message = `ZKRAFT_THREADS is ${JSON.stringify(threads)}; it must be an integer from 0 to ${THREADS_MAX}`;
     throw new ZkraftError('config_invalid', message, { field: 'ZKRAFT_THREADS' });
   }
   return await createProver({
     queueMax: QUEUE_MAX,
+    rewriteCalculators: !['0', 'false'].includes(rewrite),
     ...(threads ? { threads: Number(threads) } : {}),
   });
 });

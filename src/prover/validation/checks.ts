@@ -37,12 +37,13 @@ import type { ValidatedCircuit, ValidationProgress, ValidationRequest } from './
 const REPEAT_BELOW_MS = 3_000;
 
 /** A circuit whose files have passed the checks that need no curve arithmetic on the whole key. */
-interface OpenedCircuit extends Pick<ValidatedCircuit, 'manifest' | 'vkey'> {
+interface OpenedCircuit
+  extends Pick<ValidatedCircuit, 'manifest' | 'vkey'>,
+    Pick<CircuitCost, 'witnessBytes' | 'rewrite'> {
   readonly key: ZkeyFile;
   readonly verificationKey: VerificationKey;
   readonly wasm: Uint8Array;
   readonly witnessLimits: WitnessLimits;
-  readonly witnessBytes: number;
 }
 
 export async function runValidation(request: ValidationRequest, report: ValidationProgress): Promise<ValidatedCircuit> {
@@ -63,7 +64,7 @@ export async function runValidation(request: ValidationRequest, report: Validati
 }
 
 function openCircuit(request: ValidationRequest): OpenedCircuit {
-  const { circuitId, paths, base, sampleInput } = request;
+  const { circuitId, paths, base, sampleInput, rewriteCalculators = true } = request;
   checkCircuitId(circuitId);
   const key = openZkey(openFile(paths.zkey, 'zkey'));
   const verificationKey = checkHeader(key);
@@ -78,7 +79,7 @@ function openCircuit(request: ValidationRequest): OpenedCircuit {
     memoryBytes: Math.floor(request.memoryBytesMax / 2),
     timeoutMs: Math.min(Math.ceil(request.timeoutMs / 2), 30_000 + key.header.wires),
   };
-  const calculator = new WitnessCalculator(wasm, witnessLimits);
+  const calculator = new WitnessCalculator(wasm, witnessLimits, { rewrite: rewriteCalculators });
   requireSameCircuit(calculator, key.header);
   try {
     if (sampleInput) calculator.run(sampleInput);
@@ -102,7 +103,8 @@ function openCircuit(request: ValidationRequest): OpenedCircuit {
     const message = `the r1cs file has ${r1cs.publicInputs} public input values, but ${bound} were found in the witness calculator; use files from one compilation, and list every public input in public_inputs`;
     throw new ZkraftError('invalid_request', message, { field: 'public_inputs' });
   }
-  return { manifest, vkey, key, verificationKey, wasm, witnessLimits, witnessBytes: calculator.memoryBytes };
+  const rewrite = calculator.isRewritten ? 'applied' : rewriteCalculators ? 'unrecognized' : 'off';
+  return { manifest, vkey, key, verificationKey, wasm, witnessLimits, witnessBytes: calculator.memoryBytes, rewrite };
 }
 
 function checkHeader(key: ZkeyFile): VerificationKey {
@@ -150,7 +152,7 @@ function describeFile(path: string, field: string): ManifestFile {
 
 /** Loads the key, validating every point and coefficient. Then proves the sample input if there is one. */
 async function loadAndProve(
-  { manifest, key, verificationKey, wasm, witnessLimits, witnessBytes }: OpenedCircuit,
+  { manifest, key, verificationKey, wasm, witnessLimits, witnessBytes, rewrite }: OpenedCircuit,
   { circuitId, sampleInput, memoryBytesMax, timeoutMs }: ValidationRequest,
   report: ValidationProgress,
 ): Promise<CircuitCost> {
@@ -177,11 +179,12 @@ async function loadAndProve(
       32 * manifest.wires +
       calculatorBytesOf(manifest, { witnessBytes, measured: sampleInput !== undefined }),
     witnessBytes,
+    rewrite,
   };
   if (!sampleInput) return cost;
 
   report('sample', 0);
-  const threads = await startThreads(0, 1, { kernels: host.threadData });
+  const threads = await startThreads(0, 1, { kernels: host.threadData, rewriteCalculators: rewrite === 'applied' });
   const prover = new PooledProver('wasm', new WasmBackend(host, threads, 'throughput'), threads);
   const prove = (): Promise<ProveResult> =>
     prover.prove({ digest, circuitId, zkey: key.file, wasm, verificationKey }, sampleInput, {

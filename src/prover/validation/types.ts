@@ -20,6 +20,8 @@ export interface ValidationRequest extends SignalNames {
   readonly memoryBytesMax: number;
   /** Time limit for the entire validation. */
   readonly timeoutMs: number;
+  /** As in `ProverConfig`. */
+  readonly rewriteCalculators?: boolean;
 }
 
 /** Receives the current stage and the completed fraction of that stage, from 0 to 1. */

@@ -37,9 +37,11 @@ export class WitnessProvider {
   });
   readonly #builtIns: BuiltInWitnesses;
   readonly #generators = new Map<GeneratorSupport['create'], WitnessGenerator>();
+  readonly #rewrite: boolean;
   #isOverfull = false;
 
-  constructor(builtIns: BuiltInWitnesses) {
+  constructor(builtIns: BuiltInWitnesses, rewrite = true) {
+    this.#rewrite = rewrite;
     this.#builtIns = builtIns;
   }
 
@@ -110,7 +112,7 @@ export class WitnessProvider {
     const cacheKey = `${digest} ${witnessLimits?.memoryBytes} ${witnessLimits?.timeoutMs}`;
     let calculator = this.#calculators.get(cacheKey);
     if (calculator === undefined) {
-      calculator = new WitnessCalculator(new Uint8Array(wasm), witnessLimits);
+      calculator = new WitnessCalculator(new Uint8Array(wasm), witnessLimits, { rewrite: this.#rewrite });
       requireSameCircuit(calculator, key.header);
       const size = witnessLimits ? withCodeBytes(0, wasm.byteLength) : wasm.byteLength;
       if (witnessLimits && size > CALCULATOR_BYTES_MAX) this.#isOverfull = true;

@@ -15,6 +15,7 @@ import {
   TRIGGER_INPUT,
   UNSATISFIABLE_INPUT,
 } from '../../support/hostile-calculators.ts';
+import { withChangedCode } from '../witness/modules.ts';
 import { requestFor, validateHere } from './requests.ts';
 
 const { zkey, wasm, r1cs, verificationKey } = await hostileCircuit('honest');
@@ -107,6 +108,13 @@ describe('the validation process', () => {
     assert.deepEqual([...stages], ['files', 'key', 'sample']);
     assert.ok(cost.measured && cost.witnessBytes >= 65_536);
     assert.ok(cost.proofBytes > cost.witnessBytes + 2 ** 26 + 10 * wasm.length, 'the margin and the code count');
+    assert.equal(cost.rewrite, 'applied');
+  });
+
+  it('the result says why a calculator ran with its own field routines', async () => {
+    const changed = withChangedCode(wasm, 'Fr_rawbandl', '8337', '8437');
+    assert.equal((await validateHere({ zkey, wasm: changed })).cost.rewrite, 'unrecognized');
+    assert.equal((await validateHere({ zkey, wasm }, { rewriteCalculators: false })).cost.rewrite, 'off');
   });
 
   it('the validation process inherits no environment, cannot dump core, and is killed on cancellation', {
