@@ -875,6 +875,13 @@ const WORKER: readonly Mutant[] = [
     ],
   },
   {
+    id: 'calculator-memory-not-wiped',
+    description: "A calculator's memory is reused with the values of the previous task.",
+    edits: [
+      { file: 'src/prover/witness/spare-memory.ts', find: 'new Uint8Array(memory.buffer).fill(0);', replace: '' },
+    ],
+  },
+  {
     id: 'calculator-instances-kept',
     description: 'Finished calculator instances stay in memory until V8 collects them.',
     edits: [

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { API_TYPES_PATH, apiTypes } from '../../scripts/api-types.ts';
+import { fieldRoutinesSource } from '../../scripts/kernels/field-routines.ts';
 import { generate, MODULES } from '../../scripts/kernels/tiers.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -25,6 +26,7 @@ describe('the generated gRPC code', () => {
     for (const path of filesUnder('src/common/rpc/gen')) {
       assert.ok(readFileSync(path.replace('src/common/rpc', out), 'utf8') === read(path), `${path} is stale`);
     }
+    assert.ok(read('src/prover/witness/field-routines.ts') === fieldRoutinesSource(), 'field-routines.ts is stale');
   });
 });
 

@@ -3,8 +3,10 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import binaryen from 'binaryen';
 import { R, toBytesBE, type ZkraftError } from '../../../src/common/index.ts';
+import { witnessValue } from '../../../src/prover/formats/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
+import { cachedCompile } from '../../support/compiled-circuits.ts';
 
 const LIMITS = { memoryBytes: 4 * 65_536, timeoutMs: 600_000 };
 const PRIME = Buffer.from(toBytesBE(R).reverse()).toString('hex').replace(/../g, '\\$&');
@@ -103,4 +105,25 @@ it('a calculator error quotes only short, printable text from the WebAssembly mo
   assert.throws(fail('template \\1b[31m line: 5'), /satisfy the circuit$/);
   assert.throws(fail(`template T line: ${'9'.repeat(77)}`), /satisfy the circuit$/);
   assert.throws(() => run({ declarations: `(import "\\1b" "${'x'.repeat(900)}" (func))` }), /imports \?\.x{1,300}$/);
+});
+
+it('a run that reuses a memory sees neither the values nor the growth of an earlier run [mutant:calculator-memory-not-wiped]', async () => {
+  const { wasm } = await cachedCompile({
+    text: `pragma circom 2.0.0;
+function deep(n) { var frame[1000]; if (n == 0) { return 0; } return frame[0] + deep(n - 1); }
+template T() { signal input secret; signal input depth; signal output out;
+  if (secret != 0) { out <-- secret + deep(depth); }
+  assert(secret != 13); }
+component main = T();`,
+  });
+  const calculator = new WitnessCalculator(wasm, { ...LIMITS, memoryBytes: 2 ** 24 });
+  assert.ok(calculator.isRewritten);
+  const output = (secret: bigint, depth = 0): bigint => witnessValue(calculator.run({ secret, depth }), 1);
+  assert.deepEqual([output(R - 1n), output(0n)], [R - 1n, 0n]);
+  assert.throws(() => output(13n), isCodedError('unsatisfied_constraint'));
+  assert.equal(output(0n), 0n);
+  const initialBytes = calculator.memoryBytes;
+  output(1n, 100);
+  assert.ok(calculator.memoryBytes > initialBytes);
+  assert.equal(new WitnessCalculator(wasm, { ...LIMITS, memoryBytes: 2 ** 24 }).memoryBytes, initialBytes);
 });
