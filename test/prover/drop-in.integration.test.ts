@@ -1,12 +1,12 @@
 /** Compares `zkraft/snarkjs` with snarkjs, and tests the circuit cache and settings of `zkraft/snarkjs`. */
 
 import assert from 'node:assert/strict';
-import { utimesSync, writeFileSync } from 'node:fs';
+import { readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
-import { R } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { cachedCircuit } from '../../src/prover/drop-in/circuit-cache.ts';
-import { groth16, type ZKArtifact } from '../../src/prover/drop-in/index.ts';
+import dropIn, { groth16, type ZKArtifact } from '../../src/prover/drop-in/index.ts';
 import { singlePartySetup, type VerificationKey } from '../../src/prover/index.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../../src/prover/types.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
@@ -97,6 +97,31 @@ it('verify and exportSolidityCallData agree with snarkjs on valid, invalid and m
       await snarkjs.groth16.exportSolidityCallData(candidate, signals),
     );
   }
+});
+
+it('every function of snarkjs exists', async () => {
+  const names = (library: object) => Object.entries(library).map(([name, part]) => [name, Object.keys(part).sort()]);
+  assert.deepEqual(names(dropIn), names(snarkjs));
+});
+
+it('fullProve accepts a witness calculator of circom 1', async () => {
+  const circuit = join(PACKAGE_ROOT, 'node_modules/circom_tester/node_modules/snarkjs/test/plonk_circuit/circuit');
+  const keys = await cachedSetup(readFileSync(`${circuit}.r1cs`));
+  // The circuit's output is (a + b + 3)^5.
+  const { proof } = await groth16.fullProve({ a: 1, b: 2 }, `${circuit}.wasm`, keys.zkey, null, { memorySize: 1000 });
+  assert.equal(await snarkjs.groth16.verify(keys.verificationKey, ['7776', '1'], proof), true);
+});
+
+it('curve_bn128 can be terminated after a proof, and snarkjs still gets a real curve while it is defined', async () => {
+  const curve = () => Reflect.get(globalThis, 'curve_bn128');
+  await closeSnarkjs();
+  const { proof } = await groth16.fullProve({ a: 6 }, wasm, zkey);
+  await curve().terminate();
+  assert.equal(curve(), null);
+  await groth16.verify(verificationKey, ['36'], proof);
+  assert.equal(curve().G1, undefined);
+  assert.equal(await snarkjs.groth16.verify(verificationKey, ['36'], proof), true);
+  assert.equal(await dropIn.curves.getCurveFromName('bn128'), curve());
 });
 
 it('fullProve reloads a key file that was overwritten with another key of the same size', async () => {

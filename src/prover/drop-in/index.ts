@@ -2,19 +2,21 @@
  * `zkraft/snarkjs`, also packed as `@zkraft/snarkjs`: the interface of snarkjs 0.7.6. zkraft implements `groth16`. All
  * other functions are those of the original snarkjs, which is loaded when one of them is first called.
  */
+import type { SignalValue } from '../types.ts';
 import * as groth16 from './groth16.ts';
-import { forward } from './original.ts';
+import { type Forwarded, forward } from './original.ts';
 
-export type { CircuitInput as CircuitSignals } from '../types.ts';
 export type { ZKArtifact } from './circuit-cache.ts';
 export type { Groth16Proof, Logger, PublicSignals } from './groth16.ts';
 export { groth16 };
 
 // The declarations of libraries import these names of @types/snarkjs, which this package's declarations hide.
+export type CircuitSignals = Record<string, SignalValue>;
 export type NumericString = string;
 export type SignalValueType = NumericString | number | bigint | SignalValueType[];
-export type PlonkProof = Record<string, string | string[]>;
-export type FflonkProof = Record<string, string | Record<string, string | string[]>>;
+type Untyped = Awaited<ReturnType<Forwarded>>;
+
+export type { Untyped as FflonkProof, Untyped as PlonkProof, Untyped as R1CSInfoType };
 
 const PROOF_SYSTEM = ['setup', 'fullProve', 'prove', 'verify', 'exportSolidityCallData'] as const;
 

@@ -6,7 +6,7 @@ import requireOriginal from './require-original.cjs';
 
 /** A function of the original snarkjs, which has no type declarations. */
 // biome-ignore lint/suspicious/noExplicitAny: programs that were written for snarkjs must compile without casts.
-export type Forwarded = (...args: any[]) => any;
+export type Forwarded = (...args: any[]) => Promise<any>;
 
 /** ffjavascript, the arithmetic library of snarkjs, keeps its curve and the curve's threads in this global. */
 const scope = globalThis as { curve_bn128?: object | null };

@@ -1,2 +1,2 @@
-declare function requireOriginal(): Record<string, Record<string, (...args: unknown[]) => unknown>>;
+declare function requireOriginal(): Record<string, Record<string, (...args: unknown[]) => Promise<unknown>>>;
 export = requireOriginal;

@@ -1,0 +1,101 @@
+/** Tests the tarballs of `@zkraft/client` and `@zkraft/snarkjs` without network access. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, it } from 'node:test';
+import { buildSync, type Platform } from 'esbuild';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
+import { Application } from './application.ts';
+
+const app = new Application({ '@zkraft/client': '@zkraft/client', snarkjs: '@zkraft/snarkjs' });
+
+before(async () => {
+  await app.link(['@types/node']);
+  const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
+  const { zkey, verificationKey } = await cachedSetup(r1cs);
+  app.write('square.wasm', wasm);
+  app.write('square.zkey', zkey);
+  app.write('square.json', JSON.stringify(verificationKey));
+  app.write('items.csv', 'leaf_index\n3\n');
+});
+after(() => app.remove());
+
+/** Returns the files that a bundle of the program includes. Throws if an import cannot be resolved. */
+function bundledFiles(contents: string, platform: Platform): string {
+  const stdin = { contents, resolveDir: app.directory };
+  const { metafile } = buildSync({ stdin, platform, format: 'esm', bundle: true, write: false, metafile: true });
+  return Object.keys(metafile.inputs).join('\n');
+}
+
+for (const name of ['@zkraft/client', '@zkraft/snarkjs'] as const) {
+  it(`publint has no errors, warnings or suggestions for ${name}`, async () => {
+    assert.match(await app.check('publint', name, '--strict'), /All good/);
+  });
+}
+
+for (const [file, imports] of Object.entries({
+  'prove.mjs': `import snarkjs, { groth16 } from 'snarkjs';
+    import { createClient } from '@zkraft/client';
+    import { readItems } from '@zkraft/client/node';
+    import { createVerifier } from '@zkraft/client/verifier';
+    const require = (await import('node:module')).createRequire(import.meta.url);`,
+  'prove.cjs': `const { default: snarkjs, groth16 } = require('snarkjs');
+    const { createClient } = require('@zkraft/client');
+    const { readItems } = require('@zkraft/client/node');
+    const { createVerifier } = require('@zkraft/client/verifier');`,
+})) {
+  it(`${file} uses both packages, and loads the original snarkjs only for a function that is forwarded`, async () => {
+    const program = `${imports}
+      const usedOriginal = () => Object.keys(require.cache).some((path) => path.includes('snarkjs-original'));
+      groth16.fullProve({ a: 6 }, 'square.wasm', 'square.zkey').then(async ({ proof, publicSignals }) => {
+        console.log(await (await createVerifier()).verify(require('./square.json'), proof, publicSignals), usedOriginal());
+        console.log((await snarkjs.zKey.exportVerificationKey('square.zkey')).nPublic, usedOriginal());
+        await globalThis.curve_bn128.terminate();
+        console.log(typeof createClient({ url: 'http://127.0.0.1' }), (await readItems('items.csv')).length);
+      });`;
+    assert.equal(await app.node(app.write(file, program)), 'true false\n1 true\nobject 1');
+  });
+}
+
+it('the command and the files of snarkjs are where scripts and libraries look for them', async () => {
+  for (const command of ['.bin/snarkjs', 'snarkjs/cli.js', 'snarkjs/build/cli.cjs']) {
+    await app.node(`node_modules/${command}`, 'zkey', 'export', 'solidityverifier', 'square.zkey', 'Verifier.sol');
+    assert.match(readFileSync(app.path('Verifier.sol'), 'utf8'), /contract Groth16Verifier/);
+    app.write('Verifier.sol', '');
+  }
+  const root = join(await app.node('-p', "require.resolve('snarkjs')"), '../..');
+  for (const path of ['templates/verifier_groth16.sol.ejs', 'build/snarkjs.min.js', 'COPYING']) {
+    assert.ok(readFileSync(join(root, path)).equals(readFileSync(join(PACKAGE_ROOT, 'node_modules/snarkjs', path))));
+  }
+  assert.equal(await app.node('-p', "require('snarkjs/package.json').license"), 'MIT AND GPL-3.0');
+});
+
+it('a browser bundle gets the browser build of the original snarkjs, from import and from require', () => {
+  for (const program of ["export { default, groth16 } from 'snarkjs';", "export default require('snarkjs');"]) {
+    assert.match(bundledFiles(program, 'browser'), /snarkjs-original\/build\/browser\.esm\.js/);
+  }
+});
+
+it('the client contains the packages that it imports on first use, with their licences', () => {
+  assert.equal(bundledFiles("export * from '@zkraft/client/node';", 'node').match(/dist\/vendor\//g)?.length, 3);
+  const notices = readFileSync(app.path('node_modules/@zkraft/client/licences.txt'), 'utf8');
+  for (const name of ['@noble/hashes', 'csv-parse', 'micro-eth-signer']) assert.ok(notices.includes(`\n${name} `));
+  assert.doesNotMatch(notices, /GPL/);
+});
+
+it('TypeScript finds valid declarations for both packages, from an ES module and from CommonJS', async () => {
+  const program = `
+    import { createClient } from '@zkraft/client';
+    import { readItems } from '@zkraft/client/node';
+    import { createVerifier } from '@zkraft/client/verifier';
+    import snarkjs, { type CircuitSignals, groth16, type NumericString, plonk } from 'snarkjs';
+    const input: CircuitSignals = {};
+    input.a = '6' as NumericString;
+    snarkjs.groth16.fullProve(input, 'a.wasm', 'a.zkey');
+    plonk.fullProve(input, 'a.wasm', 'a.zkey').then(({ proof }) => proof);
+    ${['groth16.prove(1, 2)', 'createClient({ url: 1 })', 'readItems(1)', "createVerifier({ kernel: 'none' })"].map((call) => `// @ts-expect-error\n${call};`).join('\n')}`;
+  const files = ['typed.mts', 'typed.cts'].map((name) => app.write(name, program));
+  const flags = ['--noEmit', '--strict', '--module', 'node16', '--target', 'es2022', '--types', 'node'];
+  assert.equal(await app.node(join(PACKAGE_ROOT, 'node_modules/typescript/bin/tsc'), ...flags, ...files), '');
+});
