@@ -65,6 +65,8 @@ function copyModules(paths, stage, redirects) {
   const found = new Set(paths.map((path) => join(path)));
   for (const path of found) {
     let text = readFileSync(join(ROOT, path), 'utf8').replace(/^\/\/# sourceMappingURL=.*/m, '');
+    // Only the services use this type, which would make the declarations depend on pino.
+    text = text.replace(/^export type \{ Logger \} from .*logging.*/m, '');
     for (const [, specifier] of text.matchAll(RELATIVE_IMPORT)) {
       found.add(join(dirname(path), path.endsWith('.d.ts') ? specifier.replace(/\.[jt]s$/, '.d.ts') : specifier));
     }

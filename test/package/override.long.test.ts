@@ -98,6 +98,19 @@ describe('an application that overrides snarkjs, and also installs zkraft', () =
     assert.deepEqual(result, [true, ['49'], false]);
   });
 
+  it("a library's key without a phase 2 contribution is refused with a remedy that works", async () => {
+    const result = await run(`
+      const kit = new (require('circomkit').Circomkit)({ verbose: false, groth16numContributions: 0 });
+      await kit.setup('square', 'bn128.ptau');
+      const refusal = await kit.prove('square', 'six', { a: 6 }).catch((error) => error.message);
+      const [, name, value] = /set (\\w+)=(\\w+)/.exec(refusal);
+      process.env[name] = value;
+      await kit.prove('square', 'six', { a: 6 });
+      await globalThis.curve_bn128.terminate();
+      return await kit.verify('square', 'six');`);
+    assert.equal(result, true);
+  });
+
   it('zkit, MACI and rlnjs find the other parts of snarkjs that they use', async () => {
     const result = await run(`
       const { CircuitZKit, Groth16Implementer } = require('@solarity/zkit');

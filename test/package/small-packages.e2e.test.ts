@@ -17,7 +17,7 @@ before(async () => {
   app.write('square.wasm', wasm);
   app.write('square.zkey', zkey);
   app.write('square.json', JSON.stringify(verificationKey));
-  app.write('items.csv', 'leaf_index\n3\n');
+  app.write('items.csv', 'leaf_index,external_hash\n3,0\n');
 });
 after(() => app.remove());
 

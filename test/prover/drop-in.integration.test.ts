@@ -108,7 +108,7 @@ it('fullProve accepts a witness calculator of circom 1', async () => {
   const circuit = join(PACKAGE_ROOT, 'node_modules/circom_tester/node_modules/snarkjs/test/plonk_circuit/circuit');
   const keys = await cachedSetup(readFileSync(`${circuit}.r1cs`));
   // The circuit's output is (a + b + 3)^5.
-  const { proof } = await groth16.fullProve({ a: 1, b: 2 }, `${circuit}.wasm`, keys.zkey, null, { memorySize: 1000 });
+  const { proof } = await groth16.fullProve({ a: 1, b: 2 }, `${circuit}.wasm`, keys.zkey, null, { memorySize: 2000 });
   assert.equal(await snarkjs.groth16.verify(keys.verificationKey, ['7776', '1'], proof), true);
 });
 
