@@ -52,7 +52,7 @@ for (const [file, imports] of Object.entries({
         console.log(await (await createVerifier()).verify(require('./square.json'), proof, publicSignals), usedOriginal());
         console.log((await snarkjs.zKey.exportVerificationKey('square.zkey')).nPublic, usedOriginal());
         await globalThis.curve_bn128.terminate();
-        console.log(typeof createClient({ url: 'http://127.0.0.1' }), (await readItems('items.csv')).length);
+        console.log(typeof createClient({ url: 'http://127.0.0.1' }), (await readItems('items.csv')).items.length);
       });`;
     assert.equal(await app.node(app.write(file, program)), 'true false\n1 true\nobject 1');
   });
