@@ -52,5 +52,5 @@ export const zKey = forward('zKey', [
   'verifyFromR1cs',
 ]);
 
-/** @internal For compilers that read a default import from `exports.default`. Its type is implied for CommonJS. */
+// Compilers to CommonJS read a default import from `exports.default`.
 export default { curves, fflonk, groth16, plonk, powersOfTau, r1cs, wtns, zKey };
