@@ -31,7 +31,6 @@ for (const [name, megabytes] of [
 
 describe('an application that overrides snarkjs, and also installs zkraft', () => {
   const app = new Application({ snarkjs: '@zkraft/snarkjs', zkraft: 'zkraft' });
-  const zkraft = (...args: string[]) => app.node('node_modules/.bin/zkraft', ...args, '--data-dir=data');
 
   /** Runs the body of an async function. While `usedOriginal()` is false, only zkraft can have proved. */
   async function run(body: string): Promise<unknown> {
@@ -159,13 +158,14 @@ describe('an application that overrides snarkjs, and also installs zkraft', () =
     });
   }
 
-  it("zkraft's own snarkjs backend and key generation still use the original snarkjs", async () => {
+  it("zkraft's own snarkjs backend and Solidity verifiers still use the original snarkjs", async () => {
     const result = await run(`
       const { circuitFromFiles, createProver } = require('zkraft/prover');
       const prover = await createProver({ backend: 'snarkjs', threads: 0 });
       const { publicSignals } = await prover.prove(await circuitFromFiles({ zkey: 'square.zkey', wasm: 'square.wasm' }), { a: 6 });
-      return [publicSignals, require.resolve('snarkjs') in require.cache];`);
-    assert.deepEqual(result, [['36'], false]);
-    assert.match(await zkraft('setup', '--circom=square.circom', '--ptau=bn128.ptau', '--out=keys'), /circuit\.zkey/);
+      const { renderVerifier } = await import('./node_modules/zkraft/dist/src/gateway/circuits/solidity-verifier.js');
+      const contract = await renderVerifier(JSON.parse(fs.readFileSync('square.vkey')));
+      return [publicSignals, contract.includes('Groth16Verifier'), require.resolve('snarkjs') in require.cache];`);
+    assert.deepEqual(result, [['36'], true, false]);
   });
 });

@@ -52,5 +52,5 @@ export const zKey = forward('zKey', [
   'verifyFromR1cs',
 ]);
 
-// Compilers to CommonJS read a default import from `exports.default`.
+/** @internal Compilers to CommonJS read a default import from `exports.default`. TypeScript infers its type. */
 export default { curves, fflonk, groth16, plonk, powersOfTau, r1cs, wtns, zKey };
