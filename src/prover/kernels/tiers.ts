@@ -16,11 +16,9 @@ import {
   createKernelMemory,
   instantiateKernels,
   type KernelModule,
-  type Kernels,
   type KernelTier,
 } from './kernels.ts';
 import { findFailingKernel, fusesMultiplyAdd, hasRelaxedSimd, requireKnownAnswers } from './known-answers.ts';
-import { RESERVED_BYTES } from './layout-constants.ts';
 
 export const KERNEL_CHOICES = ['auto', 'fma2', 'fma4', 'int2'] as const;
 export type KernelChoice = (typeof KERNEL_CHOICES)[number];
@@ -33,8 +31,6 @@ export interface SelectedKernels {
   readonly reasons: readonly string[];
 }
 
-const PROBE_PACKS = 48;
-const PROBE_ROUNDS = 400;
 /** The first V8 major version (Node 24) that can merge these kernels' 128-bit SIMD operations into 256-bit ones. */
 const FOUR_LANES_V8_MIN = 13;
 /**
@@ -111,10 +107,8 @@ function enableRelaxedSimd(log: (reason: string) => void): boolean {
 
 async function probeModule(name: KernelTier, log: (reason: string) => void): Promise<KernelModule> {
   const kernel = await loadKernelModule(name);
-  const kernels = await instantiateKernels(kernel, createKernelMemory());
-  requireKnownAnswers(kernels);
-  const productNs = timeProducts(kernels);
-  log(`${name}: known-answer tests passed, ${productNs.toFixed(1)} ns per multiplication`);
+  requireKnownAnswers(await instantiateKernels(kernel, createKernelMemory()));
+  log(`${name}: known-answer tests passed`);
   return kernel;
 }
 
@@ -145,25 +139,6 @@ async function findFailureAfterOptimization(kernel: KernelModule): Promise<strin
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
   return undefined;
-}
-
-/**
- * Returns the shortest measured time of an Fq multiplication in nanoseconds. The operands fit in the L1 cache, and the
- * loop runs long enough for V8 to optimize the kernel.
- */
-function timeProducts({ exports, lanes, packBytes, memory }: Kernels): number {
-  const bytes = PROBE_PACKS * packBytes;
-  const [x, y, z] = [RESERVED_BYTES, RESERVED_BYTES + bytes + 128, RESERVED_BYTES + 2 * bytes + 256];
-  const needed = z + bytes;
-  if (needed > memory.buffer.byteLength) memory.grow(Math.ceil((needed - memory.buffer.byteLength) / 65_536));
-  new Uint8Array(memory.buffer).fill(0, x, y + bytes);
-  let best = Number.POSITIVE_INFINITY;
-  for (let round = 0; round < PROBE_ROUNDS; round++) {
-    const startMs = performance.now();
-    for (let i = 0; i < 4; i++) exports.fq_mul_n(z, x, y, PROBE_PACKS);
-    best = Math.min(best, (performance.now() - startMs) * 1e6);
-  }
-  return best / (4 * PROBE_PACKS * lanes);
 }
 
 /**

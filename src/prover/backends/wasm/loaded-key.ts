@@ -113,8 +113,6 @@ export class LoadedKey {
       regions.push(region);
       return region.at;
     };
-    // Yield once, so that the caller can queue its witness call ahead of the loading calls.
-    await Promise.resolve();
     try {
       const usage = new BigUint64Array(new SharedArrayBuffer(8 * MSM_NAMES.length));
       const loaded = await loadSections(environment, plan, verificationKey, allocate, options);
@@ -259,7 +257,10 @@ async function loadSections(
       },
     }),
   );
-  await runSteps(environment, counting, { signal: options.signal });
+  // Checking the header prepares the thread's verifier. As the first call, it goes to the pool's first idle thread, as
+  // does the self-check of the proof.
+  const header: Step = { workBytes: 0, run: () => environment.run({ kind: 'check-header', key, verificationKey }) };
+  await runSteps(environment, [header, ...counting], { signal: options.signal });
 
   let quotient: QuotientPlan | undefined;
   let warning: string | undefined;
@@ -272,7 +273,6 @@ async function loadSections(
         quotient = await environment.run({ kind: 'write-quotient', key, at: allocate(bytes), workAt });
       },
     },
-    { workBytes: 0, run: () => environment.run({ kind: 'check-header', key, verificationKey }) },
   ];
   const tables = {} as Record<MsmName, PointTable>;
   for (const { name, sources, counts } of sections) {

@@ -47,6 +47,7 @@ export class BucketMsm {
   readonly #partner: Int32Array;
   readonly #total: number;
   readonly #firstPair: number;
+  #nextPair = 0;
   #queued = 0;
 
   /**
@@ -295,61 +296,54 @@ export class BucketMsm {
    */
   #sumQueue(): void {
     const batch = this.#batch;
-    let pairs = this.#firstPair;
-    for (let formed = true; formed; ) {
-      formed = false;
-      const queued = this.#queued;
-      let kept = 0;
-      for (let i = 0; i < queued; i++) {
-        const slot = this.#queueSlots[i] as number;
-        const operand = this.#queueOperands[i] as number;
-        if (this.#isPair(operand) && batch.isEmpty(batch.slotOf(operand))) continue;
-        const partner = this.#partner[slot] as number;
-        if (partner === 0) {
-          this.#queueSlots[kept] = slot;
-          this.#queueOperands[kept++] = operand;
-          this.#partner[slot] = kept;
-          continue;
-        }
-        formed = true;
-        this.#partner[slot] = 0;
-        const other = this.#queueOperands[partner - 1] as number;
-        if (this.#isPair(other)) batch.add(batch.slotOf(other), operand);
-        else if (this.#isPair(operand)) {
-          batch.add(batch.slotOf(operand), other);
-          this.#queueOperands[partner - 1] = operand;
-        } else {
-          batch.copy(pairs, other);
-          batch.add(pairs, operand);
-          this.#queueOperands[partner - 1] = batch.reference(pairs++);
-        }
-        if (batch.adds === BATCH) batch.flush();
-      }
-      this.#queued = kept;
-      for (let i = 0; i < kept; i++) this.#partner[this.#queueSlots[i] as number] = 0;
-      batch.flush();
-    }
+    this.#nextPair = this.#firstPair;
+    while (this.#pairQueue()) batch.flush();
     const queued = this.#queued;
-    for (let i = 0; i < queued; i++) {
-      const slot = this.#queueSlots[i] as number;
-      if (batch.isEmpty(slot)) batch.copy(slot, this.#queueOperands[i] as number);
-      else batch.add(slot, this.#queueOperands[i] as number);
-      if (batch.copies === BATCH || batch.adds === BATCH) batch.flush();
-    }
     this.#queued = 0;
+    // Each bucket now occurs once, so none of these additions is queued again.
+    for (let i = 0; i < queued; i++) this.#schedule(this.#queueSlots[i] as number, this.#queueOperands[i] as number);
     batch.flush();
   }
 
-  /**
-   * Returns whether `operand` refers to a temporary slot of `#sumQueue`. References to those slots never have the sign
-   * bit set, so a range check is sufficient.
-   */
-  #isPair(operand: number): boolean {
-    return operand >= this.#batch.reference(this.#firstPair) && operand < this.#batch.reference(this.#slotsEnd);
-  }
-
-  get #slotsEnd(): number {
-    return this.#firstPair + QUEUE_MAX / 2;
+  /** Schedules one level of the trees of `#sumQueue`. Returns false if no bucket has two queued operands. */
+  #pairQueue(): boolean {
+    const batch = this.#batch;
+    const slots = this.#queueSlots;
+    const operands = this.#queueOperands;
+    const partners = this.#partner;
+    const queued = this.#queued;
+    // The references to temporary slots never have the sign bit set, so a range check identifies them.
+    const pairsFrom = batch.reference(this.#firstPair);
+    const pairsTo = batch.reference(this.#firstPair + QUEUE_MAX / 2);
+    let kept = 0;
+    let hasPaired = false;
+    for (let i = 0; i < queued; i++) {
+      const slot = slots[i] as number;
+      const operand = operands[i] as number;
+      const isPair = operand >= pairsFrom && operand < pairsTo;
+      if (isPair && batch.isEmpty(batch.slotOf(operand))) continue;
+      const partner = (partners[slot] as number) - 1;
+      if (partner < 0) {
+        slots[kept] = slot;
+        operands[kept++] = operand;
+        partners[slot] = kept;
+        continue;
+      }
+      hasPaired = true;
+      partners[slot] = 0;
+      const other = operands[partner] as number;
+      let sum = isPair ? operand : other;
+      if (sum < pairsFrom || sum >= pairsTo) {
+        batch.copy(this.#nextPair, other);
+        sum = batch.reference(this.#nextPair++);
+      }
+      operands[partner] = sum;
+      batch.add(batch.slotOf(sum), isPair ? other : operand);
+      if (batch.adds === BATCH) batch.flush();
+    }
+    this.#queued = kept;
+    for (let i = 0; i < kept; i++) partners[slots[i] as number] = 0;
+    return hasPaired;
   }
 
   /**
