@@ -31,8 +31,6 @@ export async function hostFixture(options: Partial<HostOptions> = {}, concurrenc
   const thread = await WasmThread.create(host.threadData);
   const calls: Call<PrepareCalls>[] = [];
   const run: PrepareRunner['run'] = async (call) => {
-    // Let the caller of `use` set the hook before the first call.
-    await Promise.resolve();
     calls.push(call);
     await fixture.beforeCall(call);
     return await thread.runner.run(call);

@@ -6,6 +6,7 @@ import { R } from '../../../../src/common/index.ts';
 import {
   computeMsm,
   entireTable,
+  type KeyUse,
   type LoadedKey,
   MSM_NAMES,
   type PreparedCircuit,
@@ -109,12 +110,16 @@ describe('WasmHost', () => {
     for (let last = calls.length; last >= 1; last--) {
       for (const fails of [false, true]) {
         calls.length = 0;
-        const { ready, release } = fixture.use('key', zkey);
+        let use: KeyUse | undefined;
         fixture.beforeCall = () => {
           if (calls.length !== last) return;
           if (fails) throw new Error('injected failure');
-          release();
+          use?.release();
         };
+        use = fixture.use('key', zkey);
+        // The first calls start before `use` returns.
+        if (!fails && calls.length >= last) use.release();
+        const { ready } = use;
         if (fails) await assert.rejects(ready, /injected failure/);
         else {
           // A load that is cancelled during its final calls completes, and the host then frees the key.
