@@ -292,7 +292,7 @@ export interface Prover extends AsyncDisposable {
   /**
    * Loads and validates the circuit, and builds its precomputed tables, so that the first proof runs at full speed.
    * Building the tables takes as long as 10 to 20 proofs. Without this call, the prover builds the tables only after
-   * repeated use of the circuit. With `precompute: false`, the call builds no tables.
+   * repeated use of the circuit. It builds none with `precompute: false`, or if the domain has more than 2^16 points.
    */
   warm(circuit: CircuitArtifacts, options?: WarmOptions & { readonly precompute?: boolean }): Promise<void>;
   /** Prepares the idle threads to verify with this key, so that their first verification is not delayed. */
