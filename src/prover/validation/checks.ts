@@ -5,7 +5,7 @@ import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
 import { WasmBackend } from '../backends/wasm/backend.ts';
-import { incrementalBytes, WasmHost, WasmThread } from '../backends/wasm/index.ts';
+import { incrementalBytes, tableBytes, WasmHost, WasmThread } from '../backends/wasm/index.ts';
 import {
   openFile,
   openZkey,
@@ -170,10 +170,15 @@ async function loadAndProve(
   const startedAtMs = performance.now();
   const loaded = await host.use({ digest, key, verificationKey }, thread.runner, (fraction) => report('key', fraction))
     .ready;
+  // A worker may keep the points in memory although this process streams them.
+  const pointBytes = Object.values(loaded.circuit.tables).reduce(
+    (sum, table) => sum + tableBytes(host.kernels, table, table.points),
+    0,
+  );
   const cost = {
     ...estimateCost(manifest),
     loadMs: Math.ceil(performance.now() - startedAtMs),
-    ...(loaded.circuit.isStreamed ? {} : { keyBytes: loaded.bytes }),
+    keyBytes: loaded.bytes + (loaded.circuit.isStreamed ? pointBytes : 0),
     proofBytes:
       incrementalBytes(loaded.circuit) +
       32 * manifest.wires +

@@ -109,6 +109,8 @@ describe('the validation process', () => {
     assert.ok(cost.measured && cost.witnessBytes >= 65_536);
     assert.ok(cost.proofBytes > cost.witnessBytes + 2 ** 26 + 10 * wasm.length, 'the margin and the code count');
     assert.equal(cost.rewrite, 'applied');
+    const streamed = await validateHere({ zkey, wasm });
+    assert.ok(Math.abs(streamed.cost.keyBytes - cost.keyBytes) <= 512, 'only alignment depends on the sample');
   });
 
   it('the result says why a calculator ran with its own field routines', async () => {
