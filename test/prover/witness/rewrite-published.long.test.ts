@@ -103,7 +103,7 @@ for (const [from, file, input] of OTHERS) {
   });
 }
 
-for (const name of ['semaphore-20', 'sha256'] as const) {
+for (const name of ['semaphore-20', 'sha256', 'rsa'] as const) {
   it(`the rewrite does not change the outcomes of the benchmark circuit ${name}`, async () => {
     const { wasm, input } = await benchCircuit(name);
     await compare(wasm, JSON.parse(await readFile(input, 'utf8')), 6);

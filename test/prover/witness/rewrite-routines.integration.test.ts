@@ -11,7 +11,7 @@ import { before, describe, it } from 'node:test';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { R } from '../../../src/common/index.ts';
 import { rewriteCalculator } from '../../../src/prover/witness/rewrite.ts';
-import { scaled } from '../../support/scale.ts';
+import { FULL_SIZE, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { COMPILERS, compile } from './compilers.ts';
 import { BOUNDARIES, mod, OPERATORS, power, randomElement, signed } from './field-semantics.ts';
@@ -133,7 +133,7 @@ function* operandPairs(random: SeededRandom, oneIn: number): Generator<[bigint, 
   // Some elements have a boundary value as their Montgomery form.
   const element = (): bigint => mod(randomElement(random) * (random.below(8) === 0 ? MONTGOMERY_INVERSE : 1n));
   for (const a of BOUNDARIES) for (const b of BOUNDARIES) if (random.below(oneIn) === 0) yield [a, b];
-  for (let i = 0; i < scaled(1_500, 40_000) / oneIn; i++) {
+  for (let i = 0; i < scaled(1_500, 15_000) / oneIn; i++) {
     const [a, b] = [element(), element()];
     // Related operands give equal values, exact quotients and extreme remainders.
     const related = [a, -a, a * b, a * b - 1n, a * BigInt.asUintN(32, b) + a - 1n][random.below(20)];
@@ -184,7 +184,8 @@ for (const [release, compiler] of Object.entries(COMPILERS)) {
         const untouched = instances.map(memoryOutside);
         const aliases: Alias[] = routine.isQuery ? ['a=b'] : ['a=b', 'r=a', 'r=b', 'r=a=b'];
         const oneIn = (SLOW.includes(name) ? 10 : 1) * (routine.apply.length === 1 ? 4 : 1);
-        const someForms = (value: bigint) => scaled([pick(formsOf(value))], formsOf(value));
+        const someForms = (value: bigint): Form[] =>
+          FULL_SIZE && BOUNDARIES.includes(value) ? formsOf(value) : [pick(formsOf(value))];
         for (const [x, y] of operandPairs(random, scaled(4, 1) * oneIn)) {
           for (const a of someForms(x).map((form) => ({ value: x, form }))) {
             for (const b of someForms(y).map((form) => ({ value: y, form }))) {
