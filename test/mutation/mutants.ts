@@ -778,13 +778,13 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/gateway/tasks/references.ts', find: 'randomInt(2) === 1', replace: 'randomInt(2) === 2' }],
   },
   {
-    id: 'rewrite-ignores-constants',
-    description: "A calculator is rewritten although it changes the constants of circom's field routines.",
+    id: 'rewrite-ignores-digest',
+    description: "A calculator is rewritten although its field routines differ from circom's.",
     edits: [
       {
         file: 'src/prover/witness/rewrite.ts',
-        find: 'memory.subarray(LIBRARY_MEMORY.from)',
-        replace: 'memory.fill(0)',
+        find: 'libraryDigest(calculator) === LIBRARY_DIGESTS[imports]',
+        replace: 'libraryDigest(calculator) !== LIBRARY_DIGESTS[0]',
       },
     ],
   },

@@ -89,7 +89,7 @@ component main = T();`;
     });
   }
 
-  it('is not recognized if one bit differs in any routine or constant of the library [mutant:rewrite-ignores-constants]', () => {
+  it('is not recognized if one bit differs in any routine or constant of the library [mutant:rewrite-ignores-digest]', () => {
     const random = new SeededRandom(1);
     const copy = Buffer.from(wasm);
     const bodies = functionBodies(copy);
