@@ -1,0 +1,243 @@
+/**
+ * Runs the installed packages in each runtime, test runner and framework that docs/guides/prove-locally.md lists. Every
+ * row makes the calls of runtime-checks.cjs, against a real network. Needs Linux on x64 and the npm registry.
+ */
+import assert from 'node:assert/strict';
+import { cpSync, createReadStream, mkdirSync, readdirSync, renameSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { dirname } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { buildSync } from 'esbuild';
+import { freePort } from '../../src/common/index.ts';
+import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { groth16 } from '../../src/prover/drop-in/index.ts';
+import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
+import { type DevProcess, startDev } from '../support/cli.ts';
+import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
+import { TestProcess } from '../support/network/process.ts';
+import { until } from '../support/polling.ts';
+import { snarkjsWtns } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { Application } from './application.ts';
+
+const TOOLS = [
+  '@cloudflare/workerd-linux-64@1.20261211.1',
+  '@deno/linux-x64-glibc@2.9.6',
+  '@oven/bun-linux-x64@1.5.0',
+  'happy-dom@21.0.4',
+  'jest@30.5.2',
+  'jest-environment-jsdom@30.5.2',
+  'jsdom@24.1.3',
+  'next@16.5.3',
+  'react@19.3.1',
+  'react-dom@19.3.1',
+  'vitest@3.2.7',
+  'wrangler@4.80.0',
+];
+
+Object.assign(process.env, {
+  DENO_NO_UPDATE_CHECK: '1',
+  DO_NOT_TRACK: '1',
+  NEXT_TELEMETRY_DISABLED: '1',
+  WRANGLER_HIDE_BANNER: 'true',
+  WRANGLER_SEND_METRICS: 'false',
+});
+
+/** The module that each check receives, and the result that it must return. */
+const CHECKS = {
+  client: { module: '@zkraft/client', result: '5 cancelled circuit_not_found' },
+  verifier: { module: '@zkraft/client/verifier', result: 'true 1 public_signals_malformed' },
+  snarkjs: { module: 'snarkjs', result: '42,6 true 42 unsatisfied_constraint' },
+  prover: { module: 'zkraft/prover', result: 'prover_aborted 42,6 prover_aborted 42,6 true' },
+};
+type Check = keyof typeof CHECKS;
+
+const ALL = Object.keys(CHECKS) as Check[];
+const WEB: Check[] = ['client', 'verifier'];
+const expected = (names: Check[]): string => names.map((name) => CHECKS[name].result).join('\n');
+
+/** Returns the start of a program. It defines `run`, which resolves to the results of the checks. */
+function program(names: Check[], format: 'cjs' | 'esm' = 'esm', root = '.'): string {
+  const load = (name: string, module: string, binding = `* as ${name}`): string =>
+    format === 'cjs' ? `const ${name} = require('${module}');` : `import ${binding} from '${module}';`;
+  return `${load('checks', `${root}/runtime-checks.cjs`, 'checks')}
+    ${names.map((name) => load(name, CHECKS[name].module)).join('\n')}
+    const run = async () => [${names.map((name) => `await checks.${name}(${name})`)}].join('\\n');`;
+}
+
+const testFile = (names: Check[], format: 'cjs' | 'esm'): string =>
+  `${program(names, format)} test('checks', async () => expect(await run()).toBe(${JSON.stringify(expected(names))}), 300000);`;
+
+/** Jest's jsdom environment hides Node's `fetch`. This is the environment that the guide gives. */
+const JSDOM_WITH_FETCH = `
+module.exports = class extends require('jest-environment-jsdom').TestEnvironment {
+  constructor(...args) {
+    super(...args);
+    Object.assign(this.global, { fetch, AbortController, AbortSignal, TextDecoder });
+  }
+};`;
+
+const WORKERD_CONFIG = `
+using Workerd = import "/workerd/workerd.capnp";
+const config :Workerd.Config = (
+  services = [
+    (name = "main", worker = (compatibilityDate = "2026-01-01", modules = [MODULES])),
+    (name = "internet", network = (allow = ["local"])),
+  ],
+  sockets = [(name = "http", address = "127.0.0.1:PORT", http = (), service = "main")],
+);`;
+
+const app = new Application({
+  zkraft: 'zkraft',
+  '@zkraft/client': '@zkraft/client',
+  'external-client': '@zkraft/client',
+  snarkjs: '@zkraft/snarkjs',
+});
+let dev: DevProcess;
+
+function write(name: string, contents: string): string {
+  mkdirSync(dirname(app.path(name)), { recursive: true });
+  return app.write(name, contents);
+}
+
+/** Returns the body of a response, once the server has started. */
+async function get(server: TestProcess, url: string): Promise<string> {
+  let response: Response | undefined;
+  await until(async () => {
+    response = await fetch(url).catch(() => undefined);
+    return response !== undefined || server.hasExited;
+  });
+  if (!response?.ok) throw server.failure(`did not serve ${url}`);
+  return await response.text();
+}
+
+before(async () => {
+  await app.install(TOOLS);
+  dev = await startDev(app.path('data'), ['--cors-enabled=true', '--cors-allowed-origins=*'], [4]);
+  const { wasm, zkey, verificationKey: key } = await hostileCircuit('honest');
+  const { proof } = await groth16.fullProve(
+    BENIGN_INPUT,
+    app.write('product.wasm', wasm),
+    app.write('product.zkey', zkey),
+  );
+  app.write('product.wtns', await snarkjsWtns(wasm, BENIGN_INPUT));
+  app.write('fixture.json', JSON.stringify({ url: dev.gatewayUrl, key, proof }));
+  cpSync(new URL('./runtime-checks.cjs', import.meta.url), app.path('runtime-checks.cjs'));
+});
+after(async () => {
+  await dev?.stop('SIGINT');
+  await removePrivatePostgres(app.path('data/postgres'));
+  app.remove();
+});
+
+describe('runtimes', () => {
+  for (const [name, command, ...flags] of [
+    ['Node', process.execPath],
+    ['Bun', 'node_modules/@oven/bun-linux-x64/bin/bun'],
+    ['Deno', 'node_modules/@deno/linux-x64-glibc/deno', 'run', '-A'],
+  ] as const) {
+    for (const [format, file] of [
+      ['esm', 'main.mjs'],
+      ['cjs', 'main.cjs'],
+    ] as const) {
+      it(`${name} runs every library from ${file} and exits by itself`, async () => {
+        write(file, `${program(ALL, format)} run().then(console.log);`);
+        assert.equal(await app.run(command, [...flags, file]), expected(ALL));
+      });
+    }
+  }
+});
+
+describe('test runners', () => {
+  for (const [environment, names] of [
+    ['node', ALL],
+    ['jsdom', ALL.filter((name) => name !== 'client')],
+    ['./jsdom-with-fetch.cjs', ALL],
+  ] as [string, Check[]][]) {
+    it(`Jest runs ${names.join(', ')} in the environment ${environment}`, async () => {
+      write('jsdom-with-fetch.cjs', JSDOM_WITH_FETCH);
+      const flags = ['--json', `--env=${environment}`, '--cacheDirectory=jest-cache'];
+      const report = await app.node('node_modules/.bin/jest', ...flags, write('jest.test.js', testFile(names, 'cjs')));
+      assert.equal(JSON.parse(report).numPassedTests, 1);
+    });
+  }
+
+  for (const environment of ['node', 'jsdom', 'happy-dom']) {
+    for (const pool of ['forks', 'threads', 'vmThreads']) {
+      it(`Vitest runs every library in the environment ${environment} and the pool ${pool}`, async () => {
+        const flags = ['run', '--globals', `--environment=${environment}`, `--pool=${pool}`];
+        const report = await app.node(
+          'node_modules/.bin/vitest',
+          ...flags,
+          write('vitest.test.mjs', testFile(ALL, 'esm')),
+        );
+        assert.match(report, /Tests.*1 passed/);
+      });
+    }
+  }
+});
+
+describe('deployments', () => {
+  for (const bundler of ['turbopack', 'webpack']) {
+    it(`a Next.js standalone build with ${bundler} runs every library, and the client and verifier in its edge runtime`, async (t) => {
+      const route = (names: Check[]): string => `${program(names, 'esm', '../..')}
+        export const dynamic = 'force-dynamic';
+        export const GET = async () => new Response(await run());`;
+      write('app/node/route.js', route(ALL));
+      write('app/external/route.js', route(WEB).replaceAll('@zkraft/client', 'external-client'));
+      write('app/edge/route.js', `${route(WEB)} export const runtime = 'edge';`);
+      const serverExternalPackages = ['zkraft', 'snarkjs', 'external-client'];
+      const config = { output: 'standalone', outputFileTracingRoot: app.directory, serverExternalPackages };
+      write('next.config.js', `module.exports = ${JSON.stringify(config)};`);
+      await app.node('node_modules/.bin/next', 'build', `--${bundler}`);
+
+      // Move the output, so that it cannot find a missing file in the application's node_modules.
+      const cwd = `${temporaryDirectory('standalone')}/server`;
+      renameSync(app.path('.next/standalone'), cwd);
+      for (const type of ['wasm', 'wtns', 'zkey']) cpSync(app.path(`product.${type}`), `${cwd}/product.${type}`);
+      const env = { ...process.env, HOSTNAME: '127.0.0.1', PORT: String(await freePort()) };
+      const server = new TestProcess('Next.js', ['server.js'], { cwd, env });
+      t.after(() => server.kill());
+      for (const [path, names] of Object.entries({ node: ALL, external: WEB, edge: WEB })) {
+        assert.equal(await get(server, `http://127.0.0.1:${env.PORT}/${path}`), expected(names));
+      }
+    });
+  }
+
+  it('workerd runs the client and verifier in a worker that Wrangler built', async (t) => {
+    write('worker.js', `${program(WEB)} export default { fetch: async () => new Response(await run()) };`);
+    const flags = ['--dry-run', '--name=test', '--compatibility-date=2026-01-01', '--outdir=worker'];
+    await app.node('node_modules/.bin/wrangler', 'deploy', 'worker.js', ...flags);
+    const kernel = readdirSync(app.path('worker')).find((name) => name.includes('.wasm'));
+    const modules = `(name = "worker.js", esModule = embed "worker.js"), (name = "${kernel}", wasm = embed "${kernel}")`;
+    const port = String(await freePort());
+    const config = write('worker/config.capnp', WORKERD_CONFIG.replace('MODULES', modules).replace('PORT', port));
+    const command = app.path('node_modules/@cloudflare/workerd-linux-64/bin/workerd');
+    const server = new TestProcess('workerd', ['serve', config], { command });
+    t.after(() => server.kill());
+    assert.equal(await get(server, `http://127.0.0.1:${port}`), expected(WEB));
+  });
+
+  it('Chromium runs the client and verifier from a bundle', { skip: skipWithoutBrowser }, async (t) => {
+    const entry = write('page/source.js', `${program(WEB, 'esm', '..')} globalThis.run = run;`);
+    // The verifier looks for its kernel modules relative to the script.
+    buildSync({ entryPoints: [entry], outfile: app.path('page/scripts/main.js'), bundle: true, format: 'esm' });
+    cpSync(app.path('node_modules/@zkraft/client/dist/src/prover/kernels'), app.path('page/kernels'), {
+      recursive: true,
+    });
+    write('page/index.html', '<script type="module" src="scripts/main.js"></script>');
+    const server = createServer((request, response) => {
+      response.setHeader('content-type', request.url?.endsWith('.js') ? 'text/javascript' : 'text/html');
+      createReadStream(app.path(`page${request.url}`))
+        .on('error', () => response.end())
+        .pipe(response);
+    });
+    const port = await freePort();
+    server.listen(port, '127.0.0.1');
+    const browser = await launchBrowser();
+    t.after(() => browser.close().then(() => server.close()));
+    const page = await browser.newPage();
+    await page.goto(`http://127.0.0.1:${port}/index.html`);
+    assert.equal(await page.evaluate('run()'), expected(WEB));
+  });
+});
