@@ -16,7 +16,7 @@ const dependencies = (...names) => Object.fromEntries(names.map((name) => [name,
 
 /**
  * - `subpaths` maps each export to the export of zkraft that it equals.
- * - `threads` lists the modules that no export imports.
+ * - `modules` lists the modules that no export imports.
  * - `vendored` lists packages that are imported on first use, and of which only the needed code is included.
  * - `copies` maps paths in the package to paths in the repository.
  */
@@ -39,7 +39,8 @@ const PACKAGES = {
     subpaths: { '.': './snarkjs' },
     // Libraries locate the templates relative to the main file, which must therefore be where snarkjs has it.
     main: './build/main.cjs',
-    threads: ['dist/bundles/proving-thread.cjs'],
+    // Deno resolves package.json from the location of package.js only if that directory exists.
+    modules: ['dist/bundles/proving-thread.cjs', 'dist/src/common/package.js'],
     copies: Object.fromEntries(
       ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
     ),
@@ -102,7 +103,7 @@ function copyInstalled(name, stage) {
 }
 
 async function assemble(name, stage) {
-  const { subpaths, main, threads = [], vendored = [], copies, manifest } = PACKAGES[name];
+  const { subpaths, main, modules = [], vendored = [], copies, manifest } = PACKAGES[name];
   const exports = Object.fromEntries(Object.entries(subpaths).map(([subpath, of]) => [subpath, zkraft.exports[of]]));
   const redirects = {};
   const included = [];
@@ -120,7 +121,7 @@ async function assemble(name, stage) {
     included.push(...Object.keys(metafile.inputs));
   }
   if (included.length > 0) writeFileSync(join(stage, 'licences.txt'), `${licenceNotices(ROOT, included)}\n`);
-  copyModules([...targetsOf(exports).filter((path) => !path.includes('*')), ...threads], stage, redirects);
+  copyModules([...targetsOf(exports).filter((path) => !path.includes('*')), ...modules], stage, redirects);
   for (const dependency of manifest.bundleDependencies ?? []) copyInstalled(dependency, stage);
   const binaries = readdirSync(join(ROOT, 'dist/src'), { recursive: true }).filter((path) => path.endsWith('.wasm'));
   for (const path of ['LICENSE', 'dist/bundles/types/package.json', ...binaries.map((path) => `dist/src/${path}`)]) {

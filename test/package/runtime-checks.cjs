@@ -32,13 +32,14 @@ exports.client = async ({ createClient }) => {
 };
 
 /** Nothing is closed, so the process exits only if the idle threads let it. */
-exports.snarkjs = async ({ groth16, wtns }) => {
+exports.snarkjs = async ({ groth16 }) => {
   const prove = (input) => groth16.fullProve(input, 'product.wasm', 'product.zkey');
   const [{ proof, publicSignals }] = await Promise.all([prove(INPUT), prove(INPUT), prove(INPUT)]);
-  const forwarded = await wtns.exportJson('product.wtns');
   const failure = await codeOf(prove({ a: 6, b: 0 }));
-  return [publicSignals, await groth16.verify(key, publicSignals, proof), forwarded[1], failure].join(' ');
+  return [publicSignals, await groth16.verify(key, publicSignals, proof), failure].join(' ');
 };
+
+exports.forwarded = async ({ wtns }) => String((await wtns.exportJson('product.wtns'))[1]);
 
 exports.prover = async ({ circuitFromFiles, createProver, MerkleTree, TreeHasher }) => {
   const circuit = await circuitFromFiles({ zkey: 'product.zkey', wasm: 'product.wasm' });

@@ -39,6 +39,7 @@ Object.assign(process.env, {
   DENO_NO_UPDATE_CHECK: '1',
   DO_NOT_TRACK: '1',
   NEXT_TELEMETRY_DISABLED: '1',
+  NO_COLOR: '1',
   WRANGLER_HIDE_BANNER: 'true',
   WRANGLER_SEND_METRICS: 'false',
 });
@@ -47,7 +48,8 @@ Object.assign(process.env, {
 const CHECKS = {
   client: { module: '@zkraft/client', result: '5 cancelled circuit_not_found' },
   verifier: { module: '@zkraft/client/verifier', result: 'true 1 public_signals_malformed' },
-  snarkjs: { module: 'snarkjs', result: '42,6 true 42 unsatisfied_constraint' },
+  snarkjs: { module: 'snarkjs', result: '42,6 true unsatisfied_constraint' },
+  forwarded: { module: 'snarkjs', result: '42' },
   prover: { module: 'zkraft/prover', result: 'prover_aborted 42,6 prover_aborted 42,6 true' },
 };
 type Check = keyof typeof CHECKS;
@@ -68,9 +70,10 @@ function program(names: Check[], format: 'cjs' | 'esm' = 'esm', root = '.'): str
 const testFile = (names: Check[], format: 'cjs' | 'esm'): string =>
   `${program(names, format)} test('checks', async () => expect(await run()).toBe(${JSON.stringify(expected(names))}), 300000);`;
 
-/** Jest's jsdom environment hides Node's `fetch`. This is the environment that the guide gives. */
-const JSDOM_WITH_FETCH = `
+/** The environment that the guide gives. The client needs `fetch`, and the original snarkjs needs its Node build. */
+const JSDOM_WITH_NODE = `
 module.exports = class extends require('jest-environment-jsdom').TestEnvironment {
+  customExportConditions = ['node'];
   constructor(...args) {
     super(...args);
     Object.assign(this.global, { fetch, AbortController, AbortSignal, TextDecoder });
@@ -151,11 +154,11 @@ describe('runtimes', () => {
 describe('test runners', () => {
   for (const [environment, names] of [
     ['node', ALL],
-    ['jsdom', ALL.filter((name) => name !== 'client')],
-    ['./jsdom-with-fetch.cjs', ALL],
+    ['jsdom', ['verifier', 'snarkjs', 'prover']],
+    ['./jsdom-with-node.cjs', ALL],
   ] as [string, Check[]][]) {
     it(`Jest runs ${names.join(', ')} in the environment ${environment}`, async () => {
-      write('jsdom-with-fetch.cjs', JSDOM_WITH_FETCH);
+      write('jsdom-with-node.cjs', JSDOM_WITH_NODE);
       const flags = ['--json', `--env=${environment}`, '--cacheDirectory=jest-cache'];
       const report = await app.node('node_modules/.bin/jest', ...flags, write('jest.test.js', testFile(names, 'cjs')));
       assert.equal(JSON.parse(report).numPassedTests, 1);
