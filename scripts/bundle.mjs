@@ -4,7 +4,7 @@
  */
 import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build, transform } from 'esbuild';
 
 /** The bundles that start threads or read the package's files, and therefore run only from their installed location. */
@@ -154,6 +154,9 @@ export async function bundle(dist) {
     ...options,
     entryPoints: INSTALLED_BUNDLES,
     banner: { js: PROLOGUE },
+    // For `require`, lru-cache exports an ES module, which the VM pools of Vitest cannot load.
+    alias: { 'lru-cache': fileURLToPath(import.meta.resolve('lru-cache')) },
+    footer: { js: '/*! May include lru-cache, which is licensed under https://blueoakcouncil.org/license/1.0.0 */' },
     plugins: [preserveModuleUrls(outdir)],
   });
   await build({

@@ -48,7 +48,7 @@ const PACKAGES = {
       description: 'A replacement for snarkjs with a faster Groth16 prover. Forwards everything else to snarkjs.',
       license: 'MIT AND GPL-3.0',
       bin: { snarkjs: 'build/cli.cjs' },
-      dependencies: { ...dependencies('lru-cache', 'piscina'), 'snarkjs-original': 'npm:snarkjs@0.7.6' },
+      dependencies: { ...dependencies('piscina'), 'snarkjs-original': 'npm:snarkjs@0.7.6' },
       bundleDependencies: ['snarkjs-original'],
     },
   },

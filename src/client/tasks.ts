@@ -24,6 +24,7 @@ import {
   callOptions,
   cancelled,
   checkShape,
+  eitherSignal,
   idempotencyHeader,
   pause,
   type Shape,
@@ -126,7 +127,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     const { signal, timeoutMs = WAIT_MS } = options;
     const endMs = performance.now() + timeoutMs;
     const deadline = timeoutSignal(timeoutMs);
-    const call = { ...options, signal: signal === undefined ? deadline : AbortSignal.any([signal, deadline]) };
+    const call = { ...options, signal: eitherSignal(signal, deadline) };
     const submitting = 'circuit_id' in request ? submitProof(request, call) : submitMerkle(request, call);
     const { task_id } = await submitting.catch((cause: unknown) => {
       if (signal?.aborted || !deadline.aborted) throw cause;
@@ -153,7 +154,7 @@ export function createTaskClient(transport: Transport): TaskClient {
   ): Promise<Exclude<T, UnfinishedTask>> {
     const { signal, timeoutMs = WAIT_MS, onUpdate } = options;
     const deadline = timeoutSignal(endMs - performance.now());
-    const combinedSignal = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
+    const combinedSignal = eitherSignal(signal, deadline);
     let last: T | undefined;
     let idlePolls = 0;
     try {
@@ -185,7 +186,7 @@ export function createTaskClient(transport: Transport): TaskClient {
   async function* batchResults(taskId: string, options: ResultsOptions = {}): AsyncGenerator<BatchResult, void> {
     const { signal, timeoutMs = RESULTS_MS, after } = options;
     const deadline = timeoutSignal(timeoutMs);
-    const combinedSignal = signal === undefined ? deadline : AbortSignal.any([signal, deadline]);
+    const combinedSignal = eitherSignal(signal, deadline);
     let next = after;
     for (;;) {
       const requestedMs = performance.now();

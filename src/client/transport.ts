@@ -122,6 +122,19 @@ export function timeoutSignal(ms: number): AbortSignal {
   return AbortSignal.timeout(timerMs(ms));
 }
 
+/** Returns a signal that aborts when the caller's signal, if any, or `own` does. */
+export function eitherSignal(given: AbortSignal | undefined, own: AbortSignal): AbortSignal {
+  if (given === undefined) return own;
+  if (typeof AbortSignal.any === 'function') return AbortSignal.any([given, own]);
+  // jsdom has AbortSignal.any only from version 26.
+  const either = new AbortController();
+  for (const signal of [given, own]) {
+    if (signal.aborted) either.abort(signal.reason);
+    signal.addEventListener('abort', () => either.abort(signal.reason), { signal: either.signal });
+  }
+  return either.signal;
+}
+
 export class Transport {
   /** The default timeout of each HTTP attempt. */
   readonly timeoutMs: number;
@@ -191,7 +204,7 @@ export class Transport {
   /** Yields a response body of any size. The timeout applies to each chunk instead of the whole response. */
   async *download(path: string, options: CallOptions, timeoutMs = this.timeoutMs): AsyncGenerator<Uint8Array, void> {
     const stop = new AbortController();
-    const signal = options.signal === undefined ? stop.signal : AbortSignal.any([options.signal, stop.signal]);
+    const signal = eitherSignal(options.signal, stop.signal);
     const withTimeout = <T>(step: Promise<T>): Promise<T> => {
       const timer = setTimeout(() => stop.abort(), timerMs(timeoutMs));
       return step.finally(() => clearTimeout(timer));
@@ -220,7 +233,7 @@ export class Transport {
     const encoded = body === undefined ? undefined : encodeBody(body);
     const limit = timeoutSignal(timeoutMs ?? this.timeoutMs);
     // `download` applies its own timeout through `signal`.
-    const attemptSignal = signal === undefined ? limit : isStream ? signal : AbortSignal.any([signal, limit]);
+    const attemptSignal = isStream ? (signal ?? limit) : eitherSignal(signal, limit);
     const url = new URL(path, this.#base);
     const { apiKey } = this.#options;
     try {

@@ -4,7 +4,7 @@
  */
 import { ZkraftError } from '../common/core.ts';
 import type { Upload } from './api-types.ts';
-import { callOptions, type Transport } from './transport.ts';
+import { callOptions, eitherSignal, type Transport } from './transport.ts';
 import type { CallOptions, CircuitFile } from './types.ts';
 
 /** Maximum concurrent part uploads. With two, the client sends one part while the gateway stores the other. */
@@ -73,7 +73,7 @@ export async function upload(
   const report = (): void => onProgress(1 - missing / Math.ceil(source.bytes / partBytes));
   report();
   const finished = new AbortController();
-  const signal = options.signal === undefined ? finished.signal : AbortSignal.any([options.signal, finished.signal]);
+  const signal = eitherSignal(options.signal, finished.signal);
   const queue = missingParts.values();
   async function sendParts(): Promise<void> {
     for (const part of queue) {

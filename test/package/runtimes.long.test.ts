@@ -70,13 +70,13 @@ function program(names: Check[], format: 'cjs' | 'esm' = 'esm', root = '.'): str
 const testFile = (names: Check[], format: 'cjs' | 'esm'): string =>
   `${program(names, format)} test('checks', async () => expect(await run()).toBe(${JSON.stringify(expected(names))}), 300000);`;
 
-/** The environment that the guide gives. The client needs `fetch`, and the original snarkjs needs its Node build. */
+/** The environment that the guide gives. The client needs `fetch`, and the original snarkjs needs Node's APIs. */
 const JSDOM_WITH_NODE = `
 module.exports = class extends require('jest-environment-jsdom').TestEnvironment {
   customExportConditions = ['node'];
   constructor(...args) {
     super(...args);
-    Object.assign(this.global, { fetch, AbortController, AbortSignal, TextDecoder });
+    Object.assign(this.global, { fetch, AbortController, AbortSignal, TextDecoder, setImmediate });
   }
 };`;
 
@@ -96,6 +96,7 @@ const app = new Application({
   'external-client': '@zkraft/client',
   snarkjs: '@zkraft/snarkjs',
 });
+const dataDir = temporaryDirectory('runtimes');
 let dev: DevProcess;
 
 function write(name: string, contents: string): string {
@@ -116,7 +117,7 @@ async function get(server: TestProcess, url: string): Promise<string> {
 
 before(async () => {
   await app.install(TOOLS);
-  dev = await startDev(app.path('data'), ['--cors-enabled=true', '--cors-allowed-origins=*'], [4]);
+  dev = await startDev(dataDir, ['--cors-enabled=true', '--cors-allowed-origins=*'], [4]);
   const { wasm, zkey, verificationKey: key } = await hostileCircuit('honest');
   const { proof } = await groth16.fullProve(
     BENIGN_INPUT,
@@ -129,7 +130,7 @@ before(async () => {
 });
 after(async () => {
   await dev?.stop('SIGINT');
-  await removePrivatePostgres(app.path('data/postgres'));
+  await removePrivatePostgres(`${dataDir}/postgres`);
   app.remove();
 });
 

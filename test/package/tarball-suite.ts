@@ -175,17 +175,17 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
     );
   });
 
-  it('zkraft prove loads one bundle and only three of the direct dependencies', async () => {
+  it('zkraft prove loads one bundle and only two of the direct dependencies', async () => {
     const dependencies = await app.node('-p', "Object.keys(require('zkraft/package.json').dependencies).join()");
     assert.deepEqual(
       commandModules.filter((name) => name.startsWith('dist/') || dependencies.split(',').includes(name)),
-      ['dist/bundles/local-commands.cjs', 'dist/src/cli/main.js', 'lru-cache', 'piscina', 'yargs'],
+      ['dist/bundles/local-commands.cjs', 'dist/src/cli/main.js', 'piscina', 'yargs'],
     );
   });
 
-  it('the entry point of a proving thread loads only its bundle and lru-cache', async () => {
+  it('the entry point of a proving thread loads only its bundle', async () => {
     const { modules } = await runAndListModules('node_modules/zkraft/dist/bundles/proving-thread.cjs');
-    assert.deepEqual(modules, ['dist/bundles/proving-thread.cjs', 'lru-cache']);
+    assert.deepEqual(modules, ['dist/bundles/proving-thread.cjs']);
   });
 
   it('an ES module can import the prover and generate a proof from circuit file paths and a bigint input', async () => {
@@ -201,7 +201,7 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
       const program = `${load} ${call}.then((result) => console.log(...result.publicSignals));`;
       assert.deepEqual(await runAndListModules(app.write(file, program)), {
         output: '36',
-        modules: ['dist/bundles/snarkjs.cjs', 'lru-cache', 'piscina'],
+        modules: ['dist/bundles/snarkjs.cjs', 'piscina'],
       });
     });
   }
