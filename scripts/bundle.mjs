@@ -37,13 +37,21 @@ const WEB_COPIES = {
 /** The subsystems whose type declarations the libraries use. */
 const DECLARED_SUBSYSTEMS = ['client', 'common', 'prover'];
 
-/** The first statements of each installed bundle. They run before the bundle loads any package. */
-const PROLOGUE = `'use strict';
+/** What an installed bundle does inside an application's bundle. The drop-in must work wherever snarkjs does. */
+const IF_BUNDLED = {
+  snarkjs: `process.emitWarning(message + ' Until then, the slower original snarkjs runs.', { code: 'ZKRAFT_BUNDLED' });
+  module.exports = require('snarkjs');
+  return;`,
+  others: "throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });",
+};
+
+/** Returns the first statements of an installed bundle. They run before the bundle loads any package. */
+const prologue = (name) => `'use strict';
 if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + '/types/package.json')) {
   const message = 'zkraft was included in an application bundle, where it cannot find its thread and WebAssembly files. ' +
     'Mark the package as external under the name by which it is imported (with esbuild, pass --external:zkraft, ' +
     '--external:@zkraft/* or --external:snarkjs; with Next.js, set serverExternalPackages), and install it next to the bundle.';
-  throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });
+  ${IF_BUNDLED[name] ?? IF_BUNDLED.others}
 }
 // File tracers, such as that of Next.js, recognize these expressions and deploy the files that the bundle opens.
 const __files = () => [
@@ -150,15 +158,17 @@ export async function bundle(dist) {
     packages: 'external',
     logOverride: { 'empty-import-meta': 'error' },
   };
-  await build({
-    ...options,
-    entryPoints: INSTALLED_BUNDLES,
-    banner: { js: PROLOGUE },
-    // For `require`, lru-cache exports an ES module, which the VM pools of Vitest cannot load.
-    alias: { 'lru-cache': fileURLToPath(import.meta.resolve('lru-cache')) },
-    footer: { js: '/*! May include lru-cache, which is licensed under https://blueoakcouncil.org/license/1.0.0 */' },
-    plugins: [preserveModuleUrls(outdir)],
-  });
+  for (const [name, entry] of Object.entries(INSTALLED_BUNDLES)) {
+    await build({
+      ...options,
+      entryPoints: { [name]: entry },
+      banner: { js: prologue(name) },
+      // For `require`, lru-cache exports an ES module, which the VM pools of Vitest cannot load.
+      alias: { 'lru-cache': fileURLToPath(import.meta.resolve('lru-cache')) },
+      footer: { js: '/*! May include lru-cache, which is licensed under https://blueoakcouncil.org/license/1.0.0 */' },
+      plugins: [preserveModuleUrls(outdir)],
+    });
+  }
   await build({
     ...options,
     entryPoints: PORTABLE_BUNDLES,

@@ -80,6 +80,14 @@ module.exports = class extends require('jest-environment-jsdom').TestEnvironment
   }
 };`;
 
+/** A route whose drop-in is not external, so that the original snarkjs proves. */
+const BUNDLED_ROUTE = `
+export const dynamic = 'force-dynamic';
+export async function GET() {
+  const { groth16 } = await import('bundled-snarkjs');
+  return new Response(String((await groth16.fullProve({ a: 6, b: 7 }, 'product.wasm', 'product.zkey')).publicSignals));
+}`;
+
 const WORKERD_CONFIG = `
 using Workerd = import "/workerd/workerd.capnp";
 const config :Workerd.Config = (
@@ -95,6 +103,7 @@ const app = new Application({
   '@zkraft/client': '@zkraft/client',
   'external-client': '@zkraft/client',
   snarkjs: '@zkraft/snarkjs',
+  'bundled-snarkjs': '@zkraft/snarkjs',
 });
 const dataDir = temporaryDirectory('runtimes');
 let dev: DevProcess;
@@ -190,6 +199,7 @@ describe('deployments', () => {
       write('app/node/route.js', route(ALL));
       write('app/external/route.js', route(WEB).replaceAll('@zkraft/client', 'external-client'));
       write('app/edge/route.js', `${route(WEB)} export const runtime = 'edge';`);
+      write('app/bundled/route.js', BUNDLED_ROUTE);
       const serverExternalPackages = ['zkraft', 'snarkjs', 'external-client'];
       const config = { output: 'standalone', outputFileTracingRoot: app.directory, serverExternalPackages };
       write('next.config.js', `module.exports = ${JSON.stringify(config)};`);
@@ -205,6 +215,10 @@ describe('deployments', () => {
       for (const [path, names] of Object.entries({ node: ALL, external: WEB, edge: WEB })) {
         assert.equal(await get(server, `http://127.0.0.1:${env.PORT}/${path}`), expected(names));
       }
+      assert.doesNotMatch(server.stderr, /ZKRAFT_BUNDLED/);
+      if (bundler === 'webpack') return;
+      assert.equal(await get(server, `http://127.0.0.1:${env.PORT}/bundled`), '42,6');
+      await until(() => /ZKRAFT_BUNDLED.*serverExternalPackages/.test(server.stderr));
     });
   }
 

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
-import { buildSync, type Platform } from 'esbuild';
+import { build, buildSync, type Platform, type Plugin } from 'esbuild';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { groth16 } from '../../src/prover/drop-in/index.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { Application } from './application.ts';
 
@@ -57,6 +58,42 @@ for (const [file, imports] of Object.entries({
     assert.equal(await app.node(app.write(file, program)), 'true false\n1 true\nobject 1');
   });
 }
+
+it('the drop-in proves and the client can be cancelled with the globals of jsdom', async () => {
+  const program = `
+    const { setTimeout: start } = require('node:timers');
+    Object.assign(globalThis, { setImmediate: undefined, TextDecoder: undefined, TextEncoder: undefined });
+    globalThis.setTimeout = (...args) => +start(...args);
+    AbortSignal.any = undefined;
+    const stop = new AbortController();
+    const fetch = (_, { signal }) => new Promise((_, reject) => { signal.onabort = reject; stop.abort(); });
+    const client = require('@zkraft/client').createClient({ url: 'http://127.0.0.1', fetch });
+    client.verificationKey('any', undefined, { signal: stop.signal }).catch(({ code }) => console.log(code));
+    globalThis.AbortController = class {
+      signal = { aborted: false, addEventListener() {}, removeEventListener() {} };
+      abort() {}
+    };
+    require('snarkjs').groth16.fullProve({ a: 6 }, 'square.wasm', 'square.zkey').then((result) => console.log(...result.publicSignals));`;
+  assert.equal(await app.node(app.write('jsdom.cjs', program)), 'cancelled\n36');
+});
+
+it('the verifier for edge runtimes imports its kernel module, and compiles nothing', async () => {
+  const contents = `import { createVerifier } from '@zkraft/client/verifier';
+    import key from './square.json';
+    WebAssembly.compile = WebAssembly.Module = undefined;
+    console.log(await (await createVerifier()).verify(key, JSON.parse(process.argv[2]), ['36']));`;
+  const loader: Plugin = {
+    name: 'compiled-modules',
+    setup: (plugin) =>
+      plugin.onLoad({ filter: /\.wasm$/ }, ({ path }) => ({
+        contents: `export default new WebAssembly.Module(Buffer.from('${readFileSync(path, 'base64')}', 'base64'));`,
+      })),
+  };
+  const [stdin, outfile] = [{ contents, resolveDir: app.directory }, app.path('edge.mjs')];
+  await build({ stdin, outfile, format: 'esm', bundle: true, conditions: ['workerd'], plugins: [loader] });
+  const { proof } = await groth16.fullProve({ a: 6 }, app.path('square.wasm'), app.path('square.zkey'));
+  assert.equal(await app.node(outfile, JSON.stringify(proof)), 'true');
+});
 
 it('the command and the files of snarkjs are where scripts and libraries look for them', async () => {
   for (const command of ['.bin/snarkjs', 'snarkjs/cli.js', 'snarkjs/build/cli.cjs']) {

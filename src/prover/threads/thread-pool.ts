@@ -36,7 +36,7 @@ const THREAD_EXEC_ARGV = process.allowedNodeEnvironmentFlags.has('--experimental
  * Deno reports the exit of a terminated thread while the thread is still running and writing to shared memory. A
  * cancelled call therefore runs to its end there.
  */
-const CAN_TERMINATE = process.versions.deno === undefined;
+const canTerminate = (): boolean => process.versions.deno === undefined;
 
 /** Piscina's idle timeout needs Node's timer objects. Under jsdom, the global `setTimeout` returns a number instead. */
 function hasNodeTimers(): boolean {
@@ -182,7 +182,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     entry.settle({ error });
     const at = this.#waiting.indexOf(entry);
     if (at >= 0) this.#waiting.splice(at, 1);
-    else if (this.#running.has(entry.id) && CAN_TERMINATE) entry.stop.abort();
+    else if (this.#running.has(entry.id) && canTerminate()) entry.stop.abort();
     if (at >= 0) entry.options.onReleased?.();
   }
 

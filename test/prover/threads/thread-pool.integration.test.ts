@@ -247,3 +247,20 @@ describe('ThreadPool shutdown', () => {
     assert.deepEqual([replacements.length, pool.alive, thread.threadId], [0, 0, -1]);
   });
 });
+
+it('under Deno, a cancelled call keeps its thread and its memory until it has finished', async (t) => {
+  Object.assign(process.versions, { deno: '2' });
+  t.after(() => delete process.versions.deno);
+  const pool = new ThreadPool<TestCalls>({ file: FILE, threads: 1, queueMax: 1 });
+  t.after(() => pool.close());
+  const { threadId } = await pool.run({ kind: 'echo', value: 0 }, LONG);
+  const [gate, stop, onReleased] = [new Int32Array(new SharedArrayBuffer(4)), new AbortController(), t.mock.fn()];
+  const blocked = pool.run({ kind: 'block', gate }, { ...LONG, signal: stop.signal, onReleased });
+  stop.abort();
+  await assert.rejects(blocked, isCodedError('prover_aborted'));
+  assert.equal(onReleased.mock.callCount(), 0);
+  Atomics.store(gate, 0, 1);
+  Atomics.notify(gate, 0);
+  assert.equal((await pool.run({ kind: 'echo', value: 0 }, LONG)).threadId, threadId);
+  assert.equal(onReleased.mock.callCount(), 1);
+});
