@@ -54,11 +54,11 @@ if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + 
   ${IF_BUNDLED[name] ?? IF_BUNDLED.others}
 }
 // File tracers, such as that of Next.js, recognize these expressions and deploy the files that the bundle opens.
-const __files = () => [
-  require('node:path').join(__dirname, 'proving-thread.cjs'),
-  require('node:path').join(__dirname, '../src/common'),
-  require('node:path').join(__dirname, '../src/prover'),
-];
+function __files(name, use) {
+  use(require('node:path').join(__dirname, 'proving-thread.cjs'));
+  use(require('node:path').join(__dirname, '../src/common', name));
+  use(require('node:path').join(__dirname, '../src/prover', name));
+}
 // Test environments such as jsdom remove or replace these globals.
 const { setImmediate, setTimeout, clearTimeout } = require('node:timers');
 const { TextDecoder, TextEncoder } = require('node:util');
