@@ -19,6 +19,8 @@ const CALCULATORS_MAX = 8;
  * is kept only until the end of the call if it exceeds the limit.
  */
 const CALCULATOR_BYTES_MAX = 64 * 1024 * 1024;
+/** Size from which the previous witness is freed before the next is computed. A collection takes milliseconds. */
+const LARGE_WITNESS_WIRES = 2 ** 19;
 
 /** The parts of a loaded circuit that witness generation needs. */
 export interface WitnessCircuit {
@@ -53,6 +55,7 @@ export class WitnessProvider {
 
   /** Computes one witness, which the caller must wipe. The next call may overwrite it. */
   async create(circuit: WitnessCircuit, input: CircuitInput): Promise<Witness> {
+    if (circuit.key.header.wires >= LARGE_WITNESS_WIRES) collectGarbage();
     try {
       const [create] = this.createEach(circuit, [input]) as [() => Promise<Witness>];
       return await create();
