@@ -42,13 +42,13 @@ const PACKAGES = {
     // Deno resolves package.json from the location of package.js only if that directory exists.
     modules: ['dist/bundles/proving-thread.cjs', 'dist/src/common/package.js'],
     copies: Object.fromEntries(
-      ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
+      ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs-original/${path}`]),
     ),
     manifest: {
       description: 'A replacement for snarkjs with a faster Groth16 prover. Forwards everything else to snarkjs.',
       license: 'MIT AND GPL-3.0',
       bin: { snarkjs: 'build/cli.cjs' },
-      dependencies: { ...dependencies('piscina'), 'snarkjs-original': 'npm:snarkjs@0.7.6' },
+      dependencies: dependencies('piscina', 'snarkjs-original'),
       bundleDependencies: ['snarkjs-original'],
     },
   },
@@ -74,7 +74,6 @@ function copyModules(paths, stage, redirects) {
     for (const [specifier, target] of Object.entries(redirects)) {
       text = text.replace(new RegExp(`(?<=\\()['"]${specifier}['"]`, 'g'), `'${relative(dirname(path), target)}'`);
     }
-    text = text.replace(/(?<=\()['"]snarkjs['"]/g, "'snarkjs-original'");
     // src/common/package.ts resolves this specifier from its own location, also when it is in a bundle.
     text = text.replaceAll('zkraft/package.json', '../../../package.json');
     mkdirSync(join(stage, dirname(path)), { recursive: true });
@@ -87,13 +86,10 @@ function copyModules(paths, stage, redirects) {
  * 36 MB of test data, which is more than all the code together.
  */
 function copyInstalled(name, stage) {
-  const found = new Set([`node_modules/snarkjs`]);
+  const found = new Set([`node_modules/${name}`]);
   for (const path of found) {
     const filter = (file) => !['node_modules', 'test'].includes(relative(join(ROOT, path), file));
-    cpSync(join(ROOT, path), join(stage, path.replace('node_modules/snarkjs', `node_modules/${name}`)), {
-      recursive: true,
-      filter,
-    });
+    cpSync(join(ROOT, path), join(stage, path), { recursive: true, filter });
     for (const dependency of Object.keys(readManifest(path).dependencies ?? {})) {
       let parent = path;
       while (parent !== '.' && !existsSync(join(ROOT, parent, 'node_modules', dependency))) parent = dirname(parent);

@@ -4,6 +4,7 @@ import { packageOf, read, sourceFiles } from './source-tree.ts';
 
 const GPL = [
   'snarkjs',
+  'snarkjs-original',
   'circomlibjs',
   'circomlib',
   'circom2',
@@ -17,9 +18,10 @@ const GPL = [
 
 /** Pairs the path pattern of each adapter module with the GPL packages that the module may import. */
 const ADAPTERS: readonly (readonly [RegExp, readonly string[]])[] = [
-  [/^src\/prover\/backends\/snarkjs\//, ['snarkjs']],
+  [/^src\/prover\/backends\/snarkjs\//, ['snarkjs-original']],
+  [/^src\/prover\/drop-in\/(browser\.ts|require-original\.cjs)$/, ['snarkjs-original']],
   [/^src\/prover\/setup\/(compile|circom2\.d)\.ts$/, ['circom2', 'circomlib']],
-  [/^src\/prover\/setup\/phase2[^/]*\.ts$/, ['snarkjs']],
+  [/^src\/prover\/setup\/phase2[^/]*\.ts$/, ['snarkjs-original']],
   // The benchmarks compare zkraft's performance with that of the following packages.
   [/^bench\/prover\/snarkjs-curve\.ts$/, ['snarkjs']],
   [/^bench\/prover\/circomlibjs\.ts$/, ['circomlibjs']],
@@ -42,13 +44,13 @@ describe('GPL packages', () => {
       [],
     );
     assert.ok(
-      gplImports.some((i) => packageOf(i.specifier) === 'snarkjs'),
+      gplImports.some((i) => packageOf(i.specifier) === 'snarkjs-original'),
       'the scan must find the import of snarkjs',
     );
   });
 
-  it('shipped code loads GPL packages only through dynamic import()', () => {
-    const eager = gplImports.filter((i) => !i.dynamic && !i.typeOnly);
+  it('shipped code loads GPL packages only on first use, except where it stands for snarkjs in a browser', () => {
+    const eager = gplImports.filter((i) => !i.dynamic && !i.typeOnly && i.path !== 'src/prover/drop-in/browser.ts');
     assert.deepEqual(
       eager.map((i) => `${i.path} imports ${i.specifier} at start`),
       [],

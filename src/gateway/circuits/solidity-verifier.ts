@@ -23,7 +23,7 @@ let template: Template | undefined;
 
 async function loadTemplate(): Promise<Template> {
   // snarkjs exports only its main module, build/main.cjs, so locate the template relative to that file.
-  const main = createRequire(import.meta.url).resolve('snarkjs');
+  const main = createRequire(import.meta.url).resolve('snarkjs-original');
   const ejs = createRequire(main)('ejs') as { compile(text: string): Template };
   return ejs.compile(await readFile(join(main, '..', '..', 'templates', 'verifier_groth16.sol.ejs'), 'utf8'));
 }

@@ -84,7 +84,7 @@ export async function runPhase2(
   request: Phase2Request,
   onStage: (stage: Phase2Stage) => void,
 ): Promise<VerificationKey> {
-  const { zKey } = (await import('snarkjs')) as unknown as Snarkjs;
+  const { zKey } = (await import('snarkjs-original')) as unknown as Snarkjs;
   const { r1csPath, ptauPath, directory, contributor } = request;
   const initial = join(directory, 'initial.zkey');
   const final = join(directory, FINAL_ZKEY);
@@ -123,7 +123,7 @@ export async function verifyPhase2(
   domainSize: number,
 ): Promise<void> {
   await checkPtau(paths.ptau, domainSize);
-  const { zKey } = (await import('snarkjs')) as unknown as Snarkjs;
+  const { zKey } = (await import('snarkjs-original')) as unknown as Snarkjs;
   // This default covers an invalid phase 2 contribution, for which snarkjs passes no reason to the logger.
   let reason = 'a contribution does not belong to these files';
   const error = (problem: unknown): void => {

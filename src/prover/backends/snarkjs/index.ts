@@ -25,12 +25,12 @@ import type { WitnessProvider } from '../../witness/provider.ts';
 import { type OnStage, type ProofRequest, type ThreadVerifier, withWitness } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 
-type Snarkjs = typeof import('snarkjs');
+type Snarkjs = typeof import('snarkjs-original');
 
 let loading: Promise<{ snarkjs: Snarkjs; curve: object }> | undefined;
 
 async function load(): Promise<{ snarkjs: Snarkjs; curve: object }> {
-  const snarkjs = await loadInThread(() => import('snarkjs'));
+  const snarkjs = await loadInThread(() => import('snarkjs-original'));
   return { snarkjs, curve: await snarkjs.curves.getCurveFromName('bn128', { singleThread: true }) };
 }
 

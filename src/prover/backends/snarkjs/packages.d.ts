@@ -1,5 +1,5 @@
 /** Types for the parts of snarkjs and circomlibjs that zkraft uses. Neither package has type declarations. */
-declare module 'snarkjs' {
+declare module 'snarkjs-original' {
   export const groth16: {
     prove(zkey: Uint8Array, wtns: Uint8Array): Promise<{ proof: unknown; publicSignals: unknown }>;
     verify(verificationKey: unknown, publicSignals: readonly string[], proof: unknown): Promise<boolean>;
@@ -9,8 +9,8 @@ declare module 'snarkjs' {
   };
 }
 
-declare module 'snarkjs-original' {
-  export * from 'snarkjs';
+declare module 'snarkjs' {
+  export * from 'snarkjs-original';
 }
 
 declare module 'circomlibjs' {
