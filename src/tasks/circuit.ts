@@ -45,7 +45,7 @@ export interface CircuitDescription {
 const BOUND_SIGNAL_BYTES = 3 + ELEMENT_BYTES;
 const SIGNAL_HEADER_BYTES = 6;
 /** Upper bound on the encoded size of the input signals. With the bound signals, they must fit in one message to a worker. */
-const SIGNALS_BYTES_MAX = 2_000_000;
+export const SIGNALS_BYTES_MAX = 2_000_000;
 const BOUND_MASK = new RegExp(`^(?:0|[1-9a-f][0-9a-f]{0,${PUBLIC_SIGNALS_MAX / 4 - 1}})$`);
 const INPUT_NAME = /^[\w$.[\]]{1,256}$/;
 /** Number of names and values that `encodeSignals` converts per turn of the event loop. */

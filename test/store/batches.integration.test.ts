@@ -156,6 +156,13 @@ describe('batches', () => {
     assert.equal(await store.batches.batchResults('bob', id, { after: undefined, limit: 1, waitMs: 0 }), undefined);
   });
 
+  test('a page of results reads at most 512 KiB of public signals', async () => {
+    const id = await insert('wide', [1, 2, 3, 4, 5, 6]);
+    const publicSignals = new Uint8Array(4096 * 32);
+    await project(...(await itemsOf(id)).map((each) => ({ ...completed(each, 1), publicSignals })));
+    assert.deepEqual([(await page(id, undefined))?.items.length, (await page(id, 3))?.items.length], [4, 2]);
+  });
+
   test('cancelBatch requests cancellation of every unfinished item, even while other items are being completed', async () => {
     const id = await insert(
       'cancel',

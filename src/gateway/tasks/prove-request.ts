@@ -9,7 +9,7 @@ import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
 import { merkleCircuitDepth, transitionCircuit } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
-import { circuitTask, type ExpectedSignals, encodeSignals, inputLength } from '../../tasks/index.ts';
+import { circuitTask, type ExpectedSignals, encodeSignals, inputLength, SIGNALS_BYTES_MAX } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { type ItemValues, PATH_ERRORS, type PathDependencies, RequestPaths } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
@@ -25,7 +25,7 @@ export const INPUT_JSON_LIMITS: JsonLimits = { keysMax: 2 * PUBLIC_SIGNALS_MAX, 
  * the size that an assignment can carry.
  */
 export const inputBytesMax = (settings: Pick<Settings, 'server.body_limit_bytes'>): number =>
-  Math.min(2_000_000, Math.max(2 ** 20, Math.floor(settings['server.body_limit_bytes'] / 5)));
+  Math.min(SIGNALS_BYTES_MAX, Math.max(2 ** 20, Math.floor(settings['server.body_limit_bytes'] / 5)));
 /** Assumed maximum ratio of an input's JSON size to its encoded size. A 32-byte value has up to 77 decimal digits. */
 export const JSON_EXPANSION = 3;
 /**

@@ -45,6 +45,8 @@ import { waitingColumn, waitingReasonOf } from './waiting-reasons.ts';
 export const BATCH_SIZE_MAX = 1_000;
 /** Maximum number of links in a transition chain. Any one update of a tree fits, whatever the size of the circuit. */
 export const CHAIN_LINKS_MAX = 5_000;
+/** Maximum size of the public signals that are read for one page of results. One task has up to 128 KiB. */
+const PAGE_SIGNAL_BYTES_MAX = 512 * 1024;
 
 export type BatchStatus = 'pending' | 'in_progress' | 'completed' | 'failed' | 'cancelled';
 
@@ -307,8 +309,11 @@ export class BatchStore {
     }
     const rows = await this.#database.query(
       operation,
-      `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks
-       WHERE batch_id = $1 AND position > $2 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT $3`,
+      `SELECT * FROM (
+         SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN},
+           sum(coalesce(octet_length(public_signals), 0)) OVER (ORDER BY position ROWS UNBOUNDED PRECEDING) AS page_bytes
+         FROM tasks WHERE batch_id = $1 AND position > $2 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT $3) AS page
+       WHERE page_bytes <= ${PAGE_SIGNAL_BYTES_MAX} ORDER BY position`,
       [id, after, limit],
     );
     // An empty result means that the batch was deleted after its size was read.
