@@ -104,7 +104,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     // queue behind the worker's proofs.
     const light = await createLightProver(config);
     group.addClosable('light prover', () => light.close());
-    const prover = await createWorkerProver(config, logger);
+    const prover = await createWorkerProver(config, logger, signal);
     group.addClosable('prover', () => prover.close());
 
     step(0.9, 'starting the coordinator');

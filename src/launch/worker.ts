@@ -7,13 +7,22 @@ import {
   isJoinToken,
   isPortFree,
   type Logger,
+  messageOf,
   parseJoinToken,
   VERSION,
   workerIdPrefix,
   ZkraftError,
 } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
-import { createProver, openDirectoryArtifacts, type Prover } from '../prover/index.ts';
+import {
+  circuitFromFiles,
+  compileCircuit,
+  createProver,
+  openDirectoryArtifacts,
+  type Prover,
+  requireDeadlines,
+  singlePartySetup,
+} from '../prover/index.ts';
 import {
   checkOptions,
   JoinedIdentity,
@@ -33,6 +42,15 @@ import { commonNameOf, readTlsIdentity } from './tls.ts';
 const CLOSE_MS_MAX = 35_000;
 /** Circuits whose keys a worker loads before it is ready: enough for the usual ones, without delaying start-up much. */
 const PRELOAD_CIRCUITS = 3;
+/** The circuit that the program of `zkp.command` must prove before the worker accepts tasks. */
+const TEST_CIRCUIT = `pragma circom 2.1.6;
+template Power() {
+  signal input x;
+  signal s[1000];
+  for (var i = 0; i < 1000; i++) s[i] <== (i == 0 ? x : s[i - 1]) * x;
+  signal output y <== s[999] * x;
+}
+component main = Power();`;
 
 export async function launchWorker(
   config: Config,
@@ -174,9 +192,15 @@ function accessLoader(config: Config): () => WorkerAccess {
 
 /**
  * Creates a worker's prover. If `worker.concurrency` is 0, the thread count is derived from available CPUs and memory.
+ * Rejects with `backend_unavailable` if the prover would fail every task.
  */
-export function createWorkerProver(config: Config, logger: Logger): Promise<Prover> {
-  return createProver({
+export async function createWorkerProver(
+  config: Config,
+  logger: Logger,
+  signal: AbortSignal = new AbortController().signal,
+): Promise<Prover> {
+  requireDeadlines();
+  const prover = await createProver({
     backend: config.get('zkp.backend'),
     kernel: config.get('zkp.kernel'),
     rewriteCalculators: config.get('zkp.rewrite_calculators'),
@@ -188,6 +212,18 @@ export function createWorkerProver(config: Config, logger: Logger): Promise<Prov
     cacheDir: join(config.get('data.dir'), 'key-checks'),
     onWarning: (message) => logger.warn(message),
   });
+  if (prover.backend !== 'command') return prover;
+  try {
+    const { r1cs, wasm } = await compileCircuit({ text: TEST_CIRCUIT }, { signal });
+    const { zkey } = await singlePartySetup(r1cs, { threads: 0, signal });
+    await prover.prove(await circuitFromFiles({ zkey, wasm }), { x: 3 }, { signal });
+    return prover;
+  } catch (cause) {
+    await prover.close();
+    signal.throwIfAborted();
+    const message = `the worker's test proof failed: ${messageOf(cause)}`;
+    throw new ZkraftError('backend_unavailable', message, { field: 'zkp.command', cause });
+  }
 }
 
 /**

@@ -131,3 +131,4 @@ export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 export * from './types.ts';
 export * from './validation/index.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
+export { requireDeadlines } from './witness/limits.ts';

@@ -50,7 +50,10 @@ exports.prover = async ({ circuitFromFiles, createProver, MerkleTree, TreeHasher
     const stop = new AbortController();
     const onStage = (stage) => stage === 'prove' && stop.abort();
     results.push(await codeOf(prover.prove(circuit, INPUT, { signal: stop.signal, onStage })));
-    results.push((await prover.prove(circuit, INPUT, { witnessLimits })).publicSignals);
+    // Bun must refuse the limits, which it cannot enforce.
+    const limited = prover.prove(circuit, INPUT, { witnessLimits });
+    const isRefused = process.versions.bun && (await codeOf(limited)) === 'backend_unavailable';
+    results.push((await (isRefused ? prover.prove(circuit, INPUT) : limited)).publicSignals);
     await prover.close();
   }
   const leaves = Array.from({ length: 5000 }, (_, i) => BigInt(i + 1));

@@ -44,7 +44,7 @@ export const worker = serviceCommand({
     const { createWorkerProver, launchWorker, openJoinedIdentity } = await import('../../launch/worker.ts');
     const joined = await openJoinedIdentity(config, logger, signal);
     if (joined !== undefined) group.addClosable('certificate renewal', () => joined.close());
-    const prover = await createWorkerProver(config, logger);
+    const prover = await createWorkerProver(config, logger, signal);
     group.addClosable('prover', () => prover.close());
     return launchWorker(config, { prover, logger, joined });
   },

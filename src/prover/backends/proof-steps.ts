@@ -146,5 +146,5 @@ export const selfCheckError = (circuitId: string): ZkraftError =>
   new ZkraftError(
     'self_check_failed',
     `the generated proof for ${circuitId} failed verification and was discarded; the zkey is probably corrupt or does not match ` +
-      'the wasm file, so run the circuit setup again, or check the program of the command backend',
+      'the wasm file, so run the circuit setup again',
   );

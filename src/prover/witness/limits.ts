@@ -77,6 +77,14 @@ function checkTypes(section: ModuleReader): void {
 
 const unsupported = (feature: string): Error => new Error(`it has ${feature}, which circom never generates`);
 
+/** Throws `backend_unavailable` if this runtime cannot interrupt WebAssembly. */
+export function requireDeadlines(): void {
+  if (process.versions.bun === undefined) return;
+  const message =
+    'Bun cannot stop a witness calculator at its time limit; run workers, and proofs with witnessLimits, on Node';
+  throw new ZkraftError('backend_unavailable', message, { field: 'witnessLimits' });
+}
+
 let caller: { readonly script: Script; readonly context: Context } | undefined;
 
 /**
@@ -84,6 +92,7 @@ let caller: { readonly script: Script; readonly context: Context } | undefined;
  * `node:vm` interrupts WebAssembly with an exception that the module cannot catch, and leaves the thread usable.
  */
 export function withDeadline<T>(timeoutMs: number, run: () => T): T {
+  requireDeadlines();
   caller ??= { script: new Script('run()'), context: createContext() };
   const { script, context } = caller;
   context.run = run;

@@ -1,5 +1,7 @@
 /** Tests the `command` backend with the snarkjs CLI, and with a program that misbehaves. */
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, it } from 'node:test';
@@ -101,7 +103,7 @@ it("rapidsnark's NUL padding and its null for no public signals are accepted", a
 it('a wrong result or a failure is an error that quotes no output of the program [mutant:command-signals-unchecked]', async () => {
   const proof = JSON.parse(valid.proof);
   for (const [change, code, message] of [
-    [{ proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) }, 'self_check_failed', /command backend/],
+    [{ proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) }, 'prover_crashed', /invalid proof/],
     [{ public: '["43"]' }, 'prover_crashed', /other public signals/],
     [{ exitCode: 3 }, 'prover_crashed', /exited with code 3/],
     [{ proof: undefined }, 'prover_crashed', /did not write \{proof\}/],
@@ -162,6 +164,34 @@ it('the next start removes the witness of a killed process, but not that of a ru
   send(-runs()[0].pids[0], 'SIGKILL');
   assert.ok(readdirSync(scratch, { recursive: true }).some((path) => path.includes('witness.wtns')));
   await (await scripted()).close();
+});
+
+it('a signal that the application does not handle ends the program and removes the witness', async () => {
+  setPlan({ hangs: true });
+  const script = join(dir, 'application.cjs');
+  writeFileSync(
+    script,
+    `const { circuitFromFiles, createProver } = require(${JSON.stringify(join(PACKAGE_ROOT, 'dist/bundles/prover.cjs'))});
+    const [files, command, input] = ${JSON.stringify([{ zkey, wasm }, SCRIPTED, area.input])};
+    process.once('SIGTERM', () => setTimeout(() => process.exit(require('node:fs').readdirSync(process.env.TMPDIR).length)));
+    createProver({ backend: 'command', command, threads: 0 }).then(async (prover) => prover.prove(await circuitFromFiles(files), input));`,
+  );
+  for (const [i, signal] of (['SIGINT', 'SIGHUP', 'SIGTERM'] as const).entries()) {
+    const application = spawn(process.execPath, [script]);
+    await until(() => runs().length === i + 1);
+    application.kill(signal);
+    // The application's own handler finds the proof still running.
+    assert.deepEqual(await once(application, 'exit'), signal === 'SIGTERM' ? [1, null] : [null, signal]);
+    await assertClean();
+  }
+});
+
+it('a worker does not start if its program cannot prove', async () => {
+  const flags = ['--data-dir', join(dir, 'worker'), '--zkp-backend', 'command', '--worker-concurrency', '1'];
+  setPlan(valid);
+  const run = await zkraft(['worker', ...flags, '--zkp-command', JSON.stringify(SCRIPTED)]);
+  assert.equal(run.code, 4);
+  assert.match(run.stderr, /test proof failed: the program of zkp.command wrote other public signals/);
 });
 
 it('a missing program or placeholder is an error at start-up', async () => {

@@ -5,6 +5,7 @@ import binaryen from 'binaryen';
 import { R, toBytesBE, type ZkraftError } from '../../../src/common/index.ts';
 import { witnessValue } from '../../../src/prover/formats/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
+import { withDeadline } from '../../../src/prover/witness/limits.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile } from '../../support/compiled-circuits.ts';
 
@@ -40,6 +41,12 @@ it('the deadline stops a loop in any exported function, even inside an exception
     assert.throws(() => run(parts, { ...LIMITS, timeoutMs: 50 }), isCodedError('witness_timeout'));
   }
   assert.equal(run({}).wires, 1);
+});
+
+it('Bun, which cannot enforce a deadline, refuses limits', (t) => {
+  process.versions.bun = '1.5.0';
+  t.after(() => delete process.versions.bun);
+  assert.throws(() => withDeadline(1, () => assert.fail()), isCodedError('backend_unavailable', /Bun/));
 });
 
 it('a calculator can grow its memory up to the limit but no further, and cannot grow its WebAssembly table [mutant:calculator-memory-unbounded]', () => {

@@ -81,6 +81,7 @@ function isExecutable(path: string): boolean {
 }
 
 class CommandBackend implements Backend {
+  readonly verifiesProofs = true;
   readonly #command: Command;
   readonly #context: Context;
   readonly #runningMax: number;
@@ -140,11 +141,12 @@ class CommandBackend implements Backend {
       await unlessAborted(Promise.race(first.map(([, ended]) => ended)), signal);
     }
     const queueMs = performance.now() - queuedAtMs;
+    const limits = { signal, timeoutMs: Number.POSITIVE_INFINITY, accepted: true, onEvent: onStage };
     return await withPrivateDirectory(async (directory) => {
       const { publicSignals, witnessMs } = await runUntilReleased(
         threads,
         { kind: 'save-witness', ...request, path: join(directory, FILES.wtns) },
-        { signal, timeoutMs: Number.POSITIVE_INFINITY, accepted: true, onEvent: onStage },
+        limits,
       );
       const startedAtMs = performance.now();
       onStage?.('prove');
@@ -156,8 +158,16 @@ class CommandBackend implements Backend {
       const proof = await readResult(directory, 'proof', parseProof);
       const claimed = await readResult(directory, 'public', (json) => parsePublicSignals(json, publicSignals.length));
       if (claimed.join() !== publicSignals.join()) throw failed('wrote other public signals than those of the witness');
-      const timings = { queueMs, witnessMs, proveMs: performance.now() - startedAtMs, verifyMs: 0 };
-      return { proof, publicSignals, backend: 'command', timings };
+      const proveMs = performance.now() - startedAtMs;
+      const { circuitId, verificationKey } = request.circuit;
+      const verifyMs = await threads
+        .run({ kind: 'self-check', circuitId, verificationKey, proof, publicSignals }, { ...limits, isUrgent: true })
+        .catch((error) => {
+          // A network would blame `self_check_failed` on the circuit, but the program is the likelier cause.
+          if (ZkraftError.from(error).code !== 'self_check_failed') throw error;
+          throw failed('wrote an invalid proof, unless the witness does not fit the zkey');
+        });
+      return { proof, publicSignals, backend: 'command', timings: { queueMs, witnessMs, proveMs, verifyMs } };
     });
   }
 }
@@ -202,14 +212,27 @@ async function removeAbandonedDirectories(): Promise<void> {
 }
 
 const exitActions = new Set<() => void>();
-process.on('exit', () => {
-  for (const action of [...exitActions].reverse()) action();
-});
+const ENDING_EVENTS = ['exit', 'SIGHUP', 'SIGINT', 'SIGTERM'];
 
-/** Runs `action` if the process exits before the returned function is called. Later actions run first. */
+/** Runs the exit actions, unless the application handles the signal. An unhandled signal then ends the process. */
+function onEnd(codeOrSignal: unknown): void {
+  const signal = ENDING_EVENTS.find((event) => event === codeOrSignal);
+  if (signal && process.listenerCount(signal) > 0) return;
+  for (const action of [...exitActions].reverse()) action();
+  if (signal) process.kill(process.pid, signal);
+}
+
+/** Runs `action` if the process ends before the returned function is called. Later actions run first. */
 function atExit(action: () => void): () => void {
+  const emitter: NodeJS.EventEmitter = process;
+  // `onEnd` runs first and is removed before it runs, so that it and all other listeners count only the application's.
+  for (const event of ENDING_EVENTS)
+    if (!emitter.listeners(event).includes(onEnd)) emitter.prependOnceListener(event, onEnd);
   exitActions.add(action);
-  return () => void exitActions.delete(action);
+  return () => {
+    exitActions.delete(action);
+    if (exitActions.size === 0) for (const event of ENDING_EVENTS) emitter.off(event, onEnd);
+  };
 }
 
 /** Runs the program in a process group of its own, and kills that group when the program exits or `signal` aborts. */
