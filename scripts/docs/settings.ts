@@ -12,6 +12,7 @@ export function settingsPage(): string {
     'that starts like those of a section (such as `ZKRAFT_AUTH_`) but names no setting is an error. The variables with which',
     'Kubernetes describes services, such as `DATABASE_PORT=tcp://...`, are ignored.',
     '',
+    'Every flag of a setting takes a value, as in `--cors-enabled true`.',
     'Write durations as `50ms`, `1s`, `5m` or `2h`. Lists are comma-separated in flags and environment variables, and',
     'sequences in YAML. To read a secret from a file, append `_FILE` to the name of its variable and set that variable to the path.',
     '',

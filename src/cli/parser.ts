@@ -49,7 +49,9 @@ export function createParser(
     .help()
     .fail((message, error) => {
       const terminal = new Terminal(argv.includes('--json'));
-      process.exit(report(terminal, ZkraftError.from(error ?? usage(message, commands, argv))));
+      // yargs passes a YError for arguments that it cannot parse.
+      const isUsage = !error || error.name === 'YError';
+      process.exit(report(terminal, isUsage ? usage(message, commands, argv) : ZkraftError.from(error)));
     });
   // After starting a command, yargs formats the help in case the command fails. That is slow, and `fail` never shows it.
   (parser as unknown as YargsInternals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
@@ -113,7 +115,8 @@ function usage(message: string, commands: readonly CommandModule[], argv: readon
   const path = commandPath(commands, argv);
   if (path.length === 0) return new ZkraftError('usage', `unknown command ${name}; see zkraft --help`);
   // A misplaced URL can contain a key.
-  return new ZkraftError('usage', `${message.replace(/:\/\/\S+/g, '://***')} (see zkraft ${path.join(' ')} --help)`);
+  const text = message.replace(/:\/\/\S+/g, '://***').replace(/^Not enough arguments following: (.*)/, '--$1 needs a value');
+  return new ZkraftError('usage', `${text} (see zkraft ${path.join(' ')} --help)`);
 }
 
 /** Returns the leading arguments that name a command and its subcommands. */
