@@ -90,7 +90,9 @@ function copyInstalled(name, stage) {
   for (const path of found) {
     const filter = (file) => !['node_modules', 'test'].includes(relative(join(ROOT, path), file));
     cpSync(join(ROOT, path), join(stage, path), { recursive: true, filter });
-    for (const dependency of Object.keys(readManifest(path).dependencies ?? {})) {
+    // npm does not add a missing optional dependency to a bundle, and `npm ci` then rejects the application's lock file.
+    const { dependencies: required, optionalDependencies } = readManifest(path);
+    for (const dependency of Object.keys({ ...required, ...optionalDependencies })) {
       let parent = path;
       while (parent !== '.' && !existsSync(join(ROOT, parent, 'node_modules', dependency))) parent = dirname(parent);
       found.add(join(parent, 'node_modules', dependency));

@@ -22,6 +22,7 @@ for (const [name, megabytes] of [
     const app = new Application({ [name]: name });
     t.after(() => app.remove());
     assert.doesNotMatch(await app.install([]), /\bwarn/i);
+    await app.run('npm', ['ci', '--dry-run']);
     const bytes = 1024 * Number.parseInt(await app.run('du', ['-sk', 'node_modules']), 10);
     t.diagnostic(`${bytes} bytes on disk`);
     assert.ok(bytes <= megabytes * 1e6, `${bytes} bytes`);
