@@ -115,7 +115,9 @@ function usage(message: string, commands: readonly CommandModule[], argv: readon
   const path = commandPath(commands, argv);
   if (path.length === 0) return new ZkraftError('usage', `unknown command ${name}; see zkraft --help`);
   // A misplaced URL can contain a key.
-  const text = message.replace(/:\/\/\S+/g, '://***').replace(/^Not enough arguments following: (.*)/, '--$1 needs a value');
+  const text = message
+    .replace(/:\/\/\S+/g, '://***')
+    .replace(/^Not enough arguments following: (.*)/, '--$1 needs a value');
   return new ZkraftError('usage', `${text} (see zkraft ${path.join(' ')} --help)`);
 }
 
