@@ -290,7 +290,7 @@ class CalculatorInstance {
       printDebug: () => {},
       ...(memory && { memory }),
     };
-    const exported = new Set(WebAssembly.Module.exports(module).map(({ name }) => name));
+    const exported = new Map(WebAssembly.Module.exports(module).map(({ name, kind }) => [name, kind]));
     if (exported.has('getPWitness')) {
       throw invalidCalculator(
         'it was compiled by circom 1; compute a .wtns file with snarkjs wtns calculate and pass that file with --wtns (library: proveWitness)',
@@ -299,7 +299,7 @@ class CalculatorInstance {
     for (const { module: from, name } of WebAssembly.Module.imports(module)) {
       if (from !== 'runtime' || !Object.hasOwn(runtime, name)) throw invalidCalculator(`it imports ${from}.${name}`);
     }
-    const missing = REQUIRED_EXPORTS.find((name) => !exported.has(name));
+    const missing = REQUIRED_EXPORTS.find((name) => exported.get(name) !== (name === 'memory' ? name : 'function'));
     if (missing) throw invalidCalculator(`it does not export ${missing}`);
     // The export names were checked above. Assume that the exports have the signatures that circom generates.
     this.#exports = new WebAssembly.Instance(module, { runtime }).exports as unknown as CalculatorExports;

@@ -101,6 +101,12 @@ it('a calculator module is rejected if it declares a WebAssembly feature that ci
   }
 });
 
+it('a calculator whose export `memory` is a function is rejected with circuit_wasm_invalid', () => {
+  const wasm = Buffer.from(assemble({}));
+  wasm.set([0, 1], wasm.indexOf('memory') + 'memory'.length);
+  assert.throws(() => new WitnessCalculator(wasm, LIMITS), isCodedError('circuit_wasm_invalid', /not export memory/));
+});
+
 it('a calculator fails with circuit_wasm_invalid if it returns a witness value outside the field', () => {
   const getWitness = '(i32.store (i32.const 28) (i32.const -1))';
   assert.throws(() => run({ getWitness }), isCodedError('circuit_wasm_invalid', /not a field element/));
