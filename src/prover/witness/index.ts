@@ -150,9 +150,9 @@ export class WitnessCalculator {
     try {
       const rewritten = rewrite ? rewriteCalculator(wasm) : undefined;
       this.isRewritten = rewritten !== undefined;
-      const sections = rewritten || limits ? readSections(rewritten ?? wasm) : undefined;
+      const sections = rewritten ?? (limits && readSections(wasm));
       if (sections && limits) capModule(sections, limits.memoryBytes);
-      if (sections && rewritten) this.#pages = importMemory(sections);
+      this.#pages = rewritten && importMemory(rewritten);
       this.#module = new WebAssembly.Module(sections ? writeSections(sections) : wasm);
     } catch (error) {
       throw moduleError(error);

@@ -7,6 +7,8 @@ const PREAMBLE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
 
 /** Bounds the memory that reading a hostile module takes. circom generates two functions per template instance. */
 const ITEMS_MAX = 250_000;
+/** The engines' limit on the parameters, and on the results, of a function. Many functions can share one large type. */
+const PARAMETERS_MAX = 1_000;
 const FUNCTION_KIND = 0;
 
 export const PAGE_BYTES = 65_536;
@@ -44,11 +46,10 @@ export const writeSections = (sections: Sections): Uint8Array =>
   Buffer.concat([PREAMBLE, ...[...sections].flatMap(([id, payload]) => [Uint8Array.of(id), ...sized(payload)])]);
 
 /** Adds encoded items to a section, and returns the index of the first. */
-export function appendItems(sections: Sections, id: number, items: readonly ArrayLike<number>[]): number {
+export function appendItems(sections: Sections, id: number, items: readonly Uint8Array[]): number {
   const section = new ModuleReader(sections.get(id));
   const count = section.integer();
-  const parts = [leb128(count + items.length), section.take(), ...items];
-  sections.set(id, Buffer.concat(parts.map((part) => Uint8Array.from(part))));
+  sections.set(id, Buffer.concat([leb128(count + items.length), section.take(), ...items]));
   return count;
 }
 
@@ -60,7 +61,7 @@ export interface ParsedModule {
   readonly signatures: readonly Uint8Array[];
   /** The index of each exported function. Other exports map to -1. */
   readonly exports: ReadonlyMap<string, number>;
-  /** The code of the first `bodiesMax` functions, and the remainder of the code section. */
+  /** The code of the first `bodiesMax` functions, each with its length, and the remainder of the code section. */
   readonly bodies: readonly Uint8Array[];
   readonly otherCode: Uint8Array;
 }
@@ -69,7 +70,7 @@ export function parseModule(wasm: Uint8Array, bodiesMax = ITEMS_MAX): ParsedModu
   const sections = readSections(wasm);
   const section = (id: number): ModuleReader => new ModuleReader(sections.get(id));
   const types = section(SECTION.type).vector((type) =>
-    Buffer.concat([type.take(1), ...sized(type.sized()), ...sized(type.sized())]),
+    type.span(() => [type.byte(), type.sized(PARAMETERS_MAX), type.sized(PARAMETERS_MAX)]),
   );
   const imports = section(SECTION.import).vector((entry) => {
     const [, , kind] = [entry.sized(), entry.sized(), entry.byte(), entry.integer()];
@@ -82,15 +83,15 @@ export function parseModule(wasm: Uint8Array, bodiesMax = ITEMS_MAX): ParsedModu
   const signatures = section(SECTION.function).vector((entry) => types[entry.integer()] ?? Uint8Array.of());
   const code = section(SECTION.code);
   if (code.integer() !== signatures.length) throw new Error('a function has no code');
-  const bodies = signatures.slice(0, bodiesMax).map(() => code.sized());
+  const bodies = signatures.slice(0, bodiesMax).map(() => code.span(() => code.sized()));
   return { sections, imports, signatures, exports: new Map(exports), bodies, otherCode: code.take() };
 }
 
-export const leb128 = (value: number): number[] =>
-  value < 128 ? [value] : [128 + (value % 128), ...leb128(Math.floor(value / 128))];
+export const leb128 = (value: number): Uint8Array =>
+  value < 128 ? Uint8Array.of(value) : Uint8Array.of(128 + (value % 128), ...leb128(Math.floor(value / 128)));
 
 /** Returns the length of `bytes`, followed by `bytes`. */
-export const sized = (bytes: Uint8Array): Uint8Array[] => [Uint8Array.from(leb128(bytes.length)), bytes];
+export const sized = (bytes: Uint8Array): Uint8Array[] => [leb128(bytes.length), bytes];
 
 export class ModuleReader {
   readonly #bytes: Uint8Array;
@@ -98,7 +99,8 @@ export class ModuleReader {
 
   /** A missing section reads as an empty vector. */
   constructor(bytes: Uint8Array = Uint8Array.of(0)) {
-    this.#bytes = bytes;
+    // A Buffer's `subarray` is several times slower.
+    this.#bytes = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
   }
 
   get isAtEnd(): boolean {
@@ -127,8 +129,17 @@ export class ModuleReader {
   }
 
   /** Reads a length, and then that many bytes. */
-  sized(): Uint8Array {
-    return this.take(this.integer());
+  sized(lengthMax = Number.POSITIVE_INFINITY): Uint8Array {
+    const length = this.integer();
+    if (length > lengthMax) throw new Error('an item is too long');
+    return this.take(length);
+  }
+
+  /** Returns the bytes that `read` consumes. */
+  span(read: () => unknown): Uint8Array {
+    const from = this.#at;
+    read();
+    return this.#bytes.subarray(from, this.#at);
   }
 
   /** Reads a count, and then that many items. */

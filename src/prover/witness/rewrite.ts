@@ -14,8 +14,8 @@ import {
   type ParsedModule,
   parseModule,
   SECTION,
+  type Sections,
   sized,
-  writeSections,
 } from './module.ts';
 
 /**
@@ -39,10 +39,10 @@ const READER_SIGNATURE = Uint8Array.of(0x60, 1, 0x7f, 0);
 const [END, I32_CONST] = [0x0b, 0x41];
 
 /**
- * Returns the calculator with zkraft's field routines, or undefined if its own are not recognized. The calculator's
+ * Returns the calculator's sections with zkraft's field routines, or undefined if its own are not recognized. Its
  * functions keep their indices and types. The module also exports `readWires(wire, end, sharedMemoryAt)`.
  */
-export function rewriteCalculator(wasm: Uint8Array): Uint8Array | undefined {
+export function rewriteCalculator(wasm: Uint8Array): Sections | undefined {
   try {
     const calculator = parseModule(wasm, LIBRARY_FUNCTIONS);
     const { sections, exports, signatures, imports } = calculator;
@@ -62,17 +62,14 @@ export function rewriteCalculator(wasm: Uint8Array): Uint8Array | undefined {
 /** Returns the SHA-256 of the library's signatures, code and initial memory. Names do not count. */
 function libraryDigest({ sections, signatures, bodies }: ParsedModule): string {
   const hash = createHash('sha256');
-  bodies.forEach((body, i) => {
-    for (const part of [signatures[i] as Uint8Array, ...sized(body)]) hash.update(part);
-  });
+  for (const [i, body] of bodies.entries()) hash.update(signatures[i] as Uint8Array).update(body);
   const memory = new Uint8Array(LIBRARY_MEMORY.to);
-  const data = new ModuleReader(sections.get(SECTION.data));
-  for (let segments = data.integer(); segments > 0; segments--) {
+  new ModuleReader(sections.get(SECTION.data)).vector((data) => {
     const [flags, opcode, at, end] = [data.byte(), data.byte(), data.integer(), data.byte()];
     if (flags !== 0 || opcode !== I32_CONST || end !== END) throw new Error('a data segment has no constant address');
     const bytes = data.sized();
     if (at < memory.length) memory.set(bytes.subarray(0, memory.length - at), at);
-  }
+  });
   return hash.update(memory.subarray(LIBRARY_MEMORY.from)).digest('hex');
 }
 
@@ -80,27 +77,26 @@ function libraryDigest({ sections, signatures, bodies }: ParsedModule): string {
  * Appends zkraft's routines to the calculator. A routine that replaces one of the library then changes places with that
  * original, which it reaches where it appears to call itself.
  */
-function link({ sections, imports, signatures, bodies, otherCode }: ParsedModule, getWitness: number): Uint8Array {
+function link({ sections, imports, signatures, bodies, otherCode }: ParsedModule, getWitness: number): Sections {
   const appendedAt = (routine: number): number => imports + signatures.length + routine;
   const library = [...bodies];
-  const appended = FIELD_ROUTINES.map(({ replaces, code }, self) => {
-    const indexOf = (callee: number): number => {
-      if (callee < 0) return getWitness;
+  const appended = FIELD_ROUTINES.map(({ replaces, code, calls }, self) => {
+    const body = Buffer.from(code, 'base64');
+    for (const [at, callee] of calls) {
       const position = FIELD_ROUTINES[callee]?.replaces;
-      return position === undefined || callee === self ? appendedAt(callee) : imports + position;
-    };
-    const body = Buffer.concat(
-      code.map((part) => (typeof part === 'string' ? Buffer.from(part, 'base64') : Buffer.from(leb128(indexOf(part))))),
-    );
+      const own = position === undefined || callee === self ? appendedAt(callee) : imports + position;
+      const index = callee < 0 ? getWitness : own;
+      body.set([128 | (index & 127), 128 | ((index >> 7) & 127), index >> 14], at);
+    }
     return replaces === undefined ? body : (library.splice(replaces, 1, body)[0] as Uint8Array);
   });
   const types = FIELD_ROUTINES.map(({ signature }) => Buffer.from(signature, 'base64'));
   const firstType = appendItems(sections, SECTION.type, types);
   const functions = types.map((_, i) => leb128(firstType + i));
   appendItems(sections, SECTION.function, functions);
-  const readWires = [...Buffer.concat(sized(Buffer.from('readWires'))), 0, ...leb128(appendedAt(types.length - 1))];
-  appendItems(sections, SECTION.export, [readWires]);
-  const count = Buffer.from(leb128(signatures.length + appended.length));
-  sections.set(SECTION.code, Buffer.concat([count, ...library.flatMap(sized), otherCode, ...appended.flatMap(sized)]));
-  return writeSections(sections);
+  const readWires = [...sized(Buffer.from('readWires')), Uint8Array.of(0), leb128(appendedAt(types.length - 1))];
+  appendItems(sections, SECTION.export, [Buffer.concat(readWires)]);
+  const count = leb128(signatures.length + appended.length);
+  sections.set(SECTION.code, Buffer.concat([count, ...library, otherCode, ...appended]));
+  return sections;
 }

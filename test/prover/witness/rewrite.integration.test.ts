@@ -1,6 +1,6 @@
 /** Compares whole witnesses and failures with and without the rewrite, for generated and for altered calculators. */
 import assert from 'node:assert/strict';
-import { randomInt } from 'node:crypto';
+import { Hash, randomInt } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { proverConfig } from '../../../src/cli/local-prover.ts';
 import type { Terminal } from '../../../src/cli/terminal.ts';
@@ -108,6 +108,13 @@ component main = T();`;
       }
     }
     assert.ok(rewriteCalculator(copy));
+  });
+
+  it('is not hashed once per routine if the routines share a huge type', (t) => {
+    const update = t.mock.method(Hash.prototype, 'update');
+    const type = Buffer.concat([Buffer.of(0x60, 0x80, 0x80, 1), Buffer.alloc(2 ** 14, 0x7f), Buffer.of(0)]);
+    assert.equal(rewriteCalculator(withSection(wasm, 1, () => appending([type])(Buffer.of(0)))), undefined);
+    assert.equal(update.mock.callCount(), 0);
   });
 });
 
