@@ -4,7 +4,12 @@ import { test } from 'node:test';
 import { Circuits } from '../../src/gateway/circuits/cache.ts';
 import type { CircuitStore, CircuitVersion, NetworkArtifacts } from '../../src/store/index.ts';
 
-const ready = { circuitId: 'merkle-20', digest: 'ab'.repeat(32), status: 'ready' } as CircuitVersion;
+const ready = {
+  circuitId: 'merkle-20',
+  digest: 'ab'.repeat(32),
+  status: 'ready',
+  manifest: { publicSignals: ['root'] },
+} as unknown as CircuitVersion;
 
 /** Returns a circuit cache whose store handles each read by calling the next function in `results`. */
 function cacheOver(...results: CircuitStore['findVersion'][]): Circuits {
@@ -49,7 +54,7 @@ test('the result of a lookup that started before the circuit changed is not cach
 test("an owner's many versions do not evict another owner's version or key [mutant:gateway-circuits-unshared]", async (t) => {
   t.mock.method(performance, 'now', () => 1);
   const findVersion = t.mock.fn(async (owner: string, circuitId: string) => {
-    const manifest = { owner, files: { vkey: { digest: circuitId } } };
+    const manifest = { ...ready.manifest, owner, files: { vkey: { digest: circuitId } } };
     return { ...ready, owner, circuitId, digest: circuitId, manifest };
   });
   const get = t.mock.fn(async () => new Uint8Array(1));
@@ -63,4 +68,24 @@ test("an owner's many versions do not evict another owner's version or key [muta
   for (let i = 0; i < 600; i++) await use('eve', `e${i}`);
   await use('bob', 'b');
   assert.deepEqual([findVersion.mock.callCount(), get.mock.callCount()], [601, 601]);
+});
+
+test('versions with many signals are evicted before the cache has its maximum number of versions', async (t) => {
+  t.mock.method(performance, 'now', () => 1);
+  const manifest = { publicSignals: Array(4096).fill('signal') };
+  const findVersion = t.mock.fn(async (owner: string, circuitId: string) => ({
+    ...ready,
+    owner,
+    circuitId,
+    digest: circuitId,
+    manifest,
+  }));
+  const circuits = new Circuits({ circuits: { findVersion } } as unknown as NetworkArtifacts, {
+    allowsSingleParty: true,
+  });
+  for (let i = 0; i < 40; i++) await circuits.forTask('eve', `e${i}`);
+  await circuits.forTask('eve', 'e39');
+  assert.equal(findVersion.mock.callCount(), 40);
+  await circuits.forTask('eve', 'e0');
+  assert.equal(findVersion.mock.callCount(), 41);
 });
