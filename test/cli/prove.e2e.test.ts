@@ -153,7 +153,7 @@ describe('zkraft prove --indices', () => {
       [['--indices', '0..3'], 'invalid_leaf_index', /3 leaves/],
       [['--indices', '2..1'], 'invalid_leaf_index', /--indices: "2\.\.1"/],
       [['--indices', '0', '--index', '0'], 'usage', /indices/],
-      [['--index', '0', '--zkp-rewrite-calculators'], 'usage', /--zkp-rewrite-calculators needs a value/],
+      [['--index', '0', '--data-dir'], 'usage', /--data-dir needs a value/],
       [['--index', '0', '--bundle'], 'usage', /--bundle requires --indices/],
       [['--indices', 'all', '--timeout', '1ms'], 'prover_timeout', /increase --timeout/],
     ] as const) {
