@@ -13,6 +13,7 @@ plugins:
       - oneof=unions-value
       - outputTypeRegistry=false
       - outputJsonMethods=false
+      - outputPartialMethods=false
       - removeEnumPrefix=true
 inputs:
   - directory: proto

@@ -123,17 +123,6 @@ export const JoinRequest: MessageFns<JoinRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<JoinRequest>, I>>(base?: I): JoinRequest {
-    return JoinRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<JoinRequest>, I>>(object: I): JoinRequest {
-    const message = createBaseJoinRequest();
-    message.name = object.name ?? "";
-    message.publicKey = object.publicKey ?? new Uint8Array(0);
-    message.signature = object.signature ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseJoinResponse(): JoinResponse {
@@ -180,17 +169,6 @@ export const JoinResponse: MessageFns<JoinResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<JoinResponse>, I>>(base?: I): JoinResponse {
-    return JoinResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<JoinResponse>, I>>(object: I): JoinResponse {
-    const message = createBaseJoinResponse();
-    message.certificate = (object.certificate !== undefined && object.certificate !== null)
-      ? WorkerCertificate.fromPartial(object.certificate)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseRenewCertificateRequest(): RenewCertificateRequest {
@@ -225,14 +203,6 @@ export const RenewCertificateRequest: MessageFns<RenewCertificateRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<RenewCertificateRequest>, I>>(base?: I): RenewCertificateRequest {
-    return RenewCertificateRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<RenewCertificateRequest>, I>>(_: I): RenewCertificateRequest {
-    const message = createBaseRenewCertificateRequest();
-    return message;
   },
 };
 
@@ -279,17 +249,6 @@ export const RenewCertificateResponse: MessageFns<RenewCertificateResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<RenewCertificateResponse>, I>>(base?: I): RenewCertificateResponse {
-    return RenewCertificateResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<RenewCertificateResponse>, I>>(object: I): RenewCertificateResponse {
-    const message = createBaseRenewCertificateResponse();
-    message.certificate = (object.certificate !== undefined && object.certificate !== null)
-      ? WorkerCertificate.fromPartial(object.certificate)
-      : undefined;
-    return message;
   },
 };
 
@@ -361,19 +320,6 @@ export const WorkerCertificate: MessageFns<WorkerCertificate> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<WorkerCertificate>, I>>(base?: I): WorkerCertificate {
-    return WorkerCertificate.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<WorkerCertificate>, I>>(object: I): WorkerCertificate {
-    const message = createBaseWorkerCertificate();
-    message.workerId = object.workerId ?? "";
-    message.pem = object.pem ?? "";
-    message.renewAfterMs = (object.renewAfterMs !== undefined && object.renewAfterMs !== null)
-      ? BigInt(object.renewAfterMs)
-      : 0n;
-    return message;
   },
 };
 
@@ -463,22 +409,7 @@ export const JoinServiceClient = makeGenericClientConstructor(
   serviceName: string;
 };
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
-
-export type DeepPartial<T> = T extends bigint ? string | number | bigint
-  : T extends Builtin ? T : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
-type KeysOfUnion<T> = T extends T ? keyof T : never;
-export type Exact<P, I extends P> = P extends Builtin ? P
-  : P & { [K in keyof P]: Exact<P[K], I[K]> } & { [K in Exclude<keyof I, KeysOfUnion<P>>]: never };
-
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create<I extends Exact<DeepPartial<T>, I>>(base?: I): T;
-  fromPartial<I extends Exact<DeepPartial<T>, I>>(object: I): T;
 }

@@ -389,18 +389,6 @@ export const Lease: MessageFns<Lease> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<Lease>, I>>(base?: I): Lease {
-    return Lease.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Lease>, I>>(object: I): Lease {
-    const message = createBaseLease();
-    message.taskId = object.taskId ?? "";
-    message.workerId = object.workerId ?? "";
-    message.attempt = object.attempt ?? 0;
-    message.epoch = (object.epoch !== undefined && object.epoch !== null) ? BigInt(object.epoch) : 0n;
-    return message;
-  },
 };
 
 function createBaseCircuitRef(): CircuitRef {
@@ -458,16 +446,6 @@ export const CircuitRef: MessageFns<CircuitRef> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<CircuitRef>, I>>(base?: I): CircuitRef {
-    return CircuitRef.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<CircuitRef>, I>>(object: I): CircuitRef {
-    const message = createBaseCircuitRef();
-    message.circuitId = object.circuitId ?? "";
-    message.manifestDigest = object.manifestDigest ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseBackend(): Backend {
@@ -524,16 +502,6 @@ export const Backend: MessageFns<Backend> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<Backend>, I>>(base?: I): Backend {
-    return Backend.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Backend>, I>>(object: I): Backend {
-    const message = createBaseBackend();
-    message.name = object.name ?? "";
-    message.device = object.device ?? "";
-    return message;
   },
 };
 
@@ -709,27 +677,6 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<RegisterWorkerRequest>, I>>(base?: I): RegisterWorkerRequest {
-    return RegisterWorkerRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<RegisterWorkerRequest>, I>>(object: I): RegisterWorkerRequest {
-    const message = createBaseRegisterWorkerRequest();
-    message.workerId = object.workerId ?? "";
-    message.softwareVersion = object.softwareVersion ?? "";
-    message.slots = object.slots ?? 0;
-    message.backends = object.backends?.map((e) => Backend.fromPartial(e)) || [];
-    message.cachedCircuits = object.cachedCircuits?.map((e) => CircuitRef.fromPartial(e)) || [];
-    message.heldLeases = object.heldLeases?.map((e) => Lease.fromPartial(e)) || [];
-    message.host = object.host ?? "";
-    message.chunkMax = object.chunkMax ?? 0;
-    message.lostTerm = (object.lostTerm !== undefined && object.lostTerm !== null) ? BigInt(object.lostTerm) : 0n;
-    message.taskKinds = object.taskKinds?.map((e) => e) || [];
-    message.memoryBytes = (object.memoryBytes !== undefined && object.memoryBytes !== null)
-      ? BigInt(object.memoryBytes)
-      : 0n;
-    return message;
-  },
 };
 
 function createBaseRegisterWorkerResponse(): RegisterWorkerResponse {
@@ -859,23 +806,6 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<RegisterWorkerResponse>, I>>(base?: I): RegisterWorkerResponse {
-    return RegisterWorkerResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<RegisterWorkerResponse>, I>>(object: I): RegisterWorkerResponse {
-    const message = createBaseRegisterWorkerResponse();
-    message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    message.heartbeatIntervalMs = (object.heartbeatIntervalMs !== undefined && object.heartbeatIntervalMs !== null)
-      ? BigInt(object.heartbeatIntervalMs)
-      : 0n;
-    message.clusterId = object.clusterId ?? "";
-    message.keep = object.keep?.map((e) => Lease.fromPartial(e)) || [];
-    message.notice = object.notice ?? "";
-    message.followerAddresses = object.followerAddresses?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseSendHeartbeatRequest(): SendHeartbeatRequest {
@@ -969,19 +899,6 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<SendHeartbeatRequest>, I>>(base?: I): SendHeartbeatRequest {
-    return SendHeartbeatRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SendHeartbeatRequest>, I>>(object: I): SendHeartbeatRequest {
-    const message = createBaseSendHeartbeatRequest();
-    message.workerId = object.workerId ?? "";
-    message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
-    message.heldLeases = object.heldLeases?.map((e) => Lease.fromPartial(e)) || [];
-    message.draining = object.draining ?? false;
-    message.loadedCircuits = object.loadedCircuits?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseSendHeartbeatResponse(): SendHeartbeatResponse {
@@ -1053,17 +970,6 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<SendHeartbeatResponse>, I>>(base?: I): SendHeartbeatResponse {
-    return SendHeartbeatResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SendHeartbeatResponse>, I>>(object: I): SendHeartbeatResponse {
-    const message = createBaseSendHeartbeatResponse();
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    message.drop = object.drop?.map((e) => Lease.fromPartial(e)) || [];
-    message.followerAddresses = object.followerAddresses?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseWatchLeaderRequest(): WatchLeaderRequest {
@@ -1124,16 +1030,6 @@ export const WatchLeaderRequest: MessageFns<WatchLeaderRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<WatchLeaderRequest>, I>>(base?: I): WatchLeaderRequest {
-    return WatchLeaderRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<WatchLeaderRequest>, I>>(object: I): WatchLeaderRequest {
-    const message = createBaseWatchLeaderRequest();
-    message.clusterId = object.clusterId ?? "";
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    return message;
-  },
 };
 
 function createBaseWatchLeaderResponse(): WatchLeaderResponse {
@@ -1180,15 +1076,6 @@ export const WatchLeaderResponse: MessageFns<WatchLeaderResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<WatchLeaderResponse>, I>>(base?: I): WatchLeaderResponse {
-    return WatchLeaderResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<WatchLeaderResponse>, I>>(object: I): WatchLeaderResponse {
-    const message = createBaseWatchLeaderResponse();
-    message.leaderGrpcAddress = object.leaderGrpcAddress ?? "";
-    return message;
-  },
 };
 
 function createBaseListCircuitsRequest(): ListCircuitsRequest {
@@ -1223,14 +1110,6 @@ export const ListCircuitsRequest: MessageFns<ListCircuitsRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ListCircuitsRequest>, I>>(base?: I): ListCircuitsRequest {
-    return ListCircuitsRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ListCircuitsRequest>, I>>(_: I): ListCircuitsRequest {
-    const message = createBaseListCircuitsRequest();
-    return message;
   },
 };
 
@@ -1277,15 +1156,6 @@ export const ListCircuitsResponse: MessageFns<ListCircuitsResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ListCircuitsResponse>, I>>(base?: I): ListCircuitsResponse {
-    return ListCircuitsResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ListCircuitsResponse>, I>>(object: I): ListCircuitsResponse {
-    const message = createBaseListCircuitsResponse();
-    message.circuits = object.circuits?.map((e) => CircuitRef.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -1346,16 +1216,6 @@ export const ReceiveTasksRequest: MessageFns<ReceiveTasksRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ReceiveTasksRequest>, I>>(base?: I): ReceiveTasksRequest {
-    return ReceiveTasksRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ReceiveTasksRequest>, I>>(object: I): ReceiveTasksRequest {
-    const message = createBaseReceiveTasksRequest();
-    message.workerId = object.workerId ?? "";
-    message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
-    return message;
   },
 };
 
@@ -1429,29 +1289,6 @@ export const ReceiveTasksResponse: MessageFns<ReceiveTasksResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ReceiveTasksResponse>, I>>(base?: I): ReceiveTasksResponse {
-    return ReceiveTasksResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ReceiveTasksResponse>, I>>(object: I): ReceiveTasksResponse {
-    const message = createBaseReceiveTasksResponse();
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    switch (object.event?.$case) {
-      case "assignment": {
-        if (object.event?.value !== undefined && object.event?.value !== null) {
-          message.event = { $case: "assignment", value: TaskAssignment.fromPartial(object.event.value) };
-        }
-        break;
-      }
-      case "cancellation": {
-        if (object.event?.value !== undefined && object.event?.value !== null) {
-          message.event = { $case: "cancellation", value: TaskCancellation.fromPartial(object.event.value) };
-        }
-        break;
-      }
-    }
-    return message;
   },
 };
 
@@ -1597,28 +1434,6 @@ export const TaskAssignment: MessageFns<TaskAssignment> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<TaskAssignment>, I>>(base?: I): TaskAssignment {
-    return TaskAssignment.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<TaskAssignment>, I>>(object: I): TaskAssignment {
-    const message = createBaseTaskAssignment();
-    message.leaseMs = (object.leaseMs !== undefined && object.leaseMs !== null) ? BigInt(object.leaseMs) : 0n;
-    message.timeoutMs = (object.timeoutMs !== undefined && object.timeoutMs !== null) ? BigInt(object.timeoutMs) : 0n;
-    message.circuit = (object.circuit !== undefined && object.circuit !== null)
-      ? CircuitRef.fromPartial(object.circuit)
-      : undefined;
-    message.workerId = object.workerId ?? "";
-    message.epoch = (object.epoch !== undefined && object.epoch !== null) ? BigInt(object.epoch) : 0n;
-    message.items = object.items?.map((e) => AssignmentItem.fromPartial(e)) || [];
-    message.preparationMs = (object.preparationMs !== undefined && object.preparationMs !== null)
-      ? BigInt(object.preparationMs)
-      : 0n;
-    message.witnessLimits = (object.witnessLimits !== undefined && object.witnessLimits !== null)
-      ? WitnessLimits.fromPartial(object.witnessLimits)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseWitnessLimits(): WitnessLimits {
@@ -1681,18 +1496,6 @@ export const WitnessLimits: MessageFns<WitnessLimits> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<WitnessLimits>, I>>(base?: I): WitnessLimits {
-    return WitnessLimits.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<WitnessLimits>, I>>(object: I): WitnessLimits {
-    const message = createBaseWitnessLimits();
-    message.memoryBytes = (object.memoryBytes !== undefined && object.memoryBytes !== null)
-      ? BigInt(object.memoryBytes)
-      : 0n;
-    message.timeoutMs = (object.timeoutMs !== undefined && object.timeoutMs !== null) ? BigInt(object.timeoutMs) : 0n;
-    return message;
   },
 };
 
@@ -1784,19 +1587,6 @@ export const AssignmentItem: MessageFns<AssignmentItem> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<AssignmentItem>, I>>(base?: I): AssignmentItem {
-    return AssignmentItem.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<AssignmentItem>, I>>(object: I): AssignmentItem {
-    const message = createBaseAssignmentItem();
-    message.taskId = object.taskId ?? "";
-    message.attempt = object.attempt ?? 0;
-    message.requestId = object.requestId ?? "";
-    message.payload = object.payload ?? "";
-    message.input = object.input ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseTaskCancellation(): TaskCancellation {
@@ -1853,16 +1643,6 @@ export const TaskCancellation: MessageFns<TaskCancellation> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<TaskCancellation>, I>>(base?: I): TaskCancellation {
-    return TaskCancellation.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<TaskCancellation>, I>>(object: I): TaskCancellation {
-    const message = createBaseTaskCancellation();
-    message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
-    message.reason = object.reason ?? "";
-    return message;
   },
 };
 
@@ -1924,16 +1704,6 @@ export const AcknowledgeTaskRequest: MessageFns<AcknowledgeTaskRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<AcknowledgeTaskRequest>, I>>(base?: I): AcknowledgeTaskRequest {
-    return AcknowledgeTaskRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<AcknowledgeTaskRequest>, I>>(object: I): AcknowledgeTaskRequest {
-    const message = createBaseAcknowledgeTaskRequest();
-    message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
-    message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
-    return message;
-  },
 };
 
 function createBaseStartTaskRequest(): StartTaskRequest {
@@ -1993,16 +1763,6 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<StartTaskRequest>, I>>(base?: I): StartTaskRequest {
-    return StartTaskRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<StartTaskRequest>, I>>(object: I): StartTaskRequest {
-    const message = createBaseStartTaskRequest();
-    message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
-    message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
-    return message;
   },
 };
 
@@ -2115,22 +1875,6 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<ReportCompletionRequest>, I>>(base?: I): ReportCompletionRequest {
-    return ReportCompletionRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ReportCompletionRequest>, I>>(object: I): ReportCompletionRequest {
-    const message = createBaseReportCompletionRequest();
-    message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
-    message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
-    message.proof = object.proof ?? new Uint8Array(0);
-    message.publicSignals = object.publicSignals?.map((e) => e) || [];
-    message.backend = object.backend ?? "";
-    message.timings = (object.timings !== undefined && object.timings !== null)
-      ? ProofTimings.fromPartial(object.timings)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseProofTimings(): ProofTimings {
@@ -2222,18 +1966,6 @@ export const ProofTimings: MessageFns<ProofTimings> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<ProofTimings>, I>>(base?: I): ProofTimings {
-    return ProofTimings.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ProofTimings>, I>>(object: I): ProofTimings {
-    const message = createBaseProofTimings();
-    message.queueMs = (object.queueMs !== undefined && object.queueMs !== null) ? BigInt(object.queueMs) : 0n;
-    message.witnessMs = (object.witnessMs !== undefined && object.witnessMs !== null) ? BigInt(object.witnessMs) : 0n;
-    message.proveMs = (object.proveMs !== undefined && object.proveMs !== null) ? BigInt(object.proveMs) : 0n;
-    message.verifyMs = (object.verifyMs !== undefined && object.verifyMs !== null) ? BigInt(object.verifyMs) : 0n;
-    return message;
-  },
 };
 
 function createBaseReportFailureRequest(): ReportFailureRequest {
@@ -2315,20 +2047,6 @@ export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ReportFailureRequest>, I>>(base?: I): ReportFailureRequest {
-    return ReportFailureRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ReportFailureRequest>, I>>(object: I): ReportFailureRequest {
-    const message = createBaseReportFailureRequest();
-    message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
-    message.sessionId = (object.sessionId !== undefined && object.sessionId !== null) ? BigInt(object.sessionId) : 0n;
-    message.code = object.code ?? "";
-    message.location = (object.location !== undefined && object.location !== null)
-      ? FaultLocation.fromPartial(object.location)
-      : undefined;
-    return message;
   },
 };
 
@@ -2425,19 +2143,6 @@ export const FaultLocation: MessageFns<FaultLocation> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<FaultLocation>, I>>(base?: I): FaultLocation {
-    return FaultLocation.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<FaultLocation>, I>>(object: I): FaultLocation {
-    const message = createBaseFaultLocation();
-    message.template = object.template ?? undefined;
-    message.line = object.line ?? undefined;
-    message.field = object.field ?? undefined;
-    message.signalPosition = object.signalPosition ?? undefined;
-    message.expectedValues = object.expectedValues ?? undefined;
-    return message;
   },
 };
 
@@ -2537,41 +2242,6 @@ export const SendReportsRequest: MessageFns<SendReportsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<SendReportsRequest>, I>>(base?: I): SendReportsRequest {
-    return SendReportsRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SendReportsRequest>, I>>(object: I): SendReportsRequest {
-    const message = createBaseSendReportsRequest();
-    message.number = (object.number !== undefined && object.number !== null) ? BigInt(object.number) : 0n;
-    switch (object.report?.$case) {
-      case "acknowledgement": {
-        if (object.report?.value !== undefined && object.report?.value !== null) {
-          message.report = { $case: "acknowledgement", value: AcknowledgeTaskRequest.fromPartial(object.report.value) };
-        }
-        break;
-      }
-      case "start": {
-        if (object.report?.value !== undefined && object.report?.value !== null) {
-          message.report = { $case: "start", value: StartTaskRequest.fromPartial(object.report.value) };
-        }
-        break;
-      }
-      case "completion": {
-        if (object.report?.value !== undefined && object.report?.value !== null) {
-          message.report = { $case: "completion", value: ReportCompletionRequest.fromPartial(object.report.value) };
-        }
-        break;
-      }
-      case "failure": {
-        if (object.report?.value !== undefined && object.report?.value !== null) {
-          message.report = { $case: "failure", value: ReportFailureRequest.fromPartial(object.report.value) };
-        }
-        break;
-      }
-    }
-    return message;
-  },
 };
 
 function createBaseSendReportsResponse(): SendReportsResponse {
@@ -2642,19 +2312,6 @@ export const SendReportsResponse: MessageFns<SendReportsResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<SendReportsResponse>, I>>(base?: I): SendReportsResponse {
-    return SendReportsResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SendReportsResponse>, I>>(object: I): SendReportsResponse {
-    const message = createBaseSendReportsResponse();
-    message.number = (object.number !== undefined && object.number !== null) ? BigInt(object.number) : 0n;
-    message.error = (object.error !== undefined && object.error !== null)
-      ? ErrorDetail.fromPartial(object.error)
-      : undefined;
-    message.willRetry = object.willRetry ?? false;
-    return message;
   },
 };
 
@@ -2727,17 +2384,6 @@ export const FetchArtifactRequest: MessageFns<FetchArtifactRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<FetchArtifactRequest>, I>>(base?: I): FetchArtifactRequest {
-    return FetchArtifactRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<FetchArtifactRequest>, I>>(object: I): FetchArtifactRequest {
-    const message = createBaseFetchArtifactRequest();
-    message.workerId = object.workerId ?? "";
-    message.digest = object.digest ?? new Uint8Array(0);
-    message.offset = (object.offset !== undefined && object.offset !== null) ? BigInt(object.offset) : 0n;
-    return message;
-  },
 };
 
 function createBaseFetchArtifactResponse(): FetchArtifactResponse {
@@ -2808,19 +2454,6 @@ export const FetchArtifactResponse: MessageFns<FetchArtifactResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<FetchArtifactResponse>, I>>(base?: I): FetchArtifactResponse {
-    return FetchArtifactResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<FetchArtifactResponse>, I>>(object: I): FetchArtifactResponse {
-    const message = createBaseFetchArtifactResponse();
-    message.totalBytes = (object.totalBytes !== undefined && object.totalBytes !== null)
-      ? BigInt(object.totalBytes)
-      : 0n;
-    message.chunk = object.chunk ?? new Uint8Array(0);
-    message.url = object.url ?? "";
-    return message;
   },
 };
 
@@ -2922,20 +2555,6 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ErrorDetail>, I>>(base?: I): ErrorDetail {
-    return ErrorDetail.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ErrorDetail>, I>>(object: I): ErrorDetail {
-    const message = createBaseErrorDetail();
-    message.code = object.code ?? "";
-    message.message = object.message ?? "";
-    message.field = object.field ?? "";
-    message.retryable = object.retryable ?? false;
-    message.leaderId = object.leaderId ?? "";
-    message.leaderGrpcAddress = object.leaderGrpcAddress ?? "";
-    return message;
   },
 };
 
@@ -3157,22 +2776,7 @@ export const CoordinatorServiceClient = makeGenericClientConstructor(
   serviceName: string;
 };
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
-
-export type DeepPartial<T> = T extends bigint ? string | number | bigint
-  : T extends Builtin ? T : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
-type KeysOfUnion<T> = T extends T ? keyof T : never;
-export type Exact<P, I extends P> = P extends Builtin ? P
-  : P & { [K in keyof P]: Exact<P[K], I[K]> } & { [K in Exclude<keyof I, KeysOfUnion<P>>]: never };
-
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create<I extends Exact<DeepPartial<T>, I>>(base?: I): T;
-  fromPartial<I extends Exact<DeepPartial<T>, I>>(object: I): T;
 }

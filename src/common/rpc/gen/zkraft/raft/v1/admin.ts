@@ -199,14 +199,6 @@ export const StatusRequest: MessageFns<StatusRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<StatusRequest>, I>>(base?: I): StatusRequest {
-    return StatusRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<StatusRequest>, I>>(_: I): StatusRequest {
-    const message = createBaseStatusRequest();
-    return message;
-  },
 };
 
 function createBaseStatusResponse(): StatusResponse {
@@ -429,38 +421,6 @@ export const StatusResponse: MessageFns<StatusResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<StatusResponse>, I>>(base?: I): StatusResponse {
-    return StatusResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<StatusResponse>, I>>(object: I): StatusResponse {
-    const message = createBaseStatusResponse();
-    message.state = object.state ?? "";
-    message.node = object.node ?? "";
-    message.incarnation = (object.incarnation !== undefined && object.incarnation !== null)
-      ? BigInt(object.incarnation)
-      : 0n;
-    message.clusterId = object.clusterId ?? "";
-    message.leader = object.leader ?? "";
-    message.leaderClientAddress = object.leaderClientAddress ?? "";
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    message.commitIndex = (object.commitIndex !== undefined && object.commitIndex !== null)
-      ? BigInt(object.commitIndex)
-      : 0n;
-    message.appliedIndex = (object.appliedIndex !== undefined && object.appliedIndex !== null)
-      ? BigInt(object.appliedIndex)
-      : 0n;
-    message.snapshotIndex = (object.snapshotIndex !== undefined && object.snapshotIndex !== null)
-      ? BigInt(object.snapshotIndex)
-      : 0n;
-    message.peers = object.peers ?? 0;
-    message.waiting = object.waiting ?? false;
-    message.refusals = object.refusals?.map((e) => Refusal.fromPartial(e)) || [];
-    message.generation = (object.generation !== undefined && object.generation !== null)
-      ? BigInt(object.generation)
-      : 0n;
-    return message;
-  },
 };
 
 function createBaseRefusal(): Refusal {
@@ -542,18 +502,6 @@ export const Refusal: MessageFns<Refusal> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<Refusal>, I>>(base?: I): Refusal {
-    return Refusal.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Refusal>, I>>(object: I): Refusal {
-    const message = createBaseRefusal();
-    message.peer = object.peer ?? "";
-    message.reason = object.reason ?? "";
-    message.count = object.count ?? 0;
-    message.agoMs = (object.agoMs !== undefined && object.agoMs !== null) ? BigInt(object.agoMs) : 0n;
-    return message;
   },
 };
 
@@ -714,28 +662,6 @@ export const Peer: MessageFns<Peer> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<Peer>, I>>(base?: I): Peer {
-    return Peer.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Peer>, I>>(object: I): Peer {
-    const message = createBasePeer();
-    message.name = object.name ?? "";
-    message.incarnation = (object.incarnation !== undefined && object.incarnation !== null)
-      ? BigInt(object.incarnation)
-      : 0n;
-    message.role = object.role ?? "";
-    message.raftAddress = object.raftAddress ?? "";
-    message.clientAddress = object.clientAddress ?? "";
-    message.leader = object.leader ?? false;
-    message.self = object.self ?? false;
-    message.progress = (object.progress !== undefined && object.progress !== null)
-      ? PeerProgress.fromPartial(object.progress)
-      : undefined;
-    message.link = (object.link !== undefined && object.link !== null) ? PeerLink.fromPartial(object.link) : undefined;
-    message.hostVersion = object.hostVersion ?? 0;
-    return message;
-  },
 };
 
 function createBasePeerLink(): PeerLink {
@@ -792,16 +718,6 @@ export const PeerLink: MessageFns<PeerLink> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<PeerLink>, I>>(base?: I): PeerLink {
-    return PeerLink.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<PeerLink>, I>>(object: I): PeerLink {
-    const message = createBasePeerLink();
-    message.state = object.state ?? "";
-    message.problem = object.problem ?? "";
-    return message;
   },
 };
 
@@ -888,22 +804,6 @@ export const PeerProgress: MessageFns<PeerProgress> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<PeerProgress>, I>>(base?: I): PeerProgress {
-    return PeerProgress.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<PeerProgress>, I>>(object: I): PeerProgress {
-    const message = createBasePeerProgress();
-    message.matchIndex = (object.matchIndex !== undefined && object.matchIndex !== null)
-      ? BigInt(object.matchIndex)
-      : 0n;
-    message.lagEntries = (object.lagEntries !== undefined && object.lagEntries !== null)
-      ? BigInt(object.lagEntries)
-      : 0n;
-    message.state = object.state ?? "";
-    message.inTouch = object.inTouch ?? false;
-    return message;
-  },
 };
 
 function createBaseListPeersRequest(): ListPeersRequest {
@@ -938,14 +838,6 @@ export const ListPeersRequest: MessageFns<ListPeersRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ListPeersRequest>, I>>(base?: I): ListPeersRequest {
-    return ListPeersRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ListPeersRequest>, I>>(_: I): ListPeersRequest {
-    const message = createBaseListPeersRequest();
-    return message;
   },
 };
 
@@ -993,15 +885,6 @@ export const ListPeersResponse: MessageFns<ListPeersResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<ListPeersResponse>, I>>(base?: I): ListPeersResponse {
-    return ListPeersResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ListPeersResponse>, I>>(object: I): ListPeersResponse {
-    const message = createBaseListPeersResponse();
-    message.peers = object.peers?.map((e) => Peer.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseSnapshotInfoRequest(): SnapshotInfoRequest {
@@ -1036,14 +919,6 @@ export const SnapshotInfoRequest: MessageFns<SnapshotInfoRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<SnapshotInfoRequest>, I>>(base?: I): SnapshotInfoRequest {
-    return SnapshotInfoRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SnapshotInfoRequest>, I>>(_: I): SnapshotInfoRequest {
-    const message = createBaseSnapshotInfoRequest();
-    return message;
   },
 };
 
@@ -1090,15 +965,6 @@ export const SnapshotInfoResponse: MessageFns<SnapshotInfoResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<SnapshotInfoResponse>, I>>(base?: I): SnapshotInfoResponse {
-    return SnapshotInfoResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SnapshotInfoResponse>, I>>(object: I): SnapshotInfoResponse {
-    const message = createBaseSnapshotInfoResponse();
-    message.snapshots = object.snapshots?.map((e) => Snapshot.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -1219,18 +1085,6 @@ export const Snapshot: MessageFns<Snapshot> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<Snapshot>, I>>(base?: I): Snapshot {
-    return Snapshot.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Snapshot>, I>>(object: I): Snapshot {
-    const message = createBaseSnapshot();
-    message.index = (object.index !== undefined && object.index !== null) ? BigInt(object.index) : 0n;
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    message.voters = object.voters?.map((e) => BigInt(e)) || [];
-    message.learners = object.learners?.map((e) => BigInt(e)) || [];
-    return message;
-  },
 };
 
 function createBaseAddPeerRequest(): AddPeerRequest {
@@ -1277,15 +1131,6 @@ export const AddPeerRequest: MessageFns<AddPeerRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<AddPeerRequest>, I>>(base?: I): AddPeerRequest {
-    return AddPeerRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<AddPeerRequest>, I>>(object: I): AddPeerRequest {
-    const message = createBaseAddPeerRequest();
-    message.raftAddress = object.raftAddress ?? "";
-    return message;
-  },
 };
 
 function createBaseAddPeerResponse(): AddPeerResponse {
@@ -1331,15 +1176,6 @@ export const AddPeerResponse: MessageFns<AddPeerResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<AddPeerResponse>, I>>(base?: I): AddPeerResponse {
-    return AddPeerResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<AddPeerResponse>, I>>(object: I): AddPeerResponse {
-    const message = createBaseAddPeerResponse();
-    message.peer = (object.peer !== undefined && object.peer !== null) ? Peer.fromPartial(object.peer) : undefined;
-    return message;
   },
 };
 
@@ -1398,16 +1234,6 @@ export const PromotePeerRequest: MessageFns<PromotePeerRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<PromotePeerRequest>, I>>(base?: I): PromotePeerRequest {
-    return PromotePeerRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<PromotePeerRequest>, I>>(object: I): PromotePeerRequest {
-    const message = createBasePromotePeerRequest();
-    message.name = object.name ?? "";
-    message.force = object.force ?? false;
-    return message;
-  },
 };
 
 function createBasePromotePeerResponse(): PromotePeerResponse {
@@ -1442,14 +1268,6 @@ export const PromotePeerResponse: MessageFns<PromotePeerResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<PromotePeerResponse>, I>>(base?: I): PromotePeerResponse {
-    return PromotePeerResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<PromotePeerResponse>, I>>(_: I): PromotePeerResponse {
-    const message = createBasePromotePeerResponse();
-    return message;
   },
 };
 
@@ -1508,16 +1326,6 @@ export const RemovePeerRequest: MessageFns<RemovePeerRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<RemovePeerRequest>, I>>(base?: I): RemovePeerRequest {
-    return RemovePeerRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<RemovePeerRequest>, I>>(object: I): RemovePeerRequest {
-    const message = createBaseRemovePeerRequest();
-    message.name = object.name ?? "";
-    message.force = object.force ?? false;
-    return message;
-  },
 };
 
 function createBaseRemovePeerResponse(): RemovePeerResponse {
@@ -1552,14 +1360,6 @@ export const RemovePeerResponse: MessageFns<RemovePeerResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<RemovePeerResponse>, I>>(base?: I): RemovePeerResponse {
-    return RemovePeerResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<RemovePeerResponse>, I>>(_: I): RemovePeerResponse {
-    const message = createBaseRemovePeerResponse();
-    return message;
   },
 };
 
@@ -1607,15 +1407,6 @@ export const TransferLeadershipRequest: MessageFns<TransferLeadershipRequest> = 
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<TransferLeadershipRequest>, I>>(base?: I): TransferLeadershipRequest {
-    return TransferLeadershipRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<TransferLeadershipRequest>, I>>(object: I): TransferLeadershipRequest {
-    const message = createBaseTransferLeadershipRequest();
-    message.to = object.to ?? "";
-    return message;
-  },
 };
 
 function createBaseTransferLeadershipResponse(): TransferLeadershipResponse {
@@ -1662,15 +1453,6 @@ export const TransferLeadershipResponse: MessageFns<TransferLeadershipResponse> 
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<TransferLeadershipResponse>, I>>(base?: I): TransferLeadershipResponse {
-    return TransferLeadershipResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<TransferLeadershipResponse>, I>>(object: I): TransferLeadershipResponse {
-    const message = createBaseTransferLeadershipResponse();
-    message.leader = object.leader ?? "";
-    return message;
-  },
 };
 
 function createBaseStepDownRequest(): StepDownRequest {
@@ -1706,14 +1488,6 @@ export const StepDownRequest: MessageFns<StepDownRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<StepDownRequest>, I>>(base?: I): StepDownRequest {
-    return StepDownRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<StepDownRequest>, I>>(_: I): StepDownRequest {
-    const message = createBaseStepDownRequest();
-    return message;
-  },
 };
 
 function createBaseStepDownResponse(): StepDownResponse {
@@ -1748,14 +1522,6 @@ export const StepDownResponse: MessageFns<StepDownResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<StepDownResponse>, I>>(base?: I): StepDownResponse {
-    return StepDownResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<StepDownResponse>, I>>(_: I): StepDownResponse {
-    const message = createBaseStepDownResponse();
-    return message;
   },
 };
 
@@ -2023,22 +1789,7 @@ export const RaftAdminServiceClient = makeGenericClientConstructor(
   serviceName: string;
 };
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
-
-export type DeepPartial<T> = T extends bigint ? string | number | bigint
-  : T extends Builtin ? T : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
-type KeysOfUnion<T> = T extends T ? keyof T : never;
-export type Exact<P, I extends P> = P extends Builtin ? P
-  : P & { [K in keyof P]: Exact<P[K], I[K]> } & { [K in Exclude<keyof I, KeysOfUnion<P>>]: never };
-
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create<I extends Exact<DeepPartial<T>, I>>(base?: I): T;
-  fromPartial<I extends Exact<DeepPartial<T>, I>>(object: I): T;
 }

@@ -341,21 +341,6 @@ export const NodeIdentity: MessageFns<NodeIdentity> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<NodeIdentity>, I>>(base?: I): NodeIdentity {
-    return NodeIdentity.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<NodeIdentity>, I>>(object: I): NodeIdentity {
-    const message = createBaseNodeIdentity();
-    message.nodeId = (object.nodeId !== undefined && object.nodeId !== null) ? BigInt(object.nodeId) : 0n;
-    message.name = object.name ?? "";
-    message.incarnationId = object.incarnationId ?? "";
-    message.clusterId = object.clusterId ?? "";
-    message.raftAddress = object.raftAddress ?? "";
-    message.clientAddress = object.clientAddress ?? "";
-    message.hostVersion = object.hostVersion ?? 0;
-    return message;
-  },
 };
 
 function createBaseHello(): Hello {
@@ -438,20 +423,6 @@ export const Hello: MessageFns<Hello> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<Hello>, I>>(base?: I): Hello {
-    return Hello.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Hello>, I>>(object: I): Hello {
-    const message = createBaseHello();
-    message.protocolVersion = object.protocolVersion ?? 0;
-    message.from = (object.from !== undefined && object.from !== null)
-      ? NodeIdentity.fromPartial(object.from)
-      : undefined;
-    message.toNodeId = (object.toNodeId !== undefined && object.toNodeId !== null) ? BigInt(object.toNodeId) : 0n;
-    message.toName = object.toName ?? "";
-    return message;
-  },
 };
 
 function createBaseIdentifyRequest(): IdentifyRequest {
@@ -497,15 +468,6 @@ export const IdentifyRequest: MessageFns<IdentifyRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<IdentifyRequest>, I>>(base?: I): IdentifyRequest {
-    return IdentifyRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<IdentifyRequest>, I>>(object: I): IdentifyRequest {
-    const message = createBaseIdentifyRequest();
-    message.protocolVersion = object.protocolVersion ?? 0;
-    return message;
   },
 };
 
@@ -563,18 +525,6 @@ export const IdentifyResponse: MessageFns<IdentifyResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<IdentifyResponse>, I>>(base?: I): IdentifyResponse {
-    return IdentifyResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<IdentifyResponse>, I>>(object: I): IdentifyResponse {
-    const message = createBaseIdentifyResponse();
-    message.protocolVersion = object.protocolVersion ?? 0;
-    message.node = (object.node !== undefined && object.node !== null)
-      ? NodeIdentity.fromPartial(object.node)
-      : undefined;
-    return message;
   },
 };
 
@@ -635,28 +585,6 @@ export const SendMessagesRequest: MessageFns<SendMessagesRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<SendMessagesRequest>, I>>(base?: I): SendMessagesRequest {
-    return SendMessagesRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SendMessagesRequest>, I>>(object: I): SendMessagesRequest {
-    const message = createBaseSendMessagesRequest();
-    switch (object.content?.$case) {
-      case "hello": {
-        if (object.content?.value !== undefined && object.content?.value !== null) {
-          message.content = { $case: "hello", value: Hello.fromPartial(object.content.value) };
-        }
-        break;
-      }
-      case "batch": {
-        if (object.content?.value !== undefined && object.content?.value !== null) {
-          message.content = { $case: "batch", value: MessageBatch.fromPartial(object.content.value) };
-        }
-        break;
-      }
-    }
-    return message;
-  },
 };
 
 function createBaseSendMessagesResponse(): SendMessagesResponse {
@@ -691,14 +619,6 @@ export const SendMessagesResponse: MessageFns<SendMessagesResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<SendMessagesResponse>, I>>(base?: I): SendMessagesResponse {
-    return SendMessagesResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SendMessagesResponse>, I>>(_: I): SendMessagesResponse {
-    const message = createBaseSendMessagesResponse();
-    return message;
   },
 };
 
@@ -745,15 +665,6 @@ export const MessageBatch: MessageFns<MessageBatch> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<MessageBatch>, I>>(base?: I): MessageBatch {
-    return MessageBatch.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<MessageBatch>, I>>(object: I): MessageBatch {
-    const message = createBaseMessageBatch();
-    message.messages = object.messages?.map((e) => RaftMessage.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -825,34 +736,6 @@ export const InstallSnapshotRequest: MessageFns<InstallSnapshotRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<InstallSnapshotRequest>, I>>(base?: I): InstallSnapshotRequest {
-    return InstallSnapshotRequest.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<InstallSnapshotRequest>, I>>(object: I): InstallSnapshotRequest {
-    const message = createBaseInstallSnapshotRequest();
-    switch (object.content?.$case) {
-      case "header": {
-        if (object.content?.value !== undefined && object.content?.value !== null) {
-          message.content = { $case: "header", value: SnapshotHeader.fromPartial(object.content.value) };
-        }
-        break;
-      }
-      case "chunk": {
-        if (object.content?.value !== undefined && object.content?.value !== null) {
-          message.content = { $case: "chunk", value: object.content.value };
-        }
-        break;
-      }
-      case "end": {
-        if (object.content?.value !== undefined && object.content?.value !== null) {
-          message.content = { $case: "end", value: SnapshotEnd.fromPartial(object.content.value) };
-        }
-        break;
-      }
-    }
-    return message;
-  },
 };
 
 function createBaseInstallSnapshotResponse(): InstallSnapshotResponse {
@@ -887,14 +770,6 @@ export const InstallSnapshotResponse: MessageFns<InstallSnapshotResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<InstallSnapshotResponse>, I>>(base?: I): InstallSnapshotResponse {
-    return InstallSnapshotResponse.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<InstallSnapshotResponse>, I>>(_: I): InstallSnapshotResponse {
-    const message = createBaseInstallSnapshotResponse();
-    return message;
   },
 };
 
@@ -995,21 +870,6 @@ export const SnapshotHeader: MessageFns<SnapshotHeader> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<SnapshotHeader>, I>>(base?: I): SnapshotHeader {
-    return SnapshotHeader.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SnapshotHeader>, I>>(object: I): SnapshotHeader {
-    const message = createBaseSnapshotHeader();
-    message.hello = (object.hello !== undefined && object.hello !== null) ? Hello.fromPartial(object.hello) : undefined;
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    message.lastIndex = (object.lastIndex !== undefined && object.lastIndex !== null) ? BigInt(object.lastIndex) : 0n;
-    message.lastTerm = (object.lastTerm !== undefined && object.lastTerm !== null) ? BigInt(object.lastTerm) : 0n;
-    message.confState = (object.confState !== undefined && object.confState !== null)
-      ? ConfState.fromPartial(object.confState)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseSnapshotEnd(): SnapshotEnd {
@@ -1069,18 +929,6 @@ export const SnapshotEnd: MessageFns<SnapshotEnd> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<SnapshotEnd>, I>>(base?: I): SnapshotEnd {
-    return SnapshotEnd.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<SnapshotEnd>, I>>(object: I): SnapshotEnd {
-    const message = createBaseSnapshotEnd();
-    message.stateBytes = (object.stateBytes !== undefined && object.stateBytes !== null)
-      ? BigInt(object.stateBytes)
-      : 0n;
-    message.sha256 = object.sha256 ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -1239,19 +1087,6 @@ export const ConfState: MessageFns<ConfState> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ConfState>, I>>(base?: I): ConfState {
-    return ConfState.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ConfState>, I>>(object: I): ConfState {
-    const message = createBaseConfState();
-    message.voters = object.voters?.map((e) => BigInt(e)) || [];
-    message.votersOutgoing = object.votersOutgoing?.map((e) => BigInt(e)) || [];
-    message.learners = object.learners?.map((e) => BigInt(e)) || [];
-    message.learnersNext = object.learnersNext?.map((e) => BigInt(e)) || [];
-    message.autoLeave = object.autoLeave ?? false;
-    return message;
   },
 };
 
@@ -1453,85 +1288,6 @@ export const RaftMessage: MessageFns<RaftMessage> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<RaftMessage>, I>>(base?: I): RaftMessage {
-    return RaftMessage.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<RaftMessage>, I>>(object: I): RaftMessage {
-    const message = createBaseRaftMessage();
-    message.from = (object.from !== undefined && object.from !== null) ? BigInt(object.from) : 0n;
-    message.to = (object.to !== undefined && object.to !== null) ? BigInt(object.to) : 0n;
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    switch (object.body?.$case) {
-      case "propose": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "propose", value: Propose.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "append": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "append", value: Append.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "appendResult": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "appendResult", value: AppendResult.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "vote": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "vote", value: Vote.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "voteResult": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "voteResult", value: VoteResult.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "heartbeat": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "heartbeat", value: Heartbeat.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "heartbeatResult": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "heartbeatResult", value: HeartbeatResult.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "timeoutNow": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "timeoutNow", value: TimeoutNow.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "transferLeader": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "transferLeader", value: TransferLeader.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "readIndex": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "readIndex", value: ReadIndex.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "readIndexResult": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "readIndexResult", value: ReadIndexResult.fromPartial(object.body.value) };
-        }
-        break;
-      }
-    }
-    return message;
-  },
 };
 
 function createBaseEntryId(): EntryId {
@@ -1594,16 +1350,6 @@ export const EntryId: MessageFns<EntryId> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<EntryId>, I>>(base?: I): EntryId {
-    return EntryId.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<EntryId>, I>>(object: I): EntryId {
-    const message = createBaseEntryId();
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    message.index = (object.index !== undefined && object.index !== null) ? BigInt(object.index) : 0n;
-    return message;
   },
 };
 
@@ -1676,17 +1422,6 @@ export const LogEntry: MessageFns<LogEntry> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<LogEntry>, I>>(base?: I): LogEntry {
-    return LogEntry.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<LogEntry>, I>>(object: I): LogEntry {
-    const message = createBaseLogEntry();
-    message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
-    message.kind = object.kind ?? 0;
-    message.data = object.data ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBasePropose(): Propose {
@@ -1746,16 +1481,6 @@ export const Propose: MessageFns<Propose> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<Propose>, I>>(base?: I): Propose {
-    return Propose.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Propose>, I>>(object: I): Propose {
-    const message = createBasePropose();
-    message.origin = (object.origin !== undefined && object.origin !== null) ? BigInt(object.origin) : 0n;
-    message.entries = object.entries?.map((e) => LogEntry.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -1828,19 +1553,6 @@ export const Append: MessageFns<Append> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<Append>, I>>(base?: I): Append {
-    return Append.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Append>, I>>(object: I): Append {
-    const message = createBaseAppend();
-    message.previous = (object.previous !== undefined && object.previous !== null)
-      ? EntryId.fromPartial(object.previous)
-      : undefined;
-    message.entries = object.entries?.map((e) => LogEntry.fromPartial(e)) || [];
-    message.commit = (object.commit !== undefined && object.commit !== null) ? BigInt(object.commit) : 0n;
-    return message;
-  },
 };
 
 function createBaseAppendResult(): AppendResult {
@@ -1900,18 +1612,6 @@ export const AppendResult: MessageFns<AppendResult> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<AppendResult>, I>>(base?: I): AppendResult {
-    return AppendResult.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<AppendResult>, I>>(object: I): AppendResult {
-    const message = createBaseAppendResult();
-    message.index = (object.index !== undefined && object.index !== null) ? BigInt(object.index) : 0n;
-    message.rejected = (object.rejected !== undefined && object.rejected !== null)
-      ? EntryId.fromPartial(object.rejected)
-      : undefined;
-    return message;
   },
 };
 
@@ -1981,17 +1681,6 @@ export const Vote: MessageFns<Vote> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<Vote>, I>>(base?: I): Vote {
-    return Vote.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Vote>, I>>(object: I): Vote {
-    const message = createBaseVote();
-    message.pre = object.pre ?? false;
-    message.last = (object.last !== undefined && object.last !== null) ? EntryId.fromPartial(object.last) : undefined;
-    message.transfer = object.transfer ?? false;
-    return message;
-  },
 };
 
 function createBaseVoteResult(): VoteResult {
@@ -2048,16 +1737,6 @@ export const VoteResult: MessageFns<VoteResult> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<VoteResult>, I>>(base?: I): VoteResult {
-    return VoteResult.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<VoteResult>, I>>(object: I): VoteResult {
-    const message = createBaseVoteResult();
-    message.pre = object.pre ?? false;
-    message.granted = object.granted ?? false;
-    return message;
   },
 };
 
@@ -2122,16 +1801,6 @@ export const Heartbeat: MessageFns<Heartbeat> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<Heartbeat>, I>>(base?: I): Heartbeat {
-    return Heartbeat.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<Heartbeat>, I>>(object: I): Heartbeat {
-    const message = createBaseHeartbeat();
-    message.commit = (object.commit !== undefined && object.commit !== null) ? BigInt(object.commit) : 0n;
-    message.readRound = (object.readRound !== undefined && object.readRound !== null) ? BigInt(object.readRound) : 0n;
-    return message;
-  },
 };
 
 function createBaseHeartbeatResult(): HeartbeatResult {
@@ -2181,15 +1850,6 @@ export const HeartbeatResult: MessageFns<HeartbeatResult> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<HeartbeatResult>, I>>(base?: I): HeartbeatResult {
-    return HeartbeatResult.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<HeartbeatResult>, I>>(object: I): HeartbeatResult {
-    const message = createBaseHeartbeatResult();
-    message.readRound = (object.readRound !== undefined && object.readRound !== null) ? BigInt(object.readRound) : 0n;
-    return message;
-  },
 };
 
 function createBaseTimeoutNow(): TimeoutNow {
@@ -2224,14 +1884,6 @@ export const TimeoutNow: MessageFns<TimeoutNow> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<TimeoutNow>, I>>(base?: I): TimeoutNow {
-    return TimeoutNow.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<TimeoutNow>, I>>(_: I): TimeoutNow {
-    const message = createBaseTimeoutNow();
-    return message;
   },
 };
 
@@ -2281,17 +1933,6 @@ export const TransferLeader: MessageFns<TransferLeader> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<TransferLeader>, I>>(base?: I): TransferLeader {
-    return TransferLeader.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<TransferLeader>, I>>(object: I): TransferLeader {
-    const message = createBaseTransferLeader();
-    message.transferee = (object.transferee !== undefined && object.transferee !== null)
-      ? BigInt(object.transferee)
-      : 0n;
-    return message;
   },
 };
 
@@ -2353,16 +1994,6 @@ export const ReadIndex: MessageFns<ReadIndex> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create<I extends Exact<DeepPartial<ReadIndex>, I>>(base?: I): ReadIndex {
-    return ReadIndex.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ReadIndex>, I>>(object: I): ReadIndex {
-    const message = createBaseReadIndex();
-    message.origin = (object.origin !== undefined && object.origin !== null) ? BigInt(object.origin) : 0n;
-    message.context = object.context ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseReadIndexResult(): ReadIndexResult {
@@ -2422,16 +2053,6 @@ export const ReadIndexResult: MessageFns<ReadIndexResult> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create<I extends Exact<DeepPartial<ReadIndexResult>, I>>(base?: I): ReadIndexResult {
-    return ReadIndexResult.fromPartial(base ?? ({} as any));
-  },
-  fromPartial<I extends Exact<DeepPartial<ReadIndexResult>, I>>(object: I): ReadIndexResult {
-    const message = createBaseReadIndexResult();
-    message.index = (object.index !== undefined && object.index !== null) ? BigInt(object.index) : 0n;
-    message.context = object.context ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -2551,22 +2172,7 @@ export const RaftPeerServiceClient = makeGenericClientConstructor(
   serviceName: string;
 };
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
-
-export type DeepPartial<T> = T extends bigint ? string | number | bigint
-  : T extends Builtin ? T : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
-type KeysOfUnion<T> = T extends T ? keyof T : never;
-export type Exact<P, I extends P> = P extends Builtin ? P
-  : P & { [K in keyof P]: Exact<P[K], I[K]> } & { [K in Exclude<keyof I, KeysOfUnion<P>>]: never };
-
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create<I extends Exact<DeepPartial<T>, I>>(base?: I): T;
-  fromPartial<I extends Exact<DeepPartial<T>, I>>(object: I): T;
 }
