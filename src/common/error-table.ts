@@ -39,71 +39,40 @@ const row = (http: number, grpc: GrpcCode, retryable: boolean, exit: number, tex
   text,
 });
 
+// The most common classes of error.
+const badInput = (text: string) => row(400, 'INVALID_ARGUMENT', false, 2, text);
+const notFound = (text: string) => row(404, 'NOT_FOUND', false, 2, text);
+const wrongState = (text: string) => row(409, 'FAILED_PRECONDITION', false, 2, text);
+const unavailable = (text: string) => row(503, 'UNAVAILABLE', true, 4, text);
+const failure = (text: string) => row(500, 'INTERNAL', false, 1, text);
+
 export const ERROR_TABLE = {
   // Client requests.
-  invalid_json: row(400, 'INVALID_ARGUMENT', false, 2, 'The request body is not valid JSON.'),
-  invalid_request: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  invalid_json: badInput('The request body is not valid JSON.'),
+  invalid_request: badInput(
     'The request is malformed, or one of its fields, headers or arguments is missing, unknown or invalid.',
   ),
-  invalid_leaves: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
-    'The leaves must be a list of 1 to 1000 strings (up to 2^24 for a tree built locally).',
-  ),
-  invalid_leaf: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  invalid_leaves: badInput('The leaves must be a list of 1 to 1000 strings (up to 2^24 for a tree built locally).'),
+  invalid_leaf: badInput(
     'Each leaf must be a decimal or 0x string whose value is less than the order of the BN254 scalar field. A leaf whose value is zero cannot be proved.',
   ),
-  invalid_leaf_index: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  invalid_leaf_index: badInput(
     'A leaf index is not an integer from 0 to the number of leaves minus 1, or a batch does not have 1 to 1000 indices.',
   ),
-  invalid_depth: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  invalid_depth: badInput(
     'The depth of a fixed tree must be from 1 to 32 and large enough to hold the leaves. The depth of a sparse tree must be from 2 to 254.',
   ),
-  invalid_entry: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  invalid_entry: badInput(
     'Each key and value of a sparse tree must be a decimal or 0x string whose value is less than the order of the BN254 scalar field. A change may name each key only once.',
   ),
-  wrong_tree_kind: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  wrong_tree_kind: badInput(
     'The operation is for another kind of tree. A sparse tree has entries, which keys select. A fixed or lean tree has leaves, which indices select.',
   ),
-  invalid_priority: row(400, 'INVALID_ARGUMENT', false, 2, 'The priority must be an integer from 0 to 9.'),
-  invalid_external_hash: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  invalid_priority: badInput('The priority must be an integer from 0 to 9.'),
+  invalid_external_hash: badInput(
     'The external hash must be a decimal or 0x string whose value is less than the order of the BN254 scalar field.',
   ),
-  invalid_idempotency_key: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  invalid_idempotency_key: badInput(
     'The Idempotency-Key header must be sent at most once, with 1 to 128 printable ASCII characters.',
   ),
   idempotency_conflict: row(
@@ -113,15 +82,9 @@ export const ERROR_TABLE = {
     2,
     'The idempotency key was already used for a different request. Use a new key.',
   ),
-  invalid_task_id: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
-    'The task ID is not a UUID, or an abbreviated ID is too short or ambiguous.',
-  ),
-  task_not_found: row(404, 'NOT_FOUND', false, 2, 'The task does not exist or belongs to another owner.'),
-  key_not_found: row(404, 'NOT_FOUND', false, 2, 'No API key has this ID. Run zkraft admin keys ls to list the keys.'),
+  invalid_task_id: badInput('The task ID is not a UUID, or an abbreviated ID is too short or ambiguous.'),
+  task_not_found: notFound('The task does not exist or belongs to another owner.'),
+  key_not_found: notFound('No API key has this ID. Run zkraft admin keys ls to list the keys.'),
   cancellation_pending: row(
     503,
     'ABORTED',
@@ -130,9 +93,9 @@ export const ERROR_TABLE = {
     'An identical task is being cancelled. Retry shortly to create a new task.',
   ),
   task_ended: row(409, 'FAILED_PRECONDITION', false, 1, 'The task has already finished and cannot be cancelled.'),
-  task_not_completed: row(409, 'FAILED_PRECONDITION', false, 2, 'The task has no proof, because it is not completed.'),
-  task_not_failed: row(409, 'FAILED_PRECONDITION', false, 2, 'Only a failed or cancelled task can be resubmitted.'),
-  task_not_finished: row(409, 'FAILED_PRECONDITION', false, 2, 'Only a finished task or batch can be deleted.'),
+  task_not_completed: wrongState('The task has no proof, because it is not completed.'),
+  task_not_failed: wrongState('Only a failed or cancelled task can be resubmitted.'),
+  task_not_finished: wrongState('Only a finished task or batch can be deleted.'),
   task_input_erased: row(
     410,
     'FAILED_PRECONDITION',
@@ -140,11 +103,7 @@ export const ERROR_TABLE = {
     2,
     'The private input of the task was erased, so the task cannot be resubmitted.',
   ),
-  circuit_not_found: row(
-    404,
-    'NOT_FOUND',
-    false,
-    2,
+  circuit_not_found: notFound(
     'The circuit or version does not exist, or belongs to another owner. Register a circuit with zkraft circuits add CIRCUIT --zkey FILE --wasm FILE, or generate the keys of a built-in circuit with zkraft setup.',
   ),
   circuit_suspended: row(
@@ -161,11 +120,7 @@ export const ERROR_TABLE = {
     2,
     'The circuit version is retired and accepts no new tasks. Its verification key remains available. Use another version.',
   ),
-  circuit_in_use: row(
-    409,
-    'FAILED_PRECONDITION',
-    false,
-    2,
+  circuit_in_use: wrongState(
     'The default version of a circuit cannot be retired, and a built-in circuit cannot be removed. Activate another version, or suspend the circuit.',
   ),
   circuit_limit_exceeded: row(
@@ -182,32 +137,16 @@ export const ERROR_TABLE = {
     4,
     'One party generated the keys of the circuit and could forge proofs, and the gateway is reachable beyond loopback. Install a ceremony key with zkraft circuits set-key CIRCUIT --zkey FILE --ptau FILE, or set circuits.allow_single_party_keys.',
   ),
-  registration_not_found: row(
-    404,
-    'NOT_FOUND',
-    false,
-    2,
+  registration_not_found: notFound(
     'The circuit registration does not exist, belongs to another owner, or finished more than a day ago.',
   ),
-  validation_failed: row(
-    500,
-    'INTERNAL',
-    false,
-    1,
+  validation_failed: failure(
     'No gateway could finish validating the circuit, although its files may be valid. Check the gateway logs, and register the files again.',
   ),
-  circuit_preparing: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  circuit_preparing: unavailable(
     'The development network is generating the keys of a circuit for its first use. Retry shortly.',
   ),
-  verifier_unavailable: row(
-    409,
-    'FAILED_PRECONDITION',
-    false,
-    2,
+  verifier_unavailable: wrongState(
     'The Solidity verifier of the circuit could not be compiled or deployed, because of its number of public signals.',
   ),
   circuit_unavailable: row(
@@ -224,15 +163,11 @@ export const ERROR_TABLE = {
     2,
     'The event stream cannot resume at this ID, because the event is older than 24 hours or the database was restored. Open a new stream, then read the status of your unfinished tasks.',
   ),
-  webhook_not_found: row(404, 'NOT_FOUND', false, 2, 'The webhook does not exist or belongs to another owner.'),
-  webhook_disabled: row(409, 'FAILED_PRECONDITION', false, 2, 'The webhook is disabled. Enable it first.'),
-  delivery_not_found: row(404, 'NOT_FOUND', false, 2, "The delivery is not in the webhook's delivery log."),
-  tree_not_found: row(404, 'NOT_FOUND', false, 2, 'The tree does not exist or belongs to another owner.'),
-  tree_version_not_found: row(
-    404,
-    'NOT_FOUND',
-    false,
-    2,
+  webhook_not_found: notFound('The webhook does not exist or belongs to another owner.'),
+  webhook_disabled: wrongState('The webhook is disabled. Enable it first.'),
+  delivery_not_found: notFound("The delivery is not in the webhook's delivery log."),
+  tree_not_found: notFound('The tree does not exist or belongs to another owner.'),
+  tree_version_not_found: notFound(
     'The version with this number or root does not exist yet or is no longer retained (see trees.version_retention).',
   ),
   tree_version_conflict: row(
@@ -257,25 +192,13 @@ export const ERROR_TABLE = {
     'The tree cannot follow its contract: an event does not fit the tree, another client changed the tree, or a reorganization is older than the retained versions. The message says where.',
   ),
   tree_name_taken: row(409, 'ALREADY_EXISTS', false, 2, 'The owner already has a tree with this name.'),
-  tree_full: row(
-    409,
-    'FAILED_PRECONDITION',
-    false,
-    2,
+  tree_full: wrongState(
     'The leaves do not fit. A tree holds at most 2^24 leaves, and a fixed tree also holds at most 2^depth. A sparse tree holds at most 2^22 entries.',
   ),
-  key_collision: row(
-    409,
-    'FAILED_PRECONDITION',
-    false,
-    2,
+  key_collision: wrongState(
     'Two keys are equal in their low depth - 1 bits, so the sparse tree cannot hold both. Nothing was changed. Use a deeper tree.',
   ),
-  chain_too_long: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  chain_too_long: badInput(
     'The transition chain would cover too many versions or leaves, or have too many links. Prove a shorter range, make smaller changes or publish a larger circuit.',
   ),
   tree_busy: row(
@@ -285,14 +208,8 @@ export const ERROR_TABLE = {
     4,
     'Another change holds the lock of the tree, possibly on a gateway that has stopped responding. Retry later.',
   ),
-  tree_in_use: row(
-    409,
-    'FAILED_PRECONDITION',
-    false,
-    2,
-    'The tree has unfinished tasks. Wait for the tasks or cancel them before deleting the tree.',
-  ),
-  leaf_not_found: row(404, 'NOT_FOUND', false, 2, 'The selected version of the tree does not contain the leaf.'),
+  tree_in_use: wrongState('The tree has unfinished tasks. Wait for the tasks or cancel them before deleting the tree.'),
+  leaf_not_found: notFound('The selected version of the tree does not contain the leaf.'),
   storage_quota_exceeded: row(
     429,
     'RESOURCE_EXHAUSTED',
@@ -300,13 +217,7 @@ export const ERROR_TABLE = {
     2,
     "The request would exceed the owner's storage quota (server.storage_bytes_max), or its limit on trees, uploads, webhooks or pending deliveries. Delete data, or wait for it to expire.",
   ),
-  route_not_found: row(
-    404,
-    'NOT_FOUND',
-    false,
-    2,
-    'The route does not exist. A gateway lists its routes at /openapi.json.',
-  ),
+  route_not_found: notFound('The route does not exist. A gateway lists its routes at /openapi.json.'),
   method_not_allowed: row(
     405,
     'INVALID_ARGUMENT',
@@ -374,25 +285,13 @@ export const ERROR_TABLE = {
   forbidden: row(403, 'PERMISSION_DENIED', false, 2, 'The caller does not have permission for this operation.'),
 
   // Service availability.
-  database_unavailable: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  database_unavailable: unavailable(
     'PostgreSQL is unreachable, read-only or too slow, or concurrent changes prevented the operation. Retry later.',
   ),
-  encryption_key_missing: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  encryption_key_missing: unavailable(
     'The process has no master key for private data. The operator must set encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE) on every gateway and coordinator.',
   ),
-  encryption_key_wrong: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  encryption_key_wrong: unavailable(
     'The database or backup requires a master key that is not in encryption.key. The operator must add that key; zkraft admin encryption status lists the key IDs.',
   ),
   data_corrupt: row(
@@ -409,32 +308,14 @@ export const ERROR_TABLE = {
     4,
     'The service or prover has reached a capacity limit, such as a full queue. Retry later.',
   ),
-  shutting_down: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
-    'The service is shutting down, or the prover or verifier has been closed.',
-  ),
-  coordinator_unavailable: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  shutting_down: unavailable('The service is shutting down, or the prover or verifier has been closed.'),
+  coordinator_unavailable: unavailable(
     'The coordinator is unreachable, the connection was lost, or a worker used all its registration attempts (worker.register_retries).',
   ),
-  gateway_unavailable: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  gateway_unavailable: unavailable(
     'The gateway cannot be reached, or the connection was lost. Check the gateway URL and that the gateway is running.',
   ),
-  rpc_unavailable: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  rpc_unavailable: unavailable(
     'The JSON-RPC node of the chain that a tree follows is unreachable, is behind, or rejects requests. Check the RPC URL and the limits of its provider.',
   ),
   not_leader: row(
@@ -444,18 +325,10 @@ export const ERROR_TABLE = {
     4,
     'This coordinator is not the leader. The error detail identifies the leader, if known.',
   ),
-  clock_skew: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  clock_skew: unavailable(
     "The clock of a zkraft process differs from the database's clock by more than 5 minutes. Correct the wrong clock, then retry.",
   ),
-  no_leader: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  no_leader: unavailable(
     'No leader of the coordinator cluster is currently known. Retry later, and check that a majority of the coordinators is running.',
   ),
 
@@ -468,11 +341,7 @@ export const ERROR_TABLE = {
   ),
 
   // Cluster membership.
-  peer_not_found: row(
-    404,
-    'NOT_FOUND',
-    false,
-    2,
+  peer_not_found: notFound(
     'No member of the Raft cluster has this name. Run zkraft admin raft list-peers to list the members.',
   ),
   membership_busy: row(
@@ -496,11 +365,7 @@ export const ERROR_TABLE = {
     1,
     'A Raft connection was rejected because one side is not a cluster member or has an unexpected cluster ID, node identity, certificate or protocol version. The message gives the reason.',
   ),
-  peer_unreachable: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  peer_unreachable: unavailable(
     'The connection to the Raft address of a node failed, was closed by that node or timed out. Check the address and that the node is running.',
   ),
   transfer_failed: row(
@@ -519,13 +384,7 @@ export const ERROR_TABLE = {
     4,
     'The worker session is not registered. The worker must register again.',
   ),
-  worker_not_found: row(
-    404,
-    'NOT_FOUND',
-    false,
-    2,
-    'No worker with this ID is registered. Run zkraft admin workers ls to list the workers.',
-  ),
+  worker_not_found: notFound('No worker with this ID is registered. Run zkraft admin workers ls to list the workers.'),
   worker_id_taken: row(
     409,
     'ALREADY_EXISTS',
@@ -533,13 +392,7 @@ export const ERROR_TABLE = {
     4,
     'Another worker is registered with this ID. Give each worker a unique ID.',
   ),
-  invalid_worker_id: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
-    'The worker ID must be 1 to 128 characters from [A-Za-z0-9._-].',
-  ),
+  invalid_worker_id: badInput('The worker ID must be 1 to 128 characters from [A-Za-z0-9._-].'),
   worker_quarantined: row(
     403,
     'PERMISSION_DENIED',
@@ -568,18 +421,10 @@ export const ERROR_TABLE = {
     2,
     'The server does not use the CA that the join token names, so the worker did not send the secret. Check that the token is for this cluster.',
   ),
-  joining_disabled: row(
-    409,
-    'FAILED_PRECONDITION',
-    false,
-    2,
+  joining_disabled: wrongState(
     'Workers cannot join with a token, because the coordinators have no worker CA (coordinator.worker_ca_cert_file).',
   ),
-  invitation_not_found: row(
-    404,
-    'NOT_FOUND',
-    false,
-    2,
+  invitation_not_found: notFound(
     'No invitation has this ID. Run zkraft admin workers invitations to list the invitations.',
   ),
   stale_lease: row(
@@ -621,28 +466,14 @@ export const ERROR_TABLE = {
   task_cancelled: row(409, 'CANCELLED', false, 1, 'The task was cancelled.'),
 
   // Proving.
-  invalid_input: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  invalid_input: badInput(
     'A circuit input or a field of a task assignment is missing, unknown, malformed or out of range, or has the wrong number of values.',
   ),
-  wrong_path: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  wrong_path: badInput(
     'The root computed from the leaves, or from a leaf and its Merkle path, differs from the given root, so membership cannot be proved.',
   ),
-  unsatisfied_constraint: row(400, 'INVALID_ARGUMENT', false, 2, 'The inputs do not satisfy the circuit.'),
-  public_signals_mismatch: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
-    'A public signal differs from its value in expected_public_signals.',
-  ),
+  unsatisfied_constraint: badInput('The inputs do not satisfy the circuit.'),
+  public_signals_mismatch: badInput('A public signal differs from its value in expected_public_signals.'),
   public_inputs_changed: row(
     422,
     'FAILED_PRECONDITION',
@@ -666,18 +497,10 @@ export const ERROR_TABLE = {
     3,
     "A link of a tree transition is malformed, does not continue the verifier's state, or has an invalid proof. Apply each link once, in order.",
   ),
-  proof_malformed: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  proof_malformed: badInput(
     'The proof is not a well-formed BN254 Groth16 proof: its encoding or one of its points is invalid.',
   ),
-  public_signals_malformed: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  public_signals_malformed: badInput(
     'The public signals are not a list of the expected number of BN254 scalar field elements.',
   ),
   prover_timeout: row(
@@ -725,36 +548,18 @@ export const ERROR_TABLE = {
     1,
     'Proving the circuit needs more memory than the prover can use. Add memory or, above the 4 GiB that WebAssembly can address, prove with the command backend (zkp.backend and zkp.command).',
   ),
-  zkey_invalid: row(400, 'INVALID_ARGUMENT', false, 2, 'The file is not a valid BN254 Groth16 proving key.'),
-  r1cs_invalid: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  zkey_invalid: badInput('The file is not a valid BN254 Groth16 proving key.'),
+  r1cs_invalid: badInput(
     'The file is not a valid BN254 R1CS file, or its circuit is too large for key generation without a powers-of-tau file.',
   ),
-  ptau_invalid: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  ptau_invalid: badInput(
     'The powers-of-tau file is malformed, is too small for this circuit or has not been prepared for phase 2.',
   ),
-  wtns_invalid: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
-    'The witness is invalid, or it belongs to a different circuit than the proving key.',
-  ),
-  circuit_wasm_invalid: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  wtns_invalid: badInput('The witness is invalid, or it belongs to a different circuit than the proving key.'),
+  circuit_wasm_invalid: badInput(
     'The file is not a valid circom 2 witness calculator, or it belongs to a different circuit than the proving key.',
   ),
-  vkey_invalid: row(400, 'INVALID_ARGUMENT', false, 2, 'The verification key is not a valid BN254 Groth16 key.'),
+  vkey_invalid: badInput('The verification key is not a valid BN254 Groth16 key.'),
   key_refused: row(
     400,
     'FAILED_PRECONDITION',
@@ -762,11 +567,7 @@ export const ERROR_TABLE = {
     2,
     'The proving or verification key is well-formed but unsafe to use: it allows forged proofs, or its components are inconsistent.',
   ),
-  compile_failed: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  compile_failed: badInput(
     'The circom compiler could not compile the circuit. The message contains the compiler output.',
   ),
   artifact_not_found: row(
@@ -783,33 +584,15 @@ export const ERROR_TABLE = {
     1,
     'A stored or downloaded circuit file is missing, incomplete or malformed, or a file failed an integrity check.',
   ),
-  upload_not_found: row(
-    404,
-    'NOT_FOUND',
-    false,
-    2,
-    'The upload does not exist, has expired or belongs to another owner.',
-  ),
-  upload_incomplete: row(409, 'FAILED_PRECONDITION', false, 2, 'Some parts of the upload have not been sent.'),
-  upload_digest_mismatch: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
+  upload_not_found: notFound('The upload does not exist, has expired or belongs to another owner.'),
+  upload_incomplete: wrongState('Some parts of the upload have not been sent.'),
+  upload_digest_mismatch: badInput(
     'The uploaded content does not match the declared SHA-256 digest, so the upload was discarded.',
   ),
-  storage_unavailable: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  storage_unavailable: unavailable(
     'The S3 bucket or local directory for circuit files is unreachable or misconfigured.',
   ),
-  download_failed: row(
-    503,
-    'UNAVAILABLE',
-    true,
-    4,
+  download_failed: unavailable(
     'A worker could not download a circuit file from the leader or from S3. The message gives the reason.',
   ),
   artifact_too_large: row(
@@ -820,22 +603,10 @@ export const ERROR_TABLE = {
     'A circuit file or a Raft snapshot exceeds its size limit.',
   ),
   file_not_found: row(400, 'NOT_FOUND', false, 2, 'A required file or directory does not exist or cannot be accessed.'),
-  file_invalid: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
-    'An input or output path has the wrong file type, size or contents, or cannot be written.',
-  ),
+  file_invalid: badInput('An input or output path has the wrong file type, size or contents, or cannot be written.'),
 
   // Startup and operations.
-  usage: row(
-    400,
-    'INVALID_ARGUMENT',
-    false,
-    2,
-    'A command-line argument or an option of a library call is missing or invalid.',
-  ),
+  usage: badInput('A command-line argument or an option of a library call is missing or invalid.'),
   config_invalid: row(
     500,
     'FAILED_PRECONDITION',
@@ -857,11 +628,7 @@ export const ERROR_TABLE = {
     4,
     'A port that zkraft needs to listen on is already in use. Stop the process that uses the port, or choose another port.',
   ),
-  already_set_up: row(
-    409,
-    'FAILED_PRECONDITION',
-    false,
-    2,
+  already_set_up: wrongState(
     'The circuit already has keys. Existing keys are never overwritten. Use those keys, or choose another data directory or database.',
   ),
   already_running: row(
@@ -878,18 +645,10 @@ export const ERROR_TABLE = {
     4,
     'No usable PostgreSQL binaries of the required version were found, or zkraft cannot start PostgreSQL on this platform. Install PostgreSQL or use an existing server.',
   ),
-  postgres_failed: row(
-    500,
-    'INTERNAL',
-    false,
-    1,
+  postgres_failed: failure(
     'The local PostgreSQL server that zkraft manages could not be set up or started, or exited unexpectedly.',
   ),
-  cluster_failed: row(
-    500,
-    'INTERNAL',
-    false,
-    1,
+  cluster_failed: failure(
     'A process of the local cluster failed to start or could not be stopped, or the coordinators did not form a cluster. See the logs in the cluster directory.',
   ),
   network_not_found: row(
@@ -906,11 +665,7 @@ export const ERROR_TABLE = {
     4,
     'The database schema is missing or incompatible with this release. Run zkraft admin migrate up, or upgrade zkraft if the schema is newer.',
   ),
-  migration_failed: row(
-    500,
-    'INTERNAL',
-    false,
-    1,
+  migration_failed: failure(
     'A migration failed and was rolled back, or the migration files are invalid or do not match the migrations already applied.',
   ),
   foreign_cluster: row(
@@ -941,11 +696,7 @@ export const ERROR_TABLE = {
     1,
     'The Raft log or a snapshot on this node is corrupt or has an unsupported format, or the log lacks entries that were already applied to PostgreSQL.',
   ),
-  log_write_failed: row(
-    500,
-    'INTERNAL',
-    false,
-    1,
+  log_write_failed: failure(
     'A write to the Raft log or to a snapshot failed or stalled. The node stops without retrying the write.',
   ),
   disk_full: row(
@@ -963,11 +714,7 @@ export const ERROR_TABLE = {
     1,
     'The backup is incomplete or has an unsupported format, or one of its files is missing or modified. Nothing was restored.',
   ),
-  restore_failed: row(
-    500,
-    'INTERNAL',
-    false,
-    1,
+  restore_failed: failure(
     'The restore failed. The message gives the cause, and says whether the database was already restored.',
   ),
   target_not_empty: row(
@@ -984,11 +731,7 @@ export const ERROR_TABLE = {
     2,
     'The output file already exists, or the output directory is not empty. Nothing was overwritten. Choose another output path.',
   ),
-  bench_failed: row(
-    500,
-    'INTERNAL',
-    false,
-    1,
+  bench_failed: failure(
     'A benchmark could not be completed, for example because a process crashed, tasks failed or the compared implementations produced different results.',
   ),
   cancelled: row(499, 'CANCELLED', false, 130, 'The operation was cancelled by its caller or interrupted by a signal.'),
