@@ -16,22 +16,29 @@ export const statisticsQuery = Type.Object(
   { title: 'StatisticsQuery', ...closed },
 );
 
+const percentile = (name: string) => nullable(Type.Number(), `${name} of that time, to within 5% and 1 ms`);
+
+const outcomes = {
+  completed: count('tasks that completed'),
+  failed: count('tasks that failed'),
+  cancelled: count('tasks that were cancelled'),
+  latency_mean_ms: nullable(Type.Number(), 'mean time from submission to completion; null if no task completed'),
+  latency_p50_ms: percentile('median'),
+  latency_p95_ms: percentile('95th percentile'),
+  latency_p99_ms: percentile('99th percentile'),
+  latency_max_ms: nullable(Type.Number(), 'maximum of that time'),
+};
+
 export const statisticsResponse = successResponse(
   'The time series. Each item of a batch counts as one task.',
   {
+    total: Type.Object(outcomes, { description: 'the outcomes of the whole window' }),
     step_seconds: count('length of one step'),
     points: Type.Array(
       Type.Object(
         {
           at: time('start of the step'),
-          completed: count('tasks that completed during the step'),
-          failed: count('tasks that failed during the step'),
-          cancelled: count('tasks that were cancelled during the step'),
-          latency_mean_ms: nullable(
-            Type.Number(),
-            'mean time from submission to completion; null if no task completed',
-          ),
-          latency_max_ms: nullable(Type.Number(), 'longest time from submission to completion'),
+          ...outcomes,
           pending: nullable(Type.Integer(), 'highest sampled number of pending tasks; null if no leader took a sample'),
           running: nullable(Type.Integer(), 'highest sampled number of assigned and in-progress tasks'),
         },
@@ -89,6 +96,25 @@ export const submissionsResponse = successResponse(
     next_cursor: tasksResponse.properties.next_cursor,
   },
   { title: 'SubmissionPage' },
+);
+
+export const countsQuery = Type.Object(
+  { circuit_id: submissionsQuery.properties.circuit_id },
+  { title: 'SubmissionCountsQuery', ...closed },
+);
+
+export const countsResponse = successResponse(
+  'The number of submissions in each status.',
+  {
+    counts: Type.Object({
+      unfinished: count('submissions that are waiting or running'),
+      completed: count('completed submissions'),
+      failed: count('failed submissions'),
+      cancelled: count('cancelled submissions'),
+    }),
+    count_max: count('counting stops at this number, so an equal count means at least that many'),
+  },
+  { title: 'SubmissionCounts' },
 );
 
 export const idPrefixParams = Type.Object({

@@ -44,11 +44,8 @@ const staleWarning = ({ updated_at }: ClusterStatus): string =>
     ? 'Warning: no leader has published a status. Tasks wait until a leader is elected.'
     : `Warning: no leader has published a status since ${updated_at}. The coordinators and workers below are as of that time.`;
 
-function statisticsLines({ points, step_seconds, queue }: Statistics, status: NetworkStatus): string[] {
-  const sum = (value: (point: Statistics['points'][number]) => number) => points.reduce((n, p) => n + value(p), 0);
-  const completed = sum((point) => point.completed);
-  const meanMs = Math.round(sum((point) => point.completed * (point.latency_mean_ms ?? 0)) / completed);
-  const maxMs = Math.max(...points.map((point) => point.latency_max_ms ?? 0));
+function statisticsLines({ total, points, step_seconds, queue }: Statistics, status: NetworkStatus): string[] {
+  const latencies = (['p50', 'p95', 'p99', 'max'] as const).map((name) => `${name} ${total[`latency_${name}_ms`]} ms`);
   // The last step is still in progress, so take the rate from the one before it.
   const rate = Number(((points.at(-2)?.completed ?? 0) / step_seconds).toPrecision(3));
   const whose = status.covers_all_owners ? 'all owners' : 'your tasks';
@@ -63,9 +60,9 @@ function statisticsLines({ points, step_seconds, queue }: Statistics, status: Ne
     ),
     ...fact(
       `Last ${status.window}`,
-      `${completed} completed, ${sum((p) => p.failed)} failed, ${sum((p) => p.cancelled)} cancelled; recently ${rate} proofs/s`,
+      `${total.completed} completed, ${total.failed} failed, ${total.cancelled} cancelled; recently ${rate} proofs/s`,
     ),
-    ...(completed === 0 ? [] : fact('Latency', `mean ${meanMs} ms, maximum ${maxMs} ms`)),
+    ...(total.completed === 0 ? [] : fact('Latency', latencies.join(', '))),
   ];
 }
 

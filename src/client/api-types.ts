@@ -513,6 +513,30 @@ export interface ClusterWorker {
   certificate_expires_at: null | string;
 }
 
+export interface SubmissionCountsQuery {
+  /** Filter by circuit ID, such as merkle-8. */
+  circuit_id?: string;
+}
+
+/** The number of submissions in each status. */
+export interface SubmissionCounts {
+  success: true;
+  counts: {
+    /** Submissions that are waiting or running. */
+    unfinished: number;
+    /** Completed submissions. */
+    completed: number;
+    /** Failed submissions. */
+    failed: number;
+    /** Cancelled submissions. */
+    cancelled: number;
+  };
+  /** Counting stops at this number, so an equal count means at least that many. */
+  count_max: number;
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
 /** The event history. */
 export interface TaskHistory {
   success: true;
@@ -563,6 +587,25 @@ export interface StatisticsQuery {
 /** The time series. Each item of a batch counts as one task. */
 export interface Statistics {
   success: true;
+  /** The outcomes of the whole window. */
+  total: {
+    /** Tasks that completed. */
+    completed: number;
+    /** Tasks that failed. */
+    failed: number;
+    /** Tasks that were cancelled. */
+    cancelled: number;
+    /** Mean time from submission to completion; null if no task completed. */
+    latency_mean_ms: null | number;
+    /** Median of that time, to within 5% and 1 ms. */
+    latency_p50_ms: null | number;
+    /** 95th percentile of that time, to within 5% and 1 ms. */
+    latency_p95_ms: null | number;
+    /** 99th percentile of that time, to within 5% and 1 ms. */
+    latency_p99_ms: null | number;
+    /** Maximum of that time. */
+    latency_max_ms: null | number;
+  };
   /** Length of one step. */
   step_seconds: number;
   /** One point per step, oldest first; the last step is still in progress. */
@@ -581,15 +624,21 @@ export interface Statistics {
 export interface StatisticsPoint {
   /** Start of the step (UTC). */
   at: string;
-  /** Tasks that completed during the step. */
+  /** Tasks that completed. */
   completed: number;
-  /** Tasks that failed during the step. */
+  /** Tasks that failed. */
   failed: number;
-  /** Tasks that were cancelled during the step. */
+  /** Tasks that were cancelled. */
   cancelled: number;
   /** Mean time from submission to completion; null if no task completed. */
   latency_mean_ms: null | number;
-  /** Longest time from submission to completion. */
+  /** Median of that time, to within 5% and 1 ms. */
+  latency_p50_ms: null | number;
+  /** 95th percentile of that time, to within 5% and 1 ms. */
+  latency_p95_ms: null | number;
+  /** 99th percentile of that time, to within 5% and 1 ms. */
+  latency_p99_ms: null | number;
+  /** Maximum of that time. */
   latency_max_ms: null | number;
   /** Highest sampled number of pending tasks; null if no leader took a sample. */
   pending: null | number;

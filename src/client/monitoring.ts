@@ -21,6 +21,7 @@ export function createMonitoringClient(transport: Transport): MonitoringClient {
     statistics: ({ network, ...options } = {}) =>
       transport.query(network ? 'api/v1/cluster/statistics' : 'api/v1/statistics', options, { points: 'array' }),
     submissions: (options) => transport.query('api/v1/submissions', options, { submissions: 'array' }),
+    submissionCounts: (options) => transport.query('api/v1/submissions/counts', options, { counts: 'object' }),
     async resolveTaskId(prefix, options) {
       if (UUID.test(prefix)) return prefix;
       const path = `api/v1/task-ids/${pathSegment(prefix, 'prefix')}`;

@@ -45,6 +45,8 @@ import type {
   SparsePath,
   Statistics,
   StatisticsQuery,
+  SubmissionCounts,
+  SubmissionCountsQuery,
   SubmissionPage,
   SubmissionsQuery,
   SubmitResponse,
@@ -146,10 +148,12 @@ export interface MonitoringClient {
    * if the gateway is unreachable.
    */
   health(options?: CallOptions): Promise<GatewayHealth>;
-  /** Returns time series of throughput, latency and queue length. */
+  /** Returns time series of throughput, latency percentiles and queue length, and the totals of the window. */
   statistics(options?: StatisticsOptions): Promise<Statistics>;
   /** Lists one page of the caller's single tasks and batches. Use `tasks({ batch_id })` for the items of a batch. */
   submissions(options?: SubmissionsQuery & CallOptions): Promise<SubmissionPage>;
+  /** Counts the entries of `submissions` in each status. A count stops at the response's `count_max`. */
+  submissionCounts(options?: SubmissionCountsQuery & CallOptions): Promise<SubmissionCounts>;
   /**
    * Returns the ID of the caller's task or batch that starts with `prefix`, which has at least 8 characters. A whole ID is
    * returned without a request. Rejects with `task_not_found`, or with `invalid_task_id` if the prefix is ambiguous.

@@ -117,6 +117,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
         'POST /api/v1/tasks/merkle',
         'POST /api/v1/tasks/prove',
         'POST /api/v1/tasks/transition',
+        'GET /api/v1/submissions/counts',
         'GET /api/v1/task-ids/{prefix}',
         'GET /api/v1/tasks',
         'GET /api/v1/tasks/{id}?wait=20s',

@@ -4,6 +4,10 @@ import { test } from 'node:test';
 import { type NetworkStatus, statusLines } from '../../src/cli/status-view.ts';
 import type { ClusterStatus, ClusterWorker } from '../../src/client/index.ts';
 
+const TOTAL = {
+  ...{ completed: 9, failed: 0, cancelled: 0, latency_mean_ms: 30 },
+  ...{ latency_p50_ms: 20, latency_p95_ms: 70, latency_p99_ms: 80, latency_max_ms: 81 },
+};
 const RESPONSE = { success: true, request_id: 'r' } as const;
 
 const worker = (worker_id: string, fields: Partial<ClusterWorker> = {}) =>
@@ -25,7 +29,7 @@ function textOf(workers: ClusterWorker[], fields: Partial<ClusterStatus> = {}): 
     },
     window: '15m',
     covers_all_owners: true,
-    statistics: { ...RESPONSE, step_seconds: 10, points: [], queue: { pending: 0, running: 0 } },
+    statistics: { ...RESPONSE, total: TOTAL, step_seconds: 10, points: [], queue: { pending: 0, running: 0 } },
     cluster: {
       ...{ ...RESPONSE, leader: 'c1', term: 1, updated_at: '2026-01-01T00:00:00.000Z', is_stale: false, members: [] },
       ...{ workers, worker_count: workers.length, ...fields },
@@ -33,6 +37,10 @@ function textOf(workers: ClusterWorker[], fields: Partial<ClusterStatus> = {}): 
   };
   return statusLines(status, { withDays: false }).join('\n');
 }
+
+test('the latency is shown as percentiles', () => {
+  assert.match(textOf([]), /^Latency +p50 20 ms, p95 70 ms, p99 80 ms, max 81 ms$/m);
+});
 
 test('only the slots of workers that can receive tasks count as capacity', () => {
   const text = textOf([

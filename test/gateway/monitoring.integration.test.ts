@@ -4,7 +4,14 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { Client as Pg, Pool } from 'pg';
-import { type Client, createClient, type Submission, type SubmissionsQuery } from '../../src/client/index.ts';
+import {
+  type Client,
+  createClient,
+  type Statistics,
+  type StatisticsPoint,
+  type Submission,
+  type SubmissionsQuery,
+} from '../../src/client/index.ts';
 import { publishCircuit } from '../../src/prover/index.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
@@ -108,6 +115,35 @@ test('statistics count each outcome once, for its owner and for the network', as
   assert.equal((await pg.query('SELECT FROM task_statistics')).rowCount, 0);
 });
 
+test('percentiles are within 5% of the exact ones, however the outcomes are spread over writes and steps', async () => {
+  const kim = await clientOf('kim');
+  const percentiles = (of: Statistics['total']) => [of.latency_p50_ms, of.latency_p95_ms, of.latency_p99_ms];
+  assert.deepEqual(percentiles((await kim.statistics()).total), [null, null, null]);
+  // From 0 ms to 6 hours, with repeated values. Neighbouring ranks differ by 18%, so an error of one rank fails.
+  const latencies = Array.from({ length: 100 }, (_, i) => (i < 10 ? 0 : Math.round(1.18 ** (i + 3))));
+  const { batch } = await store.batches.insertBatch(
+    sampleBatch('percentiles', [...Array(101).keys()], { owner: 'kim', circuitId: 'merkle-4' }),
+  );
+  const { rows } = await pg.query('SELECT id, created_at FROM tasks WHERE batch_id = $1', [batch.id]);
+  const outcomes = latencies.map((ms, i) =>
+    completed(rows[i].id, 1, { completedAtMs: rows[i].created_at.getTime() + ms }),
+  );
+  await project(outcomes.slice(80));
+  await pg.query("UPDATE task_statistics SET bucket = bucket - interval '5 minutes'");
+  await project(outcomes.slice(0, 30));
+  await project([failed(rows[100].id, 1)]);
+  await project(outcomes.slice(30, 80));
+
+  const { total, points } = await kim.statistics();
+  const slowest = points.find((point) => point.completed === 20) as StatisticsPoint;
+  const estimates = [...percentiles(total), ...percentiles(slowest)];
+  for (const [i, rank] of [50, 95, 99, 90, 99, 100].entries()) {
+    const [estimate, exact] = [estimates[i] ?? 0, latencies[rank - 1] ?? 0];
+    assert.ok(Math.abs(estimate / exact - 1) < 0.05, `rank ${rank} is ${exact} ms, not ${estimate} ms`);
+  }
+  assert.deepEqual([total.completed, total.failed, total.latency_max_ms], [100, 1, latencies[99]]);
+});
+
 test('submissions show a batch as one entry, can be filtered and paged, and are private', async () => {
   const [cat, dan] = await Promise.all([clientOf('cat'), clientOf('dan', ['admin'])]);
   const single = await insert('cat', 'single');
@@ -137,6 +173,10 @@ test('submissions show a batch as one entry, can be filtered and paged, and are 
   assert.deepEqual(await ids({ circuit_id: 'merkle-8' }), []);
   const { next_cursor: nextCursor } = await cat.submissions({ limit: 1 });
   assert.deepEqual([...(await ids({ limit: 1 })), ...(await ids({ cursor: nextCursor }))], await ids({}));
+  assert.deepEqual((await cat.submissionCounts()).counts, { unfinished: 1, completed: 1, failed: 0, cancelled: 0 });
+  for (const { counts } of [await cat.submissionCounts({ circuit_id: 'merkle-8' }), await dan.submissionCounts()]) {
+    assert.deepEqual(Object.values(counts), [0, 0, 0, 0]);
+  }
   assert.deepEqual((await dan.submissions()).submissions, []);
   assert.deepEqual((await dan.tasks({ batch_id: batch.id })).tasks, []);
 });
@@ -181,6 +221,7 @@ test('the CLI lists submissions, and shows a history and the status through the 
   const taskId = await insert('fay', 'cli');
   await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
   assert.match(await run('tasks', 'ls', '--status', 'unfinished'), new RegExp(`${taskId} +pending +merkle-4`));
+  assert.match(await run('tasks', 'ls', '--count'), /^unfinished +1\ncompleted +0$/m);
   assert.match(await run('tasks', 'show', taskId.slice(0, 8)), new RegExp(`^Task +${taskId}$.*submitted`, 'ms'));
   await run('tasks', 'cancel', taskId.slice(0, 8));
   assert.match(await run('tasks', 'show', taskId), /pending, cancellation requested/);
@@ -281,6 +322,7 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   );
   await pg.query('ANALYZE');
   const big = await clientOf('big', ['admin']);
+  assert.equal((await big.submissionCounts()).counts.completed, scaled(5_100, 10_000));
   const query = t.mock.method(Pool.prototype, 'query');
   const { submissions, next_cursor: nextCursor } = await big.submissions();
   const batchId = submissions[0]?.task_id ?? '';
@@ -298,6 +340,7 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   await Promise.all([big.getTask(batchId), big.getTask(taskId), big.taskHistory(taskId), big.clusterStatus()]);
   await Promise.all([big.statistics(), big.statistics({ network: true, window: '24h' })]);
   await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
+  assert.equal((await store.monitoring.submissionCounts('big', undefined, BATCH_SIZE)).completed, BATCH_SIZE);
   const statements = query.mock.calls.map(
     (call) => call.arguments[0] as unknown as { text: string; values: unknown[] },
   );

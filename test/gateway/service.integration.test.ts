@@ -362,6 +362,7 @@ const ROUTES = [
   'get /api/v1/registrations/{id}',
   'get /api/v1/statistics',
   'get /api/v1/submissions',
+  'get /api/v1/submissions/counts',
   'get /api/v1/task-ids/{prefix}',
   'get /api/v1/tasks',
   'get /api/v1/tasks/{id}',

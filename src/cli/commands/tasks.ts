@@ -32,10 +32,20 @@ const ls = gatewayCommand(
       })
       .option('circuit', stringOption('Filter by circuit ID'))
       .option('metadata', { ...METADATA_OPTION, describe: 'Filter by KEY=VALUE of the metadata; may be repeated' })
+      .option('count', {
+        type: 'boolean',
+        conflicts: ['status', 'metadata', 'cursor'],
+        describe: 'Print the number in each status instead',
+      })
       .options(PAGE_OPTIONS)
       .example('$0 tasks ls --status unfinished', 'Show the progress of your batches')
       .example('$0 tasks ls --metadata order=17', 'Find the tasks of one order'),
-  async ({ status, circuit, metadata, limit, cursor }, { client, terminal, signal }) => {
+  async ({ status, circuit, metadata, count, limit, cursor }, { client, terminal, signal }) => {
+    if (count) {
+      const result = await client.submissionCounts({ circuit_id: circuit, signal });
+      const rows = Object.entries(result.counts).map(([name, n]) => [name, `${n}${n < result.count_max ? '' : '+'}`]);
+      return terminal.result(result, table(['STATUS', 'COUNT'], rows));
+    }
     const filter = { status, circuit_id: circuit, metadata: metadataOf(metadata) };
     const page = await client.submissions({ ...filter, limit, cursor, signal });
     const rows = page.submissions.map(({ progress, ...task }) => [

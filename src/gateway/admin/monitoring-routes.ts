@@ -20,12 +20,15 @@ const WINDOWS = { '15m': [10, 90], '1h': [60, 60], '6h': [300, 72], '24h': [900,
 const STALE_MS = 5_000;
 /** Number of IDs that the error for an ambiguous prefix lists. */
 const MATCHES_SHOWN_MAX = 3;
+/** Number of submissions of one status at which counting stops, which bounds the index entries that a request reads. */
+const COUNT_MAX = 10_000;
 
 export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencies): void {
   addIdentityRoute(api, deps);
   addStatisticsRoute(api, deps, 'read');
   addStatisticsRoute(api, deps, 'admin');
   addSubmissionsRoute(api, deps);
+  addCountsRoute(api, deps);
   addTaskIdRoute(api, deps);
   addHistoryRoute(api, deps);
   addClusterRoute(api, deps);
@@ -68,10 +71,11 @@ function addStatisticsRoute(api: HttpServer, { monitoring }: MonitoringDependenc
   api.get(isNetwork ? '/cluster/statistics' : '/statistics', { config: { scope }, schema }, async (request) => {
     const owner = isNetwork ? undefined : request.owner;
     const [stepSeconds, steps] = WINDOWS[request.query.window ?? '15m'];
-    const rows = await monitoring.statistics(owner, stepSeconds, steps);
+    const { points, total } = await monitoring.statistics(owner, stepSeconds, steps);
     return successBody(request, {
+      total,
       step_seconds: stepSeconds,
-      points: rows.map((row) => ({ ...row, at: row.at.toISOString() })),
+      points: points.map((row) => ({ ...row, at: row.at.toISOString() })),
       queue: (await monitoring.queue(owner)) ?? null,
     });
   });
@@ -101,6 +105,21 @@ function addSubmissionsRoute(api: HttpServer, { monitoring, tasks }: MonitoringD
     const rows = await monitoring.submissions(request.owner, { status, circuitId, ids: matches?.ids, after, limit });
     const last = rows[limit - 1] ?? matches?.next;
     return successBody(request, { submissions: rows.map(describe), ...(last && { next_cursor: writeCursor(last) }) });
+  });
+}
+
+function addCountsRoute(api: HttpServer, { monitoring }: MonitoringDependencies): void {
+  const schema = {
+    operationId: 'countSubmissions',
+    summary: 'Count your single tasks and batches by status',
+    description: `A batch counts once, as in the list of submissions. Each count stops at ${COUNT_MAX}. Requires the read scope.`,
+    tags: ['tasks'],
+    querystring: schemas.countsQuery,
+    response: { 200: schemas.countsResponse, ...apiErrorResponses() },
+  };
+  api.get('/submissions/counts', { config: { scope: 'read' }, schema }, async (request) => {
+    const counts = await monitoring.submissionCounts(request.owner, request.query.circuit_id, COUNT_MAX);
+    return successBody(request, { counts, count_max: COUNT_MAX });
   });
 }
 

@@ -10,14 +10,8 @@ import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
 import { LAST_ID } from '../tasks/metadata.ts';
-import {
-  optional,
-  SUMMARY_COLUMNS,
-  type TaskStatus,
-  type TaskSummary,
-  TERMINAL,
-  taskSummaryOf,
-} from '../tasks/rows.ts';
+import { optional, SUMMARY_COLUMNS, type TaskSummary, taskSummaryOf } from '../tasks/rows.ts';
+import { histogramOf, percentilesOf } from './latency-histogram.ts';
 
 /** A Raft member, as the API describes it. */
 export interface MemberStatus {
@@ -70,7 +64,7 @@ export interface StoredStatus {
   readonly ageMs: number;
 }
 
-export interface StatisticsRow {
+export interface StatisticsRow extends Readonly<ReturnType<typeof percentilesOf>> {
   readonly at: Date;
   readonly completed: number;
   readonly failed: number;
@@ -81,8 +75,17 @@ export interface StatisticsRow {
   readonly running: number | null;
 }
 
+/** The statuses of tasks and batches that each status of the list of submissions includes. */
+const SUBMISSION_STATUSES = {
+  unfinished: 'pending,assigned,in_progress,open',
+  completed: 'completed',
+  failed: 'failed',
+  cancelled: 'cancelled',
+};
+type SubmissionStatus = keyof typeof SUBMISSION_STATUSES;
+
 export interface SubmissionQuery {
-  readonly status?: 'unfinished' | 'completed' | 'failed' | 'cancelled' | undefined;
+  readonly status?: SubmissionStatus | undefined;
   readonly circuitId?: string | undefined;
   /** If set, the list contains only these tasks and batches, which must all follow `after`. */
   readonly ids?: readonly string[] | undefined;
@@ -107,9 +110,11 @@ const CURRENT_BUCKET = bucketOf('now()', '10');
  * `status`, `created_at` and `completed_at`. The statement writes one row per owner, however many tasks finished.
  */
 export const countOutcomes = (changed: string): string => `
-  INSERT INTO task_statistics AS total (owner, bucket, completed, failed, cancelled, latency_sum_ms, latency_max_ms)
+  INSERT INTO task_statistics AS total
+    (owner, bucket, completed, failed, cancelled, latency_sum_ms, latency_max_ms, latency_histogram)
   SELECT coalesce(owner, '${NETWORK}'), ${CURRENT_BUCKET}, count(latency_ms), count(*) FILTER (WHERE status = 'failed'),
-         count(*) FILTER (WHERE status = 'cancelled'), coalesce(sum(latency_ms), 0), max(latency_ms)
+         count(*) FILTER (WHERE status = 'cancelled'), coalesce(sum(latency_ms), 0), max(latency_ms),
+         coalesce(sum(${histogramOf('latency_ms')}), 0)
   FROM (
     SELECT owner, status, CASE WHEN status = 'completed'
       THEN greatest(0, date_part('epoch', completed_at - created_at) * 1000) END AS latency_ms
@@ -119,7 +124,8 @@ export const countOutcomes = (changed: string): string => `
   ON CONFLICT (owner, bucket) DO UPDATE SET
     completed = total.completed + excluded.completed, failed = total.failed + excluded.failed,
     cancelled = total.cancelled + excluded.cancelled, latency_sum_ms = total.latency_sum_ms + excluded.latency_sum_ms,
-    latency_max_ms = greatest(total.latency_max_ms, excluded.latency_max_ms)`;
+    latency_max_ms = greatest(total.latency_max_ms, excluded.latency_max_ms),
+    latency_histogram = total.latency_histogram + excluded.latency_histogram`;
 
 const IS_OWN_DATABASE = 'EXISTS (SELECT FROM cluster WHERE cluster_id = $1)';
 
@@ -146,23 +152,26 @@ ON CONFLICT (owner, bucket) DO UPDATE SET
   sampled_at = excluded.sampled_at, pending = excluded.pending, running = excluded.running,
   pending_max = greatest(sample.pending_max, excluded.pending), running_max = greatest(sample.running_max, excluded.running)`;
 
+/** Returns a row for each step, followed by a row with the total of all steps. */
 const STATISTICS = `
-SELECT at, outcomes.*, CASE WHEN is_sampled THEN pending END AS pending, CASE WHEN is_sampled THEN running END AS running
+SELECT at, coalesce(sum(completed), 0)::int AS completed, coalesce(sum(failed), 0)::int AS failed,
+       coalesce(sum(cancelled), 0)::int AS cancelled,
+       round(sum(latency_sum_ms) / nullif(sum(completed), 0)) AS latency_mean_ms,
+       round(max(latency_max_ms)) AS latency_max_ms, coalesce(sum(histogram), 0)::text AS histogram,
+       max(pending) FILTER (WHERE is_sampled) AS pending, max(running) FILTER (WHERE is_sampled) AS running
 FROM generate_series($3::int - 1, 0, -1) AS age,
   LATERAL (SELECT ${bucketOf('now()', '$2::int')} - age * $2::int * interval '1 second' AS at) AS step,
   LATERAL (SELECT at + $2::int * interval '1 second' AS until) AS next_step,
   LATERAL (
-    SELECT coalesce(sum(completed), 0)::int AS completed, coalesce(sum(failed), 0)::int AS failed,
-           coalesce(sum(cancelled), 0)::int AS cancelled,
-           round(sum(latency_sum_ms) / nullif(sum(completed), 0)) AS latency_mean_ms,
-           round(max(latency_max_ms)) AS latency_max_ms
+    SELECT sum(completed) AS completed, sum(failed) AS failed, sum(cancelled) AS cancelled,
+           sum(latency_sum_ms) AS latency_sum_ms, max(latency_max_ms) AS latency_max_ms, sum(latency_histogram) AS histogram
     FROM task_statistics WHERE owner = $1 AND bucket >= at AND bucket < until) AS outcomes,
   LATERAL (
     SELECT coalesce(max(pending_max), 0) AS pending, coalesce(max(running_max), 0) AS running
     FROM queue_samples WHERE owner = $1 AND bucket >= at AND bucket < until) AS queue,
   LATERAL (
     SELECT count(*) > 0 AS is_sampled FROM queue_samples WHERE owner = '${NETWORK}' AND bucket >= at AND bucket < until) AS sampled
-ORDER BY at`;
+GROUP BY ROLLUP (at) ORDER BY at`;
 
 const QUEUE = `
 SELECT coalesce(own.pending, 0) AS pending, coalesce(own.running, 0) AS running
@@ -179,22 +188,31 @@ const newestOf = (table: string, condition: string, statuses: string): string =>
   SELECT found.* FROM circuits, unnest(${statuses}::text[]) AS lane (status), LATERAL (
     SELECT id, created_at, ${table === 'batches'} AS is_batch FROM ${table}
     WHERE ${condition} AND circuit_id = ANY(ARRAY[circuits.circuit_id]) AND owner = $1 AND status = lane.status
-      AND (created_at, id) < ($5::timestamptz, $6::uuid)
-    ORDER BY circuit_id DESC, created_at DESC, id DESC LIMIT $7) AS found`;
+      AND (created_at, id) < ($4::timestamptz, $5::uuid)
+    ORDER BY circuit_id DESC, created_at DESC, id DESC LIMIT $6) AS found`;
 
-/** Reads the rows of `table` whose IDs are in $8. OFFSET 0 makes the planner use the primary key. */
-const givenOf = (table: string, statuses: string): string => `
-  SELECT id, created_at, ${table === 'batches'} FROM (SELECT * FROM ${table} WHERE id = ANY($8::uuid[]) OFFSET 0) AS given
-  WHERE owner = $1 AND status = ANY(${statuses}) AND circuit_id = coalesce($2, circuit_id)`;
+const newestSubmissions = (statuses: string): string =>
+  `${newestOf('tasks', 'batch_id IS NULL', statuses)} UNION ALL ${newestOf('batches', 'true', statuses)}`;
+
+/** Reads the rows of `table` whose IDs are in $7. OFFSET 0 makes the planner use the primary key. */
+const givenOf = (table: string): string => `
+  SELECT id, created_at, ${table === 'batches'} FROM (SELECT * FROM ${table} WHERE id = ANY($7::uuid[]) OFFSET 0) AS given
+  WHERE owner = $1 AND status = ANY($3) AND circuit_id = coalesce($2, circuit_id)`;
+
+const CIRCUITS = `
+  SELECT DISTINCT circuit_id COLLATE "default" AS circuit_id FROM circuit_versions
+  WHERE owner IN ($1, '') AND ($2::text IS NULL OR circuit_id = $2)`;
+
+/** Counts the submissions for each key of $3, which is `SUBMISSION_STATUSES`. Each count stops at $6. */
+const SUBMISSION_COUNTS = `
+WITH circuits AS (${CIRCUITS})
+SELECT key, (SELECT count(*)::int FROM (${newestSubmissions(`string_to_array(value, ',')`)} LIMIT $6) AS counted)
+FROM json_each_text($3)`;
 
 const SUBMISSIONS = `
-WITH circuits AS (
-  SELECT DISTINCT circuit_id COLLATE "default" AS circuit_id FROM circuit_versions
-  WHERE owner IN ($1, '') AND ($2::text IS NULL OR circuit_id = $2) AND $8::uuid[] IS NULL
-), page AS (
-  ${newestOf('tasks', 'batch_id IS NULL', '$3')} UNION ALL ${newestOf('batches', 'true', '$4')}
-  UNION ALL ${givenOf('tasks', '$3')} UNION ALL ${givenOf('batches', '$4')}
-  ORDER BY created_at DESC, id DESC LIMIT $7
+WITH circuits AS (${CIRCUITS} AND $7::uuid[] IS NULL), page AS (
+  ${newestSubmissions('$3')} UNION ALL ${givenOf('tasks')} UNION ALL ${givenOf('batches')}
+  ORDER BY created_at DESC, id DESC LIMIT $6
 )
 SELECT task.*, (SELECT to_jsonb(batches) FROM batches WHERE is_batch AND id = page.id) AS batch
 FROM page, LATERAL (
@@ -219,8 +237,6 @@ const PUBLISH = `
 INSERT INTO cluster_status AS stored (generation, term, status) SELECT generation, $2, $3 FROM cluster WHERE cluster_id = $1
 ON CONFLICT (singleton) DO UPDATE SET generation = excluded.generation, term = excluded.term, status = excluded.status, updated_at = now()
 WHERE (stored.generation, stored.term) <= (excluded.generation, excluded.term)`;
-
-const UNFINISHED: readonly TaskStatus[] = ['pending', 'assigned', 'in_progress'];
 
 /** Monitoring queries. An undefined `owner` selects the whole network. */
 export class MonitoringStore {
@@ -250,10 +266,15 @@ export class MonitoringStore {
     await run(SAMPLE_QUEUE, [clusterId, await expiryBounds(run, RETENTION_MS)]);
   }
 
-  /** Returns `steps` rows, oldest first. The last row covers the present. `stepSeconds` must be a multiple of 10. */
-  async statistics(owner: string | undefined, stepSeconds: number, steps: number): Promise<readonly StatisticsRow[]> {
-    const values = [owner ?? NETWORK, stepSeconds, steps];
-    return (await this.#database.query('reading statistics', STATISTICS, values)) as StatisticsRow[];
+  /** Returns `steps` points up to the present, oldest first, and their total. `stepSeconds` must be a multiple of 10. */
+  async statistics(owner: string | undefined, stepSeconds: number, steps: number) {
+    const rows = await this.#database.query('reading statistics', STATISTICS, [owner ?? NETWORK, stepSeconds, steps]);
+    const points = rows.map(
+      ({ histogram, ...row }) =>
+        ({ ...row, ...percentilesOf(histogram, row.completed, row.latency_max_ms) }) as StatisticsRow,
+    );
+    const { at: _at, pending: _pending, running: _running, ...total } = points.pop() as StatisticsRow;
+    return { points, total };
   }
 
   /** Returns the latest sample of the queue, or undefined if it is more than about a minute old. */
@@ -264,13 +285,10 @@ export class MonitoringStore {
 
   /** Lists the owner's single tasks and batches, newest first. */
   async submissions(owner: string, { status, circuitId, ids, after, limit }: SubmissionQuery) {
-    const finished = TERMINAL.filter((name) => name === (status ?? name));
-    const withUnfinished = (status ?? 'unfinished') === 'unfinished';
     const rows = await this.#database.query('listing submissions', SUBMISSIONS, [
       owner,
       circuitId ?? null,
-      withUnfinished ? [...finished, ...UNFINISHED] : finished,
-      withUnfinished ? [...finished, 'open'] : finished,
+      `{${status ? SUBMISSION_STATUSES[status] : Object.values(SUBMISSION_STATUSES)}}`,
       after?.createdAt ?? 'infinity',
       after?.id ?? LAST_ID,
       limit,
@@ -278,6 +296,13 @@ export class MonitoringStore {
     ]);
     const inputs = rows.map((row) => (row.batch === null ? row : { ...row, ciphertext: null }));
     return withInputs(this.#keyring, inputs, submissionOf);
+  }
+
+  /** Counts the owner's single tasks and batches in each status, up to `countMax`. */
+  async submissionCounts(owner: string, circuitId: string | undefined, countMax: number) {
+    const values = [owner, circuitId ?? null, SUBMISSION_STATUSES, 'infinity', LAST_ID, countMax];
+    const rows = await this.#database.query('counting submissions', SUBMISSION_COUNTS, values);
+    return Object.fromEntries(rows.map(({ key, count }) => [key, count])) as Record<SubmissionStatus, number>;
   }
 
   /** Returns up to `limit` IDs of tasks and batches that start with `prefix`, the beginning of a UUID. */

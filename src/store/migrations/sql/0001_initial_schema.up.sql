@@ -465,6 +465,8 @@ CREATE TABLE task_statistics (
   -- Time from submission to completion of the completed tasks.
   latency_sum_ms double precision NOT NULL,
   latency_max_ms double precision,
+  -- The counts of all bins in one number; see latency-histogram.ts.
+  latency_histogram numeric NOT NULL DEFAULT 0,
   PRIMARY KEY (owner, bucket)
 );
 CREATE INDEX task_statistics_bucket_idx ON task_statistics (bucket);
