@@ -40,7 +40,8 @@ COPY --from=packages /packages/node_modules node_modules
 COPY --from=build /build/dist dist
 COPY circuits circuits
 COPY proto proto
-COPY docker/probe.mjs docker/make-secrets.mjs docker/
+COPY systemd systemd
+COPY docker/probe.mjs docker/
 COPY package.json LICENSE NOTICE ./
 ENV ZKRAFT_DATA_DIR=/var/lib/zkp/data
 # Limit malloc arenas. One arena per I/O thread would use about 40 MB more memory.

@@ -1,5 +1,5 @@
 # A single-machine cluster: PostgreSQL, three coordinators, a gateway and two workers. Generate the secrets first with
-# `node docker/make-secrets.mjs`; see README.md.
+# `zkraft cluster init --containers --out docker/secrets`; see README.md.
 #
 # Published ports bind to loopback unless ZKRAFT_BIND is set: gateway (8080), coordinator gRPC (9090-9092) and
 # coordinator health and metrics (8090-8092). PostgreSQL and the Raft port (7000) are not published.
@@ -38,8 +38,8 @@ x-coordinator: &coordinator
     dockerfile: docker/Dockerfile
     target: coordinator
   depends_on:
-    migrate:
-      condition: service_completed_successfully
+    postgres:
+      condition: service_healthy
   networks: [database, raft, work, edge]
   cpu_shares: 640
   deploy:
@@ -140,29 +140,8 @@ services:
           memory: 1g
           pids: 256
 
-  # Applies pending migrations on every `up`, then exits.
-  migrate:
-    <<: *process
-    image: zkraft-coordinator:${ZKRAFT_VERSION:-0.1.0}
-    build: *coordinator-build
-    restart: on-failure:5
-    command: [admin, migrate, up]
-    environment: *database
-    secrets: [database-password]
-    depends_on:
-      postgres:
-        condition: service_healthy
-    networks: [database]
-    healthcheck:
-      disable: true
-    deploy:
-      resources:
-        limits:
-          cpus: '1.0'
-          memory: 512m
-          pids: 128
-
-  # Generates missing keys for these depths, publishes them to the database, then exits.
+  # Generates missing keys for these depths, publishes them to the database, then exits. The coordinators
+  # create the schema.
   setup:
     <<: *process
     image: zkraft-coordinator:${ZKRAFT_VERSION:-0.1.0}
@@ -174,8 +153,8 @@ services:
     volumes:
       - keys:/var/lib/zkp/data
     depends_on:
-      migrate:
-        condition: service_completed_successfully
+      coordinator-1:
+        condition: service_healthy
     networks: [database]
     healthcheck:
       disable: true
@@ -269,13 +248,14 @@ services:
       <<: *database
       SERVER_HOST: 0.0.0.0
       ZKRAFT_AUTH_MODE: keys
+      ZKRAFT_AUTH_FIRST_KEY_SHA256_FILE: /run/secrets/api-key-sha256
       # The setup job generates single-party keys. Set to false after installing ceremony keys; see README.md.
       ZKRAFT_CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: '${ZKRAFT_ALLOW_SINGLE_PARTY_KEYS:-true}'
       # Circuit validation copies the uploaded files here, because /tmp is small and counts as memory.
       TMPDIR: /var/lib/zkp/data
       ZKRAFT_ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
       ZKRAFT_METRICS_TOKEN_FILE: /run/secrets/metrics-token
-    secrets: [database-password, encryption-key, metrics-token]
+    secrets: [database-password, encryption-key, metrics-token, api-key-sha256]
     volumes:
       - validation:/var/lib/zkp/data
     depends_on:
@@ -369,6 +349,7 @@ volumes:
   backups: {}
 
 secrets:
+  api-key-sha256: { file: ./secrets/api-key.sha256 }
   database-password: { file: ./secrets/database-password }
   encryption-key: { file: ./secrets/encryption-key }
   metrics-token: { file: ./secrets/metrics-token }

@@ -119,4 +119,4 @@ spec:
           secret:
             secretName: tokens
             defaultMode: 0440
-            items: [{ key: metrics-token, path: metrics-token }]
+            items: [{ key: metrics-token, path: metrics-token }, { key: api-key.sha256, path: api-key.sha256 }]

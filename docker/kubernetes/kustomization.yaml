@@ -7,7 +7,7 @@ namespace: zkraft
 resources:
   - namespace.yaml
   - settings.yaml
-  - jobs.yaml
+  - setup.yaml
   - coordinators.yaml
   - gateway.yaml
   - workers.yaml

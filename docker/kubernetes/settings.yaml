@@ -49,6 +49,7 @@ data:
   ZKRAFT_METRICS_TOKEN_FILE: /etc/zkraft/tokens/metrics-token
   SERVER_HOST: 0.0.0.0
   ZKRAFT_AUTH_MODE: keys
+  ZKRAFT_AUTH_FIRST_KEY_SHA256_FILE: /etc/zkraft/tokens/api-key.sha256
   # The setup job generates single-party keys. The gateway rejects tasks for those keys until ceremony keys replace them
   # or this setting is true. See docker/README.md.
   ZKRAFT_CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: 'false'

@@ -23,9 +23,10 @@ export const gatewayFlags = <T>(yargs: Argv<T>) =>
 /** Creates a client for the gateway that `findGateway` selects. */
 export const connect = (argv: NetworkArgs): Promise<Client> => clientOf(findGateway(argv));
 
-async function clientOf({ url, apiKey }: GatewayAddress): Promise<Client> {
+export async function clientOf({ url, apiKey, ca }: Omit<GatewayAddress, 'isLocal'>): Promise<Client> {
   const { createClient } = await import('../client/node.ts');
-  return createClient({ url, ...(apiKey ? { apiKey } : {}) });
+  const fetch = ca && (await import('./private-ca.ts')).fetchTrusting(ca);
+  return createClient({ url, ...(apiKey ? { apiKey } : {}), ...(fetch ? { fetch } : {}) });
 }
 
 /**

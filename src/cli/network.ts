@@ -32,6 +32,8 @@ export interface NetworkArgs {
 export interface GatewayAddress {
   readonly url: string;
   readonly apiKey: string | undefined;
+  /** PEM certificates of the CAs to trust instead of the usual ones. */
+  readonly ca?: string | undefined;
   /** Whether the gateway was found through the directory of a local network. */
   readonly isLocal: boolean;
 }
@@ -51,8 +53,14 @@ export const networkFlags = <T>(yargs: Argv<T>) =>
 export function findGateway(argv: NetworkArgs): GatewayAddress {
   const found = locateGateway(argv);
   const url = typeof found === 'string' ? found : addressesOf(found).gatewayUrl;
-  const savedKey = (login = readLogin()) => (login && isSameUrl(login.url, url) ? login.api_key : undefined);
-  return { url, apiKey: process.env.ZKRAFT_API_KEY || savedKey(), isLocal: typeof found !== 'string' };
+  const login = process.env.ZKRAFT_API_KEY && !url.startsWith('https:') ? undefined : readLogin();
+  const saved = login && isSameUrl(login.url, url) ? login : undefined;
+  return {
+    url,
+    apiKey: process.env.ZKRAFT_API_KEY || saved?.api_key,
+    ca: saved?.ca,
+    isLocal: typeof found !== 'string',
+  };
 }
 
 /** Returns the URL of a gateway, or the local network to which the gateway belongs. */

@@ -8,6 +8,8 @@ export interface Login {
   readonly url: string;
   /** The API key, which is sent only to `url`. It is absent if the gateway requires none. */
   readonly api_key?: string | undefined;
+  /** PEM certificates of a private CA, which are trusted only for `url`. */
+  readonly ca?: string | undefined;
 }
 
 export const loginFile = (): string =>

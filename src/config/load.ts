@@ -6,6 +6,7 @@
  */
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { dirname, resolve } from 'node:path';
 import { isWildcard, parseDurationMs, ZkraftError } from '../common/index.ts';
 import { checkCombinations } from './combinations.ts';
 import { envOf, findUnknownVariable, isServiceLink } from './environment.ts';
@@ -98,7 +99,7 @@ function findValue(
       return { raw: value, origin: `environment ${name}` };
     const path = sources.env?.[`${name}_FILE`];
     if ((SETTINGS[key] as Setting).secret && path)
-      return { raw: readSecret(path, name), origin: `environment ${name}_FILE` };
+      return { raw: readSecret(path, `${name}_FILE`), origin: `environment ${name}_FILE` };
   }
   if (file.has(key)) return { raw: file.get(key), origin: `file ${sources.file}` };
   return { raw: SETTINGS[key].default, origin: 'default' };
@@ -110,9 +111,9 @@ function readSecret(path: string, name: string): string {
   } catch (cause) {
     throw new ZkraftError(
       'config_invalid',
-      `cannot read ${path}, the file named by ${name}_FILE; check its permissions and path`,
+      `cannot read ${path}, the file named by ${name}; check its permissions and path`,
       {
-        field: name,
+        field: name.replace(/_file$/i, ''),
         cause,
       },
     );
@@ -187,7 +188,10 @@ function readConfigFile(path: string): Map<SettingKey, unknown> {
   return found;
 }
 
-/** Adds the settings under `node` to `found`. A top-level `raft` section is an alias of `coordinator.raft`. */
+/**
+ * Adds the settings under `node` to `found`. A top-level `raft` section is an alias of `coordinator.raft`. `KEY_file` names
+ * a file that holds the secret `KEY`. The path in any `_file` key is relative to the directory of the settings file.
+ */
 function collect(node: unknown, prefix: string, path: string, found: Map<SettingKey, unknown>): void {
   if (node === null || typeof node !== 'object' || Array.isArray(node)) {
     throw new ZkraftError(
@@ -200,10 +204,15 @@ function collect(node: unknown, prefix: string, path: string, found: Map<Setting
   }
   for (const [name, value] of Object.entries(node)) {
     const key = prefix ? `${prefix}.${name}` : name === 'raft' ? 'coordinator.raft' : name;
-    if (found.has(key as SettingKey)) {
-      throw new ZkraftError('config_invalid', `${path}: ${key} is set twice; remove one of the values`, { field: key });
+    const isPath = key.endsWith('_file') && typeof value === 'string' && value !== '';
+    const resolved = isPath ? resolve(dirname(path), value) : value;
+    const secret = isPath && SETTING_KEYS.find((known) => key === `${known}_file` && 'secret' in SETTINGS[known]);
+    const setting = (secret || key) as SettingKey;
+    if (found.has(setting)) {
+      const message = `${path}: ${setting} is set twice; remove one of the values`;
+      throw new ZkraftError('config_invalid', message, { field: setting });
     }
-    if (Object.hasOwn(SETTINGS, key)) found.set(key as SettingKey, value);
+    if (Object.hasOwn(SETTINGS, setting)) found.set(setting, secret ? readSecret(resolved, key) : resolved);
     else if (SETTING_KEYS.some((known) => known.startsWith(`${key}.`))) collect(value ?? {}, key, path, found);
     else throw new ZkraftError('config_invalid', `${path}: unknown setting ${key}${suggestion(key)}`, { field: key });
   }

@@ -25,7 +25,8 @@ export interface Setting<T = unknown> {
   readonly text: string;
   /**
    * Whether the value is a secret. Secrets are never printed or logged. To read a secret from a file, append `_FILE` to
-   * the name of the setting's environment variable and set that variable to the file's path.
+   * the name of the setting's environment variable and set that variable to the file's path, or append
+   * `_file` to its key in a settings file.
    */
   readonly secret?: boolean;
   /** Parser for a list item that is given as a string. By default the string is used unchanged. */
@@ -345,6 +346,12 @@ export const SETTINGS = {
     list(1000),
     [],
     'Static API keys, accepted in addition to those in the database. Each entry is OWNER:DIGEST, where DIGEST is the hexadecimal SHA-256 of the key. These keys have every scope except admin and access.',
+    { secret: true },
+  ),
+  'auth.first_key_sha256': setting(
+    textMatching('^([0-9a-f]{64})?$'),
+    '',
+    'Hexadecimal SHA-256 of an API key that the service stores at startup, for the owner operator and with the scopes admin and access. zkraft cluster init generates it. Once revoked, the key is not stored again.',
     { secret: true },
   ),
 

@@ -54,7 +54,7 @@ export function openConfiguredStore(config: Config, logger: Logger = silentLogge
   );
 }
 
-/** Opens the store for a long-running service, which must be able to start while the database is unavailable. */
+/** Opens the store for a long-running service, which must be able to start while the database is unavailable or empty. */
 export function openServiceStore(config: Config, logger: Logger): Promise<Store> {
   const storeLogger = logger.child({ database: describeAddress(config) });
   const options = {
@@ -63,6 +63,7 @@ export function openServiceStore(config: Config, logger: Logger): Promise<Store>
     s3: s3OptionsOf(config),
     logger: storeLogger,
     startsWithoutDatabase: true,
+    initialize: { firstKeyHash: config.get('auth.first_key_sha256') },
   };
   return withDatabaseAddress(config, openStore(options));
 }

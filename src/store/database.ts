@@ -4,7 +4,7 @@
  * An unresponsive server cannot enforce its statement timeout, so the `pg` driver applies a slightly longer timeout on
  * the client side. A connection whose query times out is discarded.
  */
-import { Pool, type PoolClient, type QueryResult, type QueryResultRow } from 'pg';
+import { type ClientBase, Pool, type PoolClient, type QueryResult, type QueryResultRow } from 'pg';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { CONNECT_MS, type Connection, type Connector } from './connection.ts';
 import { assertSchemaCompatible } from './migrations/index.ts';
@@ -46,7 +46,13 @@ export class Database {
   readonly #pool: Pool;
   readonly #queueMax: number;
 
-  constructor(connector: Connector, limits: PoolLimits, logger: Logger) {
+  /** `prepare` runs on each new connection, before the schema is checked. */
+  constructor(
+    connector: Connector,
+    limits: PoolLimits,
+    logger: Logger,
+    prepare?: (client: ClientBase) => Promise<void>,
+  ) {
     const { statementTimeoutMs, transactionTimeoutMs } = limits;
     const settings = {
       statement_timeout: statementTimeoutMs,
@@ -66,6 +72,7 @@ export class Database {
         this.#pool.options.maxLifetimeSeconds = (client as Connection).isPooled
           ? POOLED_LIFETIME_SECONDS
           : Math.ceil(limits.connectionLifetimeMs / 1_000);
+        await prepare?.(client);
         // Check the schema on every new connection: the database may have been unavailable at startup, or replaced
         // since.
         await assertSchemaCompatible(client);

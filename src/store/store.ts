@@ -1,11 +1,12 @@
 /** Assembles the store from its connection pools, notification listener and query classes. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ClientBase } from 'pg';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import { DEFAULT_SETTINGS } from '../config/index.ts';
 import type { ArtifactStore } from '../prover/index.ts';
-import { ApiKeyStore } from './admin/api-keys.ts';
+import { ApiKeyStore, storeFirstKey } from './admin/api-keys.ts';
 import { MonitoringStore } from './admin/monitoring.ts';
 import { OwnerStore } from './admin/owners.ts';
 import { WorkerRequestStore } from './admin/worker-requests.ts';
@@ -18,6 +19,7 @@ import type { DatabaseOptions } from './connection-options.ts';
 import { Database, type PoolLimits } from './database.ts';
 import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
+import { assertSchemaCompatible, migrateIfEmpty } from './migrations/index.ts';
 import { EventStore } from './notifications/events.ts';
 import { DeliveryQueue } from './notifications/queue.ts';
 import { WebhookStore } from './notifications/webhooks.ts';
@@ -60,6 +62,12 @@ export interface StoreOptions extends DatabaseOptions {
    * password, still makes `openStore` fail.
    */
   readonly startsWithoutDatabase?: boolean;
+  /**
+   * If set, the store creates the schema in an empty database and stores the first API key (a hexadecimal SHA-256, or
+   * the empty string for none). It does so only when it first reaches the database: one that is empty later has been
+   * lost or is being restored.
+   */
+  readonly initialize?: { readonly firstKeyHash: string };
 }
 
 /** The artifact store of a network. Extends `ArtifactStore` with circuit owners, versions and registrations. */
@@ -126,7 +134,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     applicationName,
   };
   const connector = new Connector(options, logger);
-  const database = new Database(connector, limits, logger);
+  const database = new Database(connector, limits, logger, initializer(options, logger));
   try {
     await waitForDatabase(database, options.startsWithoutDatabase ? 0 : (options.connectTimeoutMs ?? 10_000));
   } catch (thrown) {
@@ -214,6 +222,24 @@ export async function openStore(options: StoreOptions): Promise<Store> {
       })();
       return closing;
     },
+  };
+}
+
+/** Returns the function that implements `initialize`. Concurrent calls share one attempt, and a failed one is repeated. */
+function initializer(options: StoreOptions, logger: Logger): (client: ClientBase) => Promise<void> {
+  let attempt: Promise<void> | undefined;
+  const run = async (client: ClientBase): Promise<void> => {
+    if (options.initialize === undefined) return;
+    if (await migrateIfEmpty(client, options)) logger.info('created the schema in the empty database');
+    await assertSchemaCompatible(client);
+    if (options.initialize.firstKeyHash) await storeFirstKey(client, options.initialize.firstKeyHash);
+  };
+  return (client) => {
+    attempt ??= run(client).catch((error: unknown) => {
+      attempt = undefined;
+      throw error;
+    });
+    return attempt;
   };
 }
 

@@ -170,6 +170,15 @@ describe('loadConfig', () => {
     );
   });
 
+  it('a settings file names certificates and files of secrets relative to itself', () => {
+    writeFileSync(join(directory, 'token'), 'hunter2\n');
+    const config = loadConfig({ file: yaml('worker: { token_file: token }\ntls: { ca_file: ca.crt }') });
+    assert.deepEqual([config.get('worker.token'), config.get('tls.ca_file')], ['hunter2', join(directory, 'ca.crt')]);
+    assertRejected({ file: yaml('worker: { token: a, token_file: token }') }, 'config_invalid', /token is set twice/);
+    assertRejected({ file: yaml('worker: { token_file: absent }') }, 'config_invalid', /named by worker\.token_file/);
+    assertRejected({ file: yaml('worker: { id_file: token }') }, 'config_invalid', /unknown setting/);
+  });
+
   it('every setting has a valid default, a description and unique environment variables', () => {
     const seen = new Map<string, string>();
     for (const key of SETTING_KEYS) {

@@ -16,7 +16,7 @@ import { readCompose, type Service } from './compose.ts';
 import type { ContainerOptions, RunningContainer } from './containers.ts';
 
 export interface ContainerRuntime {
-  /** Directory with the output of make-secrets.mjs. */
+  /** Directory with the output of `zkraft cluster init --containers`. */
   readonly secrets: string;
   /** Returns the host name under which the containers reach a service. */
   hostOf(service: string): string;
@@ -81,7 +81,7 @@ function start(service: string, env: Readonly<Record<string, string>>): void {
 
 /** Creates the database and role that the Compose file names, and makes the role log in with a password. */
 async function makeDatabase(): Promise<void> {
-  const { DATABASE_DATABASE, DATABASE_USER } = compose.services.migrate?.environment ?? {};
+  const { DATABASE_DATABASE, DATABASE_USER } = compose.services.setup?.environment ?? {};
   const password = readFileSync(join(runtime.secrets, 'database-password'), 'utf8');
   const client = new Client({ connectionString: postgres.connectionString() });
   await client.connect();
@@ -129,9 +129,15 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
   before(() => setUp(createRuntime));
   after(tearDown);
 
-  it('the migrate and setup jobs succeed when each is run twice', async () => {
-    await runJob('migrate');
-    await runJob('migrate');
+  it('the coordinators create the schema, and the setup job then succeeds twice', async () => {
+    for (const name of COORDINATORS) {
+      start(name, {
+        COORDINATOR_GRPC_PORT: String(portOf(`${name} grpc`)),
+        COORDINATOR_HTTP_PORT: String(portOf(`${name} http`)),
+        COORDINATOR_RAFT_RAFT_PORT: String(portOf(`${name} raft`)),
+      });
+    }
+    await until('coordinator-1 is healthy', () => respondsOk('coordinator-1', '/livez'));
     // To save time, generate keys only for Merkle depth 4.
     const command = compose.services.setup?.command?.map((word) => (word === '8,16,20' ? '4' : word)) ?? [];
     assert.deepEqual(command, ['setup', '--depth', '4', '--publish']);
@@ -140,13 +146,6 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
   });
 
   it('the coordinators, the gateway and the workers become ready, and exactly one coordinator is the leader', async () => {
-    for (const name of COORDINATORS) {
-      start(name, {
-        COORDINATOR_GRPC_PORT: String(portOf(`${name} grpc`)),
-        COORDINATOR_HTTP_PORT: String(portOf(`${name} http`)),
-        COORDINATOR_RAFT_RAFT_PORT: String(portOf(`${name} raft`)),
-      });
-    }
     start('gateway', { SERVER_PORT: String(portOf('gateway http')) });
     for (const name of ['worker-1', 'worker-2']) start(name, { METRICS_PORT: String(portOf(`${name} http`)) });
     for (const name of running.keys()) await until(`${name} is ready`, () => respondsOk(name, '/ready'));
@@ -201,10 +200,8 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
 
   it('a worker joins with a token from the gateway, through addresses that no certificate lists', async () => {
     const published = COORDINATORS.map((name) => `127.0.0.2:${portOf(`${name} grpc`)}`);
-    const created = running
-      .get('gateway')
-      ?.exec(['admin', 'keys', 'create', '--name', 'op', '--scopes', 'access', '--json']);
-    const client = createClient({ url: url('gateway', '/'), apiKey: JSON.parse(created?.output ?? '').key });
+    const firstKey = readFileSync(join(runtime.secrets, 'api-key'), 'utf8').trim();
+    const client = createClient({ url: url('gateway', '/'), apiKey: firstKey });
     const { token } = await client.createInvitation({ addresses: published }, { retriesMax: 10 });
     start('worker-joined', { ZKRAFT_WORKER_TOKEN: token, METRICS_PORT: String(portOf('worker-joined http')) });
     await until('the worker is ready', () => respondsOk('worker-joined', '/ready'));

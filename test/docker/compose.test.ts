@@ -72,8 +72,8 @@ function configOf(service: Service) {
   return loadConfig({
     env: Object.fromEntries(
       Object.entries(env).map(([name, value]) => {
-        const isSecret = /(PASSWORD|TOKEN|ENCRYPTION_KEY)_FILE$/.test(name);
-        return isSecret ? [name.slice(0, -'_FILE'.length), 'a-secret-of-some-length'] : [name, value];
+        const isSecret = /(PASSWORD|TOKEN|ENCRYPTION_KEY|SHA256)_FILE$/.test(name);
+        return isSecret ? [name.slice(0, -'_FILE'.length), 'ab'.repeat(32)] : [name, value];
       }),
     ),
   });

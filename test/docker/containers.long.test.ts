@@ -22,13 +22,12 @@ describe('Compose services in emulated containers', () => {
     };
   });
 
-  it('the services write nothing outside their volumes, and the jobs leave no temporary files', () => {
+  it('the services write nothing outside their volumes, and the setup job leaves no temporary files', () => {
     assert.deepEqual(readdirSync(machine.dir).sort(), ['made-secrets', 'node', 'run', 'tree', 'volumes']);
     assert.deepEqual(
       readdirSync(machine.tree).filter((name) => name.startsWith('.')),
       [],
     );
-    for (const name of ['migrate', 'setup'])
-      assert.deepEqual(readdirSync(join(machine.dir, 'run', name, 'tmp')), [], name);
+    assert.deepEqual(readdirSync(join(machine.dir, 'run', 'setup', 'tmp')), []);
   });
 });

@@ -128,15 +128,8 @@ describe('the images built by buildah', { skip: missing('buildah') }, () => {
     composeSuite(() => {
       const secrets = mkdtempSync(join(tmpdir(), 'zkraft-secrets-'));
       const volumes = new Set<string>();
-      const flags = [
-        '--rm',
-        '--network=none',
-        '--no-healthcheck',
-        '--user=0:0',
-        `--volume=${secrets}:/secrets`,
-        '--entrypoint=node',
-      ];
-      output('podman', 'run', ...flags, tagOf('coordinator'), 'docker/make-secrets.mjs', '/secrets');
+      const flags = ['--rm', '--network=none', '--no-healthcheck', '--user=0:0', `--volume=${secrets}:/secrets`];
+      output('podman', 'run', ...flags, tagOf('coordinator'), 'cluster', 'init', '--containers', '--out', '/secrets');
       return {
         secrets,
         hostOf: (service) => service,

@@ -129,20 +129,12 @@ describe('the manifests on a Kubernetes API server', {
 
   it('the installation commands of docker/README.md succeed without warnings, and the controllers create every pod', async () => {
     const readme = readFileSync(join(PACKAGE_ROOT, 'docker/README.md'), 'utf8');
-    const commands = /^node docker\/make-secrets\.mjs\n(kubectl [^`]+)\n```/m.exec(readme)?.[1]?.split('\n') ?? [];
+    const commands =
+      /^zkraft cluster init --containers --out docker\/secrets\n(kubectl [^`]+)\n```/m.exec(readme)?.[1]?.split('\n') ??
+      [];
     assert.match(commands.at(-1) ?? '', /^kubectl apply --kustomize/);
     for (const command of commands) succeed(command);
-    const expected = [
-      'coordinator',
-      'coordinator',
-      'coordinator',
-      'gateway',
-      'gateway',
-      'migrate',
-      'setup',
-      'worker',
-      'worker',
-    ];
+    const expected = ['coordinator', 'coordinator', 'coordinator', 'gateway', 'gateway', 'setup', 'worker', 'worker'];
     await until('the pods exist', () => pods().length >= expected.length);
     assert.deepEqual(components(), expected);
     succeed('kubectl -n zkraft get pod coordinator-1 coordinator-2 coordinator-3');

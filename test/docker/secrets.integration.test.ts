@@ -1,4 +1,4 @@
-/** Checks that docker/make-secrets.mjs generates the files, permissions and certificates that the deployments need. */
+/** Checks that `zkraft cluster init --containers` generates the files, permissions and certificates that the deployments need. */
 import assert from 'node:assert/strict';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -66,8 +66,8 @@ function checkEndpoints(kind: string, env: Readonly<Record<string, string>>, hos
   }
 }
 
-describe('make-secrets.mjs', () => {
-  it('make-secrets.mjs creates every secret that the Compose file references', () => {
+describe('cluster init --containers', () => {
+  it('cluster init creates every secret that the Compose file references', () => {
     const { secrets } = readCompose();
     const created = files();
     for (const [name, { file }] of Object.entries(secrets))
@@ -82,25 +82,25 @@ describe('make-secrets.mjs', () => {
     assert.equal(new Set(values).size, values.length);
   });
 
-  it('only the owner can access the secrets directory and the keys of the Raft and gRPC CAs, and all other generated files have mode 444', () => {
+  it('only the owner can access the secrets directory, the first API key and the keys of the Raft and gRPC CAs, and all other generated files have mode 444', () => {
     assert.equal(modeOf(secretsDir), '700');
-    const keys = files().filter((path) => path.endsWith('/ca.key'));
-    assert.deepEqual(keys, ['grpc/ca.key', 'raft/ca.key']);
+    const keys = files().filter((path) => /\/ca\.key$|^api-key$/.test(path));
+    assert.deepEqual(keys, ['api-key', 'grpc/ca.key', 'raft/ca.key']);
     for (const path of files()) assert.equal(modeOf(join(secretsDir, path)), keys.includes(path) ? '600' : '444', path);
     const named = Object.values(readCompose().secrets).map(({ file }) => file);
     assert.ok(named.every((file) => !file.endsWith('/ca.key')));
   });
 
-  it('a second run of make-secrets.mjs leaves the generated files unchanged', () => {
+  it('a second run of cluster init leaves the generated files unchanged', () => {
     const before = files().map((path) => [path, readFileSync(join(secretsDir, path), 'utf8')]);
-    assert.match(makeSecrets(secretsDir), /^All secrets .* are up to date/);
+    assert.match(makeSecrets(secretsDir), /^Everything in .* is up to date/);
     assert.deepEqual(
       files().map((path) => [path, readFileSync(join(secretsDir, path), 'utf8')]),
       before,
     );
   });
 
-  it('make-secrets.mjs does not replace a lost master key, and makes a restored key readable in containers', () => {
+  it('cluster init does not replace a lost master key, and makes a restored key readable in containers', () => {
     const file = join(secretsDir, 'encryption-key');
     const key = readFileSync(file);
     rmSync(file);
@@ -111,7 +111,7 @@ describe('make-secrets.mjs', () => {
     assert.deepEqual([readFileSync(file), modeOf(file)], [key, '444']);
   });
 
-  it('make-secrets.mjs reissues a certificate that is missing or expires within 60 days', async () => {
+  it('cluster init reissues a certificate that is missing or expires within 60 days', async () => {
     const at = (name: string): string => join(secretsDir, 'grpc', name);
     const short = { dir: join(secretsDir, 'grpc'), force: true, now: new Date(), days: 59 };
     await writeCertificate('worker-1', [], short);
@@ -159,7 +159,7 @@ describe('generated certificates', () => {
     const sources: Readonly<Record<string, Readonly<Record<string, string>>>> = {
       database: { password: 'database-password' },
       encryption: { key: 'encryption-key' },
-      tokens: { 'worker-token': 'worker-token', 'metrics-token': 'metrics-token' },
+      tokens: { 'worker-token': 'worker-token', 'metrics-token': 'metrics-token', 'api-key.sha256': 'api-key.sha256' },
       'raft-certs': contents('raft'),
       'grpc-certs': contents('grpc'),
     };

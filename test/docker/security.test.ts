@@ -72,7 +72,7 @@ describe('deployment security', () => {
       readdirSync(join(PACKAGE_ROOT, 'docker')).filter((name) => /^compose.*\.ya?ml$/.test(name)),
       ['compose.monitoring.yaml', 'compose.yaml'],
     );
-    assert.equal(services.length, 12);
+    assert.equal(services.length, 11);
     assert.ok(podsOf(readManifests()).length >= 5);
     const written =
       'POSTGRES_PASSWORD: zkp_password\n  - DATABASE_URL=postgres://a:b@c/d\nENV A_TOKEN=x\n  X_TOKEN_FILE: /run/x\n';

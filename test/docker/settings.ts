@@ -4,9 +4,8 @@
  */
 
 import { spawnSync } from 'node:child_process';
-import { join } from 'node:path';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { envOf, SETTING_KEYS, SETTINGS, type Setting, type SettingKey } from '../../src/config/index.ts';
+import { MAIN } from '../support/cli.ts';
 
 /** Environment variables that configure Node.js rather than zkraft. */
 const NODE_VARIABLES = ['NODE_EXTRA_CA_CERTS', 'NODE_OPTIONS', 'TMPDIR'];
@@ -40,11 +39,11 @@ export const filesNamed = (env: Readonly<Record<string, string>>): string[] => [
   ),
 ];
 
-/** Runs docker/make-secrets.mjs and returns its output. */
+/** Generates the secrets as docker/README.md says, and returns the command's output. */
 export function makeSecrets(secretsDir: string): string {
-  const script = join(PACKAGE_ROOT, 'docker/make-secrets.mjs');
-  const { status, stdout, stderr } = spawnSync(process.execPath, [script, secretsDir], { encoding: 'utf8' });
-  if (status !== 0) throw new Error(`make-secrets.mjs exited with ${status}: ${stderr}`);
+  const args = [MAIN, 'cluster', 'init', '--containers', '--out', secretsDir];
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  if (status !== 0) throw new Error(`cluster init exited with ${status}: ${stderr}`);
   return stdout;
 }
 

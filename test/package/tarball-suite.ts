@@ -141,8 +141,15 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
     assert.deepEqual(broken, []);
   });
 
-  it('the package omits the secrets that docker/make-secrets.mjs writes', async () => {
-    await app.node('node_modules/zkraft/docker/make-secrets.mjs', 'checkout/docker/secrets');
+  it('the package omits the secrets that cluster init writes', async () => {
+    await app.node(
+      'node_modules/zkraft/dist/src/cli/main.js',
+      'cluster',
+      'init',
+      '--containers',
+      '--out',
+      'checkout/docker/secrets',
+    );
     for (const path of ['package.json', 'docker']) {
       cpSync(app.path(`node_modules/zkraft/${path}`), app.path(`checkout/${path}`), { recursive: true });
     }

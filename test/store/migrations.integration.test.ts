@@ -4,8 +4,10 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
-import { migrate } from '../../src/store/index.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { sha256Hex } from '../../src/common/index.ts';
+import { pruneHistory } from '../../src/store/admin/prune.ts';
+import { migrate, newApiKey } from '../../src/store/index.ts';
+import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, openTestStore } from './support.ts';
 
@@ -150,6 +152,42 @@ describe('migrations', () => {
       code: 'migration_failed',
       message: /0001_initial_schema\.down/,
     });
+  });
+
+  test('services that start together create the schema and store the first key once', async () => {
+    const [url, { key, hash }] = [await empty(), newApiKey()];
+    const options = { connectionString: url, initialize: { firstKeyHash: sha256Hex(key) } };
+    const stores = await Promise.all(Array.from({ length: 6 }, () => openTestStore(options)));
+    const { name, scopes } = (await stores[0]?.keys.findLive(hash)) ?? {};
+    await Promise.all(stores.map((store) => store.close()));
+    assert.deepEqual([name, scopes], ['operator', ['admin', 'access']]);
+    assert.deepEqual(await execute(url, 'SELECT action FROM audit'), [{ action: 'key.create' }]);
+  });
+
+  test('a revoked first key stays revoked after other revoked keys have been pruned', async () => {
+    const [url, { key, hash }] = [await empty(), newApiKey()];
+    const options = { connectionString: url, initialize: { firstKeyHash: sha256Hex(key) } };
+    const first = await openTestStore(options);
+    await first.keys.create({ name: 'acme', ...newApiKey(), scopes: ['read'] }, { actor: 'test', requestId: 'test' });
+    await first.close();
+    await execute(url, `UPDATE api_keys SET revoked_at = now() - interval '10 years'`);
+    await pruneHistory((text, values = []) => execute(url, text, [...values]), 0);
+    const second = await openTestStore(options);
+    const [live, kept] = [await second.keys.findLive(hash), await second.keys.list(undefined, 10)];
+    await second.close();
+    assert.deepEqual([live, kept.map(({ name }) => name)], [undefined, ['operator']]);
+  });
+
+  test('a running service does not create the schema again in a database that has been emptied', async () => {
+    const url = await empty();
+    const store = await openTestStore({ connectionString: url, initialize: { firstKeyHash: '' } });
+    await migrate(url, 'down', { to: 0 });
+    await execute(
+      url,
+      'SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()',
+    );
+    await eventually(() => assert.rejects(store.ping(), { code: 'schema_outdated' })).finally(() => store.close());
+    assert.equal((await migrate(url, 'status')).current, 0);
   });
 
   test('openStore rejects a schema that is too old or too new for this build', async () => {

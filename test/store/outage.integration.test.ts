@@ -80,8 +80,9 @@ describe('database outages', () => {
     await eventually(() => limited.ping());
   });
 
-  test('with startsWithoutDatabase, a store opens during an outage and checks the schema once PostgreSQL is back', async () => {
+  test('with startsWithoutDatabase, a store opens during an outage and checks or creates the schema once PostgreSQL is back', async () => {
     const other = await postgres.createDatabase({ migrated: false });
+    const fresh = await postgres.createDatabase({ migrated: false });
     await postgres.kill();
     const [service, lost] = await Promise.all(
       [url, other].map((connectionString) =>
@@ -89,13 +90,16 @@ describe('database outages', () => {
       ),
     );
     assert.ok(service && lost);
+    const initialize = { firstKeyHash: '' };
+    const founder = await openTestStore({ connectionString: fresh, startsWithoutDatabase: true, initialize });
     await assert.rejects(service.ping(), unavailable);
     await postgres.restart();
     await eventually(() => service.ping());
     await eventually(() => assert.rejects(lost.ping(), { code: 'schema_outdated', message: /migrate up/ }));
     await migrate(other, 'up');
     await lost.ping();
-    await Promise.all([service.close(), lost.close()]);
+    await eventually(() => founder.ping());
+    await Promise.all([service.close(), lost.close(), founder.close()]);
   });
 
   test('openStore fails if the configured database does not exist, even with startsWithoutDatabase', async () => {

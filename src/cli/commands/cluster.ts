@@ -1,15 +1,16 @@
-/** `zkraft cluster`: runs and inspects a multi-process cluster on this machine. */
+/** `zkraft cluster`: writes the files of a cluster on several hosts, or runs one on this machine. */
 
 import { availableParallelism } from 'node:os';
-import { resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
+import type { InitResult } from '../../dev/cluster/init.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
-import { CLUSTER_DIR, JSON_OPTION } from '../options.ts';
+import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
 import { stopped } from '../run.ts';
 import { table } from '../terminal.ts';
@@ -32,6 +33,92 @@ const WORKERS_MAX = 16;
  */
 const PORTS = { gateway: 8080, grpc: 9090, http: 8090, raft: 7000, worker: 9464 } as const;
 const BLOCK = 10;
+
+const init = defineCommand(
+  'init',
+  'Write the settings, certificates, secrets and systemd units of a cluster on several hosts',
+  (yargs) =>
+    yargs
+      .option('hosts', stringOption('Comma-separated names or IP addresses of all hosts: 1, 3, 5 or 7'))
+      .option('database-url', stringOption('URL of a PostgreSQL database, which may be empty [env: DATABASE_URL]'))
+      .option('out', {
+        ...stringOption('Directory for one folder per host and one for the operator'),
+        demandOption: true,
+      })
+      .option('gateway-names', stringOption("Further names for the hosts' certificates, such as a load balancer's"))
+      .option('allow-single-party-keys', {
+        type: 'boolean',
+        describe: 'Accept the keys of zkraft setup, with which their creator could forge proofs',
+      })
+      .option('renew', { type: 'boolean', describe: 'Renew all certificates, not only those that expire in 60 days' })
+      .option('containers', {
+        type: 'boolean',
+        describe: 'Write the secrets for Docker Compose and Kubernetes instead',
+        conflicts: ['hosts', 'database-url', 'gateway-names', 'allow-single-party-keys'],
+      })
+      .option('json', JSON_OPTION)
+      .example('$0 cluster init --hosts a,b,c --database-url postgres://... --out cluster', 'Prepare three hosts')
+      .example('$0 cluster init --hosts a,b,c,d,e --out cluster', 'Add two hosts')
+      .example('$0 cluster init --out cluster --renew', 'Renew the certificates')
+      .epilogue(
+        'The command connects to nothing. An omitted option keeps its value from the previous run, and existing secrets are kept. ' +
+          'To change settings of all hosts, edit operator/host-settings.yaml and run the command again. See docs/guides/deploy.md.',
+      ),
+  async (argv, { terminal }) => {
+    const { initContainers, initHosts } = await import('../../dev/cluster/init.ts');
+    const options = { out: argv.out, renew: argv.renew, now: new Date() };
+    const upToDate = `Everything in ${argv.out} is up to date.`;
+    if (argv.containers) {
+      const changed = await initContainers(options);
+      const summary = changed.length === 0 ? upToDate : `Wrote to ${argv.out}: ${changed.join(', ')}.`;
+      terminal.result({ success: true, changed }, [summary]);
+      return;
+    }
+    const listOf = (text?: string) => text?.toLowerCase().split(/\s*,\s*/);
+    const result = await initHosts({
+      ...options,
+      databaseUrl: argv['database-url'],
+      defaultDatabaseUrl: settingsOf({}).get('database.url'),
+      choices: {
+        hosts: listOf(argv.hosts),
+        gateway_names: listOf(argv['gateway-names'])?.filter(Boolean),
+        allow_single_party_keys: argv['allow-single-party-keys'],
+      },
+    });
+    const { operatorDir: operator_dir, changed, warnings } = result;
+    const hosts = result.hosts.map(({ host, dir, gatewayUrl }) => ({ host, dir, gateway_url: gatewayUrl }));
+    const lines = changed.length === 0 ? [upToDate] : nextSteps(result);
+    terminal.result({ success: true, hosts, operator_dir, changed, warnings }, lines);
+    for (const warning of warnings) terminal.warn(warning);
+  },
+);
+
+function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
+  const own = (name: string): string => join(operatorDir, name);
+  const isNew = hosts.every((host) => host.isNew);
+  const added = hosts.filter((host) => host.isNew);
+  const startOf = ({ host, dir }: (typeof hosts)[number]): string =>
+    `  scp -rp ${dir} ${host.includes(':') ? `[${host}]` : host}: && ssh ${host} ./${basename(dir)}/start`;
+  const updated = hosts.filter((host) => !host.isNew && changed.some((path) => dirname(path) === basename(host.dir)));
+  const section = (title: string, lines: readonly string[]) => (lines.length === 0 ? [] : ['', title, ...lines]);
+  return [
+    `Keep ${operatorDir} private and back it up: it has the CA's key, the master key and the first API key.`,
+    ...section('Copy each new folder to its host, where zkraft must be installed, and start it:', added.map(startOf)),
+    ...(isNew
+      ? section('Then log in, publish circuit keys (see --allow-single-party-keys) and invite a worker:', [
+          `  zkraft login ${hosts[0]?.gatewayUrl} --ca-file ${own('ca.crt')} < ${own('api-key')}`,
+          '  zkraft setup --depth 20 --publish',
+          '  zkraft admin workers invite',
+        ])
+      : section(
+          'Then add it to the cluster:',
+          added.map(
+            ({ raftAddress }) => `  zkraft admin raft add-peer ${raftAddress} --config ${own('settings.yaml')}`,
+          ),
+        )),
+    ...section('These folders have changed. To apply that, restart one host at a time:', updated.map(startOf)),
+  ];
+}
 
 const up = defineCommand(
   'up',
@@ -158,8 +245,8 @@ const down = defineCommand(
 
 export const cluster = commandGroup(
   'cluster',
-  'Run and inspect a multi-process cluster on this machine',
-  [up, status, down],
+  'Prepare a cluster on several hosts, or run one on this machine',
+  [init, up, status, down],
   ['$0 cluster up', 'Start a cluster with its gateway on 127.0.0.1:8080'],
 );
 

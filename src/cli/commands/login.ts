@@ -1,9 +1,10 @@
 /** `zkraft login`: saves a gateway's URL and API key for the commands that use a network. */
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
-import { isLoopback, ZkraftError } from '../../common/index.ts';
+import { isLoopback, messageOf, tryReadFile, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
-import { JSON_OPTION } from '../options.ts';
+import { clientOf } from '../gateway-calls.ts';
+import { JSON_OPTION, stringOption } from '../options.ts';
 import { forgetLogin, loginFile, saveLogin } from '../saved-login.ts';
 
 export const login = defineCommand(
@@ -12,6 +13,7 @@ export const login = defineCommand(
   (yargs) =>
     yargs
       .positional('url', { type: 'string', describe: 'Gateway URL' })
+      .option('ca-file', stringOption('PEM certificate of a private CA, to be trusted for this URL only'))
       .option('forget', { type: 'boolean', default: false, describe: 'Delete the saved login' })
       .option('json', JSON_OPTION)
       .example('$0 login https://zk.example', 'Ask for the API key')
@@ -30,16 +32,24 @@ export const login = defineCommand(
       terminal.result({ success: true }, ['Deleted the saved login.']);
       return 0;
     }
-    const { createClient } = await import('../../client/node.ts');
-    const identify = (apiKey?: string) => createClient({ url, ...(apiKey && { apiKey }) }).identity({ signal });
+    const ca = argv['ca-file'] === undefined ? undefined : (tryReadFile(argv['ca-file']) ?? '');
+    if (ca !== undefined && !(url.startsWith('https:') && ca.includes('-BEGIN CERTIFICATE-'))) {
+      const message = '--ca-file needs an https:// URL and a readable PEM certificate, such as operator/ca.crt';
+      throw new ZkraftError('usage', message, { field: 'ca-file' });
+    }
+    const identify = async (apiKey?: string) => (await clientOf({ url, apiKey, ca })).identity({ signal });
     let apiKey = process.env.ZKRAFT_API_KEY || undefined;
     const { authentication, owner, scopes } = await identify(apiKey).catch(async (error: unknown) => {
+      if (/\((UNABLE_TO_(GET|VERIFY)|\w*SELF_SIGNED)\w+\)/.test(messageOf(error))) {
+        const message = `the certificate of ${url} is not from a trusted CA; name the CA's certificate with --ca-file`;
+        throw new ZkraftError('usage', message, { field: 'ca-file', cause: error });
+      }
       if (apiKey !== undefined || ZkraftError.from(error).code !== 'unauthenticated') throw error;
       apiKey = await readApiKey(signal);
       return await identify(apiKey);
     });
     const needsKey = authentication === 'keys';
-    await saveLogin({ url, api_key: needsKey ? apiKey : undefined });
+    await saveLogin({ url, api_key: needsKey ? apiKey : undefined, ca });
     const { protocol, hostname } = new URL(url);
     if (protocol === 'http:' && !isLoopback(hostname)) {
       terminal.note('Warning: this URL does not use TLS, so the API key and private inputs are sent unencrypted.');

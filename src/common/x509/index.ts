@@ -218,7 +218,7 @@ function subjectAltNames(name: string, hosts: readonly string[]): JsonGeneralNam
 }
 
 /** Checks DNS name syntax. The first label may be a wildcard if at least two labels follow it. */
-function isDnsName(name: string): boolean {
+export function isDnsName(name: string): boolean {
   const labels = name.split('.');
   const [first = '', ...rest] = labels;
   // Reject a name whose last label is numeric, because such a name is an IPv4 address, possibly a mistyped one.

@@ -1,13 +1,15 @@
 /**
- * Stores a development CA and its certificates in one directory: `ca.crt`, `ca.key`, and `NAME.crt` and `NAME.key` for
- * each node. Private keys are created with mode 0600.
+ * Stores CAs and certificates as pairs of files, `NAME.crt` and `NAME.key`. Private keys are created with mode 0600, and
+ * each file is replaced atomically.
  *
- * Existing files are replaced only if `force` is true. Each file is replaced atomically.
+ * The `write` functions serve `zkraft admin certs`, and replace files only if `force` is true. The `ensure` functions
+ * serve `zkraft cluster`, and write only what is missing or due for renewal.
  */
-import { randomBytes, X509Certificate } from 'node:crypto';
+import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { link, readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { isIP } from 'node:net';
+import { dirname, join } from 'node:path';
 import { makeDirectory, ZkraftError } from '../../common/index.ts';
 import {
   type CertificatePair,
@@ -30,6 +32,15 @@ export interface WriteOptions extends Validity {
   readonly force: boolean;
 }
 
+export interface Renewal {
+  readonly now: Date;
+  /** Whether to replace certificates that are still good. */
+  readonly renew?: boolean | undefined;
+}
+
+const CA_DAYS = 3_650;
+const CERTIFICATE_DAYS = 365;
+export const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 const CA_NAME = 'ca';
 const RENEWAL_MS = 60 * 86_400_000;
 
@@ -39,19 +50,42 @@ export const caFiles = (dir: string): CertificateFiles => filesOf(dir, CA_NAME);
 export async function writeCa(name: string, { dir, force, ...validity }: WriteOptions): Promise<CertificateFiles> {
   const files = caFiles(dir);
   checkOverwrite(files, force, 'all certificates issued by the old CA must then be reissued');
-  const pair = await createCa(name, validity);
-  await makeDirectory(dir, 0o700);
-  await writePair(files, pair, force);
+  await writePair(files, await createCa(name, validity), force);
   return files;
 }
 
-/** Returns true if a node's certificate or key file is missing, or if the certificate expires within 60 days. */
-export async function needsCertificate(name: string, dir: string, now: Date): Promise<boolean> {
-  const { certFile, keyFile } = filesOf(dir, name);
-  if (!existsSync(certFile) || !existsSync(keyFile)) return true;
-  const { validFrom, validTo } = new X509Certificate(await readFile(certFile));
-  // A certificate that is not valid yet was issued while the clock was ahead.
-  return Date.parse(validFrom) > now.getTime() || Date.parse(validTo) - now.getTime() < RENEWAL_MS;
+/** Creates a CA unless its certificate exists, and returns whether it did. */
+export async function ensureCa(files: CertificateFiles, name: string, now: Date): Promise<boolean> {
+  if (existsSync(files.certFile)) return false;
+  await writePair(files, await createCa(name, { now, days: CA_DAYS }), true);
+  return true;
+}
+
+/**
+ * Issues a certificate unless `files` hold one from this CA that covers `hosts` and is valid for another 60 days.
+ * Returns whether it did. The CA's key is read only to issue a certificate.
+ */
+export async function ensureCertificate(
+  ca: CertificateFiles,
+  files: CertificateFiles,
+  name: string,
+  hosts: readonly string[],
+  { now, renew }: Renewal,
+): Promise<boolean> {
+  const isGood = async (): Promise<boolean> => {
+    const certificate = new X509Certificate(await readFile(files.certFile));
+    return (
+      certificate.checkPrivateKey(createPrivateKey(await readFile(files.keyFile))) &&
+      certificate.verify(new X509Certificate(await readFile(ca.certFile)).publicKey) &&
+      hosts.every((host) => (isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host))) &&
+      // A certificate that is not valid yet was issued while the clock was ahead.
+      Date.parse(certificate.validFrom) <= now.getTime() &&
+      Date.parse(certificate.validTo) >= now.getTime() + RENEWAL_MS
+    );
+  };
+  if (!renew && (await isGood().catch(() => false))) return false;
+  await writePair(files, await issueCertificate(await readCa(ca), name, hosts, { now, days: CERTIFICATE_DAYS }), true);
+  return true;
 }
 
 /** Issues a node certificate from the CA in `dir`. Rejects with `usage`, `file_exists` or `config_invalid`. */
@@ -67,25 +101,25 @@ export async function writeCertificate(
   }
   const files = filesOf(dir, name);
   checkOverwrite(files, force, 'restart the node afterwards to load the new certificate');
-  const pair = await issueCertificate(await readCa(dir), name, hosts, validity);
+  const pair = await issueCertificate(await readCa(caFiles(dir)), name, hosts, validity);
   await writePair(files, pair, force);
   return files;
 }
 
-async function readCa(dir: string): Promise<CertificatePair> {
-  const { certFile, keyFile } = caFiles(dir);
+async function readCa({ certFile, keyFile }: CertificateFiles): Promise<CertificatePair> {
+  const dir = dirname(certFile);
   const read = (file: string): Promise<string> =>
     readFile(file, 'utf8').catch((error: Error) => {
       throw new ZkraftError(
         'config_invalid',
-        `cannot read the CA in ${dir} (${error.message}); create one with zkraft admin certs init --dir ${dir}`,
+        `cannot read the CA in ${dir} (${error.message}); restore the file, or create a CA with zkraft admin certs init --dir ${dir}`,
         { field: 'dir', cause: error },
       );
     });
   return { cert: await read(certFile), key: await read(keyFile) };
 }
 
-const filesOf = (dir: string, name: string): CertificateFiles => ({
+export const filesOf = (dir: string, name: string): CertificateFiles => ({
   certFile: join(dir, `${name}.crt`),
   keyFile: join(dir, `${name}.key`),
 });
@@ -101,6 +135,7 @@ async function writePair(
   { cert, key }: CertificatePair,
   force: boolean,
 ): Promise<void> {
+  await makeDirectory(dirname(keyFile), 0o700);
   await write(keyFile, key, 0o600, force);
   await write(certFile, cert, 0o644, force);
 }
@@ -108,7 +143,7 @@ async function writePair(
 async function write(file: string, text: string, mode: number, force: boolean): Promise<void> {
   const temporary = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   try {
-    await writeFile(temporary, text, { mode, flag: 'wx' });
+    await writeFile(temporary, text, { mode, flag: 'wx', flush: true });
     // Without `force`, create a hard link. Unlike `rename`, `link` fails if another process has created the file in the
     // meantime.
     if (force) await rename(temporary, file);

@@ -1,11 +1,6 @@
 /** Issues the TLS certificates of a local cluster. */
-import { existsSync } from 'node:fs';
-import { caFiles, needsCertificate, writeCa, writeCertificate } from '../certs/index.ts';
+import { caFiles, ensureCa, ensureCertificate, filesOf, LOCAL_HOSTS } from '../certs/index.ts';
 import { CA_NAMES, certificatesDir, type PlannedProcess } from './plan.ts';
-
-const CA_DAYS = 3_650;
-const CERTIFICATE_DAYS = 365;
-const HOSTS = ['localhost', '127.0.0.1', '::1'];
 
 /** Creates missing CAs and node certificates, and renews node certificates that expire within 60 days. */
 export async function ensureCertificates(
@@ -15,13 +10,9 @@ export async function ensureCertificates(
 ): Promise<void> {
   for (const caName of CA_NAMES) {
     const certs = certificatesDir(dir, caName);
-    if (!existsSync(caFiles(certs).certFile)) {
-      const name = `zkraft local ${caName} CA`;
-      await writeCa(name, { dir: certs, force: false, now, days: CA_DAYS });
-    }
+    await ensureCa(caFiles(certs), `zkraft local ${caName} CA`, now);
     for (const { name } of plan.filter(({ certificates }) => certificates.includes(caName))) {
-      if (!(await needsCertificate(name, certs, now))) continue;
-      await writeCertificate(name, HOSTS, { dir: certs, force: true, now, days: CERTIFICATE_DAYS });
+      await ensureCertificate(caFiles(certs), filesOf(certs, name), name, LOCAL_HOSTS, { now });
     }
   }
 }

@@ -47,12 +47,24 @@ export type CaName = (typeof CA_NAMES)[number];
 
 export const certificatesDir = (dir: string, caName: CaName): string => join(dir, 'certs', caName);
 
+type TlsFiles = Readonly<Record<'cert_file' | 'key_file' | 'ca_file', string>>;
+
+/** Returns the settings of a coordinator that uses mutual TLS on both ports and admits workers with a token. */
+export const coordinatorPlan = (
+  id: string,
+  peers: readonly { readonly id: string; readonly address: string }[],
+  files: { readonly grpc: TlsFiles; readonly raft: TlsFiles; readonly workerCa: string },
+) => ({
+  tls: files.grpc,
+  coordinator: { id, worker_ca_cert_file: files.workerCa, raft: { peers, tls_enabled: true, ...files.raft } },
+});
+
 /** Returns the coordinators in peer-list order, followed by the gateway and the workers. */
 export function planCluster(topology: ClusterTopology): PlannedProcess[] {
   const { dir, ports } = topology;
-  const filesOf = (caName: CaName, name: string) => {
-    const certs = certificatesDir(dir, caName);
-    return { ca: join(certs, 'ca.crt'), cert: join(certs, `${name}.crt`), key: join(certs, `${name}.key`) };
+  const filesOf = (caName: CaName, name: string): TlsFiles => {
+    const at = (file: string): string => join(certificatesDir(dir, caName), file);
+    return { cert_file: at(`${name}.crt`), key_file: at(`${name}.key`), ca_file: at('ca.crt') };
   };
   const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
   const coordinatorName = (i: number): string => `coordinator-${i + 1}`;
@@ -63,8 +75,11 @@ export function planCluster(topology: ClusterTopology): PlannedProcess[] {
 
   const coordinators = times(topology.coordinators, (i): PlannedProcess => {
     const name = coordinatorName(i);
-    const grpc = filesOf('grpc', name);
-    const raft = filesOf('raft', name);
+    const { tls, coordinator } = coordinatorPlan(name, peers, {
+      grpc: filesOf('grpc', name),
+      raft: filesOf('raft', name),
+      workerCa: filesOf('worker', 'ca').cert_file,
+    });
     return {
       name,
       kind: 'coordinator',
@@ -73,23 +88,17 @@ export function planCluster(topology: ClusterTopology): PlannedProcess[] {
       url: `http://127.0.0.1:${ports.http + i}`,
       ports: [ports.grpc + i, ports.http + i, ports.raft + i],
       settings: {
-        tls: { cert_file: grpc.cert, key_file: grpc.key, ca_file: grpc.ca },
+        tls,
         coordinator: {
-          id: name,
+          ...coordinator,
           grpc_port: ports.grpc + i,
           http_port: ports.http + i,
-          worker_ca_cert_file: filesOf('worker', 'ca').cert,
           raft: {
-            node_id: name,
+            ...coordinator.raft,
             raft_port: ports.raft + i,
             raft_dir: join(dir, name, 'raft'),
-            peers,
             heartbeat_timeout: topology.raftTimeout,
             election_timeout: topology.raftTimeout,
-            tls_enabled: true,
-            cert_file: raft.cert,
-            key_file: raft.key,
-            ca_file: raft.ca,
           },
         },
       },
@@ -106,7 +115,6 @@ export function planCluster(topology: ClusterTopology): PlannedProcess[] {
   };
   const workers = times(topology.workers, (i): PlannedProcess => {
     const name = `worker-${i + 1}`;
-    const { ca, cert, key } = filesOf('grpc', name);
     return {
       name,
       kind: 'worker',
@@ -121,7 +129,7 @@ export function planCluster(topology: ClusterTopology): PlannedProcess[] {
           coordinator_address: times(topology.coordinators, (c) => `127.0.0.1:${ports.grpc + c}`),
           concurrency: topology.workerConcurrency,
         },
-        tls: { cert_file: cert, key_file: key, ca_file: ca },
+        tls: filesOf('grpc', name),
         metrics: { port: ports.worker + i },
       },
     };

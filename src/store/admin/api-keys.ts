@@ -6,6 +6,7 @@
  */
 
 import { randomBytes, randomUUID } from 'node:crypto';
+import type { ClientBase } from 'pg';
 import { sha256, ZkraftError } from '../../common/index.ts';
 import type { AuditContext } from '../audit.ts';
 import type { Database, Row } from '../database.ts';
@@ -64,6 +65,20 @@ const COLUMNS = 'id, name, scopes, created_at, expires_at, revoked_at, last_used
 export function newApiKey(random: (bytes: number) => Uint8Array = randomBytes): { key: string; hash: Uint8Array } {
   const key = `zkr_${Buffer.from(random(32)).toString('base64url')}`;
   return { key, hash: sha256(key) };
+}
+
+/** Stores the key of `auth.first_key_sha256`, unless the database has it, even as a revoked key. */
+export async function storeFirstKey(client: ClientBase, hashHex: string): Promise<void> {
+  await client.query(
+    `WITH created AS (
+       INSERT INTO api_keys (id, name, hash, scopes, is_first)
+       VALUES ($1, 'operator', decode($2, 'hex'), '{admin,access}', true) ON CONFLICT (hash) DO NOTHING RETURNING *
+     )
+     INSERT INTO audit (actor, action, target, request_id, detail)
+     SELECT 'auth.first_key_sha256', 'key.create', id::text, 'startup', jsonb_build_object('name', name, 'scopes', scopes)
+     FROM created`,
+    [randomUUID(), hashHex],
+  );
 }
 
 /** Storage for the gateway's API keys. All times come from the database's clock. */

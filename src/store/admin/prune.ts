@@ -77,7 +77,8 @@ WITH audit_rows AS (
   DELETE FROM audit WHERE ${isExpired('at')} AND id = ANY(ARRAY(SELECT id FROM audit ORDER BY id LIMIT $2)) RETURNING 1
 ), keys AS (
   DELETE FROM api_keys WHERE id = ANY(ARRAY(
-    SELECT id FROM api_keys WHERE ${isExpired('revoked_at')} OR ${expiredRanges('expires_at')[0]} LIMIT $2)) RETURNING 1
+    SELECT id FROM api_keys
+    WHERE NOT is_first AND (${isExpired('revoked_at')} OR ${expiredRanges('expires_at')[0]}) LIMIT $2)) RETURNING 1
 ), days AS (
   DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(
     SELECT ctid FROM owner_usage WHERE ${expiredRanges('day + 1')[0]} LIMIT $2))

@@ -154,6 +154,16 @@ async function runOne(client: ClientBase, migration: Migration, direction: 'up' 
   }
 }
 
+/**
+ * Creates the schema if the database has none, and returns whether that was so. An older schema is left to
+ * the operator, because migrating it can stop the services of the previous release.
+ */
+export async function migrateIfEmpty(client: ClientBase, database: DatabaseOptions): Promise<boolean> {
+  if ((await readApplied(client)).length > 0) return false;
+  await migrate(database, 'up');
+  return true;
+}
+
 let buildMigrations: readonly Migration[] | undefined;
 
 /**

@@ -11,6 +11,7 @@ import { table } from '../../terminal.ts';
 interface Args extends NetworkArgs {
   readonly json: boolean;
   readonly address?: string | undefined;
+  readonly config?: string | undefined;
   readonly 'cert-file'?: string | undefined;
   readonly 'key-file'?: string | undefined;
   readonly 'ca-file'?: string | undefined;
@@ -21,13 +22,17 @@ const targetFlags = <T>(yargs: Argv<T>) =>
     .option(
       'address',
       stringOption(
-        "Raft address (host:port) of any node; with --dir, that network's certificates are used. Changes are redirected to the leader [default: the node on this machine]",
+        "Raft address (host:port) of any node; with --dir, that network's certificates are used. Changes are redirected to the leader [default: the node on this machine, or the first peer in an operator's --config]",
       ),
     )
     .option('cert-file', stringOption('PEM client certificate [env: COORDINATOR_RAFT_CERT_FILE]'))
     .option('key-file', stringOption('PEM private key [env: COORDINATOR_RAFT_KEY_FILE]'))
     .option('ca-file', stringOption('PEM CA certificate of the cluster [env: COORDINATOR_RAFT_CA_FILE]'))
-    .conflicts('dir', ['cert-file', 'key-file', 'ca-file'])
+    .option(
+      'config',
+      stringOption('Settings file, such as operator/settings.yaml of cluster init [env: ZKRAFT_CONFIG]'),
+    )
+    .conflicts('dir', ['config', 'cert-file', 'key-file', 'ca-file'])
     .option('json', JSON_OPTION);
 
 const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
@@ -36,16 +41,20 @@ const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
     conflicts: ['address', 'dir'],
   });
 
-/** Loads the client and finds its node. `--address` or a certificate flag turns off the search for a local network. */
+/** Loads the client and finds its node. Any flag but `--dir` turns off the search for a local network. */
 async function loadClient(argv: Args) {
   const raft = await import('../../raft-calls.ts');
   const { raftSecurity } = await import('../../../launch/raft.ts');
   const flags = (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
     argv[name] === undefined ? [] : [[`coordinator-raft-${name}`, argv[name]]],
   );
-  const isExplicit = flags.length > 0 || argv.address !== undefined;
-  const config = isExplicit && argv.dir === undefined ? settingsOf(Object.fromEntries(flags)) : directSettings(argv);
-  const address = argv.address ?? `127.0.0.1:${config.get('coordinator.raft.raft_port')}`;
+  const isExplicit = flags.length > 0 || (argv.address ?? argv.config) !== undefined;
+  const own = { config: argv.config, ...Object.fromEntries(flags) };
+  const config = isExplicit && argv.dir === undefined ? settingsOf(own) : directSettings(argv);
+  const peers = config.get('coordinator.raft.peers');
+  const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
+  const remote = peers.some(({ id }) => id === name) ? undefined : peers[0]?.address;
+  const address = argv.address ?? remote ?? `127.0.0.1:${config.get('coordinator.raft.raft_port')}`;
   return { raft, at: { address, security: raftSecurity(config) } };
 }
 

@@ -706,6 +706,8 @@ CREATE TABLE api_keys (
   expires_at timestamptz(3),
   revoked_at timestamptz(3),
   last_used_at timestamptz(3),
+  -- Whether the key came from auth.first_key_sha256. Such a row is never pruned, or a restart would undo its revocation.
+  is_first boolean NOT NULL DEFAULT false,
   CONSTRAINT api_keys_scopes_check CHECK (
     cardinality(scopes) >= 1 AND array_position(scopes, NULL) IS NULL
     AND scopes <@ ARRAY['submit', 'read', 'cancel', 'trees', 'leaves', 'circuits', 'webhooks', 'admin', 'access']),

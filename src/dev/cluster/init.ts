@@ -1,0 +1,319 @@
+/**
+ * Writes the files of `zkraft cluster init`: a folder for each host and one for the operator, or the secrets of the
+ * container deployments. A run creates what is missing and rewrites only what differs, so it can always be repeated.
+ *
+ * The operator's folder is the source of everything in the hosts' folders, except for the hosts' own TLS keys.
+ */
+import { randomBytes } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { chmod } from 'node:fs/promises';
+import { isIP } from 'node:net';
+import { dirname, join, relative, resolve } from 'node:path';
+import { unescape as decode } from 'node:querystring';
+import { Document, parse, stringify } from 'yaml';
+import {
+  diskFailure,
+  isLoopback,
+  makeDirectory,
+  messageOf,
+  PACKAGE_ROOT,
+  replaceFile,
+  sha256Hex,
+  syncDirectory,
+  tryReadFile,
+  ZkraftError,
+} from '../../common/index.ts';
+import { isDnsName } from '../../common/x509/index.ts';
+import { type Config, loadConfig, SETTING_KEYS } from '../../config/index.ts';
+import { newApiKey, parseDatabaseOptions } from '../../store/index.ts';
+import {
+  type CertificateFiles,
+  caFiles,
+  ensureCa,
+  ensureCertificate,
+  filesOf,
+  LOCAL_HOSTS,
+  type Renewal,
+} from '../certs/index.ts';
+import { coordinatorPlan } from './plan.ts';
+
+/** The choices that a cluster remembers in `operator/cluster.yaml`. */
+interface Choices {
+  readonly hosts: readonly string[];
+  /** Further names in every host's certificate, such as that of a load balancer. */
+  readonly gateway_names: readonly string[];
+  readonly allow_single_party_keys: boolean;
+}
+
+/** An undefined choice or URL keeps the value of the previous run. */
+export interface InitOptions extends Renewal {
+  readonly out: string;
+  readonly choices: { readonly [K in keyof Choices]?: Choices[K] | undefined };
+  readonly databaseUrl?: string | undefined;
+  /** The URL from the environment. It must not move an existing cluster to another database, so only a new one uses it. */
+  readonly defaultDatabaseUrl?: string;
+}
+
+export interface InitResult {
+  readonly hosts: readonly { host: string; dir: string; gatewayUrl: string; raftAddress: string; isNew: boolean }[];
+  readonly operatorDir: string;
+  /** Paths of the files that this run wrote, relative to `out`. */
+  readonly changed: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+const HOSTS_MAX = 7;
+const OPERATOR = 'operator';
+/** Files of the operator's folder that every host gets. */
+const SHARED = ['ca.crt', 'worker-ca.crt', 'worker-ca.key', 'encryption.key', 'worker-token', 'api-key.sha256'];
+/** Files of the package's systemd directory that every host gets. */
+const UNITS = ['start', 'zkraft-coordinator.service', 'zkraft-gateway.service', 'system.conf'];
+const ROOT_CERT = /(?<=[?&]sslrootcert=)[^&]+/;
+
+/** Rejects with `usage` or `config_invalid` before it writes anything if an argument or a needed file is unusable. */
+export async function initHosts(options: InitOptions): Promise<InitResult> {
+  const operatorDir = join(options.out, OPERATOR);
+  const own = (name: string): string => join(operatorDir, name);
+  const previous = (parse(tryReadFile(own('cluster.yaml')) ?? '') ?? undefined) as Choices | undefined;
+  const choices = choose(options.choices, previous);
+  const givenUrl = options.databaseUrl ?? tryReadFile(own('database-url'))?.trim() ?? options.defaultDatabaseUrl;
+  const databaseUrl = givenUrl?.replace(ROOT_CERT, (path) => encodeURIComponent(resolve(decode(path))));
+  if (!databaseUrl)
+    throw usage('database-url', 'is required; give the URL of a PostgreSQL database that all hosts reach');
+  const warnings = warningsFor(choices, previous, databaseUrl);
+  if (previous) for (const name of SHARED.slice(0, 4)) requireFile(own(name));
+  const extra = loadConfig({ file: existsSync(own('host-settings.yaml')) ? own('host-settings.yaml') : undefined });
+
+  const output = new Output(options);
+  await output.secret(own('encryption.key'));
+  await output.secret(own('worker-token'));
+  await output.firstApiKey(operatorDir);
+  await output.put(own('database-url'), `${databaseUrl}\n`);
+  const ca = caFiles(operatorDir);
+  await output.ca(ca, 'zkraft root CA');
+  await output.ca(filesOf(operatorDir, 'worker-ca'), 'zkraft worker CA');
+  await output.certificate(ca, filesOf(operatorDir, OPERATOR), OPERATOR, []);
+  if (!existsSync(own('host-settings.yaml'))) {
+    await output.put(own('host-settings.yaml'), '# Further settings, which zkraft cluster init copies to all hosts.\n');
+  }
+  await output.put(own('cluster.yaml'), stringify(choices));
+  await output.put(own('settings.yaml'), settingsOf(undefined, choices, extra));
+
+  const databaseCa = ROOT_CERT.exec(databaseUrl)?.[0];
+  const hosts = [];
+  for (const host of choices.hosts) {
+    const dir = join(options.out, nodeId(host));
+    for (const name of SHARED) await output.copy(own(name), join(dir, name));
+    for (const name of UNITS) await output.copy(join(PACKAGE_ROOT, 'systemd', name), join(dir, name));
+    await chmod(join(dir, 'start'), 0o700);
+    // The services run in the host's folder, so the relative path is right wherever the folder is.
+    if (databaseCa) await output.copy(decode(databaseCa), join(dir, 'database-ca.crt'));
+    await output.put(join(dir, 'database-url'), `${databaseUrl.replace(ROOT_CERT, 'database-ca.crt')}\n`);
+    await output.certificate(ca, filesOf(dir, 'host'), nodeId(host), [host, ...choices.gateway_names, ...LOCAL_HOSTS]);
+    await output.put(join(dir, 'settings.yaml'), settingsOf(host, choices, extra));
+    const gatewayUrl = `https://${addressOf(host, extra.get('server.port'))}`;
+    const raftAddress = addressOf(host, extra.get('coordinator.raft.raft_port'));
+    hosts.push({ host, dir, gatewayUrl, raftAddress, isNew: !previous?.hosts.includes(host) });
+  }
+  return { hosts, operatorDir, changed: output.changed, warnings };
+}
+
+/** Validates the given choices, and completes them with those of the previous run. */
+function choose(given: InitOptions['choices'], previous: Choices | undefined): Choices {
+  const hosts = given.hosts ?? previous?.hosts;
+  const names = given.gateway_names ?? previous?.gateway_names ?? [];
+  if (hosts === undefined)
+    throw usage('hosts', 'is required for a new cluster, as in --hosts a.example,b.example,c.example');
+  for (const [field, list] of Object.entries({ hosts, 'gateway-names': names })) {
+    for (const [i, name] of list.entries()) {
+      if (isIP(name) === 0 ? !isDnsName(name) || name.includes('*') : /^[0:.]+$|%/.test(name))
+        throw usage(field, `has the invalid entry "${name}"; use DNS names or IP addresses, without a scheme or port`);
+      if (list.indexOf(name) !== i) throw usage(field, `lists ${name} twice; remove one`);
+    }
+  }
+  const unusable = hosts.find((host) => host === OPERATOR || host.length > 64);
+  if (unusable) throw usage('hosts', `cannot have a host named ${unusable}; use another name of up to 64 characters`);
+  if (hosts.some(isLoopback) && !hosts.every(isLoopback))
+    throw usage('hosts', 'has a loopback address, which the other hosts cannot reach; use an address that they can');
+  if (hosts.length > HOSTS_MAX || (!previous && hosts.length % 2 === 0))
+    throw usage('hosts', `lists ${hosts.length} hosts; use 1, 3, 5 or 7, which tolerate the loss of 0, 1, 2 or 3`);
+  const kept = previous?.hosts.filter((host) => hosts.includes(host)) ?? [];
+  if (previous && kept.length === 0)
+    throw usage(
+      'hosts',
+      `omits all of ${previous.hosts.join(',')}; list them too, or use another --out for a new cluster`,
+    );
+  return {
+    // Only the first host can create a cluster, so a new host must not come first.
+    hosts: [...new Set([...kept, ...hosts])],
+    gateway_names: names,
+    allow_single_party_keys: given.allow_single_party_keys ?? previous?.allow_single_party_keys ?? false,
+  };
+}
+
+function serversOf(databaseUrl: string): string[] {
+  try {
+    return parseDatabaseOptions({ connectionString: databaseUrl }).hosts.map(({ host }) => host);
+  } catch (error) {
+    throw usage('database-url', messageOf(error).replace(/^DATABASE_URL /, ''));
+  }
+}
+
+function warningsFor({ hosts }: Choices, previous: Choices | undefined, databaseUrl: string): string[] {
+  const isLocal = serversOf(databaseUrl).every((host) => host.startsWith('/') || isLoopback(host));
+  const removed = previous?.hosts.filter((host) => !hosts.includes(host)) ?? [];
+  return [
+    !isLocal &&
+      !/[?&]sslmode=verify-/.test(databaseUrl) &&
+      'The connections to the database are not verified with TLS. Add sslmode=verify-full to --database-url, and sslrootcert=FILE for a private CA.',
+    isLocal &&
+      hosts.length > 1 &&
+      !hosts.every(isLoopback) &&
+      '--database-url names a local address, but all hosts must reach the same database.',
+    hosts.length % 2 === 0 && `${hosts.length} hosts tolerate no more failures than ${hosts.length - 1}. Add another.`,
+    ...removed.map(
+      (host) =>
+        `${host} is no longer listed. Run zkraft admin raft remove-peer ${nodeId(host)}, and delete its folder.`,
+    ),
+  ].filter((warning) => warning !== false);
+}
+
+/** Returns the settings file of a host, or of the operator if `host` is undefined. The `extra` settings take precedence. */
+function settingsOf(host: string | undefined, choices: Choices, extra: Config): string {
+  const raftPort = extra.get('coordinator.raft.raft_port');
+  const peers = choices.hosts.map((peer) => ({ id: nodeId(peer), address: addressOf(peer, raftPort) }));
+  const name = host === undefined ? OPERATOR : 'host';
+  const tls = { cert_file: `${name}.crt`, key_file: `${name}.key`, ca_file: 'ca.crt' };
+  const document = new Document({
+    database: { url_file: 'database-url' },
+    encryption: { key_file: 'encryption.key' },
+    ...(host === undefined
+      ? { coordinator: { id: OPERATOR, raft: { peers, ...tls } } }
+      : coordinatorPlan(nodeId(host), peers, { grpc: tls, raft: { ...tls }, workerCa: 'worker-ca.crt' })),
+  });
+  const wildcard = host?.includes(':') ? '::' : '0.0.0.0';
+  // Hosts with loopback addresses can share one machine.
+  const listen = host && isLoopback(host) ? host : wildcard;
+  const settings = host && {
+    'coordinator.grpc_host': listen.includes(':') ? `[${listen}]` : listen,
+    'worker.token_file': 'worker-token',
+    'server.host': listen,
+    'metrics.host': listen === host ? host : '127.0.0.1',
+    'auth.mode': 'keys',
+    'auth.first_key_sha256_file': 'api-key.sha256',
+    'circuits.allow_single_party_keys': choices.allow_single_party_keys,
+  };
+  const given = SETTING_KEYS.filter((key) => extra.sourceOf(key) !== 'default').map((key) => [key, extra.get(key)]);
+  for (const [key, value] of Object.entries({ ...settings, ...Object.fromEntries(given) })) {
+    document.setIn(key.split('.'), value);
+  }
+  document.commentBefore =
+    ' Written by zkraft cluster init. Make changes in operator/host-settings.yaml and run it again.';
+  return document.toString();
+}
+
+const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
+/** All Kubernetes worker pods use the certificate named `worker`. */
+const WORKERS = ['worker-1', 'worker-2', 'worker'];
+const PASSWORDS = ['database-password', 'worker-token', 'metrics-token', 'grafana-password'];
+
+/**
+ * Writes the secrets that the files in docker/ mount, and returns the paths that changed. Their workers have
+ * certificates from the gRPC CA, so Raft needs a CA of its own.
+ *
+ * Containers run as another user, so the files that they mount have mode 444. The directory keeps other users out.
+ */
+export async function initContainers(options: Renewal & { readonly out: string }): Promise<readonly string[]> {
+  const at = (name: string): string => join(options.out, name);
+  if (PASSWORDS.some((name) => existsSync(at(name)))) requireFile(at('encryption-key'));
+  const output = new Output(options);
+  // The master key comes first, so that it exists whenever another secret does.
+  const mounted = ['encryption-key', ...PASSWORDS].map(at);
+  for (const file of mounted) await output.secret(file);
+  await chmod(options.out, 0o700);
+  await output.firstApiKey(options.out);
+  const workerCa = filesOf(at('grpc'), 'worker-ca');
+  await output.ca(workerCa, 'zkraft worker');
+  mounted.push(at('api-key.sha256'), workerCa.certFile, workerCa.keyFile);
+  for (const [caName, others] of Object.entries({ raft: [OPERATOR], grpc: WORKERS })) {
+    const ca = caFiles(at(caName));
+    await output.ca(ca, `zkraft ${caName}`);
+    mounted.push(ca.certFile);
+    for (const name of [...COORDINATORS, ...others]) {
+      const domains = COORDINATORS.includes(name) ? ['', '.zkraft', '.zkraft.svc'] : [];
+      const files = filesOf(at(caName), name);
+      await output.certificate(ca, files, name, [
+        ...domains.map((rest) => `${name}.coordinators${rest}`),
+        ...LOCAL_HOSTS,
+      ]);
+      mounted.push(files.certFile, files.keyFile);
+    }
+  }
+  for (const file of mounted) await chmod(file, 0o444);
+  return output.changed;
+}
+
+/** Writes private files under one directory, and records which of them changed. */
+class Output {
+  readonly changed: string[] = [];
+  readonly #options: Renewal & { readonly out: string };
+
+  constructor(options: Renewal & { readonly out: string }) {
+    this.#options = options;
+  }
+
+  async put(file: string, text: string): Promise<void> {
+    try {
+      if (tryReadFile(file) === text) return await chmod(file, 0o600);
+      await makeDirectory(dirname(file), 0o700);
+      await replaceFile(file, text);
+      await syncDirectory(dirname(file));
+    } catch (error) {
+      throw diskFailure(error, `--out ${this.#options.out}`, 'usage');
+    }
+    this.#record(file);
+  }
+
+  copy(from: string, file: string): Promise<void> {
+    return this.put(file, readFileSync(from, 'utf8'));
+  }
+
+  /** Creates 256 random bits in hexadecimal, unless the file exists. */
+  async secret(file: string): Promise<void> {
+    if (!existsSync(file)) await this.put(file, randomBytes(32).toString('hex'));
+  }
+
+  /** Only the hash must remain in `dir`, so that the key can move to a password manager. */
+  async firstApiKey(dir: string): Promise<void> {
+    if (existsSync(join(dir, 'api-key.sha256'))) return;
+    const { key } = newApiKey();
+    await this.put(join(dir, 'api-key'), `${key}\n`);
+    await this.put(join(dir, 'api-key.sha256'), sha256Hex(key));
+  }
+
+  async ca(files: CertificateFiles, name: string): Promise<void> {
+    if (await ensureCa(files, name, this.#options.now)) this.#record(files.certFile);
+  }
+
+  async certificate(ca: CertificateFiles, files: CertificateFiles, name: string, hosts: string[]): Promise<void> {
+    if (await ensureCertificate(ca, files, name, hosts, this.#options)) this.#record(files.certFile);
+  }
+
+  #record(file: string): void {
+    this.changed.push(relative(this.#options.out, file));
+  }
+}
+
+function requireFile(file: string): void {
+  if (existsSync(file)) return;
+  const message = `${file} is missing, and a new one would not work with the existing network; restore the file from your copy or from a host, or use another --out for a new network`;
+  throw new ZkraftError('config_invalid', message, { field: 'out' });
+}
+
+/** Returns the name of a host's folder, certificate and Raft node, none of which can contain a colon. */
+const nodeId = (host: string): string => host.replace(/^:/, '0:').replaceAll(':', '-');
+
+const addressOf = (host: string, port: number): string => `${host.includes(':') ? `[${host}]` : host}:${port}`;
+
+const usage = (field: string, problem: string): ZkraftError =>
+  new ZkraftError('usage', `--${field} ${problem}`, { field });

@@ -1,0 +1,55 @@
+/** Starts a folder of `zkraft cluster init` on an empty database, and administers it from the operator's folder. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { it } from 'node:test';
+import { freePort } from '../../src/common/index.ts';
+import { eventually } from '../store/support.ts';
+import { MAIN, zkraft } from '../support/cli.ts';
+import { startTestPostgres } from '../support/postgres.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+it('one command starts a copied folder, and the first API key and the private CA work for the operator', async (t) => {
+  const dir = temporaryDirectory('init');
+  const postgres = await startTestPostgres();
+  t.after(() => postgres.stop());
+  const [port, grpc, http, raft] = [await freePort(), await freePort(), await freePort(), await freePort()];
+  mkdirSync(join(dir, 'out/operator'), { recursive: true });
+  writeFileSync(
+    join(dir, 'out/operator/host-settings.yaml'),
+    `server: { port: ${port} }\ncoordinator: { grpc_port: ${grpc}, http_port: ${http}, raft: { raft_port: ${raft} } }`,
+  );
+  const run = (command: string, env = {}) =>
+    zkraft(command.split(' '), { XDG_CONFIG_HOME: join(dir, 'config'), ...env }, dir);
+  const succeed = async (command: string, env = {}): Promise<string> => {
+    const { code, stdout, stderr } = await run(command, env);
+    assert.equal(code, 0, stderr);
+    return stdout;
+  };
+  const DATABASE_URL = await postgres.createDatabase({ migrated: false });
+  const login = `login https://127.0.0.1:${port}`;
+  const steps = await succeed('cluster init --hosts 127.0.0.1 --out out', { DATABASE_URL });
+  assert.ok(steps.includes(`zkraft ${login} --ca-file out/operator/ca.crt < out/operator/api-key`), steps);
+
+  renameSync(join(dir, 'out/127.0.0.1'), join(dir, 'the host'));
+  writeFileSync(join(dir, 'zkraft'), `#!/bin/sh\nexec '${process.execPath}' '${MAIN}' "$@"\n`, { mode: 0o755 });
+  const env = { PATH: `${dir}:${process.env.PATH}`, XDG_STATE_HOME: join(dir, 'the state') };
+  const host = spawn(join(dir, 'the host/start'), ['--foreground'], { env });
+  t.after(() => host.kill());
+  let output = '';
+  for (const stream of [host.stdout, host.stderr]) stream.on('data', (data) => (output += data));
+  await eventually(() => assert.equal(output.match(/"event":"ready"/g)?.length, 2, output));
+
+  const key = { ZKRAFT_API_KEY: readFileSync(join(dir, 'out/operator/api-key'), 'utf8').trim() };
+  assert.match((await run(login, key)).stderr, /not from a trusted CA.*--ca-file/);
+  assert.match(await succeed(`${login} --ca-file out/operator/ca.crt`, key), /as operator \(admin, access\)/);
+  await eventually(async () => assert.match(await succeed('admin workers invite'), /^zkraft worker --join zkj1\./));
+  assert.match(await succeed('admin raft list-peers --config out/operator/settings.yaml'), /127\.0\.0\.1 +voter +yes/);
+
+  host.kill('SIGTERM');
+  assert.deepEqual(await once(host, 'close'), [0, null]);
+  assert.equal(output.match(/"event":"stopped"/g)?.length, 2, output);
+  assert.ok(existsSync(join(dir, 'the state/zkraft-coordinator/raft')));
+});
