@@ -5,11 +5,11 @@
 import { GpuHost } from '../../../../src/prover/backends/webgpu/host/index.ts';
 import type { FakeCalls } from './fake-gpu-process.ts';
 
-const host = new GpuHost<FakeCalls>({ file: new URL('./fake-gpu-process.js', import.meta.url) });
-await host.run('echo', null);
 const printPid = (): unknown => process.stdout.write(`${host.pid}\n`);
+const host = new GpuHost<FakeCalls>({ file: new URL('./fake-gpu-process.js', import.meta.url), onWarning: printPid });
+await host.run('echo', null);
 const [label] = process.argv.slice(2);
-if (label === 'block') await host.run('misbehave', 'block', { onEvent: printPid });
-else if (label === 'work') await host.run('work', { ms: 3_600_000 }, { onEvent: printPid });
+if (label === 'block') await host.run('misbehave', 'block');
+else if (label === 'work') await host.run('work', { ms: 3_600_000 });
 else printPid();
 if (label === 'idle') setInterval(() => undefined, 60_000);

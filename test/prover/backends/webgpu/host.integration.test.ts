@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as wait } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -17,13 +17,18 @@ const HOUR_MS = 3_600_000;
  * machine.
  */
 const SILENCE_MS = 4_000;
-const fakeHost = (options: GpuHostOptions = {}): GpuHost<FakeCalls> =>
-  new GpuHost<FakeCalls>({ file: FILE, backoff: { initialMs: 0, capMs: 0 }, graceMs: HOUR_MS, ...options });
+/** Creates a host whose `nextStart` resolves when the GPU process next reports the start of a call. */
+function fakeHost(options: GpuHostOptions = {}): GpuHost<FakeCalls> & { nextStart(): Promise<unknown> } {
+  const events = new EventEmitter();
+  const onWarning = (line: string): unknown => line.startsWith('GPU process: started') && events.emit('start');
+  const defaults = { file: FILE, backoff: { initialMs: 0, capMs: 0 }, graceMs: HOUR_MS, onWarning };
+  return Object.assign(new GpuHost<FakeCalls>({ ...defaults, ...options }), { nextStart: () => once(events, 'start') });
+}
 const settled = (promises: readonly Promise<unknown>[]) => Promise.allSettled(promises);
 const codeOf = (end: PromiseSettledResult<unknown>) => (end.status === 'rejected' ? end.reason.code : 'fulfilled');
 
 describe('GpuHost calls', () => {
-  let host: GpuHost<FakeCalls>;
+  let host: ReturnType<typeof fakeHost>;
   before(async () => {
     host = fakeHost({ queueMax: 2 });
     await host.run('echo', null);
@@ -34,12 +39,6 @@ describe('GpuHost calls', () => {
     const bytes = Uint8Array.from({ length: 100_000 }, (_, i) => i);
     assert.deepEqual(await host.run('echo', { bytes, count: 3n }), { bytes, count: 3n });
     assert.deepEqual(host.report, { device: 'fake' });
-  });
-
-  it("a call's events arrive in order before its result", async () => {
-    const received: string[] = [];
-    assert.equal(await host.run('emit', ['a', 'b', 'c'], { onEvent: (word) => received.push(word) }), 3);
-    assert.deepEqual(received, ['a', 'b', 'c']);
   });
 
   it('a failing or unserializable call rejects without restarting the GPU process', async () => {
@@ -65,10 +64,8 @@ describe('GpuHost calls', () => {
 
   it('queued and running GPU calls can be cancelled without restarting the process', async () => {
     const stop = new AbortController();
-    let ends: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
-    await new Promise((onEvent) => {
-      ends = settled([host.run('work', { ms: HOUR_MS }, { signal: stop.signal, onEvent })]);
-    });
+    const ends = settled([host.run('work', { ms: HOUR_MS }, { signal: stop.signal })]);
+    await host.nextStart();
     await assert.rejects(host.run('echo', 1, { signal: AbortSignal.timeout(20) }), { code: 'prover_aborted' });
     assert.equal(host.waiting, 0);
     await assert.rejects(host.run('echo', 1, { timeoutMs: 20 }), { code: 'prover_timeout' });
@@ -83,11 +80,10 @@ describe('GPU process supervision', { concurrency: 3 }, () => {
   it('a GPU process that ignores an abort is killed, and queued calls run on its replacement', async () => {
     await using host = fakeHost({ graceMs: 100 });
     const stop = new AbortController();
-    const unresponsive = host.run('misbehave', 'ignore the signal', {
-      signal: stop.signal,
-      onEvent: () => stop.abort(),
-    });
+    const unresponsive = host.run('misbehave', 'ignore the signal', { signal: stop.signal });
     const queued = host.run('echo', 'served');
+    await host.nextStart();
+    stop.abort();
     await assert.rejects(unresponsive, { code: 'prover_aborted' });
     assert.equal(await queued, 'served');
     assert.equal(host.incarnation, 2);
@@ -130,15 +126,6 @@ describe('GPU process supervision', { concurrency: 3 }, () => {
       'the GPU process died: it exited with SIGSEGV; last output: "the driver is old"',
     ]);
   });
-
-  it('a call that depends on a replaced GPU process rejects with prover_crashed', async () => {
-    await using host = fakeHost();
-    await host.run('echo', 'a key');
-    const { incarnation } = host;
-    assert.equal(await host.run('echo', 1, { incarnation }), 1);
-    await assert.rejects(host.run('misbehave', 'crash'), { code: 'prover_crashed' });
-    await assert.rejects(host.run('echo', 1, { incarnation }), isCodedError('prover_crashed', /was replaced/));
-  });
 });
 
 describe('GPU process restart backoff', () => {
@@ -178,10 +165,8 @@ describe('GPU process restart backoff', () => {
 describe('GpuHost shutdown', () => {
   it('GpuHost.close() rejects pending calls and stops the GPU process', async () => {
     const host = fakeHost();
-    let ends: Promise<PromiseSettledResult<unknown>[]> = Promise.resolve([]);
-    await new Promise((resolve) => {
-      ends = settled([host.run('work', { ms: HOUR_MS }, { onEvent: resolve }), host.run('echo', 1)]);
-    });
+    const ends = settled([host.run('work', { ms: HOUR_MS }), host.run('echo', 1)]);
+    await host.nextStart();
     const { pid } = host;
     await Promise.all([host.close(), host.close()]);
     assert.deepEqual((await ends).map(codeOf), ['shutting_down', 'shutting_down']);
@@ -191,9 +176,8 @@ describe('GpuHost shutdown', () => {
 
   it('GpuHost.close() completes even if the GPU process is hung or still starting', async () => {
     const hanging = fakeHost({ graceMs: 100 });
-    await new Promise((resolve) => {
-      hanging.run('misbehave', 'block', { onEvent: resolve }).catch(() => undefined);
-    });
+    hanging.run('misbehave', 'block').catch(() => undefined);
+    await hanging.nextStart();
     const { pid } = hanging;
     const starting = fakeHost({ graceMs: 100 });
     const early = starting.run('echo', 1);
@@ -251,8 +235,9 @@ it(`GpuHost recovers each of the ${KILLS} times its process is killed, rejecting
     assert.deepEqual(await host.run('echo', kill), kill);
     const { pid } = host;
     assert.ok(pid);
-    const onEvent = (): unknown => process.kill(pid, 'SIGKILL');
-    const work = [host.run('work', { ms: HOUR_MS }, { onEvent }), ...[1, 2, 3].map((i) => host.run('echo', i))];
+    const work = [host.run('work', { ms: HOUR_MS }), ...[1, 2, 3].map((i) => host.run('echo', i))];
+    await host.nextStart();
+    process.kill(pid, 'SIGKILL');
     for (const end of await Promise.allSettled(work)) {
       assert.ok(end.status === 'rejected' && end.reason.code === 'prover_crashed' && end.reason.retryable);
     }

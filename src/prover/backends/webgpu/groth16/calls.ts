@@ -12,9 +12,7 @@ function residentKeys(gpu: Gpu): Promise<ResidentKeys> {
 }
 
 export const loadKey: CallHandler<GpuCalls['load-key']> = async ({ digest, zkey }, { gpu }) => {
-  const keys = await residentKeys(gpu);
-  await keys.load(digest, zkey);
-  return keys.report;
+  await (await residentKeys(gpu)).load(digest, zkey);
 };
 
 export const computeMsms: CallHandler<GpuCalls['msm']> = async ({ digest, witnesses }, { gpu, signal }) => {

@@ -35,24 +35,16 @@ export interface GpuHostOptions {
   readonly file?: URL;
 }
 
-export interface GpuCallOptions<Event = unknown> {
+export interface GpuCallOptions {
   readonly signal?: AbortSignal | undefined;
   /** Time limit, including time in the queue. Default 10 minutes. */
   readonly timeoutMs?: number | undefined;
-  readonly onEvent?: ((event: Event) => void) | undefined;
-  /**
-   * The child process that must run the call, identified by an earlier value of `GpuHost.incarnation`. Set this option
-   * if the call needs state held by that process. If the process has been replaced, the call rejects with
-   * `prover_crashed`.
-   */
-  readonly incarnation?: number | undefined;
 }
 
 interface Entry {
   readonly id: number;
   readonly kind: string;
   readonly args: unknown;
-  readonly options: GpuCallOptions<never>;
   readonly settle: (end: { readonly ok: unknown } | { readonly error: ZkraftError }) => void;
 }
 
@@ -96,7 +88,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     return this.#waiting.length;
   }
 
-  /** Number of child processes started so far. A change means that GPU state, such as uploaded keys, has been lost. */
+  /** Number of child processes started so far. */
   get incarnation(): number {
     return this.#incarnation;
   }
@@ -115,11 +107,6 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     return software ? `${name}, software` : name;
   }
 
-  /** True if a child process is running and has opened its device. */
-  get isOpen(): boolean {
-    return this.#process?.isReady ?? false;
-  }
-
   get pid(): number | undefined {
     return this.#process?.pid;
   }
@@ -131,9 +118,8 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
   run<K extends keyof Calls & string>(
     kind: K,
     args: Calls[K]['args'],
-    options: GpuCallOptions<Calls[K]['event']> = {},
+    { signal, timeoutMs = CALL_TIMEOUT_MS }: GpuCallOptions = {},
   ): Promise<Calls[K]['result']> {
-    const { signal, timeoutMs = CALL_TIMEOUT_MS } = options;
     const rejection = this.#rejection(signal);
     if (rejection) return Promise.reject(rejection);
     return new Promise((resolve, reject) => {
@@ -146,7 +132,6 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
         id: this.#nextId++,
         kind,
         args,
-        options,
         settle: (end) => {
           clearTimeout(timer);
           signal?.removeEventListener('abort', onAbort);
@@ -205,14 +190,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     }
     if (!this.#process.isReady) return;
     const next = this.#waiting.shift() as Entry;
-    const { incarnation = this.#incarnation } = next.options;
     try {
-      if (incarnation !== this.#incarnation) {
-        throw new ZkraftError(
-          'prover_crashed',
-          'the GPU call cannot run, because the GPU process that held its data was replaced',
-        );
-      }
       this.#process.send({ type: 'call', id: next.id, kind: next.kind, args: next.args });
       this.#running = next;
     } catch (thrown) {
@@ -251,10 +229,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     this.#incarnation += 1;
     const started = new SupervisedProcess({
       file: this.#options.file ?? new URL('./gpu-process.js', import.meta.url),
-      selection: {
-        ...(adapter === undefined ? {} : { adapter }),
-        ...(dawn === undefined ? {} : { dawn }),
-      },
+      selection: { adapter, dawn },
       silenceMsMax,
       onMessage: (message) => this.#onMessage(message),
       onEnd: (reason) => {
@@ -271,10 +246,6 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     if (message.type === 'ready') this.#report = message.report;
     const entry = this.#running;
     if (entry !== undefined && 'id' in message && message.id === entry.id) {
-      if (message.type === 'event') {
-        this.#emitEvent(entry, message.event);
-        return;
-      }
       this.#running = undefined;
       if (message.type === 'done') {
         this.#crashes = 0;
@@ -283,16 +254,6 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
       } else if (message.type === 'failed') entry.settle({ error: ZkraftError.fromJSON(message.error) });
     }
     this.#dispatch();
-  }
-
-  #emitEvent(entry: Entry, event: unknown): void {
-    try {
-      // The cast is safe: the signature of `run` ensures that the listener accepts the events of this call kind.
-      entry.options.onEvent?.(event as never);
-    } catch (thrown) {
-      // An exception from the listener fails only the call that emitted the event.
-      this.#cancel(entry, ZkraftError.from(thrown));
-    }
   }
 
   #detachProcess(): void {

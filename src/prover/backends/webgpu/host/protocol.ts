@@ -1,20 +1,18 @@
 /**
  * The calls and IPC messages exchanged with the GPU process.
  *
- * Messages are structured clones and arrive in order, so a call's events precede its result. Field elements are 32
- * bytes, little-endian. Point coordinates are in Montgomery form with R = 2^256, as in a zkey; witness values are
- * canonical.
+ * Messages are structured clones. Field elements are 32 bytes, little-endian. Point coordinates are in Montgomery form
+ * with R = 2^256, as in a zkey; witness values are canonical.
  */
 
 import type { ErrorJson } from '../../../../common/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
-import type { KeyMsms, KeysReport } from '../groth16/resident-key.ts';
+import type { KeyMsms } from '../groth16/resident-key.ts';
 import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
 
 export interface CallShape {
   readonly args: unknown;
-  readonly event: unknown;
   readonly result: unknown;
 }
 
@@ -24,20 +22,18 @@ export interface CallShape {
  */
 export type CallShapes<Calls> = { readonly [K in keyof Calls]: CallShape };
 
-export interface CallContext<Event = unknown> {
+export interface CallContext {
   readonly gpu: Gpu;
   /**
    * Abort signal that the handler must check between GPU submissions. If the handler does not stop within `graceMs` of
    * an abort, the parent kills the GPU process.
    */
   readonly signal: AbortSignal;
-  /** Sends an event to the caller's `onEvent` listener. */
-  emit(event: Event): void;
 }
 
 export type CallHandler<Shape extends CallShape> = (
   args: Shape['args'],
-  context: CallContext<Shape['event']>,
+  context: CallContext,
 ) => Promise<Shape['result']>;
 
 /** A loader for the handler of each call kind. */
@@ -47,7 +43,6 @@ export type CallHandlers<Calls extends CallShapes<Calls>> = {
 
 interface QueryCall<Result> {
   readonly args: null;
-  readonly event: never;
   readonly result: Result;
 }
 
@@ -62,7 +57,7 @@ export interface GpuCalls extends KeyCalls {
   /** Runs known-answer tests for the BN254 base and scalar fields. */
   readonly 'check-fields': QueryCall<KnownAnswerReport>;
   /** Computes the inner nodes of Merkle tree blocks, and returns the measured hashes per second. */
-  readonly 'hash-blocks': { readonly args: HashBlocksArgs; readonly event: never; readonly result: number };
+  readonly 'hash-blocks': { readonly args: HashBlocksArgs; readonly result: number };
 }
 
 interface KeyCalls {
@@ -72,8 +67,7 @@ interface KeyCalls {
    */
   readonly 'load-key': {
     readonly args: { readonly digest: string; readonly zkey: Uint8Array };
-    readonly event: never;
-    readonly result: KeysReport;
+    readonly result: undefined;
   };
   /**
    * Computes the MSMs for concatenated witnesses. `ms` is the compute time, excluding queueing. Returns null if the
@@ -81,15 +75,14 @@ interface KeyCalls {
    */
   readonly msm: {
     readonly args: { readonly digest: string; readonly witnesses: Uint8Array };
-    readonly event: never;
     readonly result: (KeyMsms & { readonly ms: number }) | null;
   };
 }
 
 /** Adapter selection, passed to the GPU process as a JSON argument. */
 export interface GpuProcessOptions {
-  readonly adapter?: string;
-  readonly dawn?: readonly string[];
+  readonly adapter?: string | undefined;
+  readonly dawn?: readonly string[] | undefined;
 }
 
 export type ToGpuProcess =
@@ -103,7 +96,6 @@ export type FromGpuProcess =
   | { readonly type: 'ready'; readonly report: AdapterReport }
   /** Heartbeat during a call: the GPU has completed its submitted work or is compiling a shader. */
   | { readonly type: 'alive' }
-  | { readonly type: 'event'; readonly id: number; readonly event: unknown }
   | { readonly type: 'done'; readonly id: number; readonly result: unknown }
   | { readonly type: 'failed'; readonly id: number; readonly error: ErrorJson }
   /** Fatal error: the device could not be opened or was lost. */

@@ -77,7 +77,7 @@ async function runCall(
     const load = handlers[kind];
     if (load === undefined) throw new ZkraftError('internal', `unknown GPU call kind: ${kind}`);
     const handler = await load();
-    const result = await handler(args, { gpu, signal, emit: (event) => void send({ type: 'event', id, event }) });
+    const result = await handler(args, { gpu, signal });
     await send({ type: 'done', id, result });
   } catch (thrown) {
     await send({ type: 'failed', id, error: ZkraftError.from(thrown).toJSON() });

@@ -26,15 +26,14 @@ export interface SurveyOptions extends Pick<GpuHostOptions, 'adapter' | 'onWarni
 
 /** Lists the adapters and measures the selected one. Rejects with `backend_unavailable` if none is usable. */
 export async function surveyGpus({ adapter, signal, onWarning }: SurveyOptions = {}): Promise<GpuSurvey> {
-  const common = onWarning ? { onWarning } : {};
   // List the adapters with Dawn's null backend, which needs no GPU. This distinguishes a missing adapter from one that
   // crashes when opened.
-  await using lister = new GpuHost({ ...common, dawn: ['backend=null'] });
+  await using lister = new GpuHost({ onWarning, dawn: ['backend=null'] });
   const adapters = await lister.run('adapters', null, { signal });
   if (adapters.length === 0) {
     throw new ZkraftError('backend_unavailable', `no GPU was found: ${driverAdvice()}`, { field: 'backend' });
   }
-  await using host = new GpuHost({ ...common, ...(adapter === undefined ? {} : { adapter }) });
+  await using host = new GpuHost({ adapter, onWarning });
   const chosen = await host.run('report', null, { signal });
   const tuning = await host.run('tune', null, { signal });
   return { adapters, chosen, chosenBecause: selectionReason(adapters.length, adapter), tuning };
@@ -42,10 +41,7 @@ export async function surveyGpus({ adapter, signal, onWarning }: SurveyOptions =
 
 /** Runs known-answer tests on the GPU for the BN254 base and scalar fields. */
 export async function checkGpu({ adapter, signal, onWarning }: SurveyOptions = {}): Promise<GpuCheck> {
-  await using host = new GpuHost({
-    ...(adapter === undefined ? {} : { adapter }),
-    ...(onWarning ? { onWarning } : {}),
-  });
+  await using host = new GpuHost({ adapter, onWarning });
   const results = await host.run('check-fields', null, { signal });
   return { ...results, device: host.device ?? '' };
 }
