@@ -118,7 +118,6 @@ export class Leader {
       ownsDatabase,
       channel: streams,
       leases: this.leases,
-      leaseMs: limits['coordinator.heartbeat_timeout'],
       catalog,
       deadlines,
       now,

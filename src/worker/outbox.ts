@@ -140,20 +140,8 @@ export class Outbox {
 }
 
 function sendCompletion(connection: Connection, report: CompletionReport): Promise<void> {
-  const { lease, proof, publicSignals, backend, timings } = report;
-  const roundedMs = (ms: number): bigint => BigInt(Math.max(0, Math.round(ms)));
-  return connection.reportCompletion({
-    lease,
-    proof,
-    publicSignals: [...publicSignals],
-    backend,
-    timings: {
-      queueMs: roundedMs(timings.queueMs),
-      witnessMs: roundedMs(timings.witnessMs),
-      proveMs: roundedMs(timings.proveMs),
-      verifyMs: roundedMs(timings.verifyMs),
-    },
-  });
+  const { lease, proof, publicSignals, backend } = report;
+  return connection.reportCompletion({ lease, proof, publicSignals: [...publicSignals], backend });
 }
 
 function sendFailure(connection: Connection, report: Report & { kind: 'failure' }): Promise<void> {

@@ -2,7 +2,7 @@
 import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
 import { proofToBytes } from '../prover/index.ts';
-import type { ProveResult, ProveTimings } from '../prover/types.ts';
+import type { ProveResult } from '../prover/types.ts';
 import type { FaultLocation } from '../tasks/index.ts';
 
 export interface CompletionReport {
@@ -15,7 +15,6 @@ export interface CompletionReport {
   /** Public signals: 32 bytes each, big-endian, in the circuit's order. */
   readonly publicSignals: readonly Uint8Array[];
   readonly backend: string;
-  readonly timings: ProveTimings;
 }
 
 export interface FailureReport {
@@ -53,7 +52,7 @@ export function completionOf(
   lease: Lease,
   requestId: string,
   circuitId: string,
-  { proof, publicSignals, backend, timings }: ProveResult,
+  { proof, publicSignals, backend }: ProveResult,
 ): CompletionReport {
   return {
     kind: 'completion',
@@ -63,7 +62,6 @@ export function completionOf(
     proof: proofToBytes(proof),
     publicSignals: publicSignals.map((signal, i) => toBytesBE(parseElement(signal, `publicSignals[${i}]`, 'internal'))),
     backend,
-    timings,
   };
 }
 

@@ -213,7 +213,7 @@ export class FakeWorker {
 
   complete(lease: Lease, proof: Uint8Array, publicSignals: Uint8Array[]): Promise<unknown> {
     const { sessionId } = this;
-    const request = { lease, sessionId, proof, publicSignals, backend: 'snarkjs', timings: undefined };
+    const request = { lease, sessionId, proof, publicSignals, backend: 'snarkjs' };
     if (lease.workerId === this.id) this.#reporting.add(lease);
     return this.#report({ $case: 'completion', value: request }).finally(() => this.#reporting.delete(lease));
   }

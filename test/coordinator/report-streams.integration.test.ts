@@ -11,9 +11,8 @@ import { leasesOf } from './fake-worker.ts';
 import type { CoordinatorFixture } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
 
-const timings = undefined;
 const proved = (lease: Lease, proof = proofs.proof) =>
-  [{ lease, proof, publicSignals: proofs.signals, backend: 'wasm', timings }] as const;
+  [{ lease, proof, publicSignals: proofs.signals, backend: 'wasm' }] as const;
 
 /** Creates a connection. After `register` is called, `leases` collects the lease of each assignment received. */
 async function connect(fixture: CoordinatorFixture, { key = 'a'.repeat(64), token = '' } = {}) {

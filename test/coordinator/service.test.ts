@@ -150,7 +150,6 @@ const reportWith = (backend: string): ReportCompletionRequest => ({
   proof: new Uint8Array(256).fill(1),
   publicSignals: [new Uint8Array(32).fill(2)],
   backend,
-  timings: undefined,
 });
 
 describe('report decoding', () => {

@@ -6,17 +6,16 @@ import { describe } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Lease, RemoteError } from '../../src/common/rpc/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
-import { type CoordinatorFixture, SHORT_HEARTBEAT, TEST_TIMINGS } from './fixture.ts';
+import { type CoordinatorFixture, SHORT_HEARTBEAT } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
 
 describe('task scheduling', () => {
   coordinatorTest('a task is leased, delivered and started, and its proof is verified and stored', async (fixture) => {
     const worker = await fixture.worker('w1');
     const row = fixture.submit();
-    const { lease, circuit, items, leaseMs } = await worker.assignment();
+    const { lease, circuit, items } = await worker.assignment();
     assert.deepEqual([lease.taskId, lease.workerId, lease.attempt], [row.id, 'w1', 1]);
     assert.equal(Buffer.from(circuit?.manifestDigest ?? []).toString('hex'), proofs.circuitDigest);
-    assert.equal(leaseMs, BigInt(TEST_TIMINGS['coordinator.heartbeat_timeout']));
     assert.deepEqual(
       items.map(({ requestId, payload, input }) => [requestId, JSON.parse(payload), Uint8Array.from(input)]),
       [[row.requestId, row.payload, row.input]],

@@ -256,7 +256,6 @@ export function assignmentFor(
     lease,
     workerId,
     epoch: lease.epoch,
-    leaseMs: 30_000n,
     timeoutMs: 60_000n,
     preparationMs: 60_000n,
     witnessLimits: undefined,

@@ -47,7 +47,7 @@ describe('assignments', () => {
     assert.deepEqual(leader.failures, []);
   });
 
-  it('for a task that finishes quickly, the worker sends the proof with its lease and timings, but no start report', async () => {
+  it('for a task that finishes quickly, the worker sends the proof with its lease, but no start report', async () => {
     // The fake clock never advances, so the start report timer cannot fire.
     const { leader, prover } = await setUp({ clock: new FakeClock() });
     const assignment = assignmentFor('w1', circuit);
@@ -60,7 +60,6 @@ describe('assignments', () => {
       completion?.publicSignals.map((signal) => Uint8Array.from(signal)),
       [toBytesBE(1234n), toBytesBE(0n)],
     );
-    assert.deepEqual(completion?.timings, { queueMs: 0n, witnessMs: 1n, proveMs: 2n, verifyMs: 3n });
     assert.deepEqual(prover.statements, [fakeStatement(4)]);
     const notices = leader.calls.filter(({ name }) => name === 'startTask' || name === 'acknowledgeTask');
     assert.deepEqual(notices, [], 'the proof should replace the acknowledgement and the start report');

@@ -30,7 +30,6 @@ export interface DeliveriesOptions {
   readonly ownsDatabase: () => boolean;
   readonly channel: TaskChannel;
   readonly leases: LeaseTable;
-  readonly leaseMs: number;
   readonly catalog: Pick<CircuitCatalog, 'require'>;
   readonly deadlines: Deadlines;
   readonly now: () => number;
@@ -133,7 +132,7 @@ export class Deliveries {
   }
 
   async #deliver(lease: LeaseRef): Promise<void> {
-    const { replica, store, channel, leases, leaseMs, catalog, deadlines, now, logger } = this.#options;
+    const { replica, store, channel, leases, catalog, deadlines, now, logger } = this.#options;
     const { workerId, epoch } = lease;
     const tasks = tasksSharingEpoch(replica.state, lease);
     const [first] = tasks;
@@ -163,7 +162,6 @@ export class Deliveries {
     const value = {
       workerId,
       epoch: BigInt(epoch),
-      leaseMs: BigInt(leaseMs),
       timeoutMs: BigInt(timeoutMs),
       // The worker's preparation timeout is shorter than `staleMs`, so that the worker can report an infrastructure
       // fault before the leader expires the lease.

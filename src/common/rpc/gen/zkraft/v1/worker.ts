@@ -161,8 +161,6 @@ export interface ReceiveTasksResponse {
  * reports results per task, but one acknowledgement or start report covers the entire chunk.
  */
 export interface TaskAssignment {
-  /** lease duration, restarted by each heartbeat that lists the lease */
-  leaseMs: bigint;
   /** maximum duration of this attempt, measured from the start of proving */
   timeoutMs: bigint;
   circuit: CircuitRef | undefined;
@@ -221,14 +219,6 @@ export interface ReportCompletionRequest {
   proof: Uint8Array;
   publicSignals: Uint8Array[];
   backend: string;
-  timings: ProofTimings | undefined;
-}
-
-export interface ProofTimings {
-  queueMs: bigint;
-  witnessMs: bigint;
-  proveMs: bigint;
-  verifyMs: bigint;
 }
 
 /**
@@ -1294,7 +1284,6 @@ export const ReceiveTasksResponse: MessageFns<ReceiveTasksResponse> = {
 
 function createBaseTaskAssignment(): TaskAssignment {
   return {
-    leaseMs: 0n,
     timeoutMs: 0n,
     circuit: undefined,
     workerId: "",
@@ -1307,12 +1296,6 @@ function createBaseTaskAssignment(): TaskAssignment {
 
 export const TaskAssignment: MessageFns<TaskAssignment> = {
   encode(message: TaskAssignment, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.leaseMs !== 0n) {
-      if (BigInt.asUintN(64, message.leaseMs) !== message.leaseMs) {
-        throw new globalThis.Error("value provided for field message.leaseMs of type uint64 too large");
-      }
-      writer.uint32(16).uint64(message.leaseMs);
-    }
     if (message.timeoutMs !== 0n) {
       if (BigInt.asUintN(64, message.timeoutMs) !== message.timeoutMs) {
         throw new globalThis.Error("value provided for field message.timeoutMs of type uint64 too large");
@@ -1359,14 +1342,6 @@ export const TaskAssignment: MessageFns<TaskAssignment> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.leaseMs = reader.uint64() as bigint;
-            continue;
-          }
           case 3: {
             if (tag !== 24) {
               break;
@@ -1767,14 +1742,7 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
 };
 
 function createBaseReportCompletionRequest(): ReportCompletionRequest {
-  return {
-    lease: undefined,
-    sessionId: 0n,
-    proof: new Uint8Array(0),
-    publicSignals: [],
-    backend: "",
-    timings: undefined,
-  };
+  return { lease: undefined, sessionId: 0n, proof: new Uint8Array(0), publicSignals: [], backend: "" };
 }
 
 export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
@@ -1796,9 +1764,6 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
     }
     if (message.backend !== "") {
       writer.uint32(42).string(message.backend);
-    }
-    if (message.timings !== undefined) {
-      ProofTimings.encode(message.timings, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1854,105 +1819,6 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
             }
 
             message.backend = reader.string();
-            continue;
-          }
-          case 6: {
-            if (tag !== 50) {
-              break;
-            }
-
-            message.timings = ProofTimings.decode(reader, reader.uint32());
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-};
-
-function createBaseProofTimings(): ProofTimings {
-  return { queueMs: 0n, witnessMs: 0n, proveMs: 0n, verifyMs: 0n };
-}
-
-export const ProofTimings: MessageFns<ProofTimings> = {
-  encode(message: ProofTimings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.queueMs !== 0n) {
-      if (BigInt.asUintN(64, message.queueMs) !== message.queueMs) {
-        throw new globalThis.Error("value provided for field message.queueMs of type uint64 too large");
-      }
-      writer.uint32(8).uint64(message.queueMs);
-    }
-    if (message.witnessMs !== 0n) {
-      if (BigInt.asUintN(64, message.witnessMs) !== message.witnessMs) {
-        throw new globalThis.Error("value provided for field message.witnessMs of type uint64 too large");
-      }
-      writer.uint32(16).uint64(message.witnessMs);
-    }
-    if (message.proveMs !== 0n) {
-      if (BigInt.asUintN(64, message.proveMs) !== message.proveMs) {
-        throw new globalThis.Error("value provided for field message.proveMs of type uint64 too large");
-      }
-      writer.uint32(24).uint64(message.proveMs);
-    }
-    if (message.verifyMs !== 0n) {
-      if (BigInt.asUintN(64, message.verifyMs) !== message.verifyMs) {
-        throw new globalThis.Error("value provided for field message.verifyMs of type uint64 too large");
-      }
-      writer.uint32(32).uint64(message.verifyMs);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): ProofTimings {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseProofTimings();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.queueMs = reader.uint64() as bigint;
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.witnessMs = reader.uint64() as bigint;
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.proveMs = reader.uint64() as bigint;
-            continue;
-          }
-          case 4: {
-            if (tag !== 32) {
-              break;
-            }
-
-            message.verifyMs = reader.uint64() as bigint;
             continue;
           }
         }
