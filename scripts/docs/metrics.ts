@@ -17,7 +17,7 @@ export function metricsPage(): string {
   const services: readonly (readonly [string, readonly MetricRow[]])[] = [
     ['gateway', gatewayRows()],
     ['coordinator', rowsOf(COORDINATOR_METRICS)],
-    ['worker', Object.values(WORKER_METRICS)],
+    ['worker', rowsOf(WORKER_METRICS)],
   ];
   return page('Metrics', 'the metrics that each service registers', [
     'Each service serves Prometheus metrics at `metrics.path` (default `/metrics`). The gateway and coordinator use their',

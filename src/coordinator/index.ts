@@ -98,7 +98,7 @@ export function checkWorkerToken({ 'worker.token': token }: Settings): void {
 class CoordinatorNode implements Coordinator {
   readonly #options: ReturnType<typeof withDefaults>;
   readonly #logger: Logger;
-  readonly #metrics: CoordinatorMetrics = createMetrics();
+  readonly #metrics: CoordinatorMetrics = createMetrics(() => this.#updateGauges());
   readonly #streams = new TaskStreams();
   readonly #catalog: CircuitCatalog;
   #log: ReplicatedLog<readonly StateEvent[]> | undefined;
@@ -162,7 +162,6 @@ class CoordinatorNode implements Coordinator {
     // Followers also cache the verification keys of leased tasks, because a follower may become leader during a
     // database outage.
     replica.onLeasedCircuit((digest) => void this.#catalog.prefetch(digest));
-    this.#metrics.beforeScrape(() => this.#updateGauges());
     this.#log.onStateChange((status) => this.#onLogStatus(status));
     this.#warmUpTimer = setTimeout(() => void this.#warmVerifier(), WARM_AFTER_MS).unref();
     await replica.start();

@@ -5,15 +5,7 @@
  * Label values come only from bounded sets, such as the published circuits, the known backends and the error codes, so
  * workers cannot create an unlimited number of time series.
  */
-import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
-import { createRegistry } from '../common/metrics/index.ts';
-
-interface MetricRow {
-  readonly type: 'gauge' | 'counter' | 'histogram';
-  readonly help: string;
-  readonly labels?: readonly string[];
-  readonly buckets?: readonly number[];
-}
+import { createRegistry, type MetricRow, type Metrics, registerMetrics } from '../common/metrics/index.ts';
 
 const DISK_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5];
 const WORK_SECONDS = [0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 120, 300, 900];
@@ -160,53 +152,7 @@ export const LEADER_GAUGES = [
 ] as const;
 export type LeaderGauges = Readonly<Record<(typeof LEADER_GAUGES)[number], number>>;
 
-type Name = keyof typeof COORDINATOR_METRICS;
-type Named<Type extends MetricRow['type']> = {
-  [K in Name]: (typeof COORDINATOR_METRICS)[K]['type'] extends Type ? K : never;
-}[Name];
+export type CoordinatorMetrics = Metrics<typeof COORDINATOR_METRICS>;
 
-export interface CoordinatorMetrics {
-  readonly registry: Registry;
-  set(name: Named<'gauge'>, value: number): void;
-  add(name: Named<'counter'>, labels?: Readonly<Record<string, string>>): void;
-  /** Converts `durationMs` to seconds and records the result in a histogram. */
-  time(name: Named<'histogram'>, durationMs: number): void;
-  /** Records a value without unit conversion. */
-  observe(name: Named<'histogram'>, value: number): void;
-  /** Registers a callback that updates derived gauges before each scrape. */
-  beforeScrape(refresh: () => void): void;
-}
-
-export function createMetrics(): CoordinatorMetrics {
-  const registry = createRegistry('coordinator');
-  const registers = [registry];
-  const gauges = new Map<string, Gauge>();
-  const counters = new Map<string, Counter>();
-  const histograms = new Map<string, Histogram>();
-  const refreshers: (() => void)[] = [];
-  for (const [name, row] of Object.entries(COORDINATOR_METRICS) as [Name, MetricRow][]) {
-    const { help } = row;
-    const labelNames = [...(row.labels ?? [])];
-    if (row.type === 'counter') counters.set(name, new Counter({ name, help, labelNames, registers }));
-    else if (row.type === 'histogram') {
-      histograms.set(name, new Histogram({ name, help, buckets: [...(row.buckets ?? [])], registers }));
-    } else if (name === 'coordinator_workers_total') {
-      // Run the `beforeScrape` callbacks when this gauge is collected. This gauge is first in `COORDINATOR_METRICS`, so
-      // the other gauges are refreshed before the registry reads them.
-      const collect = () => {
-        for (const refresh of refreshers) refresh();
-      };
-      gauges.set(name, new Gauge({ name, help, registers, collect }));
-    } else gauges.set(name, new Gauge({ name, help, registers }));
-  }
-  return {
-    registry,
-    set: (name, value) => gauges.get(name)?.set(value),
-    add: (name, labels) => counters.get(name)?.inc(labels ?? {}),
-    time: (name, durationMs) => histograms.get(name)?.observe(durationMs / 1_000),
-    observe: (name, value) => histograms.get(name)?.observe(value),
-    beforeScrape: (refresh) => {
-      refreshers.push(refresh);
-    },
-  };
-}
+export const createMetrics = (refresh?: () => void): CoordinatorMetrics =>
+  registerMetrics(createRegistry('coordinator'), COORDINATOR_METRICS, refresh);

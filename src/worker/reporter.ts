@@ -1,6 +1,7 @@
 /** Turns task progress and results into reports to the coordinator, log records and metrics. */
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../common/index.ts';
+import { builtInCircuit } from '../prover/index.ts';
 import type { ProveResult, Prover } from '../prover/types.ts';
 import type { Connection } from './connection.ts';
 import { isPermanentRejection } from './connection.ts';
@@ -93,10 +94,8 @@ export class Reporter {
       this.#onFailed(task, ZkraftError.from(thrown), 'failed');
       return;
     }
-    metrics.stage('queue', timings.queueMs);
-    metrics.stage('witness', timings.witnessMs);
-    metrics.stage('prove', timings.proveMs);
-    metrics.stage('verify', timings.verifyMs);
+    for (const stage of ['queue', 'witness', 'prove', 'verify'] as const)
+      metrics.time('worker_stage_duration_seconds', timings[`${stage}Ms`], { stage });
   }
 
   #onFailed(task: Task, error: ZkraftError, outcome: Outcome): void {
@@ -113,14 +112,15 @@ export class Reporter {
 
   #onSettled(report: Report, settlement: Settlement, elapsedMs: number): void {
     this.#finished.set(leaseKey(report.lease), true);
-    this.#options.metrics.stage('report', elapsedMs);
+    this.#options.metrics.time('worker_stage_duration_seconds', elapsedMs, { stage: 'report' });
     if (report.kind === 'completion') {
       this.#count(report.circuitId, settlement === 'acknowledged' ? 'completed' : settlement);
     }
   }
 
   #count(circuitId: string, outcome: Outcome): void {
-    this.#options.metrics.taskFinished(circuitId, this.#options.prover.backend, outcome);
+    const circuit = builtInCircuit(circuitId) ? circuitId : 'other';
+    this.#options.metrics.add('worker_tasks_total', { circuit, backend: this.#options.prover.backend, outcome });
   }
 }
 

@@ -3,7 +3,7 @@ import { hostname } from 'node:os';
 import type { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
 import { fromHex, isLoopback, type Logger, ZkraftError } from '../common/index.ts';
-import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
+import { createRegistry, recordCertificateExpiry, registerMetrics } from '../common/metrics/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { loadCircuit } from '../prover/index.ts';
 import { provingMemoryBytes, readBudget } from './budget.ts';
@@ -13,7 +13,7 @@ import type { Connection } from './connection.ts';
 import { createWorkerHttp, type WorkerState } from './http.ts';
 import { AssignmentIntake } from './intake.ts';
 import { Link } from './link.ts';
-import { WorkerMetrics } from './metrics.ts';
+import { WORKER_METRICS, type WorkerMetrics } from './metrics.ts';
 import { checkOptions, LIMITS, type WorkerAccess, type WorkerOptions } from './options.ts';
 import { preloadKeys } from './preload.ts';
 import { taskLogFields } from './report.ts';
@@ -81,7 +81,6 @@ class RunningWorker implements Worker {
   readonly #tasks: TaskRunner;
   readonly #intake: AssignmentIntake;
   readonly #reporter: Reporter;
-  readonly #metrics: WorkerMetrics;
   readonly #abort = new AbortController();
   readonly #stopPreloading = new AbortController();
   readonly #http: HttpServer | undefined;
@@ -114,12 +113,12 @@ class RunningWorker implements Worker {
     const backoff = options.backoff;
     const shared = { clock, random, backoff, logger };
     const registry = this.#registry;
-    this.#metrics = new WorkerMetrics(registry, {
-      running: () => this.#tasks.running,
-      queued: () => this.#tasks.queued,
-      slots: () => this.#slots,
-      reportsPending: () => this.#reporter.outbox.size,
-      connected: () => this.#link.current !== undefined,
+    const metrics: WorkerMetrics = registerMetrics(registry, WORKER_METRICS, () => {
+      metrics.set('worker_tasks_running', this.#tasks.running);
+      metrics.set('worker_tasks_queued', this.#tasks.queued);
+      metrics.set('worker_slots', this.#slots);
+      metrics.set('worker_reports_pending', this.#reporter.outbox.size);
+      metrics.set('worker_connected', Number(this.#link.current !== undefined));
     });
     this.#link = new Link(
       {
@@ -148,9 +147,12 @@ class RunningWorker implements Worker {
         onDrop: (leases) => {
           for (const lease of leases) this.#intake.revoke(lease, 'dropped');
         },
-        onReconnect: () => this.#metrics.reconnected(),
+        onReconnect: () => metrics.add('worker_reconnects_total'),
         onRestored: () => this.#reporter.forgetFinished(),
-        onHeartbeat: (lagMs, acknowledged) => this.#metrics.heartbeat(lagMs, acknowledged),
+        onHeartbeat: (lagMs, acknowledged) => {
+          metrics.add('worker_heartbeats_total', { acknowledged: acknowledged ? 'yes' : 'no' });
+          metrics.time('worker_heartbeat_lag_seconds', lagMs);
+        },
       },
     );
     const connected = (signal: AbortSignal): Promise<Connection> => this.#link.connected(signal);
@@ -161,13 +163,13 @@ class RunningWorker implements Worker {
       loadedMax: options['zkp.compile_cache_size'],
       loadCircuit: options.loadCircuit ?? loadCircuit,
       connected,
-      onFetched: (bytes) => this.#metrics.fetched(bytes),
+      onFetched: (bytes) => metrics.add('worker_artifact_fetched_bytes_total', {}, bytes),
     });
     this.#reporter = new Reporter({
       ...shared,
       connected,
       prover,
-      metrics: this.#metrics,
+      metrics,
       currentConnection: () => this.#link.current,
       isActive: (key) => this.#tasks.has(key),
     });
@@ -181,7 +183,7 @@ class RunningWorker implements Worker {
         this.#logger.info({ circuit: task.circuit.circuitId, ...taskLogFields(task) }, 'generating a proof'),
       onLongRunning: (task) => this.#reporter.reportStart(task),
       onEnd: (task, result) => this.#reporter.reportResult(task, result),
-      onStageMs: (stage, ms) => this.#metrics.stage(stage, ms),
+      onStageMs: (stage, ms) => metrics.time('worker_stage_duration_seconds', ms, { stage }),
     });
     this.#intake = new AssignmentIntake({
       workerId: id,

@@ -101,21 +101,6 @@ describe('ProofValidator', () => {
     assert.ok(verdicts.every((verdict) => verdict?.ok === true));
   });
 
-  test('ProofValidator registers no metrics scrape callback, because a callback would leak at every leadership change', () => {
-    const metrics = createMetrics();
-    let registered = 0;
-    validatorWith(
-      { threads: 1, verifyBatch: async () => [] },
-      {
-        ...metrics,
-        beforeScrape: () => {
-          registered += 1;
-        },
-      },
-    );
-    assert.equal(registered, 0);
-  });
-
   test('ProofValidator gives the specific reason for rejecting a malformed or invalid proof', async () => {
     const prover = await createProver({ backend: 'wasm', threads: 1 });
     try {

@@ -9,11 +9,11 @@ import { parser } from '@prometheus-io/lezer-promql';
 import { type Metric, Registry } from 'prom-client';
 import { parse } from 'yaml';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { createRegistry, recordCertificateExpiry } from '../../src/common/metrics/index.ts';
+import { createRegistry, recordCertificateExpiry, registerMetrics } from '../../src/common/metrics/index.ts';
 import { createMetrics } from '../../src/coordinator/metrics.ts';
 import { createGatewayMetrics } from '../../src/gateway/metrics.ts';
 import { createRaftMetrics } from '../../src/raft/index.ts';
-import { WorkerMetrics } from '../../src/worker/metrics.ts';
+import { WORKER_METRICS } from '../../src/worker/metrics.ts';
 import { filesUnder } from '../repo/source-tree.ts';
 import { MONITORING, readCompose } from './compose.ts';
 import { imageOf } from './dockerfile.ts';
@@ -35,14 +35,7 @@ interface Selected {
  */
 function knownSeries(): Map<string, readonly string[]> {
   const worker = createRegistry('worker');
-  const none = (): number => 0;
-  new WorkerMetrics(worker, {
-    running: none,
-    queued: none,
-    slots: none,
-    reportsPending: none,
-    connected: () => true,
-  });
+  registerMetrics(worker, WORKER_METRICS);
   const gateway = createRegistry('gateway');
   createGatewayMetrics(gateway, {});
   recordCertificateExpiry(gateway, 'gateway', rootCertificates[0] as string);

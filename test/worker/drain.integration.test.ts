@@ -175,7 +175,7 @@ describe('worker HTTP endpoints', () => {
     );
     await leader.until(() => started.state().reportsPending === 0, 'all reports are acknowledged');
     const { text } = await get(started, '/metrics');
-    const declared = new Set(Object.values(WORKER_METRICS).map(({ name }) => name as string));
+    const declared = new Set(Object.keys(WORKER_METRICS));
     const shown = new Set([...text.matchAll(/^# TYPE (worker_\w+) /gm)].map(([, name]) => name as string));
     assert.deepEqual([...shown].sort(), [...declared].sort());
     for (const line of [

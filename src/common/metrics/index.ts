@@ -4,7 +4,7 @@
  * The `process_*` and `nodejs_*` metrics keep prom-client's names, which standard dashboards expect.
  */
 import { X509Certificate } from 'node:crypto';
-import { collectDefaultMetrics, Gauge, Registry } from 'prom-client';
+import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
 import { VERSION } from '../package.ts';
 
 /** Creates the registry for `service`. Services in the same process have separate registries. */
@@ -18,6 +18,52 @@ export function createRegistry(service: string): Registry {
     registers: [registry],
   }).set({ service, version: VERSION, node: process.version }, 1);
   return registry;
+}
+
+export interface MetricRow {
+  readonly type: 'gauge' | 'counter' | 'histogram';
+  readonly help: string;
+  readonly labels?: readonly string[];
+  readonly buckets?: readonly number[];
+}
+
+type Labels = Readonly<Record<string, string>>;
+type Named<Table, Type> = { [K in keyof Table]: Table[K] extends { type: Type } ? K : never }[keyof Table] & string;
+
+/** The metrics that a table of `MetricRow`s declares, by name. */
+export interface Metrics<Table> {
+  readonly registry: Registry;
+  set(name: Named<Table, 'gauge'>, value: number): void;
+  add(name: Named<Table, 'counter'>, labels?: Labels, value?: number): void;
+  /** Converts `durationMs` to seconds and records the result in a histogram. */
+  time(name: Named<Table, 'histogram'>, durationMs: number, labels?: Labels): void;
+  /** Records a value without unit conversion. */
+  observe(name: Named<Table, 'histogram'>, value: number): void;
+}
+
+/** Registers the metrics of a table. `refresh` runs once before each scrape, to update derived gauges. */
+export function registerMetrics<Table extends Readonly<Record<string, MetricRow>>>(
+  registry: Registry,
+  table: Table,
+  refresh?: () => void,
+): Metrics<Table> {
+  const gauges = new Map<string, Gauge>();
+  const counters = new Map<string, Counter>();
+  const histograms = new Map<string, Histogram>();
+  for (const [name, { type, help, labels = [], buckets = [] }] of Object.entries(table)) {
+    const options = { name, help, labelNames: labels, registers: [registry] };
+    if (type === 'counter') counters.set(name, new Counter(options));
+    else if (type === 'histogram') histograms.set(name, new Histogram({ ...options, buckets: [...buckets] }));
+    // The registry collects the metrics in order, so the first gauge refreshes the others before they are read.
+    else gauges.set(name, new Gauge(refresh && gauges.size === 0 ? { ...options, collect: refresh } : options));
+  }
+  return {
+    registry,
+    set: (name, value) => gauges.get(name)?.set(value),
+    add: (name, labels = {}, value = 1) => counters.get(name)?.inc(labels, value),
+    time: (name, durationMs, labels = {}) => histograms.get(name)?.observe(labels, Math.max(0, durationMs) / 1_000),
+    observe: (name, value) => histograms.get(name)?.observe(value),
+  };
 }
 
 const CERTIFICATE_EXPIRY_METRIC = 'zkraft_certificate_end_seconds';
