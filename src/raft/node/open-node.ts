@@ -1,5 +1,5 @@
 /** Opens a Raft node in a directory, validating its options and applying defaults. */
-import { type Logger, ZkraftError } from '../../common/index.ts';
+import type { Logger, ZkraftError } from '../../common/index.ts';
 import type { ListedPeer } from '../membership/bootstrap.ts';
 import { MEMBERSHIP_RULES } from '../membership/changes.ts';
 import { TRAILING_ENTRIES } from '../snapshot/snapshotter.ts';
@@ -50,8 +50,6 @@ export interface OpenNodeOptions extends NodeTuning {
   readonly peers?: readonly ListedPeer[];
   readonly connect: ConnectTransport;
   readonly trailingEntries?: number;
-  /** Read protocol. `lease` is rejected, because its safety depends on clocks. */
-  readonly readMode?: 'read-index' | 'lease';
   /** Time for which a learner must keep responding to the leader to qualify for promotion. Default: 10,000 ms. */
   readonly promoteAfterActiveMs?: number;
   /** Whether this node, as leader, automatically promotes learners that are ready. Default: true. */
@@ -76,15 +74,8 @@ export async function openRaftNode<Result>(options: OpenNodeOptions): Promise<Ra
   return node;
 }
 
-/** Applies the defaults without performing any I/O. Throws `config_invalid` for an invalid option. */
+/** Applies the defaults without performing any I/O. */
 export function resolveNodeOptions(options: OpenNodeOptions): RaftNodeOptions {
-  if (options.readMode === 'lease') {
-    throw new ZkraftError(
-      'config_invalid',
-      'lease reads are not supported, because they can return stale data if a clock runs slow; use read-index',
-      { field: 'readMode' },
-    );
-  }
   const { dir, name, logger, runtime = systemRuntime, heartbeatTimeoutMs, electionTimeoutMs } = options;
   const stall = new DiskStallWatch({ electionTimeoutMs, now: runtime.now });
   const freeSpace =

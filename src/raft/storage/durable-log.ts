@@ -10,7 +10,6 @@ import { entryBytes } from '../core/entry-size.ts';
 import {
   EMPTY_CONF_STATE,
   type Entry,
-  type HardState,
   type LogIndex,
   type Snapshot,
   type SnapshotMetadata,
@@ -169,10 +168,6 @@ export class DurableLog implements LogStorage {
 
   append(write: LogAppend): Promise<void> {
     return this.#enqueue((stage) => stage.append(write));
-  }
-
-  applySnapshot(snapshot: SnapshotMetadata, hardState?: HardState): Promise<void> {
-    return this.append({ snapshot, ...(hardState === undefined ? {} : { hardState }) });
   }
 
   recordSnapshot(metadata: SnapshotMetadata): Promise<void> {

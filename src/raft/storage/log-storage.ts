@@ -22,6 +22,10 @@ export interface LogIdentity {
 
 /** One atomic write. The snapshot is applied first, then the entries, then the hard state. */
 export interface LogAppend {
+  /**
+   * A peer's snapshot, which must already be durable in the snapshot store. If the log contains the snapshot's last
+   * entry, later entries are retained. Otherwise, the whole log is discarded (Raft paper, section 7).
+   */
   readonly snapshot?: SnapshotMetadata;
   /** Contiguous entries. They replace all stored entries from the index of the first new entry onward. */
   readonly entries?: readonly Entry[];
@@ -46,11 +50,6 @@ export interface LogStorage extends StorageView {
   load(lo: LogIndex, hi: LogIndex): Promise<void>;
 
   append(write: LogAppend): Promise<void>;
-  /**
-   * Installs a peer's snapshot, which must already be durable in the snapshot store. If the log contains the snapshot's
-   * last entry, later entries are retained. Otherwise, the whole log is discarded (Raft paper, section 7).
-   */
-  applySnapshot(metadata: SnapshotMetadata, hardState?: HardState): Promise<void>;
   /** Records a local snapshot for use at restart. The snapshot must already be durable in the snapshot store. */
   recordSnapshot(metadata: SnapshotMetadata): Promise<void>;
   /**

@@ -1,15 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { silentLogger } from '../../../src/common/logging/index.ts';
 import type { raftCore } from '../../../src/raft/index.ts';
 import { ApplyQueue } from '../../../src/raft/node/apply.ts';
 import { Mailbox, Ticker } from '../../../src/raft/node/driver.ts';
 import { LeaderExitDetector, PeerActivity } from '../../../src/raft/node/health.ts';
-import { openRaftNode } from '../../../src/raft/node/index.ts';
 import { StorageWriter } from '../../../src/raft/node/storage-writer.ts';
 import { compactTo, isSnapshotDue } from '../../../src/raft/snapshot/snapshotter.ts';
 import { filesUnder, read, sourceFiles } from '../../repo/source-tree.ts';
-import { RAFT_TUNING } from '../../support/raft-tuning.ts';
 
 const policy = { intervalMs: 120_000, threshold: 8_192, trailingEntries: 10_240 };
 
@@ -86,23 +83,6 @@ describe('a Raft node', () => {
     assert.deepEqual([...new Set(own)].sort(), ['common', 'raft']);
     const packages = files.flatMap(({ imports }) => imports.filter(({ target }) => target === undefined));
     assert.ok(packages.every(({ specifier }) => !/snarkjs|circom|wasm|webgpu/.test(specifier)));
-  });
-
-  it('openRaftNode rejects lease reads', async () => {
-    const options = {
-      ...RAFT_TUNING,
-      dir: 'nowhere',
-      name: 'a',
-      raftAddress: 'a:1',
-      clientAddress: 'a:2',
-      connect: () => Promise.reject(new Error('unused')),
-      logger: silentLogger,
-      onFatal: () => {},
-    };
-    await assert.rejects(openRaftNode({ ...options, readMode: 'lease' }), {
-      code: 'config_invalid',
-      field: 'readMode',
-    });
   });
 });
 

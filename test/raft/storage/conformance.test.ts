@@ -108,7 +108,7 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
         invalidWrite(/has term 1, but the log entry has term 2/),
       );
       await assert.rejects(
-        log.applySnapshot({ index: 5, term: 2, confState: CONF }),
+        log.append({ snapshot: { index: 5, term: 2, confState: CONF } }),
         invalidWrite(/older than the commit/),
       );
       await assert.rejects(log.compact(1), invalidWrite(/gap after the oldest recorded snapshot/));
@@ -209,8 +209,8 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
       const log = await fixture.create();
       await log.append({ entries: entryRange(1, 60, 1), hardState: { term: 1, vote: 1, commit: 10 } });
       const snapshot = { index: 50, term: 3, confState: { ...CONF, learners: [9] } };
-      await assert.rejects(log.applySnapshot(snapshot), invalidWrite(/the hard state has term 1/));
-      await log.applySnapshot(snapshot, { term: 3, vote: 0, commit: 50 });
+      await assert.rejects(log.append({ snapshot }), invalidWrite(/the hard state has term 1/));
+      await log.append({ snapshot, hardState: { term: 3, vote: 0, commit: 50 } });
       assert.deepEqual([log.firstIndex(), log.lastIndex(), log.term(50), log.term(49)], [51, 50, 3, undefined]);
       assert.equal(log.initialState().hardState.commit, 50);
       await log.append({ entries: entryRange(51, 53, 3, 'after') });
@@ -243,11 +243,11 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
       await again.close();
     });
 
-    test('applySnapshot keeps the entries after the snapshot index if the snapshot matches the log', async () => {
+    test('installing a snapshot keeps the entries after the snapshot index if the snapshot matches the log', async () => {
       const fixture = await createFixture();
       const log = await fixture.create();
       await log.append({ entries: entryRange(1, 60, 1), hardState: { term: 1, vote: 1, commit: 10 } });
-      await log.applySnapshot({ index: 50, term: 1, confState: CONF });
+      await log.append({ snapshot: { index: 50, term: 1, confState: CONF } });
       assert.deepEqual([log.lastIndex(), log.initialState().hardState.commit], [60, 50]);
       await log.close();
       const again = await fixture.open();

@@ -253,7 +253,7 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
       const store = await storeOf(directory);
       const { log } = await logWithSnapshots(store, 40);
       await save(store, at(500, 7), Buffer.from('from a peer'));
-      await log.applySnapshot(at(500, 7), { term: 7, vote: 0, commit: 500 });
+      await log.append({ snapshot: at(500, 7), hardState: { term: 7, vote: 0, commit: 500 } });
       await store.keepOnly(log.recordedSnapshots());
       assert.equal((await chooseSnapshot(log, store, assert.fail))?.metadata.index, 500);
       const [file = '', ...others] = await directory.list();
