@@ -38,7 +38,10 @@ describe('benchmark baselines', () => {
       return Array.from({ length: all.length / 2 }, (_, i) => ({ x: all[2 * i] ?? 0n, y: all[2 * i + 1] ?? 0n }));
     };
     const { x, y } = fieldInstance('g1-add');
-    const sums = G1.addAffineBatch(points(x), points(y)).flatMap((p) => [p?.x ?? 0n, p?.y ?? 0n]);
+    const addends = points(y);
+    const sums = points(x)
+      .map((p, i) => G1.add(p, addends[i] ?? null))
+      .flatMap((p) => [p?.x ?? 0n, p?.y ?? 0n]);
     assert.equal(await baseline.result?.(), outputDigest(bytesOf(sums)));
   });
 

@@ -5,6 +5,7 @@
  * multiplication takes one addition per window and no doublings. A batch of scalars is processed one window at a time
  * and shares one inversion per window. One core computes about 10,000 G1 multiplications per second.
  */
+import { batchInverse } from '../../src/prover/bn254/prime-field.ts';
 import type { Affine, Curve } from '../../src/prover/bn254/weierstrass.ts';
 
 /** Scalars per batch: enough to amortize the shared inversion, and few enough to stay in the CPU cache. */
@@ -27,6 +28,19 @@ export function windowBitsFor(products: number): number {
   return products < 16_384 ? 8 : 10;
 }
 
+/** Returns ps[i] + qs[i] for all i. The additions of finite points with different x share one field inversion. */
+export function addAffineBatch<T>(curve: Curve<T>, ps: readonly Affine<T>[], qs: readonly Affine<T>[]): Affine<T>[] {
+  const { F } = curve;
+  const runs = ps.map((p, i) => (p && qs[i] ? F.sub(qs[i].x, p.x) : F.zero));
+  return batchInverse(F, runs).map((inverse, i) => {
+    const [p = null, q = null] = [ps[i], qs[i]];
+    if (p === null || q === null || F.isZero(inverse)) return curve.add(p, q);
+    const slope = F.mul(F.sub(q.y, p.y), inverse);
+    const x = F.sub(F.sub(F.square(slope), p.x), q.x);
+    return { x, y: F.sub(F.mul(slope, F.sub(p.x, x)), p.y) };
+  });
+}
+
 export function createFixedBase<T>(curve: Curve<T>, base: Affine<T>, windowBits: number): FixedBase<T> {
   if (!Number.isInteger(windowBits) || windowBits < 1 || windowBits > 16) {
     throw new RangeError('createFixedBase: windowBits must be an integer from 1 to 16');
@@ -44,7 +58,7 @@ export function createFixedBase<T>(curve: Curve<T>, base: Affine<T>, windowBits:
   }
   units.push(...curve.toAffineBatch(jacobians));
   const table: Affine<T>[][] = [units.map(() => null), units];
-  for (let d = 2; d < digits; d++) table.push(curve.addAffineBatch(table[d - 1] as Affine<T>[], units));
+  for (let d = 2; d < digits; d++) table.push(addAffineBatch(curve, table[d - 1] as Affine<T>[], units));
 
   const mask = BigInt(digits - 1);
   const shift = BigInt(windowBits);
@@ -53,7 +67,7 @@ export function createFixedBase<T>(curve: Curve<T>, base: Affine<T>, windowBits:
     let sums: Affine<T>[] = scalars.map(() => null);
     for (let j = 0; j < windows; j++) {
       const addends = rest.map((k) => (table[Number(k & mask)] as Affine<T>[])[j] as Affine<T>);
-      sums = curve.addAffineBatch(sums, addends);
+      sums = addAffineBatch(curve, sums, addends);
       rest = rest.map((k) => k >> shift);
     }
     return sums;

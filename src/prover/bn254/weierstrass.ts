@@ -43,27 +43,12 @@ export interface Curve<T> {
   addJacobian(p: Jacobian<T>, q: Jacobian<T>): Jacobian<T>;
   addMixed(p: Jacobian<T>, q: Affine<T>): Jacobian<T>;
   doubleJacobian(p: Jacobian<T>): Jacobian<T>;
-  /** Returns p[i] + q[i] for all i. The additions share one field inversion and take about six multiplications each. */
-  addAffineBatch(p: readonly Affine<T>[], q: readonly Affine<T>[]): Affine<T>[];
 }
 
 export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; readonly y: T }): Curve<T> {
   const double = (a: T) => F.add(a, a);
   const triple = (a: T) => F.add(F.add(a, a), a);
   const infinity: Jacobian<T> = { X: F.one, Y: F.one, Z: F.zero };
-
-  /** Returns the sum of p and the point with x coordinate x2, given the slope of the line through both points. */
-  const third = (p: { x: T; y: T }, x2: T, slope: T): Affine<T> => {
-    const x = F.sub(F.sub(F.square(slope), p.x), x2);
-    return { x, y: F.sub(F.mul(slope, F.sub(p.x, x)), p.y) };
-  };
-
-  /** Returns the slope of the line through p and q as a fraction. A zero denominator means that p + q is infinity. */
-  const slopeParts = (p: { x: T; y: T }, q: { x: T; y: T }): { numerator: T; denominator: T } => {
-    if (!F.equals(p.x, q.x)) return { numerator: F.sub(q.y, p.y), denominator: F.sub(q.x, p.x) };
-    if (!F.equals(p.y, q.y)) return { numerator: F.zero, denominator: F.zero };
-    return { numerator: triple(F.square(p.x)), denominator: double(p.y) };
-  };
 
   const curve: Curve<T> = {
     F,
@@ -80,9 +65,13 @@ export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; re
     add(p, q) {
       if (p === null) return q;
       if (q === null) return p;
-      const { numerator, denominator } = slopeParts(p, q);
-      if (F.isZero(denominator)) return null;
-      return third(p, q.x, F.mul(numerator, F.inverse(denominator)));
+      const isTangent = F.equals(p.x, q.x);
+      if (isTangent && (!F.equals(p.y, q.y) || F.isZero(p.y))) return null;
+      const slope = isTangent
+        ? F.mul(triple(F.square(p.x)), F.inverse(double(p.y)))
+        : F.mul(F.sub(q.y, p.y), F.inverse(F.sub(q.x, p.x)));
+      const x = F.sub(F.sub(F.square(slope), p.x), q.x);
+      return { x, y: F.sub(F.mul(slope, F.sub(p.x, x)), p.y) };
     },
 
     double: (p) => curve.add(p, p),
@@ -185,26 +174,6 @@ export function createCurve<T>(F: Field<T>, b: T, generator: { readonly x: T; re
       const Y = F.sub(F.mul(e, F.sub(d, X)), double(double(double(c))));
       const Z = double(F.mul(p.Y, p.Z));
       return { X, Y, Z };
-    },
-
-    addAffineBatch(ps, qs) {
-      if (ps.length !== qs.length) throw new RangeError('addAffineBatch: both lists must have the same length');
-      const numerators: T[] = new Array(ps.length);
-      const denominators: T[] = new Array(ps.length);
-      ps.forEach((p, i) => {
-        const q = qs[i] as Affine<T>;
-        const parts = p === null || q === null ? { numerator: F.zero, denominator: F.zero } : slopeParts(p, q);
-        numerators[i] = parts.numerator;
-        denominators[i] = parts.denominator;
-      });
-      const inverses = batchInverse(F, denominators);
-      return ps.map((p, i) => {
-        const q = qs[i] as Affine<T>;
-        if (p === null) return q;
-        if (q === null) return p;
-        if (F.isZero(denominators[i] as T)) return null;
-        return third(p, q.x, F.mul(numerators[i] as T, inverses[i] as T));
-      });
     },
   };
   return curve;

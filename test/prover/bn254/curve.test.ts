@@ -14,7 +14,7 @@ import {
   type G2Point,
   isInG2,
 } from '../../../src/prover/bn254/index.ts';
-import { createFixedBase, windowBitsFor } from '../../support/fixed-base.ts';
+import { addAffineBatch, createFixedBase, windowBitsFor } from '../../support/fixed-base.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { loadSnarkjs } from '../../support/snarkjs-oracle.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
@@ -53,7 +53,7 @@ function assertCompleteAddition<T>(curve: Curve<T>): void {
       sums.push(expected);
     });
   });
-  curve.addAffineBatch(left, right).forEach((sum, i) => {
+  addAffineBatch(curve, left, right).forEach((sum, i) => {
     assert.ok(curve.equals(sum, sums[i] as Affine<T>), `batch ${i}`);
   });
 }

@@ -54,6 +54,12 @@ import { COFACTOR, finite, pointOfOrder, SMALL_ORDERS } from '../../support/muta
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
 
+/** Reads what `LaneMemory.putFq12` writes. */
+function getFq12(at: number): Fq12Element {
+  const c = (i: number): Fq2Element => memory.getFq2(at + i * memory.packBytes);
+  return { c0: { c0: c(0), c1: c(2), c2: c(4) }, c1: { c0: c(1), c1: c(3), c2: c(5) } };
+}
+
 const random = new SeededRandom(41);
 const q = Fq.modulus;
 const EDGES = [
@@ -110,7 +116,7 @@ function variablePairing(...of: readonly (readonly [G1Point, G2Point])[]): Fq12E
   });
   millerLoop(tower, pairs.slice(0, of.length), [], twist, A, B, work);
   final.compute(C, A);
-  return memory.getFq12(C);
+  return getFq12(C);
 }
 
 function fixedPairing(p: G1Point, point: G2Point): Fq12Element {
@@ -120,7 +126,7 @@ function fixedPairing(p: G1Point, point: G2Point): Fq12Element {
   memory.putFq(fixedPoint + memory.packBytes, Fq.inverse(y));
   millerLoop(tower, [], [{ lines, point: fixedPoint }], twist, A, B, work);
   final.compute(C, A);
-  return memory.getFq12(C);
+  return getFq12(C);
 }
 
 describe('two-lane Fq2 kernels', () => {
@@ -180,18 +186,18 @@ describe('Fq12 kernels', () => {
       const [x, y] = i % 2 === 0 ? [fq12(any), fq12(any)] : [fq12(edge), fq12(edge)];
       memory.putFq12(A, x);
       memory.putFq12(B, y);
-      assert.deepEqual(memory.getFq12(A), x);
+      assert.deepEqual(getFq12(A), x);
       tower.mul(C, A, B);
-      assert.deepEqual(memory.getFq12(C), Fq12.mul(x, y));
+      assert.deepEqual(getFq12(C), Fq12.mul(x, y));
       tower.square(C, A);
-      assert.deepEqual(memory.getFq12(C), Fq12.square(x));
+      assert.deepEqual(getFq12(C), Fq12.square(x));
       tower.conjugate(C, A);
-      assert.deepEqual(memory.getFq12(C), Fq12.conjugate(x));
+      assert.deepEqual(getFq12(C), Fq12.conjugate(x));
       tower.inverse(C, A);
-      assert.deepEqual(memory.getFq12(C), Fq12.inverse(x));
+      assert.deepEqual(getFq12(C), Fq12.inverse(x));
       for (const e of [1, 2, 3] as const) {
         tower.frobenius(C, A, e);
-        assert.deepEqual(memory.getFq12(C), frobenius(x, e));
+        assert.deepEqual(getFq12(C), frobenius(x, e));
       }
     }
   });
@@ -201,7 +207,7 @@ describe('Fq12 kernels', () => {
       const g = i === 0 ? Fq12.one : cyclotomic(fq12(any));
       memory.putFq12(A, g);
       tower.cyclotomicSquare(C, A);
-      assert.deepEqual(memory.getFq12(C), Fq12.square(g));
+      assert.deepEqual(getFq12(C), Fq12.square(g));
     }
   });
 
@@ -209,7 +215,7 @@ describe('Fq12 kernels', () => {
     const f = fq12(any);
     memory.putFq12(A, f);
     final.compute(C, A);
-    assert.deepEqual(memory.getFq12(C), finalExponentiation(f));
+    assert.deepEqual(getFq12(C), finalExponentiation(f));
   });
 });
 

@@ -1,6 +1,6 @@
 /**
  * Arithmetic in the field Fq12 = Fq2[w] / (w^6 - xi) in kernel memory, and the pairing's final exponentiation. Here xi
- * is the constant XI of ../../reference/tower.ts, and q denotes the modulus of Fq. Infrequent operations have no kernel
+ * is the constant XI of ../../../bn254/tower.ts, and q denotes the modulus of Fq. Infrequent operations have no kernel
  * of their own and are composed here from Fq2 kernels.
  *
  * An element is passed as the address of six packs, its Fq2 coefficients of w^0 to w^5. In an `Fq12Element`, `c0` holds
