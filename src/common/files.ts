@@ -84,12 +84,12 @@ export function processStatFields(pid: number | 'self'): string[] | undefined {
 const CHUNK_BYTES = 1024 * 1024;
 
 /**
- * Reads a file in chunks from byte offset `from`, leaving the handle open. The buffer is reused, so each chunk is valid
- * only until the next iteration.
+ * Reads a file in chunks, leaving the handle open. The buffer is reused, so each chunk is valid only until the next
+ * iteration.
  */
-export async function* fileChunks(file: FileHandle, from = 0): AsyncGenerator<Uint8Array> {
+export async function* fileChunks(file: FileHandle): AsyncGenerator<Uint8Array> {
   const buffer = Buffer.allocUnsafe(CHUNK_BYTES);
-  for (let offset = from; ; ) {
+  for (let offset = 0; ; ) {
     const { bytesRead } = await file.read(buffer, 0, CHUNK_BYTES, offset);
     if (bytesRead === 0) return;
     offset += bytesRead;

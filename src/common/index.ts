@@ -1,30 +1,19 @@
 /** Code shared by all subsystems: errors, encodings, and file and network helpers. See README.md. */
 
 export * from './admission.ts';
-export * from './backoff.ts';
-export * from './calldata.ts';
 export * from './cgroup.ts';
+export * from './core.ts';
 export * from './digest.ts';
 export * from './dir-lock.ts';
-export * from './durations.ts';
 export * from './element-bytes.ts';
-export * from './error-table.ts';
-export * from './errors.ts';
 export * from './fair-cache.ts';
-export * from './field.ts';
 export * from './files.ts';
 export * from './join-token.ts';
-export * from './leaf-checks.ts';
 export * from './leaf-text.ts';
 // Export only the type, so that threads that do not log avoid loading pino.
 export type { Logger } from './logging/index.ts';
 export * from './network.ts';
 export * from './package.ts';
-export * from './plural.ts';
-export * from './poseidon.ts';
 export * from './row-file.ts';
 export * from './rows.ts';
-export type * from './snarkjs-json.ts';
-export * from './sorted-entries.ts';
-export * from './sym-file.ts';
 export * from './worker-id.ts';

@@ -31,7 +31,7 @@ import {
   statementInput,
 } from './circuits/merkle/statements.ts';
 import { BATCH_SLICE } from './claims.ts';
-import { type FileSource, isOnDisk, openFile, type VerificationKey } from './formats/index.ts';
+import { type FileSource, isOnDisk, openFile, sharedCopy, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
 import { createKernelMemory, selectKernels } from './kernels/index.ts';
 import { MerkleTree } from './merkle-tree.ts';
@@ -386,12 +386,6 @@ export class PooledProver implements Prover {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
-}
-
-function sharedCopy(bytes: Uint8Array): Uint8Array {
-  const copy = new Uint8Array(new SharedArrayBuffer(bytes.length));
-  copy.set(bytes);
-  return copy;
 }
 
 /**

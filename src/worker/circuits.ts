@@ -8,7 +8,15 @@
  */
 import { setMaxListeners } from 'node:events';
 import { buffer } from 'node:stream/consumers';
-import { type BackoffOptions, diskFailure, FairCache, fromHex, type Logger, ZkraftError } from '../common/index.ts';
+import {
+  type BackoffOptions,
+  diskFailure,
+  FairCache,
+  fromHex,
+  type Logger,
+  untilAborted,
+  ZkraftError,
+} from '../common/index.ts';
 import type { CircuitRef } from '../common/rpc/index.ts';
 import type { ArtifactStore, LocalArtifactStore, ManifestFile, PinnedCircuit } from '../prover/artifacts/types.ts';
 import {
@@ -21,7 +29,7 @@ import {
 } from '../prover/index.ts';
 import type { CircuitArtifacts } from '../prover/types.ts';
 import type { CircuitName } from './assignment.ts';
-import { type Clock, untilAborted } from './clock.ts';
+import type { Clock } from './clock.ts';
 import type { Connection } from './connection.ts';
 import { DiskCache } from './disk-cache.ts';
 import { download } from './download.ts';

@@ -118,15 +118,7 @@ async function resolveManifest(
     return { digest: circuitRef.digest, manifest: await manifestAt(store, circuitRef.digest) };
   if (DIGEST_HEX.test(circuitRef)) return { digest: circuitRef, manifest: await manifestAt(store, circuitRef) };
   const pinned = await store.circuits.find(circuitRef);
-  if (!pinned) {
-    throw new ZkraftError(
-      'circuit_not_found',
-      `no keys found for circuit ${circuitRef}; generate them with zkraft setup`,
-      {
-        field: 'circuitId',
-      },
-    );
-  }
+  if (!pinned) throw noKeys(circuitRef);
   return { digest: pinned.digest, manifest: pinned.manifest };
 }
 
@@ -184,15 +176,7 @@ export async function publishCircuit(
   const existing = await to.circuits.find(circuitId);
   if (existing) return existing;
   const pinned = await from.circuits.find(circuitId);
-  if (!pinned) {
-    throw new ZkraftError(
-      'circuit_not_found',
-      `no keys found for circuit ${circuitId}; generate them with zkraft setup`,
-      {
-        field: 'circuitId',
-      },
-    );
-  }
+  if (!pinned) throw noKeys(circuitId);
   const { r1cs, ...files } = pinned.manifest.files;
   // Copy the r1cs file only if `from` has it. Proving does not need this file, and workers do not store it.
   const hasR1cs = r1cs !== undefined && (await from.blobs.has(r1cs.digest));
@@ -202,3 +186,8 @@ export async function publishCircuit(
   }
   return to.circuits.pin(circuitId, pinned.digest);
 }
+
+const noKeys = (circuitId: string): ZkraftError =>
+  new ZkraftError('circuit_not_found', `no keys found for circuit ${circuitId}; generate them with zkraft setup`, {
+    field: 'circuitId',
+  });

@@ -1,8 +1,5 @@
 /** The BigInt reference implementation of BN254, Groth16 and Poseidon. See README.md. */
-export * from './bn254.ts';
-export * from './decimal-points.ts';
-export * from './groth16.ts';
-export * from './pairing.ts';
+export * from './core.ts';
 export {
   applyMatrix,
   type Hash2,
@@ -12,7 +9,4 @@ export {
   poseidon2Reference,
   poseidonParameters,
 } from './poseidon.ts';
-export * from './prime-field.ts';
 export * from './subgroup.ts';
-export * from './tower.ts';
-export * from './weierstrass.ts';

@@ -2,7 +2,7 @@
 
 import { LRUCache } from 'lru-cache';
 import { circuitFromFiles } from '../artifacts/index.ts';
-import { type BinaryFile, type FileSource, isOnDisk, openFile } from '../formats/binary-file.ts';
+import { type BinaryFile, type FileSource, isOnDisk, openFile, sharedCopy } from '../formats/binary-file.ts';
 import type { CircuitArtifacts } from '../types.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../types.ts';
 
@@ -51,12 +51,7 @@ const sourceOf = (file: BinaryFile): FileSource => (isOnDisk(file) ? file.path :
  * Copies an in-memory file, because the caller may modify it later. The copy is in shared memory, so that the proving
  * threads can read it.
  */
-function snapshot(file: BinaryFile): BinaryFile {
-  if (isOnDisk(file)) return file;
-  const copy = new Uint8Array(new SharedArrayBuffer(file.length));
-  copy.set(file);
-  return copy;
-}
+const snapshot = (file: BinaryFile): BinaryFile => (isOnDisk(file) ? file : sharedCopy(file));
 
 function isSameFile(a: BinaryFile | undefined, b: BinaryFile | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;

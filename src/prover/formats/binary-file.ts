@@ -17,6 +17,13 @@ const PATH_CHARS_MAX = 4096;
 
 export const isOnDisk = (file: BinaryFile): file is DiskFile => !ArrayBuffer.isView(file);
 
+/** Copies bytes to shared memory, which all threads can read. */
+export function sharedCopy(bytes: Uint8Array): Uint8Array {
+  const copy = new Uint8Array(new SharedArrayBuffer(bytes.length));
+  copy.set(bytes);
+  return copy;
+}
+
 /** Returns the `version` of a file on disk, or an empty string for a file in memory. */
 export const fileVersionOf = (file: BinaryFile): string => (isOnDisk(file) ? file.version : '');
 

@@ -14,7 +14,7 @@ import {
   SLICE_PRODUCTS_MAX,
   wipeMemory,
 } from '../backends/wasm/index.ts';
-import { parseZkey, SCALAR_BYTES, usedRows, type VerificationKey } from '../formats/index.ts';
+import { parseZkey, SCALAR_BYTES, sharedCopy, usedRows, type VerificationKey } from '../formats/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
@@ -104,9 +104,7 @@ export class KeyArithmetic {
    */
   async prepare(bytes: Uint8Array): Promise<PreparedKey> {
     // Copy the r1cs file to shared memory. All threads can read the copy, and the caller cannot change it.
-    const shared = new Uint8Array(new SharedArrayBuffer(bytes.length));
-    shared.set(bytes);
-    const circuit = await this.#executor.run({ kind: 'read', r1cs: shared });
+    const circuit = await this.#executor.run({ kind: 'read', r1cs: sharedCopy(bytes) });
     const { r1cs, domainSize } = circuit;
     const counts = keyCounts(r1cs, domainSize);
     const [g1At, g2At] = [this.#allocate(counts.g1 * SCALAR_BYTES), this.#allocate(counts.g2 * SCALAR_BYTES)];

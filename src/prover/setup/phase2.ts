@@ -24,8 +24,6 @@ export interface Phase2Options {
   /** If this signal is aborted, the child process is killed and the setup rejects with `cancelled`. */
   readonly signal?: AbortSignal;
   readonly onProgress?: (stage: Phase2Stage) => void;
-  /** Contributor name recorded in the key, at most 64 bytes. Default: "zkraft". */
-  readonly contributor?: string;
   /** Time after which the child process is killed and the setup rejects with `prover_timeout`. Default: six hours. */
   readonly timeoutMs?: number;
 }
@@ -38,7 +36,6 @@ interface Phase2Request {
   readonly ptauPath: string;
   /** Temporary directory in which the process writes `final.zkey`. */
   readonly directory: string;
-  readonly contributor: string;
 }
 
 const FINAL_ZKEY = 'final.zkey';
@@ -58,8 +55,8 @@ export async function phase2Setup(
   try {
     const r1csPath = join(directory, 'circuit.r1cs');
     await writeFile(r1csPath, r1cs);
-    const { signal, onProgress, contributor = 'zkraft', timeoutMs = TIMEOUT_MS } = options;
-    const request = { r1csPath, ptauPath: resolve(ptauPath), directory, contributor };
+    const { signal, onProgress, timeoutMs = TIMEOUT_MS } = options;
+    const request = { r1csPath, ptauPath: resolve(ptauPath), directory };
     const verificationKey = await runInChild<typeof runPhase2>(
       { moduleUrl: import.meta.url, exportName: 'runPhase2', args: request },
       { child: 'process', activity: 'phase 2 of the setup', signal, onProgress, timeoutMs },
@@ -85,7 +82,7 @@ export async function runPhase2(
   onStage: (stage: Phase2Stage) => void,
 ): Promise<VerificationKey> {
   const { zKey } = (await import('snarkjs-original')) as unknown as Snarkjs;
-  const { r1csPath, ptauPath, directory, contributor } = request;
+  const { r1csPath, ptauPath, directory } = request;
   const initial = join(directory, 'initial.zkey');
   const final = join(directory, FINAL_ZKEY);
   const invalidPtau = (reason: string, cause?: unknown): ZkraftError =>
@@ -99,7 +96,7 @@ export async function runPhase2(
     throw invalidPtau('snarkjs rejected it for this circuit; use a file that is large enough and prepared for phase 2');
 
   onStage('contribution');
-  await zKey.contribute(initial, final, contributor, randomBytes(64).toString('hex'));
+  await zKey.contribute(initial, final, 'zkraft', randomBytes(64).toString('hex'));
 
   onStage('verification');
   if (!(await zKey.verifyFromR1cs(r1csPath, ptauPath, final))) {

@@ -1,7 +1,7 @@
 /** The interface for running calls (see calls.ts), its single-threaded implementation, and cancellation helpers. */
 
 import { setMaxListeners } from 'node:events';
-import { ZkraftError } from '../../common/index.ts';
+import { untilAborted, ZkraftError } from '../../common/index.ts';
 import { type Call, type CallResult, handleCall } from './calls.ts';
 
 export interface CallOptions<Event = never> {
@@ -151,13 +151,7 @@ export function allowManyListeners(signal: AbortSignal | undefined): void {
 }
 
 /** Waits for `promise`, or rejects with `prover_aborted` if `signal` is aborted first. */
-export async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal === undefined) return await promise;
+export function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   allowManyListeners(signal);
-  return await new Promise<T>((resolve, reject) => {
-    const onAbort = (): void => reject(abortedError());
-    if (signal.aborted) onAbort();
-    else signal.addEventListener('abort', onAbort, { once: true });
-    promise.finally(() => signal.removeEventListener('abort', onAbort)).then(resolve, reject);
-  });
+  return untilAborted(promise, signal, abortedError);
 }

@@ -1,5 +1,5 @@
 /** The first stage of an append: hashes the complete blocks among the new leaves while later leaves are being read. */
-import { ELEMENT_BYTES, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, untilAborted, ZkraftError } from '../../common/index.ts';
 import type { NodeRun } from './hash-calls.ts';
 import { BLOCK_LEAVES } from './pages.ts';
 import type { TreeHasher } from './tree-hasher.ts';
@@ -94,12 +94,5 @@ export const cancelled = (): ZkraftError => new ZkraftError('cancelled', 'buildi
 
 /** Returns the result of `step`. If `signal` is aborted, rejects with `cancelled` without waiting for `step`. */
 export function unlessAborted<T>(step: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal?.aborted) return Promise.reject(cancelled());
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void => reject(cancelled());
-    signal?.addEventListener('abort', onAbort, { once: true });
-    step()
-      .finally(() => signal?.removeEventListener('abort', onAbort))
-      .then(resolve, reject);
-  });
+  return signal?.aborted ? Promise.reject(cancelled()) : untilAborted(step(), signal, cancelled);
 }
