@@ -48,7 +48,7 @@ export const statisticsResponse = successResponse(
     ),
     queue: nullable(
       Type.Object({ pending: count('pending tasks'), running: count('assigned and in-progress tasks') }),
-      'the latest sample of the queue; null if there is none from the last minute',
+      'the latest sample of the queue; null if there is no leader, or no sample from the last minute',
     ),
   },
   { title: 'Statistics' },
@@ -169,7 +169,7 @@ export const clusterResponse = successResponse(
     leader: nullable(Type.String(), 'name of the leader that published the status; null if none has'),
     term: count('Raft term of that leader'),
     updated_at: nullable(Type.String({ format: 'date-time' }), 'time of publication (UTC)'),
-    is_stale: flag('true if the status is absent or over 5 s old: there is no leader, or it cannot reach the database'),
+    is_stale: flag('true if the status is absent or over 6 s old: there is no leader, or it cannot reach the database'),
     members: Type.Array(
       Type.Object(
         {

@@ -1,6 +1,33 @@
 /** Response schemas of the routes that need no authentication: /, /livez, /health and /ready. */
 import Type from 'typebox';
-import { requestId } from './common.ts';
+import { flag, requestId, text } from './common.ts';
+
+export const problem = Type.Object(
+  {
+    code: Type.Enum(
+      [
+        'gateway_unavailable',
+        'database_unavailable',
+        'no_majority',
+        'coordinator_unreachable',
+        'no_worker',
+        'no_master_key',
+        'no_circuit_key',
+        'circuit_suspended',
+        'certificate_expiring',
+        'certificate_expired',
+        'clock_skew',
+      ],
+      { description: 'kind of problem; only the SDK reports gateway_unavailable' },
+    ),
+    severity: Type.Enum(['error', 'warning'], { description: 'with an error, the network cannot prove' }),
+    summary: text('what is wrong, in a few words'),
+    detail: Type.Optional(text('the components that are affected')),
+    remedy: text('what to do'),
+    command: Type.Optional(text('the shell command to which the remedy refers')),
+  },
+  { title: 'Problem' },
+);
 
 export const checksResponse = Type.Object(
   {
@@ -13,6 +40,17 @@ export const checksResponse = Type.Object(
     }),
   },
   { title: 'HealthChecks' },
+);
+
+export const healthResponse = Type.Object(
+  {
+    ...checksResponse.properties,
+    can_prove: flag('whether the network can prove tasks; false if any problem is an error'),
+    problems: Type.Array(problem, {
+      description: 'the diagnosis, errors first; without the admin scope, only the errors, without their details',
+    }),
+  },
+  { title: 'Health' },
 );
 
 export const unavailableResponse = Type.Object({
@@ -30,7 +68,7 @@ export const unavailableResponse = Type.Object({
   ]),
   request_id: requestId,
   // These fields are absent during shutdown, when no checks run.
-  ...Type.Partial(checksResponse).properties,
+  ...Type.Partial(healthResponse).properties,
 });
 
 export const liveResponse = Type.Object({

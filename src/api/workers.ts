@@ -58,7 +58,10 @@ const workerFields = {
   bad_proofs: count('invalid proofs that the worker has sent since it was last released'),
   cached_circuits: count('circuits that the worker had on disk when it registered'),
   session_id: nullable(Type.Integer(), "identifies the worker's registration; null if it is not registered"),
-  certificate_expires_at: nullable(time('expiry time'), 'null unless the worker joined with a token'),
+  certificate_expires_at: nullable(
+    time('expiry time'),
+    'null unless the worker joined with a token, or is connected with a client certificate',
+  ),
 };
 
 export const worker = Type.Object(workerFields, { title: 'ClusterWorker' });

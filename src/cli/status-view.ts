@@ -1,15 +1,15 @@
 /** Formats the text of `zkraft status`, which fits a terminal of 80 columns. */
-import type { ClusterStatus, Identity, Statistics, Usage } from '../client/index.ts';
+import type { ClusterStatus, GatewayHealth, Identity, Problem, Statistics, Usage } from '../client/index.ts';
 import { formatBytes, plural } from '../common/index.ts';
 import { table, wrapText } from './terminal.ts';
 
-/** The JSON result of the command. A part is absent if the API key lacks the scope for it. */
-export interface NetworkStatus {
-  readonly identity: Identity;
+/** The JSON result of the command. A part is absent if the API key lacks the scope for it, or if it cannot be read. */
+export interface NetworkStatus extends Pick<GatewayHealth, 'can_prove' | 'problems'> {
+  readonly identity?: Identity;
   /** The period that `statistics` covers. */
   readonly window: '15m' | '1h' | '6h' | '24h';
   /** Whether `statistics` counts the tasks of all owners, or only the caller's. */
-  readonly covers_all_owners: boolean;
+  readonly covers_all_owners?: boolean;
   readonly statistics?: Statistics | undefined;
   readonly usage?: Usage | undefined;
   readonly cluster?: ClusterStatus | undefined;
@@ -23,8 +23,14 @@ const WORKERS_SHOWN_MAX = 40;
 /** Formats the status. `withDays` adds a table of the usage on each day. */
 export function statusLines(status: NetworkStatus, { withDays }: { readonly withDays: boolean }): string[] {
   const { identity, statistics, usage, cluster } = status;
+  const diagnosis = [
+    `The network ${status.can_prove ? 'can' : 'cannot'} prove.`,
+    ...status.problems.flatMap(problemLines),
+  ];
+  if (identity === undefined) return diagnosis;
   return [
-    ...(cluster?.is_stale ? [...wrapText(staleWarning(cluster), COLUMNS), ''] : []),
+    ...diagnosis,
+    '',
     ...fact('Owner', `${identity.owner} (${identity.scopes.join(', ')})`),
     ...(statistics === undefined
       ? ['The queue and the usage require the read scope.']
@@ -32,30 +38,31 @@ export function statusLines(status: NetworkStatus, { withDays }: { readonly with
     ...(cluster === undefined || cluster.is_stale ? [] : fact('Capacity', capacityText(cluster))),
     ...(usage === undefined ? [] : usageLines(usage)),
     ...(usage !== undefined && withDays ? ['', ...dayLines(usage)] : []),
-    ...(cluster === undefined ? [] : clusterLines(cluster)),
+    ...(cluster === undefined || cluster.is_stale ? [] : clusterLines(cluster)),
   ];
 }
 
 const fact = (label: string, text: string): string[] =>
   wrapText(text, COLUMNS - LABEL_COLUMNS).map((line, i) => (i === 0 ? label : '').padEnd(LABEL_COLUMNS) + line);
 
-const staleWarning = ({ updated_at }: ClusterStatus): string =>
-  updated_at === null
-    ? 'Warning: no leader has published a status. Tasks wait until a leader is elected.'
-    : `Warning: no leader has published a status since ${updated_at}. The coordinators and workers below are as of that time.`;
+/** A command has a line of its own and is never wrapped, so that it can be copied. */
+const problemLines = ({ severity, summary, detail = '', remedy, command }: Problem): string[] => [
+  '',
+  ...fact(severity === 'error' ? 'Error' : 'Warning', `${summary}. ${detail}`.trim()),
+  ...fact('Remedy', remedy),
+  ...(command === undefined ? [] : [`${' '.repeat(LABEL_COLUMNS + 2)}${command}`]),
+];
 
 function statisticsLines({ total, points, step_seconds, queue }: Statistics, status: NetworkStatus): string[] {
   const latencies = (['p50', 'p95', 'p99', 'max'] as const).map((name) => `${name} ${total[`latency_${name}_ms`]} ms`);
   // The last step is still in progress, so take the rate from the one before it.
   const rate = Number(((points.at(-2)?.completed ?? 0) / step_seconds).toPrecision(3));
   const whose = status.covers_all_owners ? 'all owners' : 'your tasks';
-  // The leader samples the queue, so the last sample is out of date while there is no leader.
-  const isKnown = queue !== null && status.cluster?.is_stale !== true;
   return [
     ...fact(
       'Queue',
-      isKnown
-        ? `${queue.pending} pending, ${queue.running} running (${whose})`
+      queue !== null
+        ? `${queue.pending} pending, ${queue.running} assigned (${whose})`
         : 'unknown, because no leader has reported it recently',
     ),
     ...fact(
@@ -119,7 +126,7 @@ function clusterLines({ members, workers, worker_count }: ClusterStatus): string
     ),
     '',
     ...table(
-      ['WORKER', 'STATE', 'LOAD', 'PROOFS/MIN', 'MS/PROOF'],
+      ['WORKER', 'STATE', 'SLOTS', 'PROOFS/MIN', 'MS/PROOF'],
       shown.map((worker) => [
         shorten(worker.worker_id),
         worker.state,

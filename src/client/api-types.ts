@@ -443,7 +443,7 @@ export interface ClusterStatus {
   term: number;
   /** Time of publication (UTC). */
   updated_at: null | string;
-  /** True if the status is absent or over 5 s old: there is no leader, or it cannot reach the database. */
+  /** True if the status is absent or over 6 s old: there is no leader, or it cannot reach the database. */
   is_stale: boolean;
   members: readonly ClusterMember[];
   /** The first 1,000 workers in order of ID. */
@@ -509,7 +509,7 @@ export interface ClusterWorker {
   cached_circuits: number;
   /** Identifies the worker's registration; null if it is not registered. */
   session_id: null | number;
-  /** Null unless the worker joined with a token. */
+  /** Null unless the worker joined with a token, or is connected with a client certificate. */
   certificate_expires_at: null | string;
 }
 
@@ -610,7 +610,7 @@ export interface Statistics {
   step_seconds: number;
   /** One point per step, oldest first; the last step is still in progress. */
   points: readonly StatisticsPoint[];
-  /** The latest sample of the queue; null if there is none from the last minute. */
+  /** The latest sample of the queue; null if there is no leader, or no sample from the last minute. */
   queue: null | {
     /** Pending tasks. */
     pending: number;
@@ -887,6 +887,44 @@ export interface HealthChecks {
   version: string;
   /** Result of each dependency check: ok or an error code. */
   checks: Record<string, string>;
+}
+
+export interface Health {
+  status: string;
+  service: string;
+  version: string;
+  /** Result of each dependency check: ok or an error code. */
+  checks: Record<string, string>;
+  /** Whether the network can prove tasks; false if any problem is an error. */
+  can_prove: boolean;
+  /** The diagnosis, errors first; without the admin scope, only the errors, without their details. */
+  problems: readonly Problem[];
+}
+
+export interface Problem {
+  /** Kind of problem; only the SDK reports gateway_unavailable. */
+  code:
+    | 'gateway_unavailable'
+    | 'database_unavailable'
+    | 'no_majority'
+    | 'coordinator_unreachable'
+    | 'no_worker'
+    | 'no_master_key'
+    | 'no_circuit_key'
+    | 'circuit_suspended'
+    | 'certificate_expiring'
+    | 'certificate_expired'
+    | 'clock_skew';
+  /** With an error, the network cannot prove. */
+  severity: 'error' | 'warning';
+  /** What is wrong, in a few words. */
+  summary: string;
+  /** The components that are affected. */
+  detail?: string;
+  /** What to do. */
+  remedy: string;
+  /** The shell command to which the remedy refers. */
+  command?: string;
 }
 
 export interface ProveBody {
@@ -2018,7 +2056,7 @@ export interface WorkerDetails {
   cached_circuits: number;
   /** Identifies the worker's registration; null if it is not registered. */
   session_id: null | number;
-  /** Null unless the worker joined with a token. */
+  /** Null unless the worker joined with a token, or is connected with a client certificate. */
   certificate_expires_at: null | string;
   /** The tasks that are assigned to the worker. */
   leases: {

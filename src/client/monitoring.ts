@@ -1,21 +1,45 @@
 /** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
-import type { HealthChecks } from './api-types.ts';
-import { callOptions, pathSegment, type Transport } from './transport.ts';
+import { ZkraftError } from '../common/core.ts';
+import type { Health, Problem } from './api-types.ts';
+import { callOptions, checkShape, pathSegment, type Transport } from './transport.ts';
 import type { MonitoringClient } from './types.ts';
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
+/** A gateway responds within 4 s even if its database hangs. */
+const HEALTH_TIMEOUT_MS = 6_000;
+
+/** The only problem that the gateway cannot diagnose itself. */
+function gatewayProblem({ message }: ZkraftError): Problem {
+  const [detail] = message.split('; ');
+  const base = { code: 'gateway_unavailable', severity: 'error', detail: `${detail}.` } as const;
+  if (!message.includes('CERT_HAS_EXPIRED')) {
+    const remedy = 'Check the URL and the network, and start the gateway or use another one.';
+    return { ...base, summary: 'The gateway is unreachable', remedy };
+  }
+  return {
+    ...base,
+    summary: "The gateway's certificate has expired",
+    remedy:
+      'Replace it and restart the gateway. If zkraft cluster init wrote it to DIR, run this command, then copy each folder to its host and run its start script.',
+    command: 'zkraft cluster init --out DIR --renew',
+  };
+}
+
 export function createMonitoringClient(transport: Transport): MonitoringClient {
   return {
     async health(options = {}) {
-      const { status, body } = await transport.send({
-        method: 'GET',
-        path: 'health',
-        accept: [503],
-        ...callOptions(options),
-      });
-      // A gateway that is shutting down runs no checks.
-      return { status: 'unavailable', checks: {}, ...(body as Partial<HealthChecks>), healthy: status === 200 };
+      const call = { accept: [503], timeoutMs: HEALTH_TIMEOUT_MS, retriesMax: 0, ...callOptions(options) };
+      try {
+        const { status, body } = await transport.send({ method: 'GET', path: 'health', ...call });
+        // A gateway that is shutting down runs no checks.
+        if (body.code === 'shutting_down') throw new ZkraftError('shutting_down', 'the gateway is shutting down');
+        return { ...checkShape<Health>(body, { problems: 'array' }), healthy: status === 200 };
+      } catch (thrown) {
+        if (options.signal?.aborted) throw thrown;
+        const problems = [gatewayProblem(ZkraftError.from(thrown))];
+        return { healthy: false, status: 'unavailable', checks: {}, can_prove: false, problems };
+      }
     },
     identity: (options) => transport.get('api/v1/identity', options, { scopes: 'array' }),
     statistics: ({ network, ...options } = {}) =>

@@ -22,7 +22,7 @@ import type {
   DeliveryPage,
   EventType,
   FailedTask,
-  HealthChecks,
+  Health,
   Identity,
   Invitation,
   KeyPage,
@@ -144,8 +144,8 @@ export interface MonitoringClient {
   /** Describes the caller. Any valid key may call it. Rejects with `unauthenticated` if a key is missing or invalid. */
   identity(options?: CallOptions): Promise<Identity>;
   /**
-   * Returns the gateway's health. If the gateway reports that it is unhealthy, resolves with `healthy: false`. Rejects
-   * if the gateway is unreachable.
+   * Diagnoses the network: `can_prove` and `problems` describe all of it, and `healthy` only the gateway and its database.
+   * A gateway that does not respond within 6 s is a problem too, so the call rejects only if its signal aborts.
    */
   health(options?: CallOptions): Promise<GatewayHealth>;
   /** Returns time series of throughput, latency percentiles and queue length, and the totals of the window. */
@@ -357,7 +357,7 @@ export interface CircuitClient {
   ): AsyncIterableIterator<Uint8Array>;
 }
 
-export type GatewayHealth = Partial<HealthChecks> & Pick<HealthChecks, 'status' | 'checks'> & { healthy: boolean };
+export type GatewayHealth = Partial<Health> & Omit<Health, 'service' | 'version'> & { healthy: boolean };
 
 export interface CallOptions {
   readonly signal?: AbortSignal | undefined;

@@ -7,9 +7,10 @@
 import { QueryCache, QueryClient, QueryClientProvider } from '@tanstack/react-query';
 import { type FormEvent, type ReactNode, useEffect, useState } from 'react';
 import { createClient, type Identity, ZkraftError } from '../client/index.ts';
-import { AccessContext, POLL_MS } from './api.ts';
+import { AccessContext, LATE_MS, POLL_MS } from './api.ts';
 import { Brand, ErrorNotice, Loading, Notice } from './components.tsx';
 import { Field } from './forms.tsx';
+import { HealthBanner, useHealth } from './health.tsx';
 import { load, store } from './storage.ts';
 
 const REQUEST_TIMEOUT_MS = 15_000;
@@ -36,23 +37,21 @@ export function AccessProvider({ needsKey, children }: { needsKey: boolean; chil
 function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boolean): void; children: ReactNode }) {
   const { apiKey, onEnd, children } = props;
   const [identity, setIdentity] = useState<Identity>();
-  const [outage, setOutage] = useState<ZkraftError>();
   const [{ client, queries, onError }] = useState(() => {
     function onError(thrown: unknown): void {
-      const error = ZkraftError.from(thrown);
-      if (error.code === 'unauthenticated') onEnd(true);
-      else setOutage(error.retryable ? error : undefined);
+      if (ZkraftError.from(thrown).code === 'unauthenticated') onEnd(true);
     }
     return {
       onError,
       client: createClient({ url: location.href, timeoutMs: REQUEST_TIMEOUT_MS, ...(apiKey && { apiKey }) }),
       queries: new QueryClient({
-        queryCache: new QueryCache({ onError, onSuccess: () => setOutage(undefined) }),
+        queryCache: new QueryCache({ onError }),
         // A gateway on this machine is reachable even if the browser is offline.
-        defaultOptions: { queries: { retry: false, networkMode: 'always' } },
+        defaultOptions: { queries: { retry: false, networkMode: 'always', gcTime: LATE_MS } },
       }),
     };
   });
+  const health = useHealth(client);
   const [failure, setFailure] = useState<ZkraftError>();
   useEffect(() => {
     let timer: number | undefined;
@@ -67,13 +66,18 @@ function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boole
   }, [client, onError]);
 
   if (identity === undefined) {
-    return <main className="gate">{failure ? <ErrorNotice error={failure} /> : <Loading />}</main>;
+    return (
+      <>
+        <HealthBanner health={health} />
+        <main className="gate">{failure ? <ErrorNotice error={failure} /> : <Loading />}</main>
+      </>
+    );
   }
   const can = (scope: Identity['scopes'][number]): boolean =>
     identity.scopes.includes(scope) || identity.scopes.includes('admin');
   return (
     <QueryClientProvider client={queries}>
-      <AccessContext value={{ client, identity, outage, can, signOut: () => onEnd(false) }}>{children}</AccessContext>
+      <AccessContext value={{ client, identity, health, can, signOut: () => onEnd(false) }}>{children}</AccessContext>
     </QueryClientProvider>
   );
 }
@@ -83,32 +87,36 @@ function SignIn({ wasRejected, onKey }: { wasRejected: boolean; onKey(key: strin
     event.preventDefault();
     onKey(String(new FormData(event.currentTarget).get('key')).trim());
   }
+  const [client] = useState(() => createClient({ url: location.href }));
   return (
-    <main className="gate">
-      <title>Sign in · zkraft</title>
-      <Brand />
-      <form className="card form" onSubmit={submit}>
-        <h1>Sign in</h1>
-        {wasRejected && (
-          <Notice tone="bad" title="The gateway rejected the API key">
-            The key is mistyped, has expired or was revoked.
-          </Notice>
-        )}
-        <Field
-          label="API key"
-          name="key"
-          type="password"
-          required
-          pattern="\s*[!-~]+\s*"
-          hint="The key stays in this browser tab until you sign out or close the tab."
-        />
-        <button type="submit" className="button primary">
-          Sign in
-        </button>
-      </form>
-      <p className="muted">
-        An operator creates keys with <code>zkraft admin keys create</code>.
-      </p>
-    </main>
+    <>
+      <HealthBanner health={useHealth(client)} />
+      <main className="gate">
+        <title>Sign in · zkraft</title>
+        <Brand />
+        <form className="card form" onSubmit={submit}>
+          <h1>Sign in</h1>
+          {wasRejected && (
+            <Notice tone="bad" title="The gateway rejected the API key">
+              The key is mistyped, has expired or was revoked.
+            </Notice>
+          )}
+          <Field
+            label="API key"
+            name="key"
+            type="password"
+            required
+            pattern="\s*[!-~]+\s*"
+            hint="The key stays in this browser tab until you sign out or close the tab."
+          />
+          <button type="submit" className="button primary">
+            Sign in
+          </button>
+        </form>
+        <p className="muted">
+          An operator creates keys with <code>zkraft admin keys create</code>.
+        </p>
+      </main>
+    </>
   );
 }

@@ -1,15 +1,15 @@
 /** Hooks through which the views read from the gateway and act on it. */
 import { keepPreviousData, useQuery, useQueryClient } from '@tanstack/react-query';
 import { createContext, useContext, useEffect, useRef, useState } from 'react';
-import { type CallOptions, type Client, type Identity, ZkraftError } from '../client/index.ts';
+import { type CallOptions, type Client, type GatewayHealth, type Identity, ZkraftError } from '../client/index.ts';
 import { navigate } from './location.ts';
 
 /** The client, and what the current API key may do with it. */
 export interface Access {
   readonly client: Client;
   readonly identity: Identity;
-  /** The error of the latest read, if the gateway or its database was unavailable. */
-  readonly outage: ZkraftError | undefined;
+  /** The latest diagnosis of the network. */
+  readonly health: GatewayHealth | undefined;
   /** Returns whether the API key has a scope. The gateway enforces scopes; the console only hides what would fail. */
   can(scope: Identity['scopes'][number]): boolean;
   signOut(): void;
@@ -22,10 +22,14 @@ export const useAccess = (): Access => useContext(AccessContext) as Access;
 export const FAST_POLL_MS = 1_000;
 export const POLL_MS = 2_500;
 export const SLOW_POLL_MS = 10_000;
+/** Time by which a poll may be late before its data counts as out of date. */
+export const LATE_MS = 5_000;
 
 export interface Reading<T> {
   readonly data: T | undefined;
   readonly error: ZkraftError | undefined;
+  /** The time at which `data` was read, if it may be out of date. */
+  readonly staleSince: string | undefined;
   retry(): void;
 }
 
@@ -38,20 +42,37 @@ export function useReading<T>(
   read: (client: Client, call: CallOptions) => Promise<T>,
   pollMs: number | false | ((data: T | undefined) => number),
 ): Reading<T> {
-  const { client } = useAccess();
+  const { client, health } = useAccess();
+  const intervalOf = (data: T | undefined) => (typeof pollMs === 'function' ? pollMs(data) : pollMs);
   const query = useQuery({
     queryKey: key,
     queryFn: ({ signal }) => read(client, { signal, retriesMax: 0 }),
     placeholderData: keepPreviousData,
     refetchInterval({ state }) {
       if (state.error) return ZkraftError.from(state.error).retryable && POLL_MS;
-      return typeof pollMs === 'function' ? pollMs(state.data) : pollMs;
+      return intervalOf(state.data);
     },
   });
   // A query without data clears its error during each retry. Keep the error, so that the view does not flicker.
   const lastError = useRef<ZkraftError>(undefined);
   if (query.error || query.isSuccess) lastError.current = query.error ? ZkraftError.from(query.error) : undefined;
-  return { data: query.data, error: lastError.current, retry: () => void query.refetch() };
+  // The data of the previous key has no time in this query.
+  const readAtMs = useRef(0);
+  readAtMs.current = query.dataUpdatedAt || readAtMs.current;
+  // Each diagnosis renders the view again, so a request that hangs is noticed too.
+  const isLate = Date.now() - readAtMs.current > (intervalOf(query.data) || Number.POSITIVE_INFINITY) + LATE_MS;
+  const isStale = query.data !== undefined && (isLate || lastError.current !== undefined || health?.healthy === false);
+  const staleSince = isStale ? new Date(readAtMs.current).toISOString() : undefined;
+  return { data: query.data, error: lastError.current, staleSince, retry: () => void query.refetch() };
+}
+
+/** Whether the enclosing `Loaded` shows data that may be out of date. */
+export const StaleContext = createContext(false);
+
+/** Returns whether figures that the leader reports, such as the queue, describe the present. If not, they are unknown. */
+export function useIsLive(): boolean {
+  const isStale = useContext(StaleContext);
+  return !useAccess().health?.problems.some(({ code }) => code === 'no_majority') && !isStale;
 }
 
 export const useCircuits = () => useReading(['circuits'], (client, call) => client.circuits(call), SLOW_POLL_MS);

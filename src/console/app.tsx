@@ -1,8 +1,9 @@
-/** The frame of the console: navigation, routes and the connection state. */
+/** The frame of the console: navigation, routes and the network's health. */
 import { useEffect, useRef } from 'react';
 import { Link, Route, Router, Switch } from 'wouter';
 import { useAccess } from './api.ts';
-import { Brand, Card, Empty, ErrorBoundary, Notice, Page } from './components.tsx';
+import { Brand, Card, Empty, ErrorBoundary, Page } from './components.tsx';
+import { HealthBanner, toneOf } from './health.tsx';
 import { Icon } from './icons.tsx';
 import { usePath, useQueryString } from './location.ts';
 import { ThemeButton } from './theme.tsx';
@@ -22,7 +23,7 @@ const SECTIONS = [
 ] as const;
 
 export function App() {
-  const { identity, outage, signOut } = useAccess();
+  const { identity, health, signOut } = useAccess();
   const [path] = usePath();
   const main = useRef<HTMLElement>(null);
   const shownPath = useRef(path);
@@ -64,20 +65,14 @@ export function App() {
           )}
         </div>
         <p className="side-status">
-          <span className={outage ? 'dot bad' : 'dot good'} />
+          <span className={`dot ${toneOf(health)}`} />
           <span>
             {identity.authentication === 'keys' ? identity.owner : 'No authentication'} · v{identity.version}
           </span>
         </p>
       </header>
+      <HealthBanner health={health} />
       <main ref={main} tabIndex={-1} className="content">
-        {outage && (
-          <div className="outage">
-            <Notice tone="warning" title={outage.code === 'rate_limited' ? 'Updates are delayed' : 'Disconnected'}>
-              This page may be out of date, and the console keeps retrying: {outage.message}
-            </Notice>
-          </div>
-        )}
         <ErrorBoundary key={path}>
           <Switch>
             <Route path="/" component={OverviewView} />

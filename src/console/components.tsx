@@ -1,8 +1,8 @@
 /** The building blocks that the views use to display data. */
-import { Component, type ReactNode, useId, useState } from 'react';
+import { Component, type ReactNode, useContext, useId, useState } from 'react';
 import { Link } from 'wouter';
 import type { CallOptions, Client, ZkraftError } from '../client/index.ts';
-import { type Reading, useReading } from './api.ts';
+import { type Reading, StaleContext, useReading } from './api.ts';
 import { abbreviate, formatTime, labelOf } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
 
@@ -284,10 +284,27 @@ export const Loading = () => (
   </div>
 );
 
-/** Renders the data of a reading, or its loading or error state. Existing data stays visible during an outage. */
+/** Marks the elements that follow it as out of date. */
+export const Stale = ({ since, children }: { since: string; children?: ReactNode }) => (
+  <p className="stale">
+    <strong>Out of date.</strong> This is the state at <Time at={since} />. {children}
+  </p>
+);
+
+/** Renders the data of a reading, or its loading or error state. Data that may be out of date is marked with its age. */
 export function Loaded<T>({ reading, children }: { reading: Reading<T>; children(data: T): ReactNode }) {
-  const { data, error, retry } = reading;
-  if (data !== undefined && (error === undefined || error.retryable)) return children(data);
+  const { data, error, staleSince, retry } = reading;
+  const isInsideStale = useContext(StaleContext);
+  if (data !== undefined && (error === undefined || error.retryable)) {
+    return (
+      <StaleContext value={isInsideStale || staleSince !== undefined}>
+        {staleSince && !isInsideStale && (
+          <Stale since={staleSince}>{error?.code === 'rate_limited' && 'The rate limit delays updates.'}</Stale>
+        )}
+        {children(data)}
+      </StaleContext>
+    );
+  }
   if (error === undefined) return <Loading />;
   const action = error.row.http !== 404 && (
     <button type="button" className="button" onClick={retry}>

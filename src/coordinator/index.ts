@@ -18,6 +18,7 @@ import { Leader } from './leader.ts';
 import { type CoordinatorMetrics, createMetrics, LEADER_GAUGES } from './metrics.ts';
 import { type CoordinatorOptions, withDefaults } from './options.ts';
 import { Replica } from './replica.ts';
+import { isEncryptionKeyError } from './scheduler/index.ts';
 import {
   ArtifactSender,
   CallLimits,
@@ -56,6 +57,7 @@ const TOKEN_CHARS_MIN = 16;
 const CALLS_GRACE_MS = 1_500;
 const SINGLE_NODE_ELECTION_MS = 30_000;
 const READ_INDEX_RETRY_MS = 20;
+const REPORT_INTERVAL_MS = 2_000;
 /**
  * Maximum time that a deposed leader waits for the new leader's address in order to redirect workers there. After
  * this time, the deposed leader closes the task streams without a redirect.
@@ -150,8 +152,9 @@ class CoordinatorNode implements Coordinator {
     const logger = this.#logger;
     const { versions = STATE_VERSIONS, grpcTls } = this.#options;
     if (grpcTls !== undefined) recordCertificateExpiry(this.#metrics.registry, 'grpc', grpcTls.cert);
+    const clientAddress = this.#options['coordinator.advertise_address'] || `${grpcHost}:${this.grpcPort}`;
     this.#log = await this.#options.openLog({
-      clientAddress: this.#options['coordinator.advertise_address'] || `${grpcHost}:${this.grpcPort}`,
+      clientAddress,
       stateVersion: versions.supported,
       registry: this.#metrics.registry,
       logger,
@@ -168,7 +171,25 @@ class CoordinatorNode implements Coordinator {
     // Wait for leadership only in a single-node cluster, where the node elects itself immediately. A member of a larger
     // cluster may never be elected.
     if (replica.status().peers === 1) await this.#waitUntilLeading(replica);
+    void this.#keepReporting(replica, clientAddress);
     logger.info({ grpc_port: this.grpcPort, http_port: this.#httpPort, id }, 'coordinator started');
+  }
+
+  /** Tells the gateways, through the database, that this node runs, and what its clock and its certificates are. */
+  async #keepReporting(replica: Replica, address: string): Promise<void> {
+    const { store, certificates = [] } = this.#options;
+    while (!this.#isClosed) {
+      const lacksMasterKey = await store.checkEncryptionKey().then(
+        () => false,
+        (thrown) => isEncryptionKeyError(ZkraftError.from(thrown)),
+      );
+      const { nodeId: name, clusterId } = replica.status();
+      const { isLeader } = replica;
+      await store.leaderStatus
+        .report({ role: 'coordinator', name, address, isLeader, lacksMasterKey, certificates }, clusterId)
+        .catch((error: unknown) => this.#logger.debug({ err: error }, 'could not store the report; will retry'));
+      await sleep(REPORT_INTERVAL_MS, undefined, { ref: false });
+    }
   }
 
   /**

@@ -184,6 +184,7 @@ export class Leader {
     this.#status = new StatusPublisher({
       replica,
       store: store.leaderStatus,
+      streams,
       catalog,
       heartbeats: this.heartbeats,
       policy: this.policy,

@@ -1,6 +1,7 @@
 /** Coordinator options, and the limits that are not settings. */
 import type { Registry } from 'prom-client';
 import type { Logger, ZkraftError } from '../common/index.ts';
+import type { CertificateExpiry } from '../common/x509/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import type { ArtifactStore } from '../prover/artifacts/types.ts';
 import type { Prover } from '../prover/types.ts';
@@ -35,6 +36,8 @@ export interface CoordinatorOptions extends Partial<Settings>, Partial<typeof LI
   readonly grpcTls?: GrpcTls;
   /** The CA for workers that join with a token. Requires `grpcTls`. Default: workers cannot join with a token. */
   readonly workerCa?: WorkerCaOptions | undefined;
+  /** The certificates that the coordinator uses, which it reports for the diagnosis. */
+  readonly certificates?: readonly CertificateExpiry[];
   /** Interval at which workers must send heartbeats. Default: derived from `coordinator.heartbeat_timeout`. */
   readonly heartbeatIntervalMs?: number;
   /** Supported format versions of the replicated state. Tests override the default to simulate another release. */

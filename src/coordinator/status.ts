@@ -8,6 +8,7 @@ import type { DatabaseClock, PublishedStatus, StatusStore, WorkerStatus } from '
 import type { CircuitCatalog } from './circuits.ts';
 import type { Replica } from './replica.ts';
 import type { Allowances, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
+import type { TaskStreams } from './service/index.ts';
 import {
   type CoordinatorState,
   identityOf,
@@ -23,6 +24,7 @@ import {
 export interface StatusPublisherOptions {
   readonly replica: Replica;
   readonly heartbeats: HeartbeatTable;
+  readonly streams: Pick<TaskStreams, 'certificateExpiryOf'>;
   readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
   readonly allowances: Pick<Allowances, 'of' | 'pauseOf'>;
   readonly store: StatusStore;
@@ -117,6 +119,8 @@ export class StatusPublisher {
     this.#queued ??= this.#latest
       .then(async () => {
         this.#queued = undefined;
+        // Gateways take a fresh status as evidence of a majority, so do not wait for the leader to notice its loss.
+        await replica.log.readIndex();
         const status = await this.#status();
         // A deposed leader already knows the next term, and must not publish a status under it.
         if (replica.isLeader) await store.publishStatus(replica.status().clusterId, status);
@@ -175,6 +179,7 @@ export class StatusPublisher {
     const recent = [...proofsByWindow].filter(([window]) => window > this.#window() - WINDOWS);
     const circuitId = catalog.cached(circuitDigest)?.circuitId;
     const ms = speeds.of(workerId, circuitDigest);
+    const expiresAtMs = joined?.expiresAtMs ?? this.#options.streams.certificateExpiryOf(workerId);
     return {
       worker_id: workerId,
       identity,
@@ -197,7 +202,7 @@ export class StatusPublisher {
       bad_proofs: standing.badProofs,
       cached_circuits: worker?.cachedCircuits.length ?? 0,
       session_id: worker?.sessionId ?? null,
-      certificate_expires_at: joined === undefined ? null : new Date(joined.expiresAtMs).toISOString(),
+      certificate_expires_at: expiresAtMs === undefined ? null : new Date(expiresAtMs).toISOString(),
     };
   }
 }

@@ -11,7 +11,7 @@ import { timingSafeEqual } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpServer } from '../common/http/index.ts';
-import { addressKey, invariant, sha256, ZkraftError } from '../common/index.ts';
+import { addressKey, invariant, sha256, withTimeout, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { Scope } from '../store/index.ts';
 import { isDeletion } from './admission.ts';
@@ -43,6 +43,8 @@ declare module 'fastify' {
 }
 
 const CLIENTS_MAX = 20_000;
+/** Longest wait for the lookup of an optional key. It lets `/health` respond while the database hangs. */
+const OPTIONAL_CHECK_MS = 2_000;
 /**
  * Number of API key lookups in the database that one IP address may cause in a burst, as a multiple of
  * `rate_limit.burst`. The factor is above 1 because many clients with different keys can share one address.
@@ -59,6 +61,8 @@ export interface AccessOptions {
   readonly metrics: GatewayMetrics;
   /** A bearer token that grants access to every route of the scope, without an owner or a rate limit. */
   readonly token?: string | undefined;
+  /** If true, a request only gains its scopes, and proceeds without any if its key is invalid or cannot be checked. */
+  readonly isOptional?: boolean;
 }
 
 /** Adds authentication, rate limiting and the scope check to every route of `api`. */
@@ -105,7 +109,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
   api.addHook('onRoute', ({ url, config }) => {
     invariant(config?.scope !== undefined, `route ${url} must declare a scope`);
   });
-  api.addHook('onRequest', async (request, reply) => {
+  const check = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
     if (options.token && isBearerOf(options.token, request)) return;
     const address = `address ${addressKey(request.ip)}`;
     const nowMs = performance.now();
@@ -135,6 +139,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     request.scopes =
       !options.byKey && options.isLocal ? [...identity.scopes, ...localScopes(request)] : identity.scopes;
     request.isAdmin = hasScope(request.scopes, 'admin');
+    if (options.isOptional) return;
     request.client = options.byKey ? `key ${identity.owner}` : address;
     const { scope: needed } = request.routeOptions.config;
     const scope =
@@ -144,7 +149,12 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     enforceLimit(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(bucketKey, performance.now()));
     checkScope(request.scopes, scope, options.byKey);
     if (!options.byKey && !['GET', 'HEAD'].includes(request.method)) checkOrigin(request, reply);
-  });
+  };
+  const tryCheck: typeof check = async (request, reply) => {
+    if (options.byKey && request.headers.authorization === undefined) return;
+    await withTimeout(check(request, reply), OPTIONAL_CHECK_MS, () => new Error('timeout')).catch(() => {});
+  };
+  api.addHook('onRequest', options.isOptional ? tryCheck : check);
 }
 
 /**

@@ -4,9 +4,11 @@
  * The gateway commits a task to the database before it responds with 202, and keeps no durable state itself. Any number
  * of gateways can run, and any of them can crash without losing an accepted task.
  */
+import { hostname } from 'node:os';
 import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
+import { expiriesOf } from '../common/x509/index.ts';
 import type { Settings } from '../config/index.ts';
 import { addAccessControl } from './access.ts';
 import { addKeyRoutes } from './admin/key-routes.ts';
@@ -88,16 +90,15 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   const resources = createResources(options, (resource) => metrics.rejections.inc({ resource }));
   const metrics: GatewayMetrics = createGatewayMetrics(registry, resources);
   const isLocal = isPlainLoopback(host) && trustProxy.length === 0;
-  const circuits = new Circuits(options.artifacts, {
-    provideKeys: options.provideKeys,
-    allowsSingleParty: isLocal || options['circuits.allow_single_party_keys'],
-  });
+  const allowsSingleParty = isLocal || options['circuits.allow_single_party_keys'];
+  const circuits = new Circuits(options.artifacts, { provideKeys: options.provideKeys, allowsSingleParty });
   const validators = new Validators({ ...options, metrics });
   const { notifications, notificationLimits } = options;
   const dispatcher =
     notifications &&
     new WebhookDispatcher(notifications, notificationLimits, resources.webhooks, options.logger, metrics);
   const authenticator = createAuthenticator(options.authentication, options.logger);
+  const access = { authenticator, byKey, isLocal, settings: options, metrics };
 
   addRequestMetrics(app, metrics);
   if (options['cors.enabled']) await allowOrigins(app, options);
@@ -106,18 +107,17 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   if (options['metrics.enabled']) {
     await app.register(async (scope) => {
       const { 'metrics.path': path, 'metrics.token': token } = options;
-      const access = { authenticator, byKey, isLocal, settings: options, metrics, token };
-      if (byKey) addAccessControl(scope as HttpServer, access);
+      if (byKey) addAccessControl(scope as HttpServer, { ...access, token });
       addMetricsRoute(scope as HttpServer, registry, path, { schema: metricsSchema, config: { scope: 'admin' } });
     });
   }
-  addServiceRoutes(app, new HealthChecks(options.health, circuits), byKey);
+  await addServiceRoutes(app, new HealthChecks(options, circuits, allowsSingleParty), access);
   addAssetRoute(app);
   addApiReferenceRoute(app);
   await app.register(
     async (scope) => {
       const api = scope as HttpServer;
-      addAccessControl(api, { authenticator, byKey, isLocal, settings: options, metrics });
+      addAccessControl(api, access);
       const { owners } = options;
       const quotas = createQuotas({
         max: options['server.pending_tasks_max'],
@@ -158,9 +158,11 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     options.logger.info({ url }, 'gateway listening');
     validators.start();
     dispatcher?.start();
+    const certificates = expiriesOf('tls.cert_file', options.tls?.cert);
     const recordClock = async (): Promise<boolean> => {
       const databaseMs = await options.health.recordTime();
       metrics.clockSkew.set((Date.now() - databaseMs) / 1_000);
+      await options.monitoring.report({ role: 'gateway', name: `${hostname()}:${port}`, certificates });
       return false;
     };
     // Take the first reading now, because the gateway dates rows before its first cleanup.

@@ -8,8 +8,11 @@ import { errorResponses, serviceErrorResponses } from '../api/common.ts';
 import * as schemas from '../api/service.ts';
 import { errorResponse, type HttpServer } from '../common/http/index.ts';
 import { VERSION, withTimeout, ZkraftError } from '../common/index.ts';
-import type { StoreHealth } from '../store/index.ts';
+import type { HealthFacts } from '../store/index.ts';
+import { type AccessOptions, addAccessControl } from './access.ts';
 import type { Circuits } from './circuits/cache.ts';
+import { databaseProblem, diagnose, type Problem } from './diagnosis.ts';
+import type { GatewayOptions } from './options.ts';
 import { documentMetadataFilter } from './tasks/metadata.ts';
 import { sendConsole } from './web.ts';
 
@@ -41,14 +44,14 @@ export const metricsSchema = {
   },
 };
 
-export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: boolean): void {
+export async function addServiceRoutes(app: HttpServer, checks: HealthChecks, access: AccessOptions): Promise<void> {
   const respond = (
     request: FastifyRequest,
     reply: FastifyReply,
-    { checks: parts, error }: CheckResult,
+    { error, ...result }: CheckResult,
     okStatus: string,
   ) => {
-    const body = { status: error ? 'unavailable' : okStatus, service: 'gateway', version: VERSION, checks: parts };
+    const body = { status: error ? 'unavailable' : okStatus, service: 'gateway', version: VERSION, ...result };
     if (!error) return reply.code(200).send(body);
     request.errorCode = error.code;
     return reply
@@ -65,19 +68,22 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
     },
   };
 
-  app.get(
-    '/health',
-    {
-      schema: {
-        operationId: 'health',
-        summary: 'Check that the gateway can use its database',
-        tags: ['service'],
-        security: [],
-        response: { 200: { description: 'The gateway is healthy.', ...schemas.checksResponse }, ...unavailable },
-      },
-    },
-    async (request, reply) => respond(request, reply, await checks.health(), 'ok'),
-  );
+  const healthSchema = {
+    operationId: 'health',
+    summary: 'Check that the gateway can use its database, and diagnose the network',
+    description:
+      'The HTTP status depends only on the gateway and its database; can_prove describes the whole network. An API key ' +
+      'is optional. With the admin scope, the diagnosis includes warnings, details and remedies.',
+    tags: ['service'],
+    security: [],
+    response: { 200: { description: 'The gateway is healthy.', ...schemas.healthResponse }, ...unavailable },
+  };
+  await app.register(async (scope) => {
+    addAccessControl(scope as HttpServer, { ...access, isOptional: true });
+    scope.get('/health', { config: { scope: 'any' }, schema: healthSchema }, async (request, reply) =>
+      respond(request, reply, await checks.health(request.isAdmin), 'ok'),
+    );
+  });
 
   app.get(
     '/ready',
@@ -108,7 +114,7 @@ export function addServiceRoutes(app: HttpServer, checks: HealthChecks, byKey: b
   };
   app.get('/', { schema: frontSchema }, async (request, reply) => {
     reply.header('vary', 'Accept');
-    if (/\btext\/html\b/i.test(request.headers.accept ?? '')) return sendConsole(reply, byKey);
+    if (/\btext\/html\b/i.test(request.headers.accept ?? '')) return sendConsole(reply, access.byKey);
     return reply.send({
       service: SERVICE,
       version: VERSION,
@@ -213,26 +219,43 @@ export interface CheckResult {
  * least one circuit with published keys. Load balancers should probe `/ready`.
  */
 export class HealthChecks {
-  readonly #checkDatabase: () => Promise<ZkraftError | undefined>;
-  readonly #checkKey: () => Promise<ZkraftError | undefined>;
-  readonly #checkCircuits: () => Promise<ZkraftError | undefined>;
+  readonly #checkDatabase: Check<void>;
+  readonly #checkKey: Check<void>;
+  readonly #checkCircuits: Check<void>;
+  readonly #readFacts: Readonly<Record<'brief' | 'detailed', Check<HealthFacts>>>;
+  readonly #policy: { readonly allowsSingleParty: boolean; readonly providesKeys: boolean };
 
-  constructor(health: StoreHealth, circuits: Circuits) {
+  constructor({ health, monitoring, provideKeys }: GatewayOptions, circuits: Circuits, allowsSingleParty: boolean) {
     this.#checkDatabase = cachedCheck(() => health.ping());
     this.#checkKey = cachedCheck(() => health.checkEncryptionKey());
     this.#checkCircuits = cachedCheck(async () => {
       if (await circuits.hasAny()) return;
       throw new ZkraftError('circuit_unavailable', 'no circuit has published keys; run zkraft setup with --publish');
     });
+    const read = (withDetail: boolean) => cachedCheck(() => monitoring.healthFacts(withDetail, allowsSingleParty));
+    this.#readFacts = { brief: read(false), detailed: read(true) };
+    this.#policy = { allowsSingleParty, providesKeys: provideKeys !== undefined };
   }
 
-  async health(): Promise<CheckResult> {
-    const error = await this.#checkDatabase();
-    return { checks: { database: error?.code ?? 'ok' }, error };
+  async health(isAdmin: boolean): Promise<CheckResult & { can_prove: boolean; problems: Problem[] }> {
+    const [error, key, read] = await Promise.all([
+      this.#checkDatabase(),
+      this.#checkKey(),
+      this.#readFacts[isAdmin ? 'detailed' : 'brief'](),
+    ]);
+    const facts = error ?? read;
+    const keyError = key?.code.startsWith('encryption_key') ? key : undefined;
+    const problems =
+      facts instanceof ZkraftError
+        ? [databaseProblem(facts)]
+        : diagnose(facts, { ...this.#policy, keyError, nowMs: Date.now() }, isAdmin);
+    const canProve = problems.every(({ severity }) => severity !== 'error');
+    return { checks: { database: error?.code ?? 'ok' }, error, can_prove: canProve, problems };
   }
 
   async ready(): Promise<CheckResult> {
-    const { checks, error } = await this.health();
+    const error = await this.#checkDatabase();
+    const checks = { database: error?.code ?? 'ok' };
     if (error) return { checks: { ...checks, encryption_key: 'unknown', circuits: 'unknown' }, error };
     const [keyError, missing] = await Promise.all([this.#checkKey(), this.#checkCircuits()]);
     return {
@@ -242,24 +265,24 @@ export class HealthChecks {
   }
 }
 
+/** Resolves to the result of a check, or to its error if it fails or times out. */
+type Check<T> = () => Promise<(T extends void ? undefined : T) | ZkraftError>;
+
 /** Wraps `check` so that calls within `CHECK_CACHE_MS` share one result. */
-function cachedCheck(check: () => Promise<void>): () => Promise<ZkraftError | undefined> {
-  let last: { readonly error: Promise<ZkraftError | undefined>; readonly untilMs: number } | undefined;
+function cachedCheck<T>(check: () => Promise<T>): Check<T> {
+  let last: { readonly result: Promise<T | ZkraftError>; readonly untilMs: number } | undefined;
   return () => {
     const nowMs = performance.now();
-    if (last === undefined || last.untilMs <= nowMs)
-      last = { error: errorOf(check()), untilMs: nowMs + CHECK_CACHE_MS };
-    return last.error;
+    if (last === undefined || last.untilMs <= nowMs) last = { result: attempt(check), untilMs: nowMs + CHECK_CACHE_MS };
+    return last.result as ReturnType<Check<T>>;
   };
 }
 
-/** Awaits `check` with a timeout. Resolves to the error if the check fails or times out, and to undefined otherwise. */
-async function errorOf(check: Promise<void>): Promise<ZkraftError | undefined> {
+async function attempt<T>(check: () => Promise<T>): Promise<T | ZkraftError> {
   const timeoutError = () =>
     new ZkraftError('database_unavailable', `PostgreSQL did not respond within ${CHECK_TIMEOUT_MS / 1_000} s`);
   try {
-    await withTimeout(check, CHECK_TIMEOUT_MS, timeoutError);
-    return undefined;
+    return await withTimeout(check(), CHECK_TIMEOUT_MS, timeoutError);
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     return error.code === 'internal'

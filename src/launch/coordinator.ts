@@ -1,6 +1,7 @@
 /** Starts a coordinator and its Raft node from settings. */
 import type { TlsIdentity } from '../common/http/index.ts';
 import { checkBindAddress, type Logger, ZkraftError } from '../common/index.ts';
+import { expiriesOf } from '../common/x509/index.ts';
 import type { Config } from '../config/index.ts';
 import { type CoordinatorOptions, checkWorkerToken, startCoordinator, WorkerCa } from '../coordinator/index.ts';
 import type { Prover } from '../prover/index.ts';
@@ -11,6 +12,14 @@ import { readCertificates, readKeyPair, readTlsIdentity } from './tls.ts';
 
 /** Validity of a joined worker's certificate. Workers renew after a third of it, so they can be offline for 60 days. */
 const WORKER_CERTIFICATE_MS = 90 * 86_400_000;
+
+const CERTIFICATE_SETTINGS = [
+  'tls.cert_file',
+  'tls.ca_file',
+  'coordinator.raft.cert_file',
+  'coordinator.raft.ca_file',
+  'coordinator.worker_ca_cert_file',
+] as const;
 
 export async function launchCoordinator(
   config: Config,
@@ -32,6 +41,7 @@ export async function launchCoordinator(
     openLog: configureRaftNode(config, dependencies.log ?? { dir: config.get('coordinator.raft.raft_dir') }, fail),
     ...(grpcTls ? { grpcTls } : {}),
     workerCa: workerCaOf(config),
+    certificates: CERTIFICATE_SETTINGS.flatMap((setting) => expiriesOf(setting, readCertificates(config, setting))),
     onFatal: fail,
     logger: dependencies.logger.child({ service: 'coordinator' }),
   });

@@ -10,7 +10,15 @@ export {
   SCOPES,
   type Scope,
 } from './admin/api-keys.ts';
-export type { MonitoringStore, PublishedStatus, StatusStore, SubmissionRow, WorkerStatus } from './admin/monitoring.ts';
+export type {
+  HealthFacts,
+  MonitoringStore,
+  PublishedStatus,
+  ServiceFacts,
+  StatusStore,
+  SubmissionRow,
+  WorkerStatus,
+} from './admin/monitoring.ts';
 export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';
 export { type Pruned, prune } from './admin/prune.ts';
 export * from './admin/worker-requests.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type NetworkStatus, statusLines } from '../../src/cli/status-view.ts';
-import type { ClusterStatus, ClusterWorker } from '../../src/client/index.ts';
+import type { ClusterWorker, Problem } from '../../src/client/index.ts';
 
 const TOTAL = {
   ...{ completed: 9, failed: 0, cancelled: 0, latency_mean_ms: 30 },
@@ -17,8 +17,11 @@ const worker = (worker_id: string, fields: Partial<ClusterWorker> = {}) =>
     ...fields,
   }) as ClusterWorker;
 
-function textOf(workers: ClusterWorker[], fields: Partial<ClusterStatus> = {}): string {
+function textOf(workers: ClusterWorker[], problems: Problem[] = []): string {
+  const isStale = problems.length > 0;
   const status: NetworkStatus = {
+    can_prove: !isStale,
+    problems,
     identity: {
       ...RESPONSE,
       authentication: 'keys',
@@ -29,10 +32,16 @@ function textOf(workers: ClusterWorker[], fields: Partial<ClusterStatus> = {}): 
     },
     window: '15m',
     covers_all_owners: true,
-    statistics: { ...RESPONSE, total: TOTAL, step_seconds: 10, points: [], queue: { pending: 0, running: 0 } },
+    statistics: {
+      ...RESPONSE,
+      total: TOTAL,
+      step_seconds: 10,
+      points: [],
+      queue: isStale ? null : { pending: 0, running: 0 },
+    },
     cluster: {
-      ...{ ...RESPONSE, leader: 'c1', term: 1, updated_at: '2026-01-01T00:00:00.000Z', is_stale: false, members: [] },
-      ...{ workers, worker_count: workers.length, ...fields },
+      ...{ ...RESPONSE, leader: 'c1', term: 1, updated_at: '2026-01-01T00:00:00.000Z', is_stale: isStale, members: [] },
+      ...{ workers, worker_count: workers.length },
     },
   };
   return statusLines(status, { withDays: false }).join('\n');
@@ -68,9 +77,10 @@ test('long names and reasons fit in 80 columns', () => {
   assert.match(text, /-1f2e3d +quarantined +256\/256 +12000 +123457$/m);
 });
 
-test('without a leader, a warning comes first and the queue is unknown', () => {
-  const text = textOf([worker('a')], { is_stale: true });
-  assert.match(text, /^Warning: no leader/);
+test('without a leader, the problem comes first, its command is not wrapped, and no old figure is shown', () => {
+  const command = `zkraft ${'word '.repeat(20)}end`;
+  const text = textOf([worker('a')], [{ code: 'no_majority', severity: 'error', summary: 'S', remedy: 'R', command }]);
+  assert.match(text, new RegExp(`^The network cannot prove.\n\nError +S.\nRemedy +R\n +${command}\n`));
   assert.match(text, /^Queue +unknown, because no leader/m);
-  assert.doesNotMatch(text, /Capacity/);
+  assert.doesNotMatch(text, /Capacity|active/);
 });

@@ -489,23 +489,28 @@ describe('SDK client', () => {
 
   it('client.health() reports an unhealthy gateway without throwing', async () => {
     replies = [
-      json(200, { status: 'ok', version: '1.2.3', checks: { database: 'ok' } }),
+      json(200, { status: 'ok', version: '1.2.3', checks: { database: 'ok' }, problems: [] }),
       json(503, {
         success: false,
         code: 'database_unavailable',
         error: 'x',
         status: 'bad',
         checks: { database: 'database_unavailable' },
+        problems: [],
       }),
+      json(503, { success: false, code: 'shutting_down', error: 'x' }),
     ];
     assert.deepEqual(await client().health(), {
       healthy: true,
       status: 'ok',
       version: '1.2.3',
       checks: { database: 'ok' },
+      problems: [],
     });
     assert.deepEqual((await client().health()).healthy, false);
-    assert.equal(received.length, 2);
+    const { can_prove: canProve, problems } = await client().health();
+    assert.deepEqual([canProve, problems[0]?.code], [false, 'gateway_unavailable']);
+    assert.equal(received.length, 3);
   });
 
   it('createClient rejects a URL that contains credentials or does not use HTTP or HTTPS', () => {

@@ -460,7 +460,7 @@ const signIn: Step = async (tab, { network }) => {
   await tab.follow('Trees');
   await tab.see('members');
   await network.component('gateway').kill();
-  await tab.see('Disconnected');
+  await tab.see('The gateway is unreachable');
   await tab.see('members');
   await tab.inspect('disconnected');
   network.configure('gateway', { 'auth-mode': 'keys' });

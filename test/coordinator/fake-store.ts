@@ -86,7 +86,7 @@ class FakeWorkerRequests implements WorkerRequestQueue {
 
 export class FakeStore implements SchedulingStore {
   readonly rows = new Map<string, FakeRow>();
-  readonly leaderStatus = { publishStatus: async () => {}, sampleQueue: async () => {} };
+  readonly leaderStatus = { publishStatus: async () => {}, sampleQueue: async () => {}, report: async () => {} };
   readonly workerRequests = new FakeWorkerRequests();
   cluster: ClusterRow | undefined;
   /** When true, all queries fail with `database_unavailable`. */

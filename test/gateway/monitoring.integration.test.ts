@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as Pg, Pool } from 'pg';
 import {
   type Client,
@@ -83,7 +84,7 @@ test('statistics count each outcome once, for its owner and for the network', as
   ];
   const own = await insert('ben', 'a');
   await store.scheduling.leaderStatus.sampleQueue('another-cluster');
-  assert.equal(await store.monitoring.queue('ann'), undefined, 'another cluster must not write samples');
+  assert.equal((await pg.query('SELECT FROM queue_samples')).rowCount, 0, 'another cluster must not write samples');
   await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
   const completedAfter = async (owner: string, id: string, ms: number) =>
     completed(id, 5, { completedAtMs: ((await store.tasks.find(owner, id))?.createdAt.getTime() ?? 0) + ms });
@@ -91,6 +92,9 @@ test('statistics count each outcome once, for its owner and for the network', as
   await project([first, failed(c, 5), assigned(d, 5), await completedAfter('ben', own, 9_000)]);
   await project([{ ...first, fenceIndex: 6 }, await completedAfter('ann', b, 3_000)]);
   await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
+
+  assert.equal((await ann.statistics()).queue, null, 'without a leader, the queue is unknown');
+  await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c1', 1));
 
   const totals = async (client: Client, network = false) => {
     const { points, queue } = await client.statistics({ window: '24h', network });
@@ -206,6 +210,7 @@ test("a task's history gives the worker and error of each attempt, only to its o
 test('a deposed leader cannot replace the status, and an old status is marked as stale', async () => {
   const admin = await clientOf('root', ['admin']);
   const { leaderStatus } = store.scheduling;
+  await pg.query('DELETE FROM cluster_status');
   assert.equal((await admin.clusterStatus()).leader, null);
   await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
   await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c1', 1));
@@ -255,7 +260,8 @@ test('an abbreviated ID finds only the tasks and batches of its owner, and must 
 test('zkraft status shows a key without the admin scope what it may see, and --watch repeats until interrupted', async () => {
   const env = { ZKRAFT_API_KEY: await keyOf('ida', ['read']) };
   const { code, stdout, stderr } = await zkraft(['status', '--url', url], env);
-  assert.equal(code, 0, stderr);
+  assert.equal(code, 4, stderr);
+  assert.match(stdout, /^The network cannot prove/);
   assert.match(stdout, /^Usage +0 proofs/m);
   assert.doesNotMatch(stdout, /WORKER|Capacity/);
   const { child: watching } = start(['status', '--watch', '--interval', '1s', '--json', '--url', url], {
@@ -271,7 +277,33 @@ test('zkraft status shows a key without the admin scope what it may see, and --w
     ['jo', undefined],
     ['jo', undefined],
   ]);
-  assert.deepEqual(await exited, [0, null]);
+  assert.deepEqual(await exited, [4, null]);
+});
+
+test('/health diagnoses from the database, in detail only for a valid admin key', async () => {
+  const [admin, kim] = await Promise.all([clientOf('root', ['admin']), clientOf('kim', ['trees'])]);
+  const { leaderStatus } = store.scheduling;
+  const problemsOf = async (client: Client) => {
+    // The gateway reuses a result for 250 ms.
+    await sleep(300);
+    return (await client.health()).problems;
+  };
+  for (const tree of [{ depth: 4 }, { depth: 5 }, { depth: 6, zero_value: 1n }, { kind: 'sparse', depth: 7 }] as const)
+    await kim.createTree(tree);
+  const certificates = [{ setting: 'tls.cert_file', isCa: false, expiresAtMs: 0 }];
+  await leaderStatus.report({ role: 'coordinator', name: 'foreign', certificates }, 'another-cluster');
+  await leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
+  assert.deepEqual((await problemsOf(admin)).map(({ code, command }) => `${code}: ${command}`).slice(1), [
+    'no_circuit_key: zkraft setup --circuit merkle-5,merkle-sparse-7 --publish',
+  ]);
+  await pg.query("UPDATE cluster_status SET updated_at = now() + interval '1 day'");
+  for (const client of [kim, createClient({ url }), createClient({ url, apiKey: newApiKey().key })]) {
+    const problems = await problemsOf(client);
+    assert.deepEqual(
+      problems.map(({ code, detail }) => [code, detail]),
+      [['no_majority', undefined]],
+    );
+  }
 });
 
 test('only the admin scope reaches the routes under /cluster', async () => {

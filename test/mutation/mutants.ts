@@ -812,6 +812,11 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'diagnosis-detail',
+    description: 'The diagnosis names hosts and workers to a caller without the admin scope.',
+    edits: [{ file: 'src/gateway/diagnosis.ts', find: 'if (isAdmin) return', replace: 'if (isAdmin || found) return' }],
+  },
+  {
     id: 'cursor-moves-back',
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [

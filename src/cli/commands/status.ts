@@ -1,4 +1,4 @@
-/** `zkraft status`: shows the parts of a network's state that the caller's API key may see, once or repeatedly. */
+/** `zkraft status`: diagnoses a network and shows what the caller's API key may see of it, once or repeatedly. */
 import { clearScreenDown, cursorTo } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseDurationMs, ZkraftError } from '../../common/index.ts';
@@ -10,6 +10,9 @@ import type { Terminal } from '../terminal.ts';
 /** The leader publishes its status once a second, so a shorter interval would show nothing new. */
 const INTERVAL_MS = { min: 1_000, max: 3_600_000 };
 
+/** The exit code for an unavailable service. */
+const CANNOT_PROVE = 4;
+
 interface Selection {
   readonly window: NetworkStatus['window'];
   readonly mine: boolean;
@@ -19,7 +22,7 @@ interface Selection {
 
 export const status = gatewayCommand(
   'status',
-  "Show the queue, your usage and, with an admin key, the cluster's state",
+  'Diagnose the network, and show its queue, its workers and your usage',
   (yargs) =>
     gatewayFlags(yargs)
       .option('watch', { type: 'boolean', default: false, describe: 'Refresh until interrupted' })
@@ -32,6 +35,7 @@ export const status = gatewayCommand(
       .option('mine', { type: 'boolean', default: false, describe: 'With an admin key, count only your own tasks' })
       .option('from', stringOption('List your usage by day from this UTC day, as YYYY-MM-DD'))
       .option('to', stringOption('List your usage by day up to this UTC day [default: today]'))
+      .example('$0 status', 'Name problems and remedies; exit with 4 if the network cannot prove')
       .example('$0 status --watch', 'Watch the queue and the workers')
       .example('$0 status --from 2026-01-01 --to 2026-01-31', 'Show your usage on each day of a month')
       .example('$0 status --window 24h --json', 'Print the time series of the last day as JSON'),
@@ -39,10 +43,14 @@ export const status = gatewayCommand(
     const { terminal } = context;
     const intervalMs = parseInterval(argv.interval);
     const linesOf = (status: NetworkStatus) => statusLines(status, { withDays: (argv.from ?? argv.to) !== undefined });
-    // A failure of the first reading ends the command, because it probably means a wrong URL or key.
-    const first = await readStatus(argv, context);
-    if (!argv.watch) return terminal.result({ success: true, ...first }, linesOf(first));
-    showFrame(terminal, { success: true, ...first }, linesOf(first));
+    // A failure of the first reading ends the command, because it probably means a wrong key.
+    let last = await readStatus(argv, context);
+    const exitCode = () => (last.can_prove ? 0 : CANNOT_PROVE);
+    if (!argv.watch) {
+      terminal.result({ success: true, ...last }, linesOf(last));
+      return exitCode();
+    }
+    showFrame(terminal, { success: true, ...last }, linesOf(last));
     // A closed pipe, as with `| head`, also ends the command.
     const closed = new AbortController();
     process.stdout.once('error', () => closed.abort());
@@ -50,14 +58,15 @@ export const status = gatewayCommand(
     while (!signal.aborted) {
       try {
         await sleep(intervalMs, undefined, { signal });
-        const current = await readStatus(argv, { ...context, signal }, 0);
-        showFrame(terminal, { success: true, ...current }, linesOf(current));
+        last = await readStatus(argv, { ...context, signal });
+        showFrame(terminal, { success: true, ...last }, linesOf(last));
       } catch (thrown) {
-        if (signal.aborted) return;
+        if (signal.aborted) break;
         const error = ZkraftError.from(thrown);
         showFrame(terminal, { success: false, error: error.toJSON() }, [`The status is unavailable: ${error.message}`]);
       }
     }
+    return exitCode();
   },
 );
 
@@ -67,12 +76,13 @@ function parseInterval(text: string): number {
   throw new ZkraftError('usage', `--interval must be from 1s to 1h, got ${text}`, { field: 'interval' });
 }
 
-async function readStatus(
-  { window, mine, from, to }: Selection,
-  { client, signal }: GatewayContext,
-  retriesMax?: number,
-): Promise<NetworkStatus> {
-  const call = { signal, ...(retriesMax !== undefined && { retriesMax }) };
+async function readStatus(selection: Selection, context: GatewayContext): Promise<NetworkStatus> {
+  const { healthy, can_prove, problems } = await context.client.health({ signal: context.signal });
+  return { can_prove, problems, window: selection.window, ...(healthy && (await readFigures(selection, context))) };
+}
+
+async function readFigures({ window, mine, from, to }: Selection, { client, signal }: GatewayContext) {
+  const call = { signal, retriesMax: 1 };
   const identity = await client.identity(call);
   const canRead = identity.is_admin || identity.scopes.includes('read');
   const network = identity.is_admin && !mine;
@@ -81,7 +91,7 @@ async function readStatus(
     canRead ? client.usage({ from, to, ...call }) : undefined,
     identity.is_admin ? client.clusterStatus(call) : undefined,
   ]);
-  return { identity, window, covers_all_owners: network, statistics, usage, cluster };
+  return { identity, covers_all_owners: network, statistics, usage, cluster };
 }
 
 /** Replaces the previous frame on a terminal. Otherwise appends the frame as a JSON line or a paragraph. */

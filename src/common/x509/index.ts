@@ -108,6 +108,24 @@ interface Subject {
   readonly usages: readonly ('serverAuth' | 'clientAuth')[];
 }
 
+export interface CertificateExpiry {
+  /** The setting that names the file. */
+  readonly setting: string;
+  readonly isCa: boolean;
+  readonly expiresAtMs: number;
+}
+
+/** Describes the certificate that expires first in a PEM file, of the CA certificates and of the others. */
+export function expiriesOf(setting: string, pem = ''): CertificateExpiry[] {
+  const all = parseCertificates(pem).map(({ ca, validTo }) => ({
+    setting,
+    isCa: ca,
+    expiresAtMs: Date.parse(validTo),
+  }));
+  all.sort((a, b) => a.expiresAtMs - b.expiresAtMs);
+  return [false, true].flatMap((wanted) => all.find(({ isCa }) => isCa === wanted) ?? []);
+}
+
 /** Returns a DER end-entity certificate that expires no later than the CA. */
 async function signCertificate(
   ca: CertificatePair,

@@ -1,35 +1,33 @@
 /** The workers and the Raft members, which only administrators see. */
-import { useState } from 'react';
+import { useContext, useState } from 'react';
 import type { ClusterMember, ClusterStatus, ClusterWorker } from '../../client/index.ts';
-import { POLL_MS, useReading } from '../api.ts';
-import { Badge, Bar, Card, Empty, Loaded, Notice, Status, Table } from '../components.tsx';
-import { formatCount, formatMs, formatTime, labelOf, plural } from '../format.ts';
+import { POLL_MS, StaleContext, useIsLive, useReading } from '../api.ts';
+import { Badge, Bar, Card, Empty, Loaded, Stale, Status, Table } from '../components.tsx';
+import { formatCount, formatMs, labelOf, plural } from '../format.ts';
 import { ActionButton, Field } from '../forms.tsx';
 
 const WORKERS_SHOWN = 25;
 
 export function Cluster() {
   const cluster = useReading(['cluster'], (client, call) => client.clusterStatus(call), POLL_MS);
+  return <Loaded reading={cluster}>{(status) => <Tables {...status} />}</Loaded>;
+}
+
+function Tables(read: ClusterStatus) {
+  const isMarked = useContext(StaleContext);
+  const status = { ...read, is_stale: !useIsLive() || read.is_stale };
+  // Without any status, the number of workers is unknown.
+  if (status.updated_at === null) return null;
   return (
-    <Loaded reading={cluster}>
-      {(status) => (
-        <>
-          {status.is_stale && (
-            <Notice tone="warning" title="No leader is reporting">
-              {status.updated_at && `The tables below are from ${formatTime(status.updated_at)}. `}
-              The coordinators are electing a leader, lack a majority or cannot reach the database. New tasks are
-              accepted and wait.
-            </Notice>
-          )}
-          <Workers {...status} />
-          {status.members.length > 0 && <Members {...status} />}
-        </>
-      )}
-    </Loaded>
+    <>
+      {status.is_stale && !isMarked && <Stale since={status.updated_at}>No leader has reported since then.</Stale>}
+      <Workers {...status} />
+      <Members {...status} />
+    </>
   );
 }
 
-function Workers({ workers, worker_count: workerCount }: ClusterStatus) {
+function Workers({ workers, worker_count: workerCount, is_stale: isStale }: ClusterStatus) {
   const [filter, setFilter] = useState('');
   const shown = workers.filter(({ worker_id: workerId }) => workerId.includes(filter.trim())).slice(0, WORKERS_SHOWN);
   const search = (workerCount > WORKERS_SHOWN || filter !== '') && (
@@ -39,10 +37,10 @@ function Workers({ workers, worker_count: workerCount }: ClusterStatus) {
   );
   const note = `${shown.length < workerCount ? `${shown.length} of ` : ''}${formatCount(workerCount)}`;
   return (
-    <Card title="Workers" note={note} actions={search}>
+    <Card title="Workers" note={`${note} · a slot holds several assigned tasks`} actions={search}>
       {workerCount === 0 ? (
         <Empty icon="circuits" title="No workers">
-          Tasks stay pending until a worker connects. Start one with <code>zkraft worker</code>.
+          Tasks stay pending until a worker connects.
         </Empty>
       ) : (
         <Table
@@ -55,7 +53,10 @@ function Workers({ workers, worker_count: workerCount }: ClusterStatus) {
                 <b title={`${host}, version ${softwareVersion}`}>{workerId}</b>
               ),
             },
-            { title: 'Status', cell: (worker) => <WorkerStatus {...worker} /> },
+            {
+              title: 'Status',
+              cell: (worker) => (isStale ? <Status status="unknown" /> : <WorkerStatus {...worker} />),
+            },
             { title: 'Backend', cell: ({ backends }) => backends.join(', ') || undefined },
             {
               title: 'Speed',
@@ -67,15 +68,24 @@ function Workers({ workers, worker_count: workerCount }: ClusterStatus) {
                 ),
             },
             {
-              title: 'Load',
-              cell: ({ worker_id: workerId, used, slots }) => (
-                <span className="gauge">
-                  <Bar label={`Occupied slots of ${workerId}`} total={slots} parts={{ busy: Math.min(used, slots) }} />
-                  {used} / {slots}
-                </span>
-              ),
+              title: 'Slots in use',
+              cell: ({ worker_id: workerId, used, slots }) =>
+                isStale ? undefined : (
+                  <span className="gauge">
+                    <Bar
+                      label={`Occupied slots of ${workerId}`}
+                      total={slots}
+                      parts={{ busy: Math.min(used, slots) }}
+                    />
+                    {used} / {slots}
+                  </span>
+                ),
             },
-            { title: 'Last minute', className: 'number', cell: (worker) => plural(worker.proofs_last_minute, 'proof') },
+            {
+              title: 'Last minute',
+              className: 'number',
+              cell: (worker) => (isStale ? undefined : plural(worker.proofs_last_minute, 'proof')),
+            },
             { title: 'Action', className: 'number control', cell: (worker) => <WorkerAction {...worker} /> },
           ]}
         />
@@ -134,7 +144,7 @@ function Members({ members, term, is_stale: isStale }: ClusterStatus) {
             className: 'number',
             // A new leader does not know the log of a member that has not responded to it.
             cell: ({ is_active: isActive, lag_entries: lagEntries }) =>
-              isActive ? plural(lagEntries, 'entry', 'entries') : undefined,
+              isActive && !isStale ? plural(lagEntries, 'entry', 'entries') : undefined,
           },
         ]}
       />

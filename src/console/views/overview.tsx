@@ -1,7 +1,7 @@
 /** The Overview page: throughput, latency and queue length, and for administrators the cluster. */
 import { useState } from 'react';
 import type { Statistics, StatisticsOptions, StatisticsPoint } from '../../client/index.ts';
-import { POLL_MS, useAccess, useReading } from '../api.ts';
+import { POLL_MS, useAccess, useIsLive, useReading } from '../api.ts';
 import { Figures, Loaded, Page } from '../components.tsx';
 import { formatCount, formatDecimal, formatMs } from '../format.ts';
 import { Select } from '../forms.tsx';
@@ -37,7 +37,8 @@ export function OverviewView() {
   );
 }
 
-function Charts({ points, step_seconds: stepSeconds, queue }: Statistics) {
+function Charts({ points, step_seconds: stepSeconds, queue: sample }: Statistics) {
+  const queue = useIsLive() ? sample : null;
   const sum = (value: (point: StatisticsPoint) => number): number =>
     points.reduce((total, point) => total + value(point), 0);
   const completed = sum((point) => point.completed);
@@ -50,8 +51,8 @@ function Charts({ points, step_seconds: stepSeconds, queue }: Statistics) {
           Completed: formatCount(completed),
           Failed: formatCount(sum((point) => point.failed)),
           'Mean latency': completed > 0 ? formatMs(latencyMs) : '–',
-          'Pending now': queue ? formatCount(queue.pending) : '–',
-          'Running now': queue ? formatCount(queue.running) : '–',
+          'Pending now': queue ? formatCount(queue.pending) : 'Unknown',
+          'Assigned now': queue ? formatCount(queue.running) : 'Unknown',
         }}
       />
       <div className="charts">
@@ -86,7 +87,7 @@ function Charts({ points, step_seconds: stepSeconds, queue }: Statistics) {
           format={formatCount}
           isCount
           series={[
-            { label: 'Running', tone: 'busy', values: points.map((point) => point.running) },
+            { label: 'Assigned', tone: 'busy', values: points.map((point) => point.running) },
             { label: 'Pending', tone: 'warning', values: points.map((point) => point.pending) },
           ]}
         />

@@ -57,6 +57,7 @@ export function bearerToken(metadata: Metadata): string | undefined {
 export interface TlsAuthContext {
   readonly sslPeerCertificate?: {
     readonly raw?: Buffer;
+    readonly valid_to?: string;
     readonly subject?: { readonly CN?: string | readonly string[] };
   };
 }

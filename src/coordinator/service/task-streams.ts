@@ -20,6 +20,7 @@ const UNREAD_BYTES_MAX = 64 * 1024 * 1024;
 interface TaskStream {
   readonly call: TaskStreamCall;
   readonly sessionId: number;
+  readonly certificateExpiresAtMs: number | undefined;
   unread: number;
   unreadBytes: number;
 }
@@ -27,9 +28,9 @@ interface TaskStream {
 export class TaskStreams implements TaskChannel {
   readonly #streams = new Map<string, TaskStream>();
 
-  open(workerId: string, sessionId: number, call: TaskStreamCall): void {
+  open(workerId: string, sessionId: number, call: TaskStreamCall, certificateExpiresAtMs?: number): void {
     const older = this.#streams.get(workerId);
-    const stream: TaskStream = { call, sessionId, unread: 0, unreadBytes: 0 };
+    const stream: TaskStream = { call, sessionId, certificateExpiresAtMs, unread: 0, unreadBytes: 0 };
     this.#streams.set(workerId, stream);
     const remove = () => {
       if (this.#streams.get(workerId) === stream) this.#streams.delete(workerId);
@@ -42,6 +43,11 @@ export class TaskStreams implements TaskChannel {
 
   isOpen(workerId: string): boolean {
     return this.#streams.has(workerId);
+  }
+
+  /** Returns the expiry time of the client certificate with which the worker opened its stream. */
+  certificateExpiryOf(workerId: string): number | undefined {
+    return this.#streams.get(workerId)?.certificateExpiresAtMs;
   }
 
   push(workerId: string, message: ReceiveTasksResponse): boolean {

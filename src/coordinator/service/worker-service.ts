@@ -317,7 +317,8 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       requireWorkerId(leader.replica.state, caller, workerId);
       const worker = requireSession(leader, workerId, sessionId, caller.keyHash);
       leader.heartbeats.seen(worker.id, now());
-      streams.open(worker.id, worker.sessionId, call);
+      const validTo = caller.authContext.sslPeerCertificate?.valid_to;
+      streams.open(worker.id, worker.sessionId, call, Date.parse(validTo ?? '') || undefined);
       leader.fleet.touch(worker.id);
       metrics.add('coordinator_rpc_total', { method: 'ReceiveTasks', code: 'ok' });
       logger.info({ worker_id: worker.id, session: worker.sessionId }, 'task stream opened');

@@ -16,8 +16,6 @@ export interface MonitoringDependencies {
 
 /** The step in seconds and the number of steps of each window. */
 const WINDOWS = { '15m': [10, 90], '1h': [60, 60], '6h': [300, 72], '24h': [900, 96] } as const;
-/** Age from which the leader's status counts as stale. The leader publishes it once a second. */
-const STALE_MS = 5_000;
 /** Number of IDs that the error for an ambiguous prefix lists. */
 const MATCHES_SHOWN_MAX = 3;
 /** Number of submissions of one status at which counting stops, which bounds the index entries that a request reads. */
@@ -194,7 +192,7 @@ function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies
     return successBody(request, {
       ...status,
       updated_at: stored?.updatedAt.toISOString() ?? null,
-      is_stale: stored === undefined || stored.ageMs > STALE_MS,
+      is_stale: stored?.hasLeader !== true,
     });
   });
 }

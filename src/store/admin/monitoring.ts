@@ -5,12 +5,14 @@
  * The cost of these queries does not grow with the number of finished tasks. The projection maintains the statistics as
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
+import type { CertificateExpiry } from '../../common/x509/index.ts';
 import { type ClockHistory, expiryBounds, isExpired } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
 import { LAST_ID } from '../tasks/metadata.ts';
 import { optional, SUMMARY_COLUMNS, type TaskSummary, taskSummaryOf } from '../tasks/rows.ts';
+import { HAS_LEADER } from '../tasks/waiting-reasons.ts';
 import { histogramOf, percentilesOf } from './latency-histogram.ts';
 
 /** A Raft member, as the API describes it. */
@@ -60,8 +62,39 @@ export interface PublishedStatus {
 export interface StoredStatus {
   readonly status: PublishedStatus;
   readonly updatedAt: Date;
-  /** Age by the database's clock. */
+  readonly hasLeader: boolean;
+}
+
+/** What a coordinator or a gateway reports about itself. */
+export interface ServiceReport {
+  readonly role: 'coordinator' | 'gateway';
+  readonly name: string;
+  readonly certificates: readonly CertificateExpiry[];
+  /** The address at which a coordinator serves workers. */
+  readonly address?: string;
+  readonly isLeader?: boolean;
+  readonly lacksMasterKey?: boolean;
+}
+
+export interface ServiceFacts extends ServiceReport {
   readonly ageMs: number;
+  /** Time by which the service's clock was ahead of the database's. */
+  readonly skewMs: number;
+}
+
+/** The input of the gateway's diagnosis. */
+export interface HealthFacts {
+  readonly hasLeader: boolean;
+  /** The `capacityKey` of each pool and task kind that has an eligible worker. */
+  readonly capacity: readonly string[];
+  readonly services: readonly ServiceFacts[];
+  /** Whether any circuit of any owner accepts tasks. */
+  readonly hasCircuit: boolean;
+  readonly builtIn: readonly { readonly id: string; readonly isSingleParty: boolean; readonly isSuspended: boolean }[];
+  /** The leader's last status, however old. Null without `withDetail`. */
+  readonly status: PublishedStatus | null;
+  /** The stored trees that only a built-in circuit can prove. Empty without `withDetail`. */
+  readonly treeShapes: readonly { readonly depth: number; readonly isSparse: boolean }[];
 }
 
 export interface StatisticsRow extends Readonly<ReturnType<typeof percentilesOf>> {
@@ -177,7 +210,8 @@ const QUEUE = `
 SELECT coalesce(own.pending, 0) AS pending, coalesce(own.running, 0) AS running
 FROM (SELECT bucket, sampled_at FROM queue_samples WHERE owner = '${NETWORK}' AND bucket BETWEEN now() - interval '1 minute' AND now()
       ORDER BY bucket DESC LIMIT 1) AS latest
-LEFT JOIN queue_samples AS own ON (own.owner, own.bucket, own.sampled_at) = ($1, latest.bucket, latest.sampled_at)`;
+LEFT JOIN queue_samples AS own ON (own.owner, own.bucket, own.sampled_at) = ($1, latest.bucket, latest.sampled_at)
+WHERE ${HAS_LEADER}`;
 
 /**
  * Reads the newest rows of `table` for each circuit and status, so that one index serves every combination of filters.
@@ -238,6 +272,33 @@ INSERT INTO cluster_status AS stored (generation, term, status) SELECT generatio
 ON CONFLICT (singleton) DO UPDATE SET generation = excluded.generation, term = excluded.term, status = excluded.status, updated_at = now()
 WHERE (stored.generation, stored.term) <= (excluded.generation, excluded.term)`;
 
+/** A gateway passes no cluster ID. Rows expire, because a restarted gateway can have another name. */
+const REPORT = `
+WITH expired AS (
+  DELETE FROM service_reports WHERE ctid = ANY(ARRAY(
+    SELECT ctid FROM service_reports WHERE updated_at NOT BETWEEN now() - interval '7 days' AND now() + interval '7 days'
+      AND (role, name) <> ($2, $3) AND $1::text IS NULL FOR UPDATE SKIP LOCKED))
+)
+INSERT INTO service_reports (role, name, report) SELECT $2, $3, $4 WHERE $1::text IS NULL OR ${IS_OWN_DATABASE}
+ON CONFLICT (role, name) DO UPDATE SET report = excluded.report, updated_at = now()`;
+
+const IS_SINGLE_PARTY = `manifest ->> 'trustedSetup' IS NOT DISTINCT FROM 'single-party'`;
+const arrayOf = (query: string): string => `(SELECT coalesce(json_agg(found), '[]') FROM (${query}) AS found)`;
+
+/** $1 selects the facts that are expensive to read, and $2 says whether single-party keys are usable. */
+const HEALTH_FACTS = `
+SELECT ${HAS_LEADER} AS "hasLeader", (SELECT status FROM cluster_status WHERE $1) AS status,
+  ARRAY(SELECT jsonb_object_keys(capacity) FROM cluster) AS capacity,
+  ARRAY(SELECT report || jsonb_build_object('ageMs', abs(date_part('epoch', now() - updated_at)) * 1000,
+          'skewMs', (report ->> 'clockMs')::float8 - date_part('epoch', updated_at) * 1000)
+        FROM service_reports ORDER BY role, abs(date_part('epoch', now() - updated_at)) LIMIT 100) AS services,
+  EXISTS (SELECT FROM circuit_versions WHERE is_default AND suspended_reason IS NULL AND ($2 OR NOT ${IS_SINGLE_PARTY})) AS "hasCircuit",
+  ${arrayOf(`SELECT circuit_id AS id, ${IS_SINGLE_PARTY} AS "isSingleParty", suspended_reason IS NOT NULL AS "isSuspended"
+    FROM circuit_versions WHERE owner = '' AND is_default ORDER BY 1`)} AS "builtIn",
+  ${arrayOf(`SELECT DISTINCT depth, zero_value IS NULL AS "isSparse" FROM (SELECT * FROM trees WHERE $1 LIMIT 10000) AS trees
+    WHERE deleted_at IS NULL AND depth IS NOT NULL AND coalesce(btrim(zero_value, '\\x00'), '') = ''
+      AND NOT EXISTS (SELECT FROM circuit_versions WHERE owner = trees.owner) ORDER BY 1, 2`)} AS "treeShapes"`;
+
 /** Monitoring queries. An undefined `owner` selects the whole network. */
 export class MonitoringStore {
   readonly #database: Database;
@@ -277,7 +338,7 @@ export class MonitoringStore {
     return { points, total };
   }
 
-  /** Returns the latest sample of the queue, or undefined if it is more than about a minute old. */
+  /** Returns the latest sample of the queue, or undefined if there is no leader or no sample from the last minute. */
   async queue(owner: string | undefined) {
     const [row] = await this.#database.query('reading the length of the queue', QUEUE, [owner ?? NETWORK]);
     return row && { pending: row.pending as number, running: row.running as number };
@@ -315,14 +376,25 @@ export class MonitoringStore {
   async clusterStatus(): Promise<StoredStatus | undefined> {
     const [row] = await this.#database.query(
       "reading the cluster's status",
-      `SELECT status, updated_at, date_part('epoch', now() - updated_at) * 1000 AS age_ms FROM cluster_status`,
+      `SELECT status, updated_at, ${HAS_LEADER} AS has_leader FROM cluster_status`,
     );
-    return row && { status: row.status, updatedAt: row.updated_at, ageMs: row.age_ms };
+    return row && { status: row.status, updatedAt: row.updated_at, hasLeader: row.has_leader };
+  }
+
+  /** Stores a report with this host's time. Ignores a coordinator whose cluster does not own the database. */
+  async report(report: ServiceReport, clusterId?: string): Promise<void> {
+    const values = [clusterId ?? null, report.role, report.name, JSON.stringify({ ...report, clockMs: Date.now() })];
+    await this.#database.query("storing a service's report", REPORT, values);
+  }
+
+  async healthFacts(withDetail: boolean, allowsSingleParty: boolean): Promise<HealthFacts> {
+    const [row] = await this.#database.query('diagnosing the network', HEALTH_FACTS, [withDetail, allowsSingleParty]);
+    return row as HealthFacts;
   }
 }
 
-/** The leader's side of monitoring. */
-export type StatusStore = Pick<MonitoringStore, 'publishStatus' | 'sampleQueue'>;
+/** The coordinators' side of monitoring. */
+export type StatusStore = Pick<MonitoringStore, 'publishStatus' | 'sampleQueue' | 'report'>;
 
 /** Converts a task's row, or the row of a batch's first item with the batch in its `batch` column. */
 function submissionOf(row: Row): SubmissionRow {

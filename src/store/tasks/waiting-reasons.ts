@@ -11,8 +11,12 @@ export const IS_DEDICATED = '((SELECT dedicated_workers FROM owners WHERE owners
 /** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
 export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);
 
-/** Age of the leader's status from which there counts as no leader. The leader publishes it once a second. */
-const LEADER_SILENT_S = 10;
+/**
+ * An SQL condition: a leader has confirmed its majority in the last 6 s. It does so once a second, and an election with
+ * the default timeouts takes 1 to 2 s, or twice that if the vote is split.
+ */
+export const HAS_LEADER = `EXISTS (SELECT FROM cluster_status
+  WHERE updated_at BETWEEN now() - interval '6 s' AND now() + interval '6 s')`;
 
 /**
  * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query must read a relation named `tasks`
@@ -24,7 +28,7 @@ export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPendi
                            'owner', tasks.owner, 'dedicated', ${IS_DEDICATED},
                            'manifest', CASE WHEN cost IS NULL THEN manifest END,
                            'lastError', error_code, 'isDelayed', not_before > now(),
-                           'hasLeader', (SELECT updated_at > now() - interval '${LEADER_SILENT_S} s' FROM cluster_status))
+                           'hasLeader', ${HAS_LEADER})
   FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
 
 const MIB = 1024 * 1024;
@@ -47,7 +51,7 @@ export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingRe
     };
   }
   if (offeredBytes < 0)
-    return { waitingReason: 'no worker is available for this kind of task; start a worker, or release a drained one' };
+    return { waitingReason: 'no worker is available for this kind of task; zkraft status shows the remedy' };
   const { keyBytes, proofBytes } = cost ?? estimateCost(manifest);
   if (keyBytes + proofBytes <= offeredBytes) return { waitingReason: queueReasonOf(waiting) };
   return {

@@ -48,6 +48,8 @@ export interface NetworkOptions {
   readonly gateways?: 1 | 2;
   /** Whether PostgreSQL has a synchronous standby. The services then get a URL with both hosts. */
   readonly standby?: boolean;
+  /** Additional or overriding flags for all gateways. */
+  readonly gateway?: Flags;
   /** Additional or overriding flags for all coordinators. */
   readonly coordinators?: Flags;
   /** Additional or overriding flags for all workers. */
@@ -375,7 +377,7 @@ export class Network {
     const database = { DATABASE_URL: this.databaseUrl, ...env };
     switch (kind) {
       case 'gateway':
-        return { flags: { 'rate-limit-enabled': 'false' }, env: database };
+        return { flags: { 'rate-limit-enabled': 'false', ...this.#options.gateway }, env: database };
       case 'coordinator': {
         const peers = COORDINATORS.map((peer, i) => `${peer}=${peerHost(i + 1)}:${this.#ports.raft + i}`);
         return {

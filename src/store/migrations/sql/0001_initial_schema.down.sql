@@ -9,6 +9,7 @@ DROP TABLE queue_samples;
 DROP TABLE task_statistics;
 DROP TABLE worker_requests;
 DROP TABLE clock_history;
+DROP TABLE service_reports;
 DROP TABLE cluster_status;
 DROP TABLE webhook_deliveries;
 DROP TABLE webhooks;

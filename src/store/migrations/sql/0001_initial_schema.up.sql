@@ -436,6 +436,15 @@ CREATE TABLE cluster_status (
   updated_at timestamptz(3) NOT NULL DEFAULT now()
 );
 
+-- What each coordinator and gateway last reported about its certificates and its clock, for the diagnosis.
+CREATE TABLE service_reports (
+  role text CHECK (role IN ('coordinator', 'gateway')),
+  name text,
+  report jsonb NOT NULL,
+  updated_at timestamptz(3) NOT NULL DEFAULT now(),
+  PRIMARY KEY (role, name)
+);
+
 -- The offsets that the database's clock has had from the steady time, which counts the monotonic time for which the
 -- network has run. A step of the clock or an outage adds a row. Retention reads this table.
 CREATE TABLE clock_history (
