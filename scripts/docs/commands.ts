@@ -15,7 +15,8 @@ export async function commandsPage(): Promise<string> {
   return page('Commands', 'the CLI help', [
     'In a clone, run `zkraft COMMAND` as `npm run -s zkraft -- COMMAND`. `--help` shows the main options of a command, and',
     '`--help-all` adds the other options, which this page includes, and the [settings](settings.md). With `--json`, standard',
-    'output contains only JSON. Exit codes are listed in [errors.md](errors.md).',
+    'output contains only JSON. Exit codes are listed in [errors.md](errors.md). `zkraft --completion` prints a tab',
+    'completion script for the shell that `SHELL` names, bash or zsh.',
     '',
     ...sections,
   ]);

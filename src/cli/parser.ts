@@ -1,6 +1,6 @@
 /** Configures yargs: the layout of the help, the options that all commands share, and the reporting of usage errors. */
 
-import type { Argv, CommandModule } from 'yargs';
+import type { Argv, CommandModule, FallbackCompletionFunction } from 'yargs';
 // `yargs/yargs` loads the CommonJS build of yargs. The ES module build wraps help text in the middle of words.
 import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../common/index.ts';
@@ -22,6 +22,9 @@ const EXAMPLE_MARGIN = 4;
 
 /** Flags that may be repeated, in addition to the settings whose values are lists. */
 const LIST_FLAGS = ['l', 'include', 'metadata', 'header'];
+
+/** The flag with which the completion script calls the CLI. */
+const COMPLETION_REQUEST = '--get-yargs-completions';
 
 export const commandName = ({ command }: Pick<CommandModule, 'command'>): string =>
   String(command).split(' ')[0] as string;
@@ -55,6 +58,12 @@ export function createParser(
     });
   // After starting a command, yargs formats the help in case the command fails. That is slow, and `fail` never shows it.
   (parser as unknown as YargsInternals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
+  if (argv[0] === '--completion' || argv[0] === COMPLETION_REQUEST) {
+    return parser
+      .command(commands)
+      .completion('--completion', false, complete)
+      .command('$0', false, { completion: { hidden: true } }, () => void parser.showCompletionScript());
+  }
   if (commands.some((command) => argv.includes(commandName(command)))) {
     return withCopyableExamples(parser, width)
       .command(commands)
@@ -68,11 +77,16 @@ export function createParser(
     .demandCommand(1, 0, 'a command is required; see zkraft --help');
 }
 
-/** Replaces `-h` and `help COMMAND` with `--help`, and the subcommand `list` with `ls`. */
+/** Offers flags only after a hyphen, so that the shell completes file names elsewhere. */
+const complete: FallbackCompletionFunction = (current, _, filter, done) =>
+  filter((_error, words = []) => done(words.filter((word) => current.startsWith('-') || !word.startsWith('-'))));
+
+/** Replaces `-h` and the command or subcommand `help` with `--help`, and the subcommand `list` with `ls`. */
 export function standardArguments(args: readonly string[]): string[] {
   const argv = args.map((word) => (word === '-h' ? '--help' : word));
-  if (argv[0] === 'help') return standardArguments([...argv.slice(1), '--help']);
   const subcommand = argv[0] === 'admin' ? 2 : 1;
+  const help = argv.slice(0, subcommand + 1).indexOf('help');
+  if (help >= 0 && !argv[help - 1]?.startsWith('-')) return standardArguments([...argv.toSpliced(help, 1), '--help']);
   if (argv[subcommand] === 'list') argv[subcommand] = 'ls';
   // In yargs, --help-all unhides options but does not print the help text.
   return argv.includes('--help-all') ? [...argv, '--help'] : argv;
@@ -87,6 +101,7 @@ function overview(groups: CommandGroups): string {
       '',
     ]),
     'Run zkraft COMMAND --help for its options, or zkraft --version for the version.',
+    'For tab completion, add to ~/.bashrc or ~/.zshrc: eval "$(zkraft --completion)"',
   ].join('\n');
 }
 

@@ -1,11 +1,12 @@
 /** Tests the CLI's help output, and that the entry point loads services only when a command needs them. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { commandPaths, helpText } from '../../scripts/docs/commands.ts';
 import { standardArguments } from '../../src/cli/parser.ts';
 import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';
-import { zkraft } from '../support/cli.ts';
+import { MAIN, zkraft } from '../support/cli.ts';
 
 const SCREEN_LINES = 40;
 /** The CLI itself, the tables of backends and benchmarks, and the search for a local network. */
@@ -51,6 +52,26 @@ test('-h and help COMMAND print the help, and list means ls', async () => {
   }
   assert.deepEqual(standardArguments(['admin', 'keys', 'list']), ['admin', 'keys', 'ls']);
   assert.deepEqual(standardArguments(['trees', 'create', 'list']), ['trees', 'create', 'list']);
+  assert.deepEqual(standardArguments(['admin', 'help', 'keys']), ['admin', 'keys', '--help']);
+  assert.deepEqual(standardArguments(['trees', 'help', 'import']), ['trees', 'import', '--help']);
+  assert.deepEqual(standardArguments(['admin', '--dir', 'help']), ['admin', '--dir', 'help']);
+});
+
+test('in bash, the completion script offers commands, flags and choices, and runs no command', () => {
+  const lines = ['t', 'admin keys r', 'trees import x --ki', 'trees create --kind s', 'submit --leaves ', 'info '];
+  const script = `zkraft() { "$NODE" "$MAIN" "$@" 2>&1; }
+    eval "$(zkraft --completion)"
+    for line; do
+      read -ra COMP_WORDS <<< "zkraft $line"
+      [[ $line == *' ' ]] && COMP_WORDS+=('')
+      COMP_CWORD=$((\${#COMP_WORDS[@]} - 1))
+      _zkraft_yargs_completions
+      echo "\${COMPREPLY[*]}"
+    done`;
+  const env = { PATH: process.env.PATH, SHELL: 'bash', NODE: process.execPath, MAIN };
+  const output = execFileSync('bash', ['--norc', '-c', script, 'bash', ...lines], { env, encoding: 'utf8' });
+  // After an empty reply, bash completes file names.
+  assert.deepEqual(output.split('\n').slice(0, -1), ['tasks trees', 'revoke', '--kind', 'sparse', '', '']);
 });
 
 test('every example can be pasted into a shell from a terminal of 80 columns', async () => {

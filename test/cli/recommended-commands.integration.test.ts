@@ -75,7 +75,7 @@ async function syntaxOf(path: readonly string[]): Promise<Syntax> {
   const syntax = {
     subcommands: await subcommandsOf(path, help),
     choices: /\[choices:([^\]]*)\]/.exec(firstPositional)?.[1]?.match(/[\w-]+/g) ?? undefined,
-    flags: ['--help', '--version', ...(help.match(/(?<=^ {2}(?:-\w, | {4})?)--[\w-]+/gm) ?? [])],
+    flags: ['--help', '--version', '--completion', ...(help.match(/(?<=^ {2}(?:-\w, | {4})?)--[\w-]+/gm) ?? [])],
     requiredFlags: help
       .split(/^(?= {2}(?:-\w, | {4})?--|\S)/m)
       .flatMap((entry) => (entry.includes('[required]') && /^ +(?:-\w, )?(--[\w-]+)/.exec(entry)?.[1]) || []),

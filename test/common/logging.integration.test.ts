@@ -73,3 +73,10 @@ it('the logger spends only a limited time waiting if the reader of its output pi
   // A logger that blocked on every line that does not fit in the pipe would call Atomics.wait about 3,000 times.
   assert.ok(Number(text) > 0 && Number(text) < 500, `${text} waits`);
 });
+
+it('the console format writes a record and its fields on one line', () => {
+  const file = join(temporaryDirectory('log'), 'log');
+  const log = createLogger({ level: 'info', format: 'console', output: file }, { service: 'worker' });
+  log.info({ coordinators: ['a:9090'], slots: 2 }, 'worker started');
+  assert.match(readFileSync(file, 'utf8'), /^\[[\d:.]+\] INFO: worker started .*a:9090.*\n$/);
+});

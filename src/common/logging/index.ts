@@ -96,6 +96,7 @@ export function createLogger(options: LoggingOptions, bindings: Record<string, u
       }),
       colorize: isTerminal(options.output),
       translateTime: 'SYS:HH:MM:ss.l',
+      singleLine: true,
       ignore: 'pid,hostname',
     });
     return pino(config, stream);
