@@ -13,6 +13,7 @@ import { commandsPage } from './commands.ts';
 import { errorsPage } from './errors.ts';
 import { httpPage } from './http.ts';
 import { metricsPage } from './metrics.ts';
+import { sdkPage } from './sdk.ts';
 import { settingsPage } from './settings.ts';
 
 /** Returns the text of every generated page, keyed by its path in the repository. */
@@ -23,6 +24,7 @@ export async function pages(): Promise<ReadonlyMap<string, string>> {
     ['docs/reference/commands.md', await commandsPage()],
     ['docs/reference/metrics.md', await metricsPage()],
     ['docs/reference/http.md', await httpPage()],
+    ['docs/reference/sdk.md', sdkPage()],
     ['docs/circuits.svg', chartPage()],
   ]);
 }

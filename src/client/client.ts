@@ -11,7 +11,13 @@ import { createTreeClient } from './trees.ts';
 import type { Client, ClientOptions } from './types.ts';
 import { type FileAccess, WEB_FILES } from './upload.ts';
 
-/** Creates a client. Throws `invalid_request` if `url` is not an HTTP(S) URL or contains credentials. */
+/**
+ * Creates a client, without contacting the gateway. Throws `invalid_request` if `url` is not an HTTP(S) URL or contains
+ * credentials.
+ *
+ * @example
+ * const client = createClient({ url: 'https://prove.example:8080', apiKey });
+ */
 export const createClient = (options: ClientOptions): Client => createClientWith(options, WEB_FILES);
 
 export function createClientWith(options: ClientOptions, files: FileAccess): Client {

@@ -173,7 +173,10 @@ function bindLeafItems(table: RowTable) {
   return (row: Row) => ({ leaf_index: leafIndex(row), external_hash: externalHash(row) });
 }
 
-/** Reads a file with the columns `leaf_index` and `external_hash` into memory. Errors are those of `checkRows`. */
+/**
+ * Reads a CSV, JSON Lines or JSON file with the columns `leaf_index` and `external_hash` into memory, and returns `{
+ * items, digest }`. Rejects with `file_not_found`, `file_invalid` or `invalid_input`.
+ */
 export async function readItems(path: string) {
   const { count, digest, read } = await checkRows(path, 'items', bindLeafItems);
   const items = [];

@@ -166,7 +166,7 @@ export interface MonitoringClient {
 }
 
 /**
- * These methods need the `admin` scope, unless they name another.
+ * The methods for API keys, workers and invitations. They need the `admin` scope, unless they name another.
  *
  * The leader handles the methods for workers and invitations, and a change resolves after its Raft commit. They reject
  * with `no_leader` if the request had no effect, and with `outcome_unknown` if it may still take effect. The gateway
@@ -178,6 +178,7 @@ export interface AdminClient {
    * `admin`. By default, the request is not retried, because each request creates a key.
    */
   createKey(key: NewApiKey, options?: CallOptions): Promise<CreatedApiKey>;
+  /** Lists one page of the API keys of all owners, without their secrets. */
   keys(options?: KeysQuery & CallOptions): Promise<KeyPage>;
   /** Revokes a key by its ID or the first 4 or more characters of its ID. Rejects with `key_not_found`. */
   revokeKey(keyId: string, options?: CallOptions): Promise<ApiKey>;
@@ -237,6 +238,7 @@ export interface NotificationClient {
   createWebhook(settings: WebhookSettings, options?: WriteOptions): Promise<WebhookWithSecret>;
   /** Lists all the caller's webhooks, oldest first. */
   webhooks(options?: CallOptions): Promise<readonly Webhook[]>;
+  /** Returns a webhook without its secret and header values. Rejects with `webhook_not_found`. */
   getWebhook(webhookId: string, options?: CallOptions): Promise<Webhook>;
   /** Changes the given fields. Pending deliveries use the new URL, headers and secret. */
   updateWebhook(webhookId: string, changes: WebhookChanges, options?: CallOptions): Promise<Webhook>;
@@ -246,6 +248,7 @@ export interface NotificationClient {
   deleteWebhook(webhookId: string, options?: CallOptions): Promise<void>;
   /** Queues a message of type `webhook.test`. Rejects with `webhook_disabled` if the webhook is disabled. */
   testWebhook(webhookId: string, options?: CallOptions): Promise<Delivery>;
+  /** Lists one page of a webhook's deliveries, with their attempts. */
   webhookDeliveries(webhookId: string, options?: DeliveriesQuery & CallOptions): Promise<DeliveryPage>;
   /** Queues an immediate attempt, whatever the delivery's status. Rejects with `delivery_not_found`. */
   retryDelivery(webhookId: string, deliveryId: string, options?: CallOptions): Promise<Delivery>;
@@ -320,10 +323,13 @@ export interface CircuitClient {
   ): Promise<Circuit>;
   /** Deletes the uploaded parts of a file before they expire, to free quota. Registered versions keep their files. */
   discardUpload(file: CircuitFile, options?: CallOptions): Promise<void>;
+  /** Returns the progress or the result of a validation. Rejects with `registration_not_found` a day after its end. */
   getRegistration(registrationId: string, options?: CallOptions): Promise<Registration>;
+  /** Cancels a validation. A registration that has already finished is returned unchanged. */
   cancelRegistration(registrationId: string, options?: CallOptions): Promise<Registration>;
   /** Lists the built-in circuits and all the caller's circuits. */
   circuits(options?: CallOptions): Promise<readonly Circuit[]>;
+  /** Returns one version of a circuit, with its signals and cost. Rejects with `circuit_not_found`. */
   getCircuit(circuitId: string, version?: string, options?: CallOptions): Promise<Circuit>;
   /** Makes the gateway reject new tasks for the circuit. Pending tasks wait until the circuit is resumed. */
   suspendCircuit(circuitId: string, options?: CallOptions & { readonly reason?: string | undefined }): Promise<Circuit>;
@@ -360,6 +366,7 @@ export interface CircuitClient {
 export type GatewayHealth = Partial<Health> & Omit<Health, 'service' | 'version'> & { healthy: boolean };
 
 export interface CallOptions {
+  /** Aborting rejects the call with `cancelled`. The request may still take effect. */
   readonly signal?: AbortSignal | undefined;
   /** Override of the client's `retry.retriesMax` for each request of this call. */
   readonly retriesMax?: number;
@@ -414,13 +421,14 @@ export interface RetryOptions {
 export interface ClientOptions {
   /** Gateway URL, such as https://prove.example:8080. It may include a path prefix. */
   readonly url: string;
+  /** The API key, if the gateway requires one. It is sent as a bearer token. */
   readonly apiKey?: string;
   /** Replacement for the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch;
   /** Timeout of each HTTP attempt, in milliseconds. Long polls use a separate timeout. Default 30 seconds. */
   readonly timeoutMs?: number;
   readonly retry?: RetryOptions;
-  /** Maximum size of a response body. Default 8 MiB. */
+  /** Maximum size of a response body, in bytes. Default 8 MiB. */
   readonly responseBytesMax?: number;
 }
 
@@ -506,11 +514,14 @@ export interface EntryImportResult {
 }
 
 /**
- * The methods for stored trees. A `tree` argument is a tree's ID or name. Each change atomically creates one
- * version. The methods for leaves reject a sparse tree with `wrong_tree_kind`, as do those for entries any other tree.
+ * The methods for stored trees. A `tree` argument is a tree's ID or name; an unknown one is rejected with
+ * `tree_not_found`. Each change atomically creates one version. The methods for leaves reject a sparse tree with
+ * `wrong_tree_kind`, as do those for entries any other tree.
  */
 export interface TreeClient {
+  /** Creates an empty tree, by default a fixed tree of depth 20. Rejects with `tree_name_taken` or `invalid_depth`. */
   createTree(tree?: NewTree, options?: WriteOptions): Promise<Tree>;
+  /** Returns a tree's current size, version and root. */
   getTree(tree: string, options?: CallOptions): Promise<Tree>;
   /** Sets the circuit versions that later transition chains may use. Null allows all default versions. */
   setTreeCircuits(tree: string, circuitVersions: readonly string[] | null, options?: CallOptions): Promise<Tree>;
@@ -518,7 +529,7 @@ export interface TreeClient {
   trees(options?: PageQuery & CallOptions): Promise<TreePage>;
   /** Deletes a tree and all its versions. Rejects with `tree_in_use` while the tree has unfinished tasks. */
   deleteTree(tree: string, options?: CallOptions): Promise<void>;
-  /** Appends 1 to 2^18 leaves, or none to change only `options.cursor`. */
+  /** Appends 1 to 2^18 leaves, or none to change only `options.cursor`. Rejects with `invalid_leaf` or `tree_full`. */
   appendLeaves(tree: string, leaves: readonly FieldElement[], options?: ChangeOptions): Promise<Tree>;
   /** Applies 1 to 4096 updates in order, or none to change only `options.cursor`. */
   updateLeaves(tree: string, updates: readonly LeafUpdate[], options?: ChangeOptions): Promise<Tree>;
@@ -571,6 +582,9 @@ export interface TreeClient {
   treeVersions(tree: string, options?: PageQuery & CallOptions): Promise<TreeVersionPage>;
   /** Returns one version together with its updates, or with its `set` and `delete`. */
   treeVersion(tree: string, version: number, options?: CallOptions): Promise<TreeVersionDetails>;
+  /**
+   * Returns the Merkle path of the leaf at an index from 0. Rejects with `invalid_leaf_index` if there is no such leaf.
+   */
   treePath(tree: string, leafIndex: number, options?: PathOptions): Promise<TreePath>;
   /** Returns the path of the first matching leaf in the selected version, or rejects with `leaf_not_found`. */
   lookupLeaf(tree: string, leaf: FieldElement, options?: PathOptions): Promise<TreePath>;
@@ -594,7 +608,7 @@ export interface OwnerClient {
   updateOwner(owner: string, changes: OwnerChanges, options?: CallOptions): Promise<OwnerSettings>;
 }
 
-/** The methods for tasks and batches. */
+/** The methods for tasks and batches. An unknown ID, or that of another owner, is rejected with `task_not_found`. */
 export interface TaskClient {
   /**
    * Submits one task, waits for it and returns it with its proof. Rejects with a `TaskError` if the task fails or is
@@ -657,13 +671,20 @@ export interface TaskClient {
    * `task_not_failed` if the original task has any other status.
    */
   resubmitTask(taskId: string, options?: CallOptions): Promise<ControlResponse & { created: boolean }>;
-  /** Erases a finished task or batch, including its private input and its proofs. */
+  /** Erases a task or batch, including its private input and its proofs. Rejects with `task_not_finished`. */
   deleteTask(taskId: string, options?: CallOptions): Promise<void>;
-  /** Returns the proof of a completed task or batch item as the arguments of a Solidity verifier. */
+  /**
+   * Returns the proof of a task or batch item as the arguments of a Solidity verifier. Rejects with
+   * `task_not_completed`.
+   */
   taskCalldata(taskId: string, options?: CallOptions): Promise<Calldata>;
 }
 
-/** A gateway client. Every method reports failure with a `ZkraftError`. */
+/**
+ * A gateway client. Every method reports failure with a `ZkraftError`: `gateway_unavailable` or `request_timeout` once
+ * the retries are used up, `unauthenticated` or `forbidden` if the API key is invalid or lacks a scope, and otherwise
+ * the gateway's code. A method that lists one page takes the previous page's `next_cursor` as `cursor`.
+ */
 export interface Client
   extends TaskClient,
     AdminClient,

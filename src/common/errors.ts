@@ -21,6 +21,7 @@ export interface ErrorOptions {
 
 const BRAND = Symbol.for('zkraft.error');
 
+/** An expected failure. Test `code`, which is stable; `message` is for people and never quotes private input. */
 export class ZkraftError extends Error {
   static {
     Object.defineProperty(ZkraftError.prototype, BRAND, { value: true });
@@ -34,6 +35,7 @@ export class ZkraftError extends Error {
 
   override readonly name = 'ZkraftError';
   readonly code: ErrorCode;
+  /** The setting, JSON field, flag or file that caused the error. */
   readonly field: string | undefined;
 
   constructor(code: ErrorCode, message: string, options: ErrorOptions = {}) {
@@ -46,6 +48,7 @@ export class ZkraftError extends Error {
     return ERROR_TABLE[this.code];
   }
 
+  /** Whether the same request may succeed later. */
   get retryable(): boolean {
     return ERROR_TABLE[this.code].retryable;
   }

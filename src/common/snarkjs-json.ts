@@ -7,6 +7,7 @@
 export type G1Json = readonly [string, string, string];
 export type G2Json = readonly [readonly [string, string], readonly [string, string], readonly [string, string]];
 
+/** A proof, as in snarkjs's proof.json. Points are projective coordinates in decimal strings. */
 export interface Groth16Proof {
   readonly pi_a: G1Json;
   readonly pi_b: G2Json;
@@ -15,6 +16,7 @@ export interface Groth16Proof {
   readonly curve: 'bn128';
 }
 
+/** A verification key, as in snarkjs's verification_key.json. `nPublic` is the number of public signals. */
 export interface VerificationKey {
   readonly protocol: 'groth16';
   readonly curve: 'bn128';

@@ -297,9 +297,14 @@ export interface Prover extends AsyncDisposable {
   warm(circuit: CircuitArtifacts, options?: WarmOptions & { readonly precompute?: boolean }): Promise<void>;
   /** Prepares the idle threads to verify with this key, so that their first verification is not delayed. */
   warmVerifier(verificationKey: VerificationKey): Promise<void>;
-  /** Creates a proof for any circom circuit and verifies the proof before returning. */
+  /**
+   * Creates a proof for any circom circuit and verifies the proof before returning. Rejects with `invalid_input` for a
+   * missing or malformed signal, `unsatisfied_constraint`, `prover_timeout`, or `prover_aborted` if `signal` aborts.
+   */
   prove(circuit: CircuitArtifacts, input: CircuitInput, options?: ProveOptions): Promise<ProveResult>;
-  /** Creates a proof from a witness in snarkjs's .wtns format and verifies the proof before returning. */
+  /**
+   * Like `prove`, but from a witness in snarkjs's .wtns format. Rejects with `wtns_invalid` if it does not fit the key.
+   */
   proveWitness(circuit: CircuitArtifacts, wtns: FileSource, options?: ProveOptions): Promise<ProveResult>;
   /**
    * Proves membership of one leaf. `circuit` must be the Merkle circuit of the tree's depth. Rejects with `wrong_path`

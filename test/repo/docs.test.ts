@@ -3,6 +3,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
 import { pages } from '../../scripts/docs/generate.ts';
+import { createClient } from '../../src/client/index.ts';
 import { ERROR_TABLE, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { SETTING_KEYS } from '../../src/config/index.ts';
 import { filesUnder, read, sourceFiles } from './source-tree.ts';
@@ -47,6 +48,19 @@ describe('command reference', () => {
       assert.match(section, /Examples:/, name);
       assert.match(section, /--json/, name);
     }
+  });
+});
+
+describe('SDK reference', () => {
+  it('every method of the client has a section with a signature and a description', () => {
+    const page = read('docs/reference/sdk.md');
+    const described = (name: string) =>
+      new RegExp(`^#### client\\.${name}\\n\\n\`{3}ts\\n[^\`]+\`{3}\\n\\n(?!See |#)`, 'm').test(page);
+    const methods = Object.keys(createClient({ url: 'http://127.0.0.1' }));
+    assert.deepEqual(
+      methods.filter((name) => !described(name)),
+      [],
+    );
   });
 });
 

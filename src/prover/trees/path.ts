@@ -24,6 +24,7 @@ export type PathJson = {
   zero_value?: string;
 };
 
+/** Converts a path to the JSON of the HTTP API, which `client.prove` accepts as `path`. */
 export const pathToJson = (path: TreePath): PathJson => ({
   root: String(path.root),
   leaf: String(path.leaf),

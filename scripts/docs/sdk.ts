@@ -1,0 +1,288 @@
+/**
+ * Generates the SDK reference from the declarations and doc comments of the package's entry points.
+ *
+ * TypeDoc does not support TypeScript 7. This script uses the compiler only to resolve names, and quotes each
+ * declaration from its source file, without bodies and private members.
+ */
+import { join } from 'node:path';
+import { type Node, SyntaxKind } from 'typescript/unstable/ast';
+import { API, type Checker, SymbolFlags, type Symbol as TsSymbol } from 'typescript/unstable/sync';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { page, table } from './page.ts';
+
+interface EntryPoint {
+  readonly name: string;
+  readonly file: string;
+  readonly summary: string;
+  /** The functions and classes to document, if not all. The types that they use are added. */
+  readonly only?: readonly string[];
+  /** The object through which the file's functions are exported. */
+  readonly prefix?: string;
+}
+
+const ENTRY_POINTS: readonly EntryPoint[] = [
+  {
+    name: 'zkraft/client',
+    file: 'src/client/index.ts',
+    summary: 'The client of a gateway, for Node.js and browsers. Also packed as `@zkraft/client`.',
+  },
+  {
+    name: 'zkraft/client/node',
+    file: 'src/client/node.ts',
+    summary:
+      'All of `zkraft/client`, and jobs, circuit exports and the contract follower. Also packed as `@zkraft/client/node`.',
+  },
+  {
+    name: 'zkraft/verifier',
+    file: 'src/prover/verifier/index.ts',
+    summary:
+      'Verifies proofs and transition chains, in Node.js and browsers. Also packed as `@zkraft/client/verifier`.',
+  },
+  {
+    name: 'zkraft/prover',
+    file: 'src/prover/index.ts',
+    summary:
+      "Proves and builds trees locally, in Node.js. The exports that this page omits serve zkraft's own services, and can change.",
+    only: [
+      ...['createProver', 'circuitFromFiles', 'setUpCircuit', 'openDirectoryArtifacts', 'loadCircuit'],
+      ...['proveTransition', 'parsePublicSignals', 'pathToJson', 'hashLeaf'],
+      ...['MerkleTree', 'SparseMerkleTree', 'LeafFile', 'EntryFile'],
+    ],
+  },
+  {
+    name: 'zkraft/snarkjs',
+    file: 'src/prover/drop-in/groth16.ts',
+    summary:
+      'A replacement for snarkjs. It implements `groth16`, and forwards everything else. Also packed as `@zkraft/snarkjs`.',
+    prefix: 'groth16.',
+  },
+];
+
+/** The interfaces whose methods get their own headings, as those of a class do. */
+const SERVICES = /Client$|^Prover$|^ProofVerifier$/;
+
+/** Declarations that are exported or named in public signatures, but that applications neither create nor inspect. */
+const OMITTED = [
+  ...['ErrorRow', 'Reference', 'JobDirectory', 'OpenLeaves', 'OpenEntries', 'GpuHost', 'TreeHasher', 'TreeChange'],
+  ...['Tuning', 'BlobStore', 'LocalBlobStore', 'CircuitRegistry', 'PageReader', 'Pages', 'DiskFile'],
+];
+
+const LITERALS_MAX = 16;
+
+/** The fields of the syntax nodes that this script reads. Which of them exist depends on the node's kind. */
+interface Declaration extends Node {
+  readonly name?: Node;
+  readonly body?: Node;
+  readonly initializer?: Declaration;
+  readonly equalsGreaterThanToken?: Node;
+  readonly members?: readonly Declaration[];
+}
+
+/** A declaration without its implementation, and the declarations that it refers to. */
+interface Signature {
+  readonly doc: string;
+  readonly code: string;
+  readonly uses: readonly Item[];
+}
+
+/** A declaration that has a heading. */
+interface Item {
+  readonly title: string;
+  readonly entry: EntryPoint;
+  /** The entry points that export the item by name. */
+  readonly exporters: string[];
+  signatures: readonly Signature[];
+  /** The members of a class, or of an interface that has methods. Each has its own heading. */
+  members: readonly Item[];
+  /** Whether the item is listed under its entry point, rather than with the types. */
+  isCallable: boolean;
+}
+
+const anchorOf = (title: string): string =>
+  title
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9 _-]/g, '')
+    .replaceAll(' ', '-');
+
+const link = (title: string): string => `[${title}](#${anchorOf(title)})`;
+
+/** Collects the exports of the entry points, and every declaration of ours that their signatures name. */
+class Collector {
+  readonly items = new Map<number, Item>();
+  readonly #checker: Checker;
+  readonly #anchors = new Set<string>();
+
+  constructor(checker: Checker) {
+    this.#checker = checker;
+  }
+
+  addExports(entry: EntryPoint, file: Node): void {
+    const exported = this.#checker.getExportsOfModule(this.#checker.getSymbolAtLocation(file) as TsSymbol);
+    const byName = new Map(exported.map((symbol) => [symbol.name, this.#resolve(symbol)]));
+    const values = [...byName].filter(([, { flags }]) => flags & SymbolFlags.Value).map(([name]) => name);
+    const createsFirst = (a: string, b: string): number => Number(/^create/.test(b)) - Number(/^create/.test(a));
+    for (const name of entry.only ?? values.sort(createsFirst)) {
+      const symbol = byName.get(name);
+      if (symbol === undefined) throw new Error(`${entry.file} does not export ${name}`);
+      this.#add(symbol, entry);
+    }
+    for (const { id } of byName.values()) this.items.get(id)?.exporters.push(entry.name);
+  }
+
+  #resolve(symbol: TsSymbol): TsSymbol {
+    return symbol.flags & SymbolFlags.Alias ? this.#checker.getAliasedSymbol(symbol) : symbol;
+  }
+
+  #add(symbol: TsSymbol, entry: EntryPoint): Item | undefined {
+    if (this.items.has(symbol.id)) return this.items.get(symbol.id);
+    if (symbol.flags & SymbolFlags.TypeParameter || OMITTED.includes(symbol.name)) return undefined;
+    if (symbol.declarations.every(({ path }) => path.includes('/node_modules/'))) return undefined;
+    const nodes = symbol.declarations.map((handle) => handle.resolve() as Declaration);
+    const isValue = (symbol.flags & SymbolFlags.Value) !== 0;
+    const item = this.#item((isValue ? (entry.prefix ?? '') : '') + symbol.name, entry);
+    this.items.set(symbol.id, item);
+    const members = nodes[0]?.members?.filter(isPublic) ?? [];
+    const hasMethods = isValue || SERVICES.test(symbol.name);
+    item.isCallable = hasMethods;
+    item.signatures = this.#signatures(nodes, entry, hasMethods);
+    if (!hasMethods) return item;
+    // The methods of a client are spread over several interfaces, but called on one object.
+    const instance = symbol.name.replace(/.*Client$/, 'client').replace(/^./, (letter) => letter.toLowerCase());
+    const titleOf = (member: Declaration): string => {
+      const owner = member.getText().startsWith('static ') ? symbol.name : instance;
+      return member.name ? `${owner}.${member.name.getText()}` : `new ${symbol.name}`;
+    };
+    item.members = [...new Set(members.map(titleOf))].map((title) => {
+      const overloads = members.filter((member) => titleOf(member) === title);
+      return { ...this.#item(title, entry), isCallable: true, signatures: this.#signatures(overloads, entry, false) };
+    });
+    return item;
+  }
+
+  /** Creates an item whose heading has a unique anchor. */
+  #item(name: string, entry: EntryPoint): Item {
+    const title = [name, `${name} (${entry.name})`].find((text) => !this.#anchors.has(anchorOf(text)));
+    if (title === undefined) throw new Error(`${entry.name} has too many declarations named ${name}`);
+    this.#anchors.add(anchorOf(title));
+    return { title, entry, exporters: [], signatures: [], members: [], isCallable: false };
+  }
+
+  /** Spells out a type that is derived from a table, unless it has too many values. */
+  #literals(alias: Declaration): string | undefined {
+    const type = this.#checker.getTypeAtLocation(alias.name as Node);
+    const members = type?.isUnionType() ? type.getTypes() : [];
+    const values = members.map((member) => this.#checker.typeToString(member).replaceAll('"', "'"));
+    return values.length > 0 && values.length <= LITERALS_MAX ? `= ${values.join(' | ')}` : undefined;
+  }
+
+  /** Returns the signatures of one name. Of an overloaded function, it omits the implementation's. */
+  #signatures(nodes: readonly Declaration[], entry: EntryPoint, omitsMembers: boolean): Signature[] {
+    const declared = nodes.filter(({ body }) => nodes.length === 1 || body === undefined);
+    return declared.map((node) => this.#signature(node, entry, omitsMembers));
+  }
+
+  #signature(node: Declaration, entry: EntryPoint, omitsMembers: boolean): Signature {
+    const { text } = node.getSourceFile();
+    const arrow = node.initializer?.equalsGreaterThanToken;
+    const omitted = arrow ?? node.body ?? (omitsMembers ? node.members?.[0] : undefined);
+    const end = omitted?.getFullStart() ?? node.getEnd();
+    const names: Node[] = [];
+    const visit = (child: Node): void => {
+      if (child.getStart() >= end) return;
+      if (child.kind === SyntaxKind.Identifier && TYPE_USES.includes(child.parent.kind)) names.push(child);
+      child.forEachChild(visit);
+    };
+    visit(node);
+    const uses = this.#checker
+      .getSymbolAtLocation(names)
+      .flatMap((used) => (used && this.#add(this.#resolve(used), entry)) ?? []);
+    const indent = /[ ]*$/.exec(text.slice(node.getFullStart(), node.getStart()))?.[0] ?? '';
+    const code = text
+      .slice(node.getStart(), end)
+      .replace(arrow ? /^(\w+) = (async )?/ : /^export /, arrow ? '$2function $1' : '')
+      .replace(/( \{|;)$/, '')
+      .replace(/= (keyof typeof \w+|\(typeof \w+\)\[number\])$/, (type) => this.#literals(node) ?? type)
+      .replaceAll(`\n${indent}`, '\n')
+      .replaceAll(/(?<=^|^override |\n +|[{;] )readonly (?=\w+\??:)|(?<=\?: .*) \| undefined(?=;| \})/g, '');
+    return { doc: docOf(node), code, uses: [...new Set(uses)] };
+  }
+}
+
+/** The kinds of node in which an identifier names a type. */
+const TYPE_USES = [SyntaxKind.TypeReference, SyntaxKind.ExpressionWithTypeArguments];
+
+const isPublic = (member: Declaration): boolean =>
+  member.kind !== SyntaxKind.ClassStaticBlockDeclaration &&
+  !/^((static|override|async|readonly) )*(\*?#|private |\[)/.test(member.getText()) &&
+  !docOf(member).includes('@internal');
+
+/** Returns a declaration's doc comment as Markdown. */
+function docOf(node: Node): string {
+  const owner = node.kind === SyntaxKind.VariableDeclaration ? node.parent.parent : node;
+  const trivia = owner.getSourceFile().text.slice(owner.getFullStart(), owner.getStart());
+  // A module's comment is separated from the first declaration by an empty line.
+  const comment = /\/\*\*((?:(?!\*\/)[\s\S])*)\*\/\n *$/.exec(trivia)?.[1] ?? '';
+  const [prose = '', ...examples] = comment.replaceAll(/^ *\* ?/gm, '').split('@example');
+  return [prose.trim(), ...examples.map((example) => `Example:\n\n${fenced(example.trim())}`)].join('\n\n');
+}
+
+const fenced = (code: string): string => `\`\`\`ts\n${code}\n\`\`\``;
+
+function render(item: Item, level: string): string[] {
+  const blocks = item.signatures.flatMap(({ doc, code, uses }) => {
+    const others = uses.filter((used) => used !== item).map(({ title }) => link(title));
+    return [fenced(code), doc, others.length > 0 ? `See ${others.join(', ')}.` : ''];
+  });
+  const [exporter] = item.exporters;
+  const origin = exporter === undefined ? 'Not exported by name.' : `Exported by \`${exporter}\`.`;
+  return [
+    `${level} ${item.title}`,
+    item.isCallable ? '' : origin,
+    ...blocks,
+    ...item.members.flatMap((member) => render(member, `${level}#`)),
+  ];
+}
+
+export function sdkPage(): string {
+  // A project of only the entry points loads much faster than the whole repository.
+  const config = join(PACKAGE_ROOT, 'tsconfig.sdk.json');
+  const text = JSON.stringify({ extends: './tsconfig.json', include: ENTRY_POINTS.map(({ file }) => file) });
+  const api = new API({ cwd: PACKAGE_ROOT, fs: { readFile: (path) => (path === config ? text : undefined) } });
+  let items: Item[];
+  try {
+    const [project] = api.updateSnapshot({ openProjects: [config] }).getProjects();
+    if (project === undefined) throw new Error('the compiler did not load the entry points');
+    const collector = new Collector(project.checker);
+    for (const entry of ENTRY_POINTS) {
+      collector.addExports(entry, project.program.getSourceFile(join(PACKAGE_ROOT, entry.file)) as Node);
+    }
+    items = [...collector.items.values()];
+  } finally {
+    api.close();
+  }
+  const sections = ENTRY_POINTS.flatMap((entry) => {
+    const own = items.filter((item) => item.entry === entry && item.isCallable);
+    // Error classes are collected where a signature first names them, but belong at the end.
+    own.sort((a, b) => Number(a.title.endsWith('Error')) - Number(b.title.endsWith('Error')));
+    const index = own.map(({ title, members }) =>
+      members.length > 0
+        ? `- ${link(title)}: ${members.map((member) => link(member.title)).join(', ')}`
+        : `- ${link(title)}`,
+    );
+    return [`## ${entry.name}`, entry.summary, index.join('\n'), ...own.flatMap((item) => render(item, '###'))];
+  });
+  const types = items.filter((item) => !item.isCallable).sort((a, b) => a.title.localeCompare(b.title, 'en'));
+  const blocks = [...sections, '## Types', ...types.flatMap((item) => render(item, '###'))];
+  return page('SDK', 'the TypeScript declarations', [
+    ...table(
+      ['Import', 'Contents'],
+      ENTRY_POINTS.map(({ name, summary }) => [link(name), summary.split('. ')[0]?.replace(/\.$/, '') ?? '']),
+    ),
+    'Requests and results of the client are the JSON of the [HTTP API](http.md), in snake_case. Options that only the library',
+    'interprets are in camelCase. Responses give field elements as decimal strings, and times in RFC 3339. Failures are',
+    `reported as a ${link('ZkraftError')}, whose \`code\` is one of the [error codes](errors.md). The ${link('Types')} are at the end.`,
+    'For examples, see [Submit tasks](../guides/submit.md#from-typescript).',
+    '',
+    blocks.filter((block) => block !== '').join('\n\n'),
+  ]);
+}
