@@ -317,7 +317,7 @@ function addRequestChecks(app: HttpServer, closing: AbortSignal): void {
   const reject = (request: FastifyRequest, reply: FastifyReply): never => {
     const path = request.url.split('?', 1)[0] ?? '';
     const methods = routes.find((route) => route.pattern.test(path))?.methods;
-    if (!methods) throw new ZkraftError('route_not_found', 'no such route; on a gateway, GET / lists the main routes');
+    if (!methods) throw new ZkraftError('route_not_found', 'no such route; on a gateway, GET / lists the routes');
     const allowed = [...methods].sort().join(', ');
     reply.header('allow', allowed);
     throw new ZkraftError(
