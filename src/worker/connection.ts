@@ -147,19 +147,19 @@ export class Connection {
   }
 
   acknowledge(lease: Lease): Promise<void> {
-    return this.#report({ $case: 'acknowledgement', value: { lease, sessionId: this.sessionId } }, NOTICE_MS);
+    return this.#report({ $case: 'acknowledgement', value: { lease } }, NOTICE_MS);
   }
 
   start(lease: Lease): Promise<void> {
-    return this.#report({ $case: 'start', value: { lease, sessionId: this.sessionId } }, NOTICE_MS);
+    return this.#report({ $case: 'start', value: { lease } }, NOTICE_MS);
   }
 
-  reportCompletion(report: Omit<ReportCompletionRequest, 'sessionId'>): Promise<void> {
-    return this.#report({ $case: 'completion', value: { sessionId: this.sessionId, ...report } }, REPORT_MS);
+  reportCompletion(report: ReportCompletionRequest): Promise<void> {
+    return this.#report({ $case: 'completion', value: report }, REPORT_MS);
   }
 
-  reportFailure(report: Omit<ReportFailureRequest, 'sessionId'>): Promise<void> {
-    return this.#report({ $case: 'failure', value: { sessionId: this.sessionId, ...report } }, REPORT_MS);
+  reportFailure(report: ReportFailureRequest): Promise<void> {
+    return this.#report({ $case: 'failure', value: report }, REPORT_MS);
   }
 
   /** Opens the task stream. The connection closes when the stream ends for any reason. */

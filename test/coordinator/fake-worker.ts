@@ -204,25 +204,23 @@ export class FakeWorker {
   }
 
   acknowledge(lease: Lease): Promise<unknown> {
-    return this.#report({ $case: 'acknowledgement', value: { lease, sessionId: this.sessionId } });
+    return this.#report({ $case: 'acknowledgement', value: { lease } });
   }
 
   start(lease: Lease): Promise<unknown> {
-    return this.#report({ $case: 'start', value: { lease, sessionId: this.sessionId } });
+    return this.#report({ $case: 'start', value: { lease } });
   }
 
   complete(lease: Lease, proof: Uint8Array, publicSignals: Uint8Array[]): Promise<unknown> {
-    const { sessionId } = this;
-    const request = { lease, sessionId, proof, publicSignals, backend: 'snarkjs' };
+    const request = { lease, proof, publicSignals, backend: 'snarkjs' };
     if (lease.workerId === this.id) this.#reporting.add(lease);
     return this.#report({ $case: 'completion', value: request }).finally(() => this.#reporting.delete(lease));
   }
 
   async fail(lease: Lease, code: string): Promise<{ willRetry: boolean }> {
-    const { sessionId } = this;
     const { willRetry } = await this.#report({
       $case: 'failure',
-      value: { lease, sessionId, code, location: undefined },
+      value: { lease, code, location: undefined },
     });
     return { willRetry };
   }

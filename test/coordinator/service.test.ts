@@ -146,7 +146,6 @@ describe('client certificate name check', () => {
 
 const reportWith = (backend: string): ReportCompletionRequest => ({
   lease: undefined,
-  sessionId: 1n,
   proof: new Uint8Array(256).fill(1),
   publicSignals: [new Uint8Array(32).fill(2)],
   backend,

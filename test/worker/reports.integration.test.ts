@@ -80,7 +80,7 @@ describe('proof reports', () => {
     await worker();
     leader.assign(assignmentFor('w1', circuit));
     await next.until(() => next.completions.length === 1, 'the next leader receives the proof');
-    assert.equal(next.completions[0]?.sessionId, 1n);
+    assert.equal(next.completions[0]?.lease?.workerId, 'w1');
   });
 
   it('a proof is resent after transient, authentication and transport errors', async () => {

@@ -1,7 +1,7 @@
 /**
  * Handles workers' acknowledgement, start, completion and failure reports.
  *
- * A report is authorised by its lease and the worker's key. The session is not checked, because leases survive
+ * A report is authorised by its lease and the worker's key. It names no session, because leases survive
  * re-registration. The lease of a completion report is checked before verification, so that no CPU time is spent on a
  * stale proof, and again when the log entry is applied.
  *

@@ -202,19 +202,18 @@ export interface TaskCancellation {
  */
 export interface AcknowledgeTaskRequest {
   lease: Lease | undefined;
-  sessionId: bigint;
 }
 
 /** Reports that proving has started. Workers omit this report for fast proofs. */
 export interface StartTaskRequest {
   lease: Lease | undefined;
-  sessionId: bigint;
 }
 
 /** Submits a proof. The leader responds after it has verified the proof and committed the result. */
 export interface ReportCompletionRequest {
-  lease: Lease | undefined;
-  sessionId: bigint;
+  lease:
+    | Lease
+    | undefined;
   /** eight 32-byte coordinates: A.x, A.y, B.x.c0, B.x.c1, B.y.c0, B.y.c1, C.x, C.y */
   proof: Uint8Array;
   publicSignals: Uint8Array[];
@@ -226,8 +225,9 @@ export interface ReportCompletionRequest {
  * because an error message could quote private input.
  */
 export interface ReportFailureRequest {
-  lease: Lease | undefined;
-  sessionId: bigint;
+  lease:
+    | Lease
+    | undefined;
   /** zkraft error code, which the leader uses to decide whether to retry */
   code: string;
   location: FaultLocation | undefined;
@@ -1622,19 +1622,13 @@ export const TaskCancellation: MessageFns<TaskCancellation> = {
 };
 
 function createBaseAcknowledgeTaskRequest(): AcknowledgeTaskRequest {
-  return { lease: undefined, sessionId: 0n };
+  return { lease: undefined };
 }
 
 export const AcknowledgeTaskRequest: MessageFns<AcknowledgeTaskRequest> = {
   encode(message: AcknowledgeTaskRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.lease !== undefined) {
       Lease.encode(message.lease, writer.uint32(10).fork()).join();
-    }
-    if (message.sessionId !== 0n) {
-      if (BigInt.asUintN(64, message.sessionId) !== message.sessionId) {
-        throw new globalThis.Error("value provided for field message.sessionId of type uint64 too large");
-      }
-      writer.uint32(16).uint64(message.sessionId);
     }
     return writer;
   },
@@ -1660,14 +1654,6 @@ export const AcknowledgeTaskRequest: MessageFns<AcknowledgeTaskRequest> = {
             message.lease = Lease.decode(reader, reader.uint32());
             continue;
           }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.sessionId = reader.uint64() as bigint;
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1682,19 +1668,13 @@ export const AcknowledgeTaskRequest: MessageFns<AcknowledgeTaskRequest> = {
 };
 
 function createBaseStartTaskRequest(): StartTaskRequest {
-  return { lease: undefined, sessionId: 0n };
+  return { lease: undefined };
 }
 
 export const StartTaskRequest: MessageFns<StartTaskRequest> = {
   encode(message: StartTaskRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.lease !== undefined) {
       Lease.encode(message.lease, writer.uint32(10).fork()).join();
-    }
-    if (message.sessionId !== 0n) {
-      if (BigInt.asUintN(64, message.sessionId) !== message.sessionId) {
-        throw new globalThis.Error("value provided for field message.sessionId of type uint64 too large");
-      }
-      writer.uint32(16).uint64(message.sessionId);
     }
     return writer;
   },
@@ -1720,14 +1700,6 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
             message.lease = Lease.decode(reader, reader.uint32());
             continue;
           }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.sessionId = reader.uint64() as bigint;
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1742,19 +1714,13 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
 };
 
 function createBaseReportCompletionRequest(): ReportCompletionRequest {
-  return { lease: undefined, sessionId: 0n, proof: new Uint8Array(0), publicSignals: [], backend: "" };
+  return { lease: undefined, proof: new Uint8Array(0), publicSignals: [], backend: "" };
 }
 
 export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
   encode(message: ReportCompletionRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.lease !== undefined) {
       Lease.encode(message.lease, writer.uint32(10).fork()).join();
-    }
-    if (message.sessionId !== 0n) {
-      if (BigInt.asUintN(64, message.sessionId) !== message.sessionId) {
-        throw new globalThis.Error("value provided for field message.sessionId of type uint64 too large");
-      }
-      writer.uint32(16).uint64(message.sessionId);
     }
     if (message.proof.length !== 0) {
       writer.uint32(26).bytes(message.proof);
@@ -1787,14 +1753,6 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
             }
 
             message.lease = Lease.decode(reader, reader.uint32());
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.sessionId = reader.uint64() as bigint;
             continue;
           }
           case 3: {
@@ -1835,19 +1793,13 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
 };
 
 function createBaseReportFailureRequest(): ReportFailureRequest {
-  return { lease: undefined, sessionId: 0n, code: "", location: undefined };
+  return { lease: undefined, code: "", location: undefined };
 }
 
 export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
   encode(message: ReportFailureRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.lease !== undefined) {
       Lease.encode(message.lease, writer.uint32(10).fork()).join();
-    }
-    if (message.sessionId !== 0n) {
-      if (BigInt.asUintN(64, message.sessionId) !== message.sessionId) {
-        throw new globalThis.Error("value provided for field message.sessionId of type uint64 too large");
-      }
-      writer.uint32(16).uint64(message.sessionId);
     }
     if (message.code !== "") {
       writer.uint32(26).string(message.code);
@@ -1877,14 +1829,6 @@ export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
             }
 
             message.lease = Lease.decode(reader, reader.uint32());
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.sessionId = reader.uint64() as bigint;
             continue;
           }
           case 3: {
