@@ -9,7 +9,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type HttpServer, listenHttp } from '../common/http/index.ts';
 import { isLoopback, type Logger, VERSION, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
-import { RemoteError } from '../common/rpc/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { LogStatus, ReplicatedLog } from '../raft/index.ts';
 import { DatabaseClock } from '../store/index.ts';
@@ -29,6 +28,7 @@ import {
   type GrpcServer,
   Joining,
   type LeaderContext,
+  notLeaderError,
   ProofValidator,
   Reports,
   startGrpcServer,
@@ -512,10 +512,3 @@ class CoordinatorNode implements Coordinator {
     };
   }
 }
-
-/** Builds the error that closes task streams when leadership is lost. The error names the new leader, if known. */
-const notLeaderError = ({ leaderId, leaderAddress }: LogStatus): RemoteError =>
-  new RemoteError('not_leader', 'this coordinator is no longer the leader', {
-    ...(leaderId === undefined ? {} : { leaderId }),
-    ...(leaderAddress === undefined ? {} : { leaderGrpcAddress: leaderAddress }),
-  });

@@ -7,6 +7,7 @@ export * from './grpc-server.ts';
 export * from './http.ts';
 export * from './joining.ts';
 export * from './reports.ts';
+export { notLeaderError } from './requests.ts';
 export * from './task-streams.ts';
 export * from './verification.ts';
 export * from './worker-ca.ts';
