@@ -261,7 +261,7 @@ export class FakeStore implements SchedulingStore {
       .filter((row) => row.leaseEpoch !== null && (afterId === undefined || row.id > afterId))
       .sort((a, b) => (a.id < b.id ? -1 : 1))
       .slice(0, limit)
-      .map(({ id, attempt, leaseEpoch, requestId }) => ({ id, attempt, leaseEpoch: leaseEpoch ?? 0, requestId }));
+      .map(({ id, attempt, requestId }) => ({ id, attempt, requestId }));
   }
 
   async inputs(taskIds: readonly string[], { isShared = false } = {}): Promise<ReadonlyMap<string, Uint8Array>> {

@@ -463,7 +463,7 @@ const LEASES = 300;
 test('reconcileOrphans uses few Raft commits to expire the leases that are in the database but not in the replicated state', async () => {
   const rows = Array.from({ length: LEASES }, (_, i): LeasedTask => {
     const id = `00000000-0000-4000-8000-${String(i).padStart(12, '0')}`;
-    return { id, attempt: 1, leaseEpoch: 1, requestId: `r-${i}` };
+    return { id, attempt: 1, requestId: `r-${i}` };
   });
   const known = new Set([rows[7]?.id]);
   const ended: string[] = [];

@@ -207,7 +207,6 @@ describe('SchedulingStore', () => {
     assert.deepEqual(first[0] && { ...first[0], requestId: '' }, {
       id: ids[0],
       attempt: 1,
-      leaseEpoch: 7,
       requestId: '',
     });
   });

@@ -51,8 +51,6 @@ export interface ReadyOwners {
 export interface LeasedTask {
   readonly id: string;
   readonly attempt: number;
-  /** Log index of the entry that granted the lease. */
-  readonly leaseEpoch: number;
   readonly requestId: string;
 }
 
@@ -272,7 +270,7 @@ export class PgSchedulingStore {
     return this.#database.ping();
   }
 
-  /** See `Store.time`. */
+  /** Returns the database's time, in milliseconds since the Unix epoch. */
   time(): Promise<number> {
     return databaseTime(this.#database.runner("reading the database's clock"));
   }
@@ -333,14 +331,13 @@ export class PgSchedulingStore {
     checkLimit(limit);
     const rows = await this.#database.query(
       'reading leased tasks',
-      `SELECT id, attempt, lease_epoch, request_id FROM tasks
+      `SELECT id, attempt, request_id FROM tasks
        WHERE status IN ('assigned', 'in_progress') AND ($1::uuid IS NULL OR id > $1) ORDER BY id LIMIT $2`,
       [afterId ?? null, limit],
     );
     return rows.map((row) => ({
       id: row.id as string,
       attempt: row.attempt as number,
-      leaseEpoch: Number(row.lease_epoch),
       requestId: row.request_id as string,
     }));
   }
