@@ -62,7 +62,7 @@ export function createGatewayMetrics(registry: Registry, resources: Partial<Reso
     }),
     maintenanceFailures: new Counter({
       name: 'gateway_maintenance_failures_total',
-      help: 'Failed database cleanup steps, by operation: erase_inputs, prune_registrations, release_circuit_files, prune_versions, reset_future_times, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
+      help: 'Failed database cleanup steps, by operation: record_clock, erase_inputs, prune_tasks, prune_history, remove_files, prune_registrations, release_circuit_files, prune_versions, reset_future_times, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
       labelNames: ['operation'],
       registers,
     }),
