@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, type ClusterStatus, createClient } from '../../src/client/index.ts';
-import { freePort, VERSION } from '../../src/common/index.ts';
+import { VERSION } from '../../src/common/index.ts';
 import { silentLogger as logger } from '../../src/common/logging/index.ts';
 import { type Coordinator, type StateEvent, startCoordinator } from '../../src/coordinator/index.ts';
 import { startGateway } from '../../src/gateway/index.ts';
@@ -24,6 +24,7 @@ import { grpcTransport, openRaftNode, type RaftNode } from '../../src/raft/index
 import { openStore } from '../../src/store/index.ts';
 import { startWorker } from '../../src/worker/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
+import { freePort } from '../support/free-port.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { RAFT_TUNING } from '../support/raft-tuning.ts';

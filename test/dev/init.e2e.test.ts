@@ -5,9 +5,9 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { freePort } from '../../src/common/index.ts';
 import { eventually } from '../store/support.ts';
 import { MAIN, zkraft } from '../support/cli.ts';
+import { freePort } from '../support/free-port.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 

@@ -9,7 +9,7 @@ import { after, before, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { createClient } from '../../src/client/index.ts';
-import { freePort } from '../../src/common/index.ts';
+import { freePort } from '../support/free-port.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
 import { closeSnarkjs, loadSnarkjs } from '../support/snarkjs-oracle.ts';
 import { readCompose, type Service } from './compose.ts';

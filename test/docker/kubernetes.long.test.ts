@@ -13,7 +13,8 @@ import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs
 import { delimiter, join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { freePort, PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { freePort } from '../support/free-port.ts';
 import { memoryDirectory } from '../support/memory-directory.ts';
 import { MANIFESTS, podsOf, readManifests } from './kubernetes.ts';
 import { makeSecrets } from './settings.ts';

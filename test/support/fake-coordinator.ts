@@ -14,7 +14,7 @@ import {
   type sendUnaryData,
   status,
 } from '@grpc/grpc-js';
-import { freePort, toHex, ZkraftError } from '../../src/common/index.ts';
+import { toHex, ZkraftError } from '../../src/common/index.ts';
 import {
   type CircuitRef,
   CoordinatorServiceService,
@@ -33,6 +33,7 @@ import {
   toErrorDetail,
   toServiceError,
 } from '../../src/common/rpc/index.ts';
+import { freePort } from './free-port.ts';
 
 /** The name of an RPC, or of a report kind within `SendReports`. */
 export type CallName =

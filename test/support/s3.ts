@@ -7,8 +7,9 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { S3 } from '@aws-sdk/client-s3';
-import { freePort, PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import type { S3Options } from '../../src/store/index.ts';
+import { freePort } from './free-port.ts';
 
 const WEED =
   process.env.ZKRAFT_TEST_WEED ??

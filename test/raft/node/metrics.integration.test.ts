@@ -3,9 +3,9 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, describe, it, type TestContext } from 'node:test';
 import { Registry } from 'prom-client';
-import { freePort } from '../../../src/common/index.ts';
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import { createRaftMetrics, grpcTransport, RAFT_METRICS, type RaftMetrics } from '../../../src/raft/index.ts';
+import { freePort } from '../../support/free-port.ts';
 import { appliedTexts, DiskCluster, eventually, retried, text } from './cluster-fixture.ts';
 
 /** Public metric names that dashboards depend on. */
