@@ -25,6 +25,7 @@ const PORTABLE_BUNDLES = {
 
 /** The files that the gateway serves unchanged at `/assets`, by name. Paths are relative to the repository root. */
 const WEB_COPIES = {
+  'api-reference.css': 'src/gateway/api-reference.css',
   'api-reference.js': 'src/gateway/api-reference.js',
   'fma2.wasm': 'src/prover/kernels/binaries/fma2.wasm',
   'icon.svg': 'src/console/icon.svg',

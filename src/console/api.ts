@@ -40,7 +40,7 @@ export interface Reading<T> {
 export function useReading<T>(
   key: readonly unknown[],
   read: (client: Client, call: CallOptions) => Promise<T>,
-  pollMs: number | false | ((data: T | undefined) => number),
+  pollMs: number | false | ((data: T | undefined) => number | false),
 ): Reading<T> {
   const { client, health } = useAccess();
   const intervalOf = (data: T | undefined) => (typeof pollMs === 'function' ? pollMs(data) : pollMs);

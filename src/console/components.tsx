@@ -1,18 +1,23 @@
 /** The building blocks that the views use to display data. */
-import { Component, type ReactNode, useContext, useId, useState } from 'react';
+import { Component, type ComponentProps, type ReactNode, useContext, useId, useState } from 'react';
 import { Link } from 'wouter';
 import type { CallOptions, Client, ZkraftError } from '../client/index.ts';
 import { type Reading, StaleContext, useReading } from './api.ts';
-import { abbreviate, formatTime, labelOf } from './format.ts';
+import { abbreviate, formatCount, formatTime, labelOf, shortId } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
+import { taskPath } from './location.ts';
 
-export type Tone = 'good' | 'busy' | 'warning' | 'bad' | 'neutral';
+export type Tone = 'good' | 'busy' | 'queued' | 'warning' | 'bad' | 'neutral';
 
 export const Brand = () => (
   <div className="brand">
     <img src="assets/icon.svg" alt="" width="26" height="26" />
     zkraft
   </div>
+);
+
+export const Button = ({ isPrimary, ...button }: { isPrimary?: boolean | undefined } & ComponentProps<'button'>) => (
+  <button type="button" className={isPrimary ? 'button primary' : 'button'} {...button} />
 );
 
 interface PageProps {
@@ -149,22 +154,12 @@ export function Paged<T extends { next_cursor?: string }>({ readKey, read, pollM
     (cursors.length > 0 || next !== undefined) && (
       <div className="pager">
         <span className="muted">Page {cursors.length + 1}</span>
-        <button
-          type="button"
-          className="button"
-          disabled={cursors.length === 0}
-          onClick={() => setCursors(cursors.slice(0, -1))}
-        >
+        <Button disabled={cursors.length === 0} onClick={() => setCursors(cursors.slice(0, -1))}>
           Previous
-        </button>
-        <button
-          type="button"
-          className="button"
-          disabled={next === undefined}
-          onClick={() => next && next !== cursor && setCursors([...cursors, next])}
-        >
+        </Button>
+        <Button disabled={next === undefined} onClick={() => next && next !== cursor && setCursors([...cursors, next])}>
           Next
-        </button>
+        </Button>
       </div>
     );
   return (
@@ -184,7 +179,9 @@ export const Badge = ({ tone, children }: { tone: Tone; children: ReactNode }) =
 );
 
 const STATUS_TONES: Readonly<Record<string, Tone>> = {
-  assigned: 'busy',
+  pending: 'warning',
+  unfinished: 'busy',
+  assigned: 'queued',
   in_progress: 'busy',
   completed: 'good',
   ready: 'good',
@@ -203,6 +200,54 @@ export const Status = ({ status }: { status: string }) => (
   <Badge tone={STATUS_TONES[status] ?? 'neutral'}>{labelOf(status)}</Badge>
 );
 
+interface StatusTabsProps<Name extends string> {
+  statuses: readonly Name[];
+  counts: Readonly<Record<Name, number>> | undefined;
+  /** A count that means "at least this many". */
+  countMax?: number | undefined;
+  /** The selected status, or the empty string for all. */
+  value: string;
+  onChange(status: string): void;
+}
+
+/** The number of tasks in each status, as buttons that filter a list. */
+export function StatusTabs<Name extends string>(props: StatusTabsProps<Name>) {
+  const { statuses, counts, countMax, value, onChange } = props;
+  const tab = (status: string, children: ReactNode) => (
+    <button
+      key={status}
+      type="button"
+      className="side-item"
+      aria-pressed={status === value}
+      onClick={() => onChange(status)}
+    >
+      {children}
+    </button>
+  );
+  return (
+    <div className="tabs">
+      {tab('', 'All')}
+      {statuses.map((status) =>
+        tab(
+          status,
+          <>
+            <span className={`dot ${STATUS_TONES[status] ?? 'neutral'}`} />
+            {labelOf(status)}{' '}
+            {counts && <b>{formatCount(counts[status]) + (counts[status] === countMax ? '+' : '')}</b>}
+          </>,
+        ),
+      )}
+    </div>
+  );
+}
+
+/** A link to a task. The ID of an item starts like that of its batch, so an item is named by its position. */
+export const TaskLink = ({ task_id: taskId, position }: { task_id: string; position?: number | undefined }) => (
+  <Link href={taskPath(taskId)} title={taskId}>
+    {position === undefined ? <code>{shortId(taskId)}</code> : `Item ${position}`}
+  </Link>
+);
+
 /** A bar that shows `parts` as shares of `total`. */
 export function Bar(props: { label: string; total: number; parts: Partial<Record<Tone, number>> }) {
   const { label, total, parts } = props;
@@ -217,28 +262,43 @@ export function Bar(props: { label: string; total: number; parts: Partial<Record
 }
 
 /** A long identifier or field element, abbreviated, with a button that copies all of it. */
-export function Value({ value, label }: { value: string; label: string }) {
-  const [copied, setCopied] = useState<string>();
+export const Value = ({ value, label }: { value: string; label: string }) =>
   // Browsers provide the clipboard only to pages from localhost or HTTPS. Elsewhere, show the whole value.
-  if (!isSecureContext) return <code>{value}</code>;
-  return (
+  isSecureContext ? (
     <span className="value">
       <code title={value}>{abbreviate(value)}</code>
-      <button
-        type="button"
-        className="icon-button"
-        aria-label={`Copy ${label}`}
-        onClick={() =>
-          navigator.clipboard.writeText(value).then(
-            () => setCopied(value),
-            () => {},
-          )
-        }
-        onBlur={() => setCopied(undefined)}
-      >
-        <Icon name={copied === value ? 'check' : 'copy'} />
-      </button>
+      <CopyButton {...{ value, label }} />
     </span>
+  ) : (
+    <code>{value}</code>
+  );
+
+/** Shell commands, one per line. */
+export const Commands = ({ lines }: { lines: readonly string[] }) => (
+  <div className="commands">
+    {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll long lines. */}
+    <code tabIndex={0}>{lines.join('\n')}</code>
+    {isSecureContext && <CopyButton value={lines.join('\n')} label="the commands" />}
+  </div>
+);
+
+function CopyButton({ value, label }: { value: string; label: string }) {
+  const [copied, setCopied] = useState<string>();
+  return (
+    <button
+      type="button"
+      className="icon-button"
+      aria-label={`Copy ${label}`}
+      onClick={() =>
+        navigator.clipboard.writeText(value).then(
+          () => setCopied(value),
+          () => {},
+        )
+      }
+      onBlur={() => setCopied(undefined)}
+    >
+      <Icon name={copied === value ? 'check' : 'copy'} />
+    </button>
   );
 }
 
@@ -306,11 +366,7 @@ export function Loaded<T>({ reading, children }: { reading: Reading<T>; children
     );
   }
   if (error === undefined) return <Loading />;
-  const action = error.row.http !== 404 && (
-    <button type="button" className="button" onClick={retry}>
-      Retry
-    </button>
-  );
+  const action = error.row.http !== 404 && <Button onClick={retry}>Retry</Button>;
   return <ErrorNotice error={error} action={action} />;
 }
 

@@ -1,7 +1,18 @@
 /** The building blocks that the views use to take input and run actions. */
-import { type ComponentProps, type FormEvent, type ReactNode, useId, useLayoutEffect, useRef, useState } from 'react';
+import {
+  type ComponentProps,
+  createContext,
+  type FormEvent,
+  type ReactNode,
+  useContext,
+  useId,
+  useLayoutEffect,
+  useRef,
+  useState,
+} from 'react';
+import type { ZkraftError } from '../client/index.ts';
 import { type Action, type ActionContext, useAction } from './api.ts';
-import { Bar, ErrorNotice } from './components.tsx';
+import { Bar, Button, ErrorNotice } from './components.tsx';
 import { formatBytes } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
 
@@ -10,13 +21,24 @@ interface LabelProps {
   hint?: ReactNode;
 }
 
-function Labelled({ label, hint, children }: LabelProps & { children(attributes: object): ReactNode }) {
+/** The error of the enclosing form, and the name of the control that it is about. */
+const FieldError = createContext<{ name: string; error: ZkraftError } | undefined>(undefined);
+
+function Labelled(props: LabelProps & { name?: string | undefined; children(attributes: object): ReactNode }) {
+  const { label, hint, name, children } = props;
   const id = useId();
+  const invalid = useContext(FieldError);
+  const error = invalid?.name === name ? invalid?.error : undefined;
+  useLayoutEffect(() => void (error && document.getElementById(id)?.focus()), [error, id]);
   return (
     <div className="field">
       <label htmlFor={id}>{label}</label>
-      {children({ id, 'aria-describedby': hint ? `${id}-hint` : undefined })}
-      {hint && <small id={`${id}-hint`}>{hint}</small>}
+      {children({ id, 'aria-describedby': error || hint ? `${id}-hint` : undefined, 'aria-invalid': error && true })}
+      {(error || hint) && (
+        <small id={`${id}-hint`} {...(error && { className: 'error-text', role: 'alert' })}>
+          {error?.message ?? hint}
+        </small>
+      )}
     </div>
   );
 }
@@ -25,11 +47,15 @@ function Labelled({ label, hint, children }: LabelProps & { children(attributes:
 const PRIVATE = { autoComplete: 'off', spellCheck: false } as const;
 
 export const Field = ({ label, hint, ...input }: LabelProps & ComponentProps<'input'>) => (
-  <Labelled {...{ label, hint }}>{(attributes) => <input {...PRIVATE} {...attributes} {...input} />}</Labelled>
+  <Labelled {...{ label, hint }} name={input.name}>
+    {(attributes) => <input {...PRIVATE} {...attributes} {...input} />}
+  </Labelled>
 );
 
 export const TextArea = ({ label, hint, ...input }: LabelProps & ComponentProps<'textarea'>) => (
-  <Labelled {...{ label, hint }}>{(attributes) => <textarea {...PRIVATE} {...attributes} {...input} />}</Labelled>
+  <Labelled {...{ label, hint }} name={input.name}>
+    {(attributes) => <textarea {...PRIVATE} {...attributes} {...input} />}
+  </Labelled>
 );
 
 interface SelectProps extends LabelProps {
@@ -105,17 +131,23 @@ interface FormProps {
   children: ReactNode;
 }
 
-/** A form that shows the progress and the error of its action, and keeps its input after an error. */
+/**
+ * A form that shows the progress and the error of its action, and keeps its input after an error. An error about the
+ * API field `x` or `x[3]` appears at the control with the name `x`.
+ */
 export function Form({ submitLabel, isDestructive, onSubmit, children }: FormProps) {
   const { run, cancel, isRunning, progress, error } = useAction();
+  const [names, setNames] = useState<readonly string[]>([]);
+  const name = names.find((name) => name === error?.field || name === error?.field?.replace(/\[\d+\]$/, ''));
   function submit(event: FormEvent<HTMLFormElement>): void {
     const field = takeFields(event);
+    setNames([...new FormData(event.currentTarget).keys()]);
     void run((context) => onSubmit(context, field));
   }
   return (
     <form className="form" onSubmit={submit}>
       <fieldset className="form" disabled={progress !== undefined}>
-        {children}
+        <FieldError value={error && name ? { name, error } : undefined}>{children}</FieldError>
       </fieldset>
       {progress && (
         <div className="field">
@@ -123,7 +155,7 @@ export function Form({ submitLabel, isDestructive, onSubmit, children }: FormPro
           <Bar label={progress.text} total={1} parts={{ busy: progress.fraction ?? 0 }} />
         </div>
       )}
-      {error && <ErrorNotice error={error} />}
+      {error && !name && <ErrorNotice error={error} />}
       <div className="actions">
         <button
           type="submit"
@@ -132,11 +164,7 @@ export function Form({ submitLabel, isDestructive, onSubmit, children }: FormPro
         >
           {submitLabel}
         </button>
-        {progress && (
-          <button type="button" className="button" onClick={cancel}>
-            Stop
-          </button>
-        )}
+        {progress && <Button onClick={cancel}>Stop</Button>}
       </div>
     </form>
   );
@@ -148,15 +176,14 @@ export function ActionButton(props: { action: Action; icon?: IconName; isPrimary
   const { run, cancel, dismiss, isRunning, progress, error } = useAction();
   return (
     <>
-      <button
-        type="button"
-        className={isPrimary ? 'button primary' : 'button'}
+      <Button
+        isPrimary={isPrimary}
         aria-disabled={isRunning && !progress}
         onClick={() => (progress ? cancel() : run(action))}
       >
         {icon && <Icon name={icon} />}
         {progress ? `Stop (${progress.text})` : children}
-      </button>
+      </Button>
       {error && <ErrorToast error={error} onClose={dismiss} />}
     </>
   );
@@ -206,9 +233,9 @@ export function DialogButton(props: { title: string; isPrimary?: boolean; childr
   const close = (): void => setOpen(false);
   return (
     <>
-      <button type="button" className={isPrimary ? 'button primary' : 'button'} onClick={() => setOpen(true)}>
+      <Button isPrimary={isPrimary} onClick={() => setOpen(true)}>
         {title}
-      </button>
+      </Button>
       {isOpen && (
         <Dialog title={title} onClose={close}>
           {children(close)}

@@ -77,10 +77,14 @@ export function addApiReferenceRoute(app: HttpServer): void {
 <title>zkraft API reference</title>
 <link rel="icon" href="assets/icon.svg">
 <link rel="stylesheet" href="assets/swagger-ui.css">
+<link rel="stylesheet" href="assets/api-reference.css">
 <script defer src="assets/swagger-ui-bundle.js"></script>
 <script type="module" src="assets/api-reference.js"></script>
 </head>
-<body><main id="root"></main></body>
+<body>
+<header><img src="assets/icon.svg" alt="" width="26" height="26"><b>zkraft</b> API reference <a href="./">Console</a></header>
+<main id="root"></main>
+</body>
 </html>
 `;
   // The style sheet of Swagger UI embeds its icons.

@@ -3,20 +3,23 @@
  * which is never reloaded before the last step.
  */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { it } from 'node:test';
+import { promisify } from 'node:util';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { poseidon3 } from 'poseidon-lite/poseidon3';
 import { type Client, createClient, formatCalldata, toCalldata } from '../../src/client/index.ts';
 import { newApiKey, openStore, type Scope } from '../../src/store/index.ts';
 import { until, untilLeader } from '../scenarios/probes.ts';
-import { areaCircuit } from '../support/area-circuit.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
+import { MAIN } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import type { ComponentName } from '../support/network/components.ts';
 import { type Network, RELAXED_TIMEOUTS, DEPTH as SMALL_DEPTH, withNetwork } from '../support/network/network.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { HANG_TIMEOUT_MS, Tab } from './tab.ts';
 
 const DEPTH = scaled(SMALL_DEPTH, 16);
@@ -46,6 +49,21 @@ async function drawnSiblings(tab: Tab) {
   ]);
   return await Promise.all(drawn);
 }
+
+/** The commands of the first-run page. A later step runs them, because they create tasks. */
+let firstCommands = '';
+
+const showFirstRun: Step = async (tab) => {
+  const worker = tab.card('Get started').locator('dl > div').filter({ hasText: 'Worker' });
+  await tab.see('Ready', worker);
+  await tab.button('Prove it from here').waitFor();
+  firstCommands = (await tab.page.locator('.commands code').allTextContents()).join('\n');
+  assert.equal(await tab.card('Throughput').count(), 0);
+  await tab.inspect('first-run');
+  await changeWorkers(tab, 'Drain', 'Drained');
+  await tab.see('Missing', worker);
+  await tab.inspect('first-run-without-workers');
+};
 
 const importTree: Step = async (tab, { client }) => {
   await tab.follow('Tasks');
@@ -97,7 +115,6 @@ const importTree: Step = async (tab, { client }) => {
 };
 
 const cancelAndResubmit: Step = async (tab) => {
-  await changeWorkers(tab, 'Drain', 'Drained');
   await tab.follow('Trees');
   await tab.see('members');
   await tab.inspect('trees');
@@ -157,30 +174,32 @@ const verifyProof: Step = async (tab, { client }) => {
 const filterTasks: Step = async (tab, { client }) => {
   const rows = tab.page.locator('tbody tr');
   await tab.follow('Tasks');
-  await tab.see('1 / 1');
+  await tab.button('Completed 2').waitFor();
   await tab.see(`${ITEMS} / ${ITEMS}`);
   assert.equal(await rows.count(), 3);
   await tab.inspect('tasks');
-  await tab.page.getByLabel('Status').selectOption('cancelled');
+  await tab.click('Cancelled 1');
   await rows.nth(1).waitFor({ state: 'detached' });
   await tab.see('Cancelled', rows);
   assert.equal(await rows.count(), 1);
   const shownId = await rows.locator('code').innerText();
-  const open = tab.page.getByLabel('Open', { exact: true });
-  await open.fill(shownId);
-  await open.press('Enter');
+  async function search(text: string): Promise<void> {
+    await tab.page.getByLabel('Search').fill(text);
+    await tab.page.getByLabel('Search').press('Enter');
+  }
+  await search('00000000');
+  await tab.see('none of your tasks has an ID that starts with 00000000');
+  assert.match(tab.errors.splice(0).join(), /^[^,]*404[^,]*$/);
+  await search(shownId);
   await tab.see(`Task ${shownId}`);
 
   await changeWorkers(tab, 'Drain', 'Drained');
   const tagged = await client.submitMerkleTask({ tree_id: 'members', leaf_index: 1, metadata: { order: MARKUP } });
   await client.cancelTask(tagged.task_id);
   await tab.follow('Tasks');
-  const metadata = tab.page.getByLabel('Metadata');
-  await metadata.fill('order=17');
-  await metadata.press('Enter');
+  await search('order=17');
   await tab.see('No matching tasks');
-  await metadata.fill(`order=${MARKUP}`);
-  await metadata.press('Enter');
+  await search(`order=${MARKUP}`);
   await rows.getByRole('link').click();
   await seeStatus(tab, 'Cancelled');
   await tab.see(`order=${MARKUP}`, tab.card('Details'));
@@ -192,6 +211,7 @@ const killLeader: Step = async (tab, { network }) => {
   await changeWorkers(tab, 'Drain', 'Drained');
   await changeWorkers(tab, 'Release', 'Active');
   await tab.see(String(ITEMS + 1), tab.page.locator('.figures > div').filter({ hasText: 'Completed' }));
+  await tab.see(/^[\d.]+ (ms|s|min)$/, tab.page.locator('.figures > div').filter({ hasText: 'p95' }));
   const members = tab.card('Coordinators').getByRole('row');
   const agreedLeader = (): Promise<ComponentName> =>
     until(
@@ -212,24 +232,46 @@ const killLeader: Step = async (tab, { network }) => {
 };
 
 const useCircuit: Step = async (tab, { client }) => {
-  if (FULL_SIZE) {
-    const { zkey, wasm, input } = await areaCircuit();
-    await client.addCircuit({ circuit_id: 'area', zkey, wasm, sample_input: input });
-    await tab.follow('Circuits');
-    await tab.see('measured');
-    await tab.inspect('circuits');
-    await tab.follow('area');
-    await tab.see('Private');
-    await tab.inspect('registered-circuit');
-    await tab.click('Submit an input');
-    const field = tab.page.getByLabel('Input', { exact: true });
-    assert.deepEqual(JSON.parse(await field.inputValue()), { w: '0', h: '0' });
-    await field.fill(JSON.stringify(input));
-    await tab.inspect('submit-input');
+  const directory = temporaryDirectory('console');
+  const script = `zkraft() { '${process.execPath}' '${MAIN}' "$@"; }\n${firstCommands}`;
+  const options = { cwd: directory, env: { PATH: process.env.PATH, XDG_CONFIG_HOME: directory } };
+  await promisify(execFile)('sh', ['-ec', script], options);
+  const { submissions } = await client.submissions({ limit: 2 });
+  assert.deepEqual(
+    submissions.map((task) => `${task.circuit_id} ${task.status}`),
+    ['cost completed', `${CIRCUIT} completed`],
+  );
+
+  await tab.follow('Circuits');
+  await tab.see('Registered');
+  await tab.inspect('circuits');
+  await tab.follow('cost');
+  await tab.see('Private');
+  await tab.inspect('registered-circuit');
+  await tab.click('Submit an input');
+  const prices = tab.page.getByLabel('prices[2]');
+  assert.equal(await prices.inputValue(), '[0, 0]');
+  await tab.page.getByLabel('count').fill('3');
+  for (const [text, error] of [
+    ['1 2 3', 'has 3 values; the circuit expects 2'],
+    ['1, two', 'prices[1] is not an integer'],
+  ] as const) {
+    await prices.fill(text);
     await tab.click('Submit task');
-    assert.deepEqual(JSON.parse(await tab.download('public.json')), ['42']);
-    await tab.see('public[0]');
+    await tab.see(error, tab.page.locator('.field').filter({ has: prices }));
   }
+  assert.equal(tab.errors.splice(0).filter((text) => !text.includes('400')).length, 0);
+  await tab.inspect('submit-input');
+  // This value would lose digits as a JSON number.
+  await prices.fill('[10000000000000000001, 0x10]');
+  await tab.choose('Format', 'JSON');
+  const json = await tab.page.getByLabel('Input', { exact: true }).inputValue();
+  assert.deepEqual(JSON.parse(json), { prices: ['10000000000000000001', '0x10'], count: '3' });
+  await tab.inspect('submit-json');
+  await tab.choose('Format', 'Signals');
+  await tab.click('Submit task');
+  await tab.card('Signal values').getByRole('row', { name: 'total' }).getByTitle('30000000000000000051').waitFor();
+
   await tab.follow('Circuits');
   await tab.follow(CIRCUIT);
   assert.deepEqual(JSON.parse(await tab.download('verification_key.json')), await client.verificationKey(CIRCUIT));
@@ -239,6 +281,67 @@ const useCircuit: Step = async (tab, { client }) => {
   await tab.click('Submit task');
   await seeStatus(tab, 'Completed');
   await tab.see('externalHash');
+};
+
+const changeInBulk: Step = async (tab, { client }) => {
+  const dialog = tab.page.getByRole('dialog');
+  const select = (taskId: string) => tab.page.getByLabel(`Select ${taskId}`).check();
+  const statusOf = async (taskId: string) => (await client.waitForTask(taskId)).status;
+  const request = { circuit_id: 'cost', input: { prices: [1, 1], count: 1 } };
+  const wrong = (await client.submitProof({ ...request, expected_public_signals: ['3'] })).task_id;
+  assert.equal(await statusOf(wrong), 'failed');
+  await tab.visit(`/tasks/${wrong}`);
+  await tab.see('Submit another input');
+  assert.equal(await tab.button('Resubmit').count(), 0);
+
+  for (const id of WORKERS) await client.drainWorker(id);
+  const single = (await client.submitProof({ ...request, metadata: { order: '17' } })).task_id;
+  const deleted = (await client.submitProof(request)).task_id;
+  const inputs = [2, 3].map((count) => ({ ...request.input, count }));
+  const batch = (await client.submitProof({ circuit_id: 'cost', inputs })).task_id;
+  await tab.follow('Tasks');
+  for (const taskId of [wrong, single, deleted, batch]) await select(taskId);
+  await tab.button('Unfinished 3').waitFor();
+  await tab.inspect('selection');
+  await tab.click('Cancel 3 tasks');
+  await tab.click('Cancel');
+  await tab.see(/^3 accepted$/, dialog);
+  assert.deepEqual(new Set(await Promise.all([single, deleted, batch].map(statusOf))), new Set(['cancelled']));
+  await tab.click('Close');
+
+  for (const taskId of [wrong, single, deleted, batch]) await select(taskId);
+  await tab.click('Resubmit 4 tasks');
+  await client.deleteTask(deleted);
+  // Leave the third request unanswered, so that the run is stopped there and then continued.
+  let requests = 0;
+  await tab.page.route(/\/resubmit$/, (route) => ++requests !== 3 && route.continue());
+  await tab.click('Resubmit');
+  await tab.see('3 of 5', dialog);
+  await until('the third request starts', async () => requests === 3, HANG_TIMEOUT_MS, 100);
+  await tab.inspect('bulk-progress');
+  await tab.click('Stop');
+  await tab.click('Continue');
+  await tab.see('1 rejected, 1 skipped, 3 accepted', dialog);
+  await tab.page.unrouteAll();
+  assert.equal(requests, 5);
+  await tab.see('task not found', dialog.getByRole('row').filter({ hasText: deleted.slice(0, 8) }));
+  assert.match(tab.errors.splice(0).join(), /^[^,]*404[^,]*$/);
+  await tab.inspect('bulk-outcomes');
+  await tab.click('Close');
+
+  await tab.visit(`/tasks/${batch}`);
+  await tab.button('Cancelled 2').waitFor();
+  await tab.inspect('cancelled-batch');
+  await tab.click('Resubmit unsuccessful items');
+  await tab.click('Resubmit');
+  await tab.see('2 accepted', dialog);
+  assert.equal(await dialog.getByText('existing task').count(), 2);
+  await tab.click('Close');
+
+  const { submissions } = await client.submissions({ status: 'unfinished' });
+  for (const id of WORKERS) await client.releaseWorker(id);
+  const totals = submissions.map(async ({ task_id: taskId }) => (await client.waitForTask(taskId)).public_signals);
+  assert.deepEqual((await Promise.all(totals)).flat().sort(), ['2', '4', '6']);
 };
 
 const useKeyboard: Step = async (tab) => {
@@ -484,7 +587,7 @@ const signIn: Step = async (tab, { network }) => {
 
   // Without a reload, so that the previous identity and data would still be in memory.
   await enter(reader);
-  await tab.card('Throughput').waitFor();
+  await tab.card('Get started').waitFor();
   assert.equal(await tab.card('Workers').count(), 0);
   await tab.follow('Trees');
   await tab.see('No trees yet');
@@ -497,14 +600,17 @@ const signIn: Step = async (tab, { network }) => {
 };
 
 const STEPS: Readonly<Record<string, Step>> = {
+  'before the first task, the overview says what is missing and what to do': showFirstRun,
   [`an invalid file creates nothing, and ${LEAVES.length} dropped leaves give the root and path of @zk-kit/imt`]:
     importTree,
   'a task stays pending while the workers are drained, and can be cancelled and resubmitted': cancelAndResubmit,
   [`a batch shows its progress, and the browser verifies its ${ITEMS} proofs`]: proveBatch,
   'a proof can be downloaded, and the browser accepts it but rejects altered points and signals': verifyProof,
-  'the task list shows a batch as one row and filters by status and metadata': filterTasks,
+  'the task list counts by status, shows a batch as one row, and finds an ID prefix and metadata': filterTasks,
   'the overview shows the new leader after the old one is killed, without a reload': killLeader,
-  'a circuit page provides the verification key and takes an input': useCircuit,
+  'the first-run commands work as printed, and a circuit has a form of its signals with errors at the field':
+    useCircuit,
+  'selected tasks and the items of a batch are cancelled and resubmitted, each with an outcome': changeInBulk,
   'Tab follows the order of the page, and Escape closes a dialog and restores the focus': useKeyboard,
   'an exception in a view is reported, and the other views still work': surviveException,
   'a sparse tree is imported, and its keys are looked up and proved without entering a URL or storage': proveKeys,

@@ -16,7 +16,7 @@ const INSPECT = `axe.run({ resultTypes: ['violations'], preload: false }).then((
   overflow: document.documentElement.scrollWidth - document.documentElement.clientWidth,
 }))`;
 
-const VIEWPORTS = { desktop: { width: 1280, height: 800 }, phone: { width: 375, height: 740 } };
+const VIEWPORTS = { desktop: { width: 1360, height: 800 }, phone: { width: 375, height: 740 } };
 type Display = readonly [keyof typeof VIEWPORTS, 'light' | 'dark'];
 const ALL_DISPLAYS: readonly Display[] = [
   ['phone', 'dark'],
@@ -29,6 +29,7 @@ const SAMPLED_DISPLAYS: Readonly<Record<string, Display[]>> = {
   tree: [['phone', 'dark']],
   task: [['desktop', 'dark']],
   'present-key': [['phone', 'light']],
+  selection: [['phone', 'dark']],
   overview: [['phone', 'light']],
 };
 export const HANG_TIMEOUT_MS = scaled(120_000, 600_000);

@@ -1,4 +1,5 @@
 /** `zkraft circuits`: registers circuits with a network, and manages their versions and keys. */
+import { existsSync } from 'node:fs';
 import { mkdtemp, rm as remove, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -35,7 +36,7 @@ const add = gatewayCommand(
       .option('include', INCLUDE_OPTION)
       .option('zkey', stringOption('Groth16 proving key'))
       .option('wasm', stringOption('Witness calculator'))
-      .option('sym', stringOption('Symbol file, which names the inputs and outputs. It is not uploaded'))
+      .option('sym', stringOption('Symbol file, which names the signals [default: the one beside --wasm]'))
       .option('public-inputs', stringOption('Comma-separated names of the public inputs [default: derived]'))
       .option('r1cs', stringOption('Constraint system, which --ptau and zkraft circuits set-key require'))
       .option('ptau', { ...stringOption('Powers-of-tau file against which the key is verified'), implies: 'r1cs' })
@@ -62,7 +63,10 @@ const add = gatewayCommand(
       timeout: limit,
     };
     if (argv.circom !== undefined) return await addSource(argv.circom, argv.include, circuit, context);
-    const files = { zkey, wasm, sym, r1cs, ptau };
+    // zkraft setup --circom writes the two files side by side.
+    const beside = `${wasm.replace(/\.wasm$/, '')}.sym`;
+    const files = { zkey, wasm, sym: sym ?? (existsSync(beside) ? beside : undefined), r1cs, ptau };
+    if (files.sym !== sym) context.terminal.note(`Reading the signal names from ${beside}`);
     await register(context, (options) => context.client.addCircuit({ ...circuit, ...files }, options));
   },
 );

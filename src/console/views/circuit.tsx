@@ -1,14 +1,14 @@
 /** The page of one circuit version: its size, setup, cost and files, and the submission of an input. */
-import { useState } from 'react';
 import { Link, useSearchParams } from 'wouter';
-import type { Circuit, CircuitFileName, CircuitInput } from '../../client/index.ts';
+import type { Circuit, CircuitFileName } from '../../client/index.ts';
 import { type Action, type ActionContext, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
 import { Badge, Card, Facts, Loaded, Notice, Page, Status, Table, Time, Value } from '../components.tsx';
-import { parseJson, saveFile } from '../files.ts';
+import { saveFile } from '../files.ts';
 import { formatBytes, formatCount, formatMs, labelOf, shortId } from '../format.ts';
-import { ActionButton, DialogButton, Field, type FieldValue, FileDrop, Form, TextArea } from '../forms.tsx';
+import { ActionButton, DialogButton, Field, type FieldValue, Form, TextArea } from '../forms.tsx';
 import { circuitPath, taskPath } from '../location.ts';
 import { Setup } from './circuits.tsx';
+import { declarationOf, InputForm } from './input-form.tsx';
 import { SignalTable } from './proof.tsx';
 import { ExternalHashField } from './tree.tsx';
 
@@ -17,8 +17,6 @@ const SETUP_CHECKS: Readonly<Record<string, string>> = {
   verified: 'Verified against r1cs and ptau',
   unverified: 'Not verified',
 };
-/** Number of values above which the input dialog is not prefilled. */
-const PREFILLED_VALUES_MAX = 4_096;
 
 export function CircuitView({ circuitId }: { circuitId: string }) {
   const version = useSearchParams()[0].get('version') ?? undefined;
@@ -139,11 +137,7 @@ const Inputs = ({ inputs }: Circuit) =>
       title="Inputs"
       rows={inputs}
       columns={[
-        {
-          title: 'Name',
-          cell: ({ name, dimensions = [] }) =>
-            name && <code>{name + dimensions.map((size) => `[${size}]`).join('')}</code>,
-        },
+        { title: 'Name', cell: (input) => input.name && <code>{declarationOf(input)}</code> },
         { title: 'Visibility', cell: (input) => (input.public ? 'Public' : 'Private') },
         { title: 'Values', className: 'number minor', cell: ({ length }) => formatCount(length) },
       ]}
@@ -212,8 +206,8 @@ function MerkleForm({ depth, circuit_version: circuitVersion }: Circuit) {
       leaves,
       depth,
       circuit_version: circuitVersion,
-      leaf_index: Number(field('index')),
-      external_hash: field('externalHash'),
+      leaf_index: Number(field('leaf_index')),
+      external_hash: field('external_hash'),
     };
     return taskPath((await client.submitMerkleTask(request, { signal })).task_id);
   }
@@ -227,57 +221,8 @@ function MerkleForm({ depth, circuit_version: circuitVersion }: Circuit) {
         defaultValue={'1\n2'}
         hint="One leaf per line. For more than 1,000 leaves, create a tree."
       />
-      <Field label="Leaf index" name="index" type="number" min={0} required defaultValue={0} />
+      <Field label="Leaf index" name="leaf_index" type="number" min={0} required defaultValue={0} />
       <ExternalHashField />
-    </Form>
-  );
-}
-
-/** Returns input JSON with a zero for each value, or undefined if a name is unknown or there are too many values. */
-function blankInput(inputs: Circuit['inputs']): string | undefined {
-  if (!inputs?.every(({ name }) => name)) return undefined;
-  if (inputs.reduce((sum, { length }) => sum + length, 0) > PREFILLED_VALUES_MAX) return undefined;
-  const zeros = ([size, ...rest]: readonly number[]): string =>
-    size === undefined ? '"0"' : `[${new Array(size).fill(zeros(rest)).join(', ')}]`;
-  const lines = inputs.map(
-    ({ name, length, dimensions }) => `  "${name}": ${zeros(dimensions ?? (length > 1 ? [length] : []))}`,
-  );
-  return `{\n${lines.join(',\n')}\n}`;
-}
-
-function InputForm({ circuit_id: circuitId, circuit_version: circuitVersion, inputs }: Circuit) {
-  const [file, setFile] = useState<File>();
-  async function submit({ client, signal }: ActionContext, field: FieldValue) {
-    const input = parseJson<CircuitInput | CircuitInput[]>(
-      file ? await file.text() : (field('input') ?? ''),
-      file?.name ?? 'the input',
-    );
-    const request = {
-      circuit_id: circuitId,
-      circuit_version: circuitVersion,
-      ...(Array.isArray(input) ? { inputs: input } : { input }),
-    };
-    return taskPath((await client.submitProof(request, { signal })).task_id);
-  }
-  return (
-    <Form submitLabel="Submit task" onSubmit={submit}>
-      {file === undefined && (
-        <TextArea
-          label="Input"
-          name="input"
-          rows={8}
-          required
-          defaultValue={blankInput(inputs)}
-          placeholder='{"SIGNAL": "VALUE"}'
-        />
-      )}
-      <FileDrop
-        prompt="Or drop an input file"
-        hint="circom's input JSON. An array of inputs creates a batch."
-        file={file}
-        onFile={setFile}
-      />
-      <p className="muted">The operator and the workers can read the private inputs.</p>
     </Form>
   );
 }

@@ -123,16 +123,14 @@ export function useFilePicker(kind: string | undefined, dropped?: File) {
       {isSparse || preview?.exported.root === undefined ? (
         preview && (
           <>
-            <div>
-              <Table
-                rows={samples}
-                keyOf={({ column }) => column}
-                columns={[
-                  { title: 'Column', cell: ({ column }) => column },
-                  { title: 'First values', cell: ({ values }) => <code>{values.join(', ')}</code> },
-                ]}
-              />
-            </div>
+            <Table
+              rows={samples}
+              keyOf={({ column }) => column}
+              columns={[
+                { title: 'Column', cell: ({ column }) => column },
+                { title: 'First values', className: 'wide', cell: ({ values }) => <code>{values.join(', ')}</code> },
+              ]}
+            />
             <Columns {...{ columns, options, onChange }} />
           </>
         )

@@ -1,14 +1,20 @@
 /** The Overview page: throughput, latency and queue length, and for administrators the cluster. */
 import { useState } from 'react';
-import type { Statistics, StatisticsOptions, StatisticsPoint } from '../../client/index.ts';
+import type { Statistics, StatisticsOptions } from '../../client/index.ts';
 import { POLL_MS, useAccess, useIsLive, useReading } from '../api.ts';
 import { Figures, Loaded, Page } from '../components.tsx';
 import { formatCount, formatDecimal, formatMs } from '../format.ts';
 import { Select } from '../forms.tsx';
 import { TimeChart } from './chart.tsx';
 import { Cluster } from './cluster.tsx';
+import { FirstRun } from './first-run.tsx';
 
 const WINDOWS = { '15m': 'Last 15 minutes', '1h': 'Last hour', '6h': 'Last 6 hours', '24h': 'Last 24 hours' };
+const PERCENTILES = [
+  ['p50', 'busy'],
+  ['p95', 'queued'],
+  ['p99', 'neutral'],
+] as const;
 const OWNERS = { all: 'All owners', own: 'My tasks' };
 
 export function OverviewView() {
@@ -21,36 +27,48 @@ export function OverviewView() {
     (client, call) => client.statistics({ ...options, ...call }),
     POLL_MS,
   );
+  const isFirstRun = useReading(
+    ['first-run', options.network],
+    async (client, call) => {
+      if ((await client.submissions({ limit: 1, ...call })).submissions.length > 0) return false;
+      // Tasks may have been deleted, or belong to other owners.
+      const { total, queue } = await client.statistics({ ...options, window: '24h', ...call });
+      return !(total.completed || total.failed || total.cancelled || queue?.pending || queue?.running);
+    },
+    (isFirst) => (isFirst === false ? false : POLL_MS),
+  );
   const actions = (
     <div className="filters">
       {identity.is_admin && identity.authentication === 'keys' && (
         <Select label="Owner" value={owners} options={OWNERS} onChange={setOwners} />
       )}
-      <Select label="Period" value={period} options={WINDOWS} onChange={setPeriod} />
+      {!isFirstRun.data && <Select label="Period" value={period} options={WINDOWS} onChange={setPeriod} />}
     </div>
   );
   return (
     <Page title="Overview" actions={actions}>
-      <Loaded reading={statistics}>{(data) => <Charts {...data} />}</Loaded>
+      <Loaded reading={statistics}>
+        {(data) => <Loaded reading={isFirstRun}>{(isFirst) => (isFirst ? <FirstRun /> : <Charts {...data} />)}</Loaded>}
+      </Loaded>
       {identity.is_admin && <Cluster />}
     </Page>
   );
 }
 
-function Charts({ points, step_seconds: stepSeconds, queue: sample }: Statistics) {
+function Charts({ total, points, step_seconds: stepSeconds, queue: sample }: Statistics) {
   const queue = useIsLive() ? sample : null;
-  const sum = (value: (point: StatisticsPoint) => number): number =>
-    points.reduce((total, point) => total + value(point), 0);
-  const completed = sum((point) => point.completed);
-  const latencyMs = sum((point) => point.completed * (point.latency_mean_ms ?? 0)) / completed;
+  const latencies = PERCENTILES.map(([name]) => {
+    const ms = total[`latency_${name}_ms`];
+    return [`Latency ${name}`, ms === null ? '–' : formatMs(ms)];
+  });
   const times = points.map(({ at }) => at);
   return (
     <>
       <Figures
         figures={{
-          Completed: formatCount(completed),
-          Failed: formatCount(sum((point) => point.failed)),
-          'Mean latency': completed > 0 ? formatMs(latencyMs) : '–',
+          Completed: formatCount(total.completed),
+          Failed: formatCount(total.failed),
+          ...Object.fromEntries(latencies),
           'Pending now': queue ? formatCount(queue.pending) : 'Unknown',
           'Assigned now': queue ? formatCount(queue.running) : 'Unknown',
         }}
@@ -74,10 +92,11 @@ function Charts({ points, step_seconds: stepSeconds, queue: sample }: Statistics
           times={times}
           format={formatMs}
           isCount
-          series={[
-            { label: 'Mean', tone: 'busy', values: points.map((point) => point.latency_mean_ms) },
-            { label: 'Maximum', tone: 'neutral', values: points.map((point) => point.latency_max_ms) },
-          ]}
+          series={PERCENTILES.map(([label, tone]) => ({
+            label,
+            tone,
+            values: points.map((point) => point[`latency_${label}_ms`]),
+          }))}
         />
         <TimeChart
           title="Queue"

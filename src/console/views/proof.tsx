@@ -11,7 +11,7 @@ import {
 } from '../../client/index.ts';
 import type { ProofLike, ProofVerifier } from '../../prover/verifier/index.ts';
 import type { Action, ActionContext } from '../api.ts';
-import { Card, type Column, Notice, Table, Value } from '../components.tsx';
+import { Button, Card, type Column, Notice, Table, Value } from '../components.tsx';
 import { formatJson, parseJson, saveFile } from '../files.ts';
 import { abbreviate, formatCount, plural, shortId } from '../format.ts';
 import { ActionButton, TextArea } from '../forms.tsx';
@@ -182,9 +182,7 @@ export function Proof({
           Verify in browser
         </ActionButton>
         {isEdited ? (
-          <button type="button" className="button" onClick={() => setTexts(original)}>
-            Undo changes
-          </button>
+          <Button onClick={() => setTexts(original)}>Undo changes</Button>
         ) : (
           <span className="muted">Change a digit to see the verifier reject the proof.</span>
         )}

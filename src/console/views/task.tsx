@@ -12,6 +12,7 @@ import type {
 import { FAST_POLL_MS, POLL_MS, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
 import {
   Bar,
+  Button,
   Card,
   Empty,
   Facts,
@@ -20,34 +21,21 @@ import {
   Page,
   Paged,
   Status,
+  StatusTabs,
   Table,
+  TaskLink,
   Time,
   type Tone,
   Value,
 } from '../components.tsx';
 import { formatCount, formatElapsed, labelOf, plural, shortId } from '../format.ts';
-import { ActionButton, DialogButton, Form, Select } from '../forms.tsx';
+import { ActionButton, DialogButton, Form } from '../forms.tsx';
 import { circuitPath, taskPath, treePath } from '../location.ts';
+import { BulkDialog } from './bulk.tsx';
 import { BatchProofs, Proof, SignalValues, Statement } from './proof.tsx';
-import { ErrorSummary, TASK_COLUMNS } from './tasks.tsx';
+import { isFinished, isResubmittable, TASK_COLUMNS } from './tasks.tsx';
 
-const STATUS_TONES: Readonly<Record<TaskStatus, Tone>> = {
-  completed: 'good',
-  in_progress: 'busy',
-  assigned: 'busy',
-  pending: 'warning',
-  failed: 'bad',
-  cancelled: 'neutral',
-};
-
-const isFinished = ({ status }: TaskOrBatch): boolean => ['completed', 'failed', 'cancelled'].includes(status);
-
-const taskLink = (taskId: string | undefined) =>
-  taskId && (
-    <Link key={taskId} href={taskPath(taskId)}>
-      <code>{shortId(taskId)}</code>
-    </Link>
-  );
+const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
 export function TaskView({ taskId }: { taskId: string }) {
   const reading = useReading(
@@ -120,10 +108,17 @@ function TaskActions(task: TaskOrBatch) {
     );
   }
   if (status === 'completed' || size !== undefined || !can('submit')) return null;
+  if (task.fault === 'input') {
+    // A resubmission has the same input, so it would fail again.
+    return (
+      <Link href={circuitPath(task.circuit_id, task.circuit_version)} className="button">
+        Submit another input
+      </Link>
+    );
+  }
   return (
     <ActionButton
-      // A resubmission has the same input, so after an input fault it is likely to fail again.
-      isPrimary={task.fault !== 'input'}
+      isPrimary
       action={async ({ client, signal }) => taskPath((await client.resubmitTask(taskId, { signal })).task_id)}
     >
       Resubmit
@@ -184,7 +179,7 @@ const TaskFacts = (task: TaskOrBatch) => (
             <Link href={`/tasks?${new URLSearchParams({ metadata: `${key}=${value}` })}`}>{`${key}=${value}`}</Link>
           </div>
         )),
-      'Resubmitted from': taskLink(task.resubmitted_from),
+      'Resubmitted from': task.resubmitted_from && <TaskLink task_id={task.resubmitted_from} />,
       Worker: task.worker_id,
       Submitted: <Time at={task.created_at} />,
       'Time in queue': task.attempt > 1 ? undefined : formatElapsed(task.created_at, task.started_at),
@@ -194,7 +189,7 @@ const TaskFacts = (task: TaskOrBatch) => (
 );
 
 const ATTEMPT_EVENTS: Partial<Record<TaskHistoryEvent['kind'], readonly [label: string, tone: Tone]>> = {
-  assigned: ['assigned', 'busy'],
+  assigned: ['assigned', 'queued'],
   started: ['started', 'busy'],
   retry_scheduled: ['ended, retry scheduled', 'warning'],
   preempted: ['preempted', 'warning'],
@@ -233,7 +228,9 @@ function Timeline(task: TaskOrBatch) {
             {resubmittedAs.map((id) => (
               <li key={id}>
                 <span className="dot neutral" />
-                <b>Resubmitted as {taskLink(id)}</b>
+                <b>
+                  Resubmitted as <TaskLink task_id={id} />
+                </b>
               </li>
             ))}
           </ol>
@@ -249,14 +246,6 @@ function BatchProgress({ task }: { task: Batch }) {
   return (
     <Card title="Progress" note={`${formatCount(completed)} of ${formatCount(size)} proved`}>
       <Bar label="Finished items" total={size} parts={{ good: completed, bad: failed, neutral: cancelled }} />
-      <div className="actions">
-        {Object.entries(STATUS_TONES).map(([status, tone]) => (
-          <span key={status} className="legend">
-            <span className={`dot ${tone}`} />
-            {labelOf(status)} <b>{formatCount(counts[status as TaskStatus])}</b>
-          </span>
-        ))}
-      </div>
       {isFinished(task) && completed > 0 && <BatchProofs {...task} />}
     </Card>
   );
@@ -264,14 +253,22 @@ function BatchProgress({ task }: { task: Batch }) {
 
 function BatchItems(task: Batch) {
   const [status, setStatus] = useState('');
-  const options = { '': 'All', ...Object.fromEntries(Object.keys(STATUS_TONES).map((name) => [name, labelOf(name)])) };
-  const actions = (
-    <div className="filters">
-      <Select label="Status" value={status} options={options} onChange={setStatus} />
-    </div>
+  const [isResubmitting, setResubmitting] = useState(false);
+  const title = 'Resubmit unsuccessful items';
+  const actions = useAccess().can('submit') && isResubmittable(task.status, task.counts) && (
+    <Button onClick={() => setResubmitting(true)}>{title}</Button>
   );
   return (
     <Card title="Items" actions={actions}>
+      {isResubmitting && (
+        <BulkDialog
+          verb="Resubmit"
+          title={title}
+          targets={[{ task_id: task.task_id, isBatch: true }]}
+          onClose={() => setResubmitting(false)}
+        />
+      )}
+      <StatusTabs statuses={STATUSES} counts={task.counts} value={status} onChange={setStatus} />
       <ItemPages key={status} batch={task} status={(status || undefined) as TaskStatus | undefined} />
     </Card>
   );
@@ -290,22 +287,11 @@ function ItemPages({ batch, status }: { batch: Batch; status: TaskStatus | undef
           rows={tasks}
           keyOf={({ task_id: taskId }) => taskId}
           columns={[
-            {
-              title: 'Item',
-              cell: ({ task_id: taskId, position }) => <Link href={taskPath(taskId)}>Item {position}</Link>,
-            },
+            { title: 'Item', cell: (item) => <TaskLink {...item} /> },
             TASK_COLUMNS.status,
             { title: 'Worker', cell: ({ worker_id: workerId }) => workerId },
             { title: 'Attempts', className: 'minor', cell: ({ attempt }) => attempt },
-            ...(tasks.some(({ error }) => error)
-              ? [
-                  {
-                    title: 'Error',
-                    className: 'wide',
-                    cell: ({ error }: TaskSummary) => error && <ErrorSummary error={error} />,
-                  },
-                ]
-              : []),
+            ...(tasks.some(({ status }) => status === 'failed') ? [TASK_COLUMNS.details] : []),
             TASK_COLUMNS.duration,
           ]}
         />

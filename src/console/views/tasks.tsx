@@ -1,23 +1,40 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
+import { useState } from 'react';
 import { Link, useSearchParams } from 'wouter';
 import type { Metadata, Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
-import { type Action, POLL_MS, useAccess, useAction, useCircuits } from '../api.ts';
-import { Bar, Card, type Column, Empty, Page, Paged, Status, Table, Time } from '../components.tsx';
-import { formatCount, formatElapsed, shortId } from '../format.ts';
-import { ActionButton, ErrorToast, Field, Select } from '../forms.tsx';
+import { POLL_MS, useAccess, useAction, useCircuits, useReading } from '../api.ts';
+import {
+  Bar,
+  Button,
+  Card,
+  type Column,
+  Empty,
+  Page,
+  Paged,
+  Status,
+  StatusTabs,
+  Table,
+  TaskLink,
+  Time,
+} from '../components.tsx';
+import { formatCount, formatElapsed, plural } from '../format.ts';
+import { ErrorToast, Field, Select } from '../forms.tsx';
 import { navigate, taskPath } from '../location.ts';
+import { BulkDialog, type BulkRequest } from './bulk.tsx';
 
-const STATUSES = {
-  '': 'All',
-  unfinished: 'Unfinished',
-  completed: 'Completed',
-  failed: 'Failed',
-  cancelled: 'Cancelled',
-};
+const STATUSES = ['unfinished', 'completed', 'failed', 'cancelled'] as const;
+
+export const isFinished = ({ status }: { status: string }): boolean =>
+  ['completed', 'failed', 'cancelled'].includes(status);
+
+/** Returns whether a task, or an item of a batch, has ended without a proof. */
+export const isResubmittable = (status: string, items?: { failed: number; cancelled: number }): boolean =>
+  items ? items.failed + items.cancelled > 0 : status === 'failed' || status === 'cancelled';
 
 /** The columns that this list shares with the list of a batch's items. */
 export const TASK_COLUMNS = {
   status: { title: 'Status', cell: ({ status }) => <Status status={status} /> },
+  details: { title: 'Details', className: 'wide', cell: detailsOf },
   duration: {
     title: 'Duration',
     className: 'number minor',
@@ -25,11 +42,22 @@ export const TASK_COLUMNS = {
   },
 } satisfies Record<string, Column<TaskSummary>>;
 
-export const ErrorSummary = ({ error }: { error: string }) => (
-  <span className="error-summary" title={error}>
-    {error}
-  </span>
-);
+/** Returns the progress of a batch, the error of a failed task, or else the metadata. */
+function detailsOf({ progress, error, status, metadata }: Submission) {
+  if (progress === undefined) {
+    if (status === 'failed') return <span className="error-text">{error}</span>;
+    const pairs = Object.entries(metadata ?? {}).map((pair) => pair.join('='));
+    return metadata && <span className="muted">{pairs.join(', ')}</span>;
+  }
+  const { size, completed, failed, cancelled } = progress;
+  return (
+    <span className="gauge">
+      <Bar label="Finished proofs" total={size} parts={{ good: completed, bad: failed, neutral: cancelled }} />
+      {formatCount(completed)} / {formatCount(size)}
+      {failed > 0 && `, ${formatCount(failed)} failed`}
+    </span>
+  );
+}
 
 export function TasksView() {
   const [query] = useSearchParams();
@@ -38,27 +66,33 @@ export function TasksView() {
   const metadata = query.get('metadata') ?? '';
   const circuitIds = [circuit, ...(useCircuits().data ?? []).map(({ circuit_id: circuitId }) => circuitId)];
   const circuits = { ...Object.fromEntries(['', ...circuitIds].map((id) => [id, id])), '': 'All' };
+  const { data, staleSince } = useReading(
+    ['counts', circuit],
+    (client, call) => client.submissionCounts({ circuit_id: circuit || undefined, ...call }),
+    POLL_MS,
+  );
+  // The gateway does not count the matches of a metadata filter.
+  const counts = metadata || staleSince ? undefined : data;
   function filter(change: object): void {
     const chosen = Object.entries({ status, circuit, metadata, ...change }).filter(([, value]) => value !== '');
     navigate(`/tasks?${new URLSearchParams(chosen)}`);
   }
   const actions = (
     <div className="filters">
-      <OpenTask />
-      <Select label="Status" value={status} options={STATUSES} onChange={(status) => filter({ status })} />
+      <Search key={metadata} metadata={metadata} onMetadata={(metadata) => filter({ metadata })} />
       <Select label="Circuit" value={circuit} options={circuits} onChange={(circuit) => filter({ circuit })} />
-      <Field
-        key={metadata}
-        label="Metadata"
-        placeholder="KEY=VALUE"
-        defaultValue={metadata}
-        onKeyDown={({ key, currentTarget }) => key === 'Enter' && filter({ metadata: currentTarget.value })}
-      />
     </div>
   );
   return (
     <Page title="Tasks" actions={actions}>
       <Card>
+        <StatusTabs
+          statuses={STATUSES}
+          counts={counts?.counts}
+          countMax={counts?.count_max}
+          value={status}
+          onChange={(status) => filter({ status })}
+        />
         <Submissions
           key={String(query)}
           status={(status || undefined) as SubmissionsQuery['status']}
@@ -75,21 +109,24 @@ function pairOf(text: string): Metadata {
   return { [key.trim()]: value.join('=') };
 }
 
-/** Opens a task when its ID, or the beginning of its ID, is pasted or entered. */
-function OpenTask() {
+/** Filters the list by KEY=VALUE, or opens the task whose ID starts with the text. */
+function Search({ metadata, onMetadata }: { metadata: string; onMetadata(pair: string): void }) {
   const { run, dismiss, error } = useAction();
-  function open(text: string): void {
-    const prefix = text.trim();
-    if (prefix !== '') void run(async ({ client, signal }) => taskPath(await client.resolveTaskId(prefix, { signal })));
+  function search(text: string): void {
+    dismiss();
+    if (text === '' || text.includes('=')) onMetadata(text);
+    else void run(async ({ client, signal }) => taskPath(await client.resolveTaskId(text.trim(), { signal })));
   }
   return (
     <>
       <Field
-        label="Open"
+        label="Search"
         type="search"
-        placeholder="Paste a task ID"
-        onPaste={({ clipboardData }) => open(clipboardData.getData('text'))}
-        onKeyDown={({ key, currentTarget }) => key === 'Enter' && open(currentTarget.value)}
+        size={28}
+        placeholder="Task ID, or metadata KEY=VALUE"
+        defaultValue={metadata}
+        onChange={({ target }) => target.value === '' && search('')}
+        onKeyDown={({ key, currentTarget }) => key === 'Enter' && search(currentTarget.value)}
       />
       {error && <ErrorToast error={error} onClose={dismiss} />}
     </>
@@ -97,76 +134,90 @@ function OpenTask() {
 }
 
 function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'metadata'>) {
+  const { can } = useAccess();
   const isFiltered = (filter.status ?? filter.circuit_id ?? filter.metadata) !== undefined;
-  return (
-    <Paged
-      readKey={['submissions', filter]}
-      read={(client, call) => client.submissions({ ...filter, ...call })}
-      pollMs={POLL_MS}
-    >
-      {({ submissions, next_cursor: nextCursor }, isFirst) => (
-        <Table<Submission>
-          empty={
-            isFirst && !isFiltered ? (
-              <FirstTask />
-            ) : (
-              <Empty icon="tasks" title={nextCursor ? 'No matches on this page' : 'No matching tasks'} />
-            )
-          }
-          rows={submissions}
-          keyOf={({ task_id: taskId }) => taskId}
-          columns={[
-            {
-              title: 'Task',
-              cell: ({ task_id: taskId }) => (
-                <Link href={taskPath(taskId)} title={taskId}>
-                  <code>{shortId(taskId)}</code>
-                </Link>
-              ),
-            },
-            TASK_COLUMNS.status,
-            { title: 'Circuit', cell: ({ circuit_id: circuitId }) => circuitId },
-            { title: 'Submitted', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
-            { title: 'Progress', className: 'wide', cell: progressOf },
-            TASK_COLUMNS.duration,
-          ]}
-        />
-      )}
-    </Paged>
-  );
-}
+  // The selection keeps its rows, because new tasks and the pager move them off the page.
+  const [selected, setSelected] = useState<readonly Submission[]>([]);
+  const [request, setRequest] = useState<BulkRequest>();
+  const isSelected = (row: Submission): boolean => selected.some(({ task_id: taskId }) => taskId === row.task_id);
+  const mayChange = can('cancel') || can('submit');
 
-function progressOf({ progress, error, status }: Submission) {
-  if (progress === undefined && status === 'failed' && error !== undefined) return <ErrorSummary error={error} />;
-  const single = {
-    size: 1,
-    completed: Number(status === 'completed'),
-    failed: 0,
-    cancelled: Number(status === 'cancelled'),
-  };
-  const { size, completed, failed, cancelled } = progress ?? single;
-  return (
-    <span className="gauge">
-      <Bar label="Finished proofs" total={size} parts={{ good: completed, bad: failed, neutral: cancelled }} />
-      {formatCount(completed)} / {formatCount(size)}
-      {failed > 0 && `, ${formatCount(failed)} failed`}
-    </span>
-  );
-}
+  function checkbox(label: string, rows: readonly Submission[]) {
+    const isChecked = rows.every(isSelected);
+    const others = selected.filter(({ task_id: taskId }) => !rows.some((row) => row.task_id === taskId));
+    const toggle = () => setSelected(isChecked ? others : [...others, ...rows]);
+    return mayChange && <input type="checkbox" aria-label={label} checked={isChecked} onChange={toggle} />;
+  }
 
-const submitExample: Action = async ({ client, signal }) =>
-  taskPath((await client.submitMerkleTask({ leaves: ['1', '2', '3'], leaf_index: 1 }, { signal })).task_id);
+  function toolbar(rows: readonly Submission[]) {
+    const latest = selected.map((old) => rows.find((row) => row.task_id === old.task_id) ?? old);
+    function button(verb: BulkRequest['verb'], applies: (row: Submission) => boolean) {
+      const targets = latest.filter(applies).map((row) => ({ ...row, isBatch: row.progress !== undefined }));
+      const title = `${verb} ${plural(targets.length, 'task')}`;
+      return targets.length > 0 && <Button onClick={() => setRequest({ verb, title, targets })}>{title}</Button>;
+    }
+    return (
+      <div className="actions selection">
+        <span className="check muted">
+          {checkbox('Select the page', rows)}
+          {selected.length > 0 ? `${formatCount(selected.length)} selected` : 'Select tasks to cancel or resubmit'}
+        </span>
+        <div className="actions">
+          {can('cancel') && button('Cancel', (row) => !isFinished(row))}
+          {can('submit') && button('Resubmit', (row) => isResubmittable(row.status, row.progress))}
+        </div>
+      </div>
+    );
+  }
 
-function FirstTask() {
-  const action = useAccess().can('submit') && (
-    <ActionButton isPrimary action={submitExample}>
-      Prove an example
-    </ActionButton>
-  );
+  function close(): void {
+    setRequest(undefined);
+    setSelected([]);
+  }
   return (
-    <Empty icon="tasks" title="No tasks yet" action={action}>
-      Prove leaves of a <Link href="/trees">tree</Link>, submit an input to a <Link href="/circuits">circuit</Link>, or
-      use the <a href="docs">HTTP API</a>. The example proves that a leaf belongs to a tree of three leaves.
-    </Empty>
+    <>
+      <Paged
+        readKey={['submissions', filter]}
+        read={(client, call) => client.submissions({ ...filter, ...call })}
+        pollMs={POLL_MS}
+      >
+        {({ submissions, next_cursor: nextCursor }, isFirst) => (
+          <>
+            {mayChange && submissions.length > 0 && toolbar(submissions)}
+            <Table<Submission>
+              empty={
+                isFirst && !isFiltered ? (
+                  <Empty icon="tasks" title="No tasks yet">
+                    Prove leaves of a <Link href="/trees">tree</Link>, submit an input to a{' '}
+                    <Link href="/circuits">circuit</Link>, or use the <a href="docs">HTTP API</a>.
+                  </Empty>
+                ) : (
+                  <Empty icon="tasks" title={nextCursor ? 'No matches on this page' : 'No matching tasks'} />
+                )
+              }
+              rows={submissions}
+              keyOf={({ task_id: taskId }) => taskId}
+              columns={[
+                {
+                  title: 'Task',
+                  cell: (row) => (
+                    <span className="check">
+                      {checkbox(`Select ${row.task_id}`, [row])}
+                      <TaskLink task_id={row.task_id} />
+                    </span>
+                  ),
+                },
+                TASK_COLUMNS.status,
+                { title: 'Circuit', cell: ({ circuit_id: circuitId }) => circuitId },
+                { title: 'Submitted', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
+                TASK_COLUMNS.details,
+                TASK_COLUMNS.duration,
+              ]}
+            />
+          </>
+        )}
+      </Paged>
+      {request && <BulkDialog {...request} onClose={close} />}
+    </>
   );
 }

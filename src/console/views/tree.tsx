@@ -71,7 +71,7 @@ function parseIndices(text: string): number[] {
 export const ExternalHashField = () => (
   <Field
     label="External hash"
-    name="externalHash"
+    name="external_hash"
     placeholder="0"
     hint="Optional. A public value, such as a message hash, to which each proof is bound."
   />
@@ -114,7 +114,7 @@ function TreeActions({ tree }: { tree: Tree }) {
 
 function BatchForm({ tree_id: treeId, kind, size }: Tree) {
   async function prove({ client, signal }: ActionContext, field: FieldValue) {
-    const bound = { external_hash: field('externalHash') ?? '0' };
+    const bound = { external_hash: field('external_hash') ?? '0' };
     const selected = field('selected') ?? '';
     const items =
       kind === 'sparse'

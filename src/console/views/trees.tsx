@@ -2,7 +2,7 @@
 import { useState } from 'react';
 import { Link } from 'wouter';
 import { SLOW_POLL_MS, useAccess } from '../api.ts';
-import { Card, Empty, Page, Paged, Table, Time, Value } from '../components.tsx';
+import { Button, Card, Empty, Page, Paged, Table, Time, Value } from '../components.tsx';
 import { formatBytes, formatSize, shortId } from '../format.ts';
 import { Dialog, FileDrop } from '../forms.tsx';
 import { treePath } from '../location.ts';
@@ -13,9 +13,9 @@ export function TreesView() {
   const canCreate = useAccess().can('trees');
   const [draft, setDraft] = useState<{ file?: File }>();
   const actions = canCreate && (
-    <button type="button" className="button primary" onClick={() => setDraft({})}>
+    <Button isPrimary onClick={() => setDraft({})}>
       New tree
-    </button>
+    </Button>
   );
   return (
     <Page title="Trees" actions={actions}>

@@ -1,0 +1,104 @@
+/** The form that submits an input to a registered circuit: a field for each signal, or circom's input JSON. */
+import { useState } from 'react';
+import type { Circuit, CircuitInput } from '../../client/index.ts';
+import type { ActionContext } from '../api.ts';
+import { parseJson } from '../files.ts';
+import { plural } from '../format.ts';
+import { Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
+import { taskPath } from '../location.ts';
+
+type Signal = NonNullable<Circuit['inputs']>[number];
+
+/** Limits above which a circuit's input is entered only as JSON. */
+const SIGNALS_MAX = 64;
+const VALUES_MAX = 4_096;
+
+const sizesOf = ({ length, dimensions }: Signal): readonly number[] => dimensions ?? (length > 1 ? [length] : []);
+
+export const declarationOf = (signal: Signal): string =>
+  signal.name +
+  sizesOf(signal)
+    .map((size) => `[${size}]`)
+    .join('');
+
+const zeros = ([size, ...rest]: readonly number[]): string =>
+  size === undefined ? '0' : `[${new Array(size).fill(zeros(rest)).join(', ')}]`;
+
+/** Matches the values in a field. Brackets are optional, because circom flattens arrays. */
+const VALUE = /[^\s,"[\]]+/g;
+
+export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersion, inputs = [] }: Circuit) {
+  const isListable =
+    inputs.length <= SIGNALS_MAX &&
+    inputs.every(({ name }) => name) &&
+    inputs.reduce((sum, { length }) => sum + length, 0) <= VALUES_MAX;
+  const signals = isListable ? inputs : [];
+  const [format, setFormat] = useState(signals.length > 0 ? 'fields' : 'json');
+  const [texts, setTexts] = useState(() => signals.map((signal) => zeros(sizesOf(signal))));
+  const [file, setFile] = useState<File>();
+  // Values are strings, because a JSON number cannot hold a field element.
+  const entries = signals.map((signal, i) => {
+    const values = texts[i]?.match(VALUE) ?? [];
+    return [signal.name, sizesOf(signal).length === 0 && values.length === 1 ? values[0] : values] as const;
+  });
+
+  async function submit({ client, signal }: ActionContext, field: FieldValue) {
+    const input: CircuitInput | CircuitInput[] =
+      format === 'fields'
+        ? Object.fromEntries(entries)
+        : parseJson(file ? await file.text() : (field('input') ?? ''), file?.name ?? 'input');
+    const request = {
+      circuit_id: circuitId,
+      circuit_version: circuitVersion,
+      ...(Array.isArray(input) ? { inputs: input } : { input }),
+    };
+    return taskPath((await client.submitProof(request, { signal })).task_id);
+  }
+
+  const fields = signals.map((signal, i) => {
+    const isArray = sizesOf(signal).length > 0;
+    const Control = isArray ? TextArea : Field;
+    return (
+      <Control
+        key={signal.name}
+        label={declarationOf(signal)}
+        hint={`${signal.public ? 'Public' : 'Private'}${isArray ? `, ${plural(signal.length, 'value')}` : ''}`}
+        name={`input.${signal.name}`}
+        required
+        value={texts[i]}
+        onChange={({ target }: { target: { value: string } }) => setTexts(texts.with(i, target.value))}
+      />
+    );
+  });
+  const lines = entries.map(([name, value]) => `  "${name}": ${JSON.stringify(value)}`);
+  return (
+    <Form submitLabel="Submit task" onSubmit={submit}>
+      {signals.length > 0 && (
+        <Select label="Format" value={format} options={{ fields: 'Signals', json: 'JSON' }} onChange={setFormat} />
+      )}
+      {format === 'fields' ? (
+        fields
+      ) : (
+        <>
+          {file === undefined && (
+            <TextArea
+              label="Input"
+              name="input"
+              rows={8}
+              required
+              defaultValue={lines.length > 0 ? `{\n${lines.join(',\n')}\n}` : undefined}
+              placeholder='{"SIGNAL": "VALUE"}'
+            />
+          )}
+          <FileDrop
+            prompt="Or drop an input file"
+            hint="circom's input JSON. An array of inputs creates a batch."
+            file={file}
+            onFile={setFile}
+          />
+        </>
+      )}
+      <p className="muted">The operator and the workers can read the private inputs.</p>
+    </Form>
+  );
+}
