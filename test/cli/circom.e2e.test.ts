@@ -132,7 +132,7 @@ describe('a circuit that is registered from its source', () => {
     assert.notEqual((await client.getCircuit('tag')).verification_key_id, first.verification_key_id);
   });
 
-  it('circuits add --sym names the signals of a key that was registered without names', async () => {
+  it('circuits add names the signals from the .sym file beside the calculator, or from --sym', async () => {
     await run('setup --circom tag.circom -l lib --out keys');
     await assert.rejects(run('setup --circom tag.circom -l lib --out keys'), {
       stderr: /circuit\.zkey already exists/,
@@ -146,9 +146,12 @@ describe('a circuit that is registered from its source', () => {
     await assert.rejects(client.submitProof({ circuit_id: 'bare', input: { ...INPUT, slat: 1 } }), {
       field: 'input.slat',
     });
-    await run('circuits add bare --zkey keys/circuit.zkey --wasm keys/circuit.wasm --sym keys/circuit.sym');
+    const add = 'circuits add bare --zkey keys/circuit.zkey --wasm keys/circuit.wasm';
+    await assert.rejects(run(`${add} --sym tag.circom`), { stderr: /line 1 of the sym file/ });
+    await run(add);
     const named = await client.getCircuit('bare');
     assert.deepEqual([named.inputs, named.verification_key_id], [first.inputs, bare.verification_key_id]);
+    assert.deepEqual(named.public_signals, ['label', 'limit']);
   });
 
   it('circuits add --circom does not replace a key that is not a development key', async () => {
