@@ -318,8 +318,8 @@ const changeInBulk: Step = async (tab, { client }) => {
   await tab.click('Resubmit');
   await tab.see('3 of 5', dialog);
   await until('the third request starts', async () => requests === 3, HANG_TIMEOUT_MS, 100);
-  await tab.inspect('bulk-progress');
   await tab.click('Stop');
+  await tab.inspect('bulk-stopped');
   await tab.click('Continue');
   await tab.see('1 rejected, 1 skipped, 3 accepted', dialog);
   await tab.page.unrouteAll();
@@ -529,7 +529,7 @@ const showMarkup: Step = async (tab, { client }) => {
       .replaceAll(/"(status|kind)":"cancelled"/g, `"$1":"failed","error":"${MARKUP}"`),
   );
   await client.suspendCircuit(CIRCUIT, { reason: MARKUP });
-  const [cancelled] = (await client.submissions({ status: 'cancelled' })).submissions;
+  const cancelled = (await client.submissions({ status: 'cancelled' })).submissions.at(-1);
   const places = [
     ['/', tab.card('Workers'), tab.card('Coordinators')],
     ['/trees', tab.page.getByRole('link')],

@@ -9,8 +9,7 @@ import { taskPath } from '../location.ts';
 
 type Signal = NonNullable<Circuit['inputs']>[number];
 
-/** Limits above which a circuit's input is entered only as JSON. */
-const SIGNALS_MAX = 64;
+/** Number of values above which a circuit's input is entered only as JSON. */
 const VALUES_MAX = 4_096;
 
 const sizesOf = ({ length, dimensions }: Signal): readonly number[] => dimensions ?? (length > 1 ? [length] : []);
@@ -29,9 +28,7 @@ const VALUE = /[^\s,"[\]]+/g;
 
 export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersion, inputs = [] }: Circuit) {
   const isListable =
-    inputs.length <= SIGNALS_MAX &&
-    inputs.every(({ name }) => name) &&
-    inputs.reduce((sum, { length }) => sum + length, 0) <= VALUES_MAX;
+    inputs.every(({ name }) => name) && inputs.reduce((sum, { length }) => sum + length, 0) <= VALUES_MAX;
   const signals = isListable ? inputs : [];
   const [format, setFormat] = useState(signals.length > 0 ? 'fields' : 'json');
   const [texts, setTexts] = useState(() => signals.map((signal) => zeros(sizesOf(signal))));
