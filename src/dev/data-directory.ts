@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Logger, ZkraftError } from '../common/index.ts';
+import { type Logger, makeDirectory, ZkraftError } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import type { ServiceGroup } from '../launch/lifecycle.ts';
 import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
@@ -27,6 +27,13 @@ export interface LocalDatabase {
   readonly store: Store;
   /** A promise that rejects when PostgreSQL cannot be restarted. */
   readonly failed: Promise<never>;
+}
+
+/** Creates a private directory. Errors name the setting or flag `field`. */
+export async function createDataDirectory(dir: string, field: string): Promise<void> {
+  await makeDirectory(dir, 0o700).catch((cause: Error) => {
+    throw new ZkraftError('config_invalid', `cannot create ${field} ${dir}: ${cause.message}`, { field, cause });
+  });
 }
 
 /**

@@ -6,15 +6,7 @@
  */
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import {
-  isPortFree,
-  type Logger,
-  lockHolder,
-  makeDirectory,
-  replaceFile,
-  sha256Hex,
-  ZkraftError,
-} from '../common/index.ts';
+import { isPortFree, type Logger, lockHolder, replaceFile, sha256Hex, ZkraftError } from '../common/index.ts';
 import { type Config, flagOf } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
@@ -23,7 +15,7 @@ import { createLightProver } from '../launch/light-prover.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
-import { startDatabase } from './data-directory.ts';
+import { createDataDirectory, startDatabase } from './data-directory.ts';
 import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
 import { OnDemandKeys } from './on-demand-keys.ts';
 import { LOCK_FILE } from './postgres/layout.ts';
@@ -92,7 +84,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     options.onProgress?.(fraction, stage);
   };
   try {
-    await createDataDirectory(dataDir);
+    await createDataDirectory(dataDir, 'data.dir');
     const { postgres, store, failed } = await startDatabase(group, {
       ...options,
       dir: dataDir,
@@ -158,16 +150,5 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
   } catch (error) {
     await group.close();
     throw error;
-  }
-}
-
-async function createDataDirectory(dir: string): Promise<void> {
-  try {
-    await makeDirectory(dir, 0o700);
-  } catch (cause) {
-    throw new ZkraftError('config_invalid', `cannot create data.dir ${dir}: ${(cause as Error).message}`, {
-      field: 'data.dir',
-      cause,
-    });
   }
 }

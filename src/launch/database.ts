@@ -1,8 +1,7 @@
 /** Opens the PostgreSQL store from the `database` settings. */
 import { type Logger, ZkraftError } from '../common/index.ts';
-import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
-import { openStore, type Store } from '../store/index.ts';
+import { openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { masterKeysOf } from './encryption.ts';
 import { s3OptionsOf } from './s3.ts';
 
@@ -47,26 +46,18 @@ export async function withDatabaseAddress<T>(config: Config, work: Promise<T>): 
   }
 }
 
-export function openConfiguredStore(config: Config, logger: Logger = silentLogger): Promise<Store> {
-  return withDatabaseAddress(
-    config,
-    openStore({ ...databaseOptions(config), encryptionKeys: masterKeysOf(config), s3: s3OptionsOf(config), logger }),
-  );
+export function openConfiguredStore(config: Config, more: StoreOptions = {}): Promise<Store> {
+  const options = { ...databaseOptions(config), encryptionKeys: masterKeysOf(config), s3: s3OptionsOf(config) };
+  return withDatabaseAddress(config, openStore({ ...options, ...more }));
 }
 
 /** Opens the store for a long-running service, which must be able to start while the database is unavailable or empty. */
-export function openServiceStore(config: Config, logger: Logger): Promise<Store> {
-  const storeLogger = logger.child({ database: describeAddress(config) });
-  const options = {
-    ...databaseOptions(config),
-    encryptionKeys: masterKeysOf(config),
-    s3: s3OptionsOf(config),
-    logger: storeLogger,
+export const openServiceStore = (config: Config, logger: Logger): Promise<Store> =>
+  openConfiguredStore(config, {
+    logger: logger.child({ database: describeAddress(config) }),
     startsWithoutDatabase: true,
     initialize: { firstKeyHash: config.get('auth.first_key_sha256') },
-  };
-  return withDatabaseAddress(config, openStore(options));
-}
+  });
 
 const describeAddress = (config: Config): string =>
   config.get('database.url') === '' ? `${config.get('database.host')}:${config.get('database.port')}` : 'DATABASE_URL';

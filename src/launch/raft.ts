@@ -8,7 +8,7 @@
 import { isLoopback, isWildcard, type Logger, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import { raftAdmin } from '../common/rpc/index.ts';
-import type { Config, SettingKey } from '../config/index.ts';
+import { type Config, raftNodeId, type SettingKey } from '../config/index.ts';
 import type { CoordinatorOptions, StateEvent } from '../coordinator/index.ts';
 import {
   checkSecurity,
@@ -21,7 +21,7 @@ import {
   singleNodeTransport,
   type TransportSecurity,
 } from '../raft/index.ts';
-import { readCertificates, readTlsIdentity } from './tls.ts';
+import { invalid, readCertificates, readTlsIdentity } from './tls.ts';
 
 type OpenLog = CoordinatorOptions['openLog'];
 type Result = readonly StateEvent[];
@@ -41,7 +41,7 @@ export function configureRaftNode(
   location: RaftNodeLocation,
   onFatal: (error: ZkraftError) => void,
 ): OpenLog {
-  const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
+  const name = raftNodeId(config);
   if (name === '') throw invalid('coordinator.id', 'must not be empty');
   const peers = listedPeers(config, name);
   const port = location.raftPort ?? config.get('coordinator.raft.raft_port');
@@ -121,7 +121,7 @@ const TLS_REMEDY =
  * and they may connect from other hosts.
  */
 export function listenHost(config: Config): string {
-  const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
+  const name = raftNodeId(config);
   const listedHost =
     config
       .get(PEERS)
@@ -204,9 +204,6 @@ function warnAboutShortTimeouts(config: Config, logger: Logger): void {
     );
   }
 }
-
-const invalid = (field: SettingKey, problem: string): ZkraftError =>
-  new ZkraftError('config_invalid', `${field}: ${problem}`, { field });
 
 // Re-exported for `zkraft admin raft`, because the CLI layer does not import src/raft.
 export { inspectDirectory, operatorChannel, recoverDirectory } from '../raft/index.ts';

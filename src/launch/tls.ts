@@ -95,7 +95,8 @@ function parsePrivateKey(setting: SettingKey, file: string, pem: string): KeyObj
   }
 }
 
-function invalid(setting: SettingKey, problem: string, cause?: unknown): ZkraftError {
+/** Returns the error for a problem with one setting. */
+export function invalid(setting: SettingKey, problem: string, cause?: unknown): ZkraftError {
   const extra = cause === undefined ? {} : { cause };
   return new ZkraftError('config_invalid', `${setting}: ${problem}`, { field: setting, ...extra });
 }

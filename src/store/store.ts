@@ -134,7 +134,9 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     applicationName,
   };
   const connector = new Connector(options, logger);
-  const database = new Database(connector, limits, logger, initializer(options, logger));
+  const initialize = initializer(options, logger);
+  const openPool = (own: PoolLimits): Database => new Database(connector, own, logger, initialize);
+  const database = openPool(limits);
   try {
     await waitForDatabase(database, options.startsWithoutDatabase ? 0 : (options.connectTimeoutMs ?? 10_000));
   } catch (thrown) {
@@ -160,22 +162,18 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const singleConnection = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
   // A leader writes task changes in a dedicated connection, which opens on first use. The next leader can find that
   // connection by name and terminate it.
-  const projection = new Database(
-    connector,
-    {
-      ...singleConnection,
-      transactionTimeoutMs: limits.statementTimeoutMs,
-      // Replan the prepared statement on every execution, because a cached generic plan ignores table growth.
-      plannerSettings: { plan_cache_mode: 'force_custom_plan' },
-      applicationName: PROJECTION_CONNECTION,
-    },
-    logger,
-  );
-  const queue = new Database(connector, { ...singleConnection, plannerSettings: { enable_sort: 'off' } }, logger);
+  const projection = openPool({
+    ...singleConnection,
+    transactionTimeoutMs: limits.statementTimeoutMs,
+    // Replan the prepared statement on every execution, because a cached generic plan ignores table growth.
+    plannerSettings: { plan_cache_mode: 'force_custom_plan' },
+    applicationName: PROJECTION_CONNECTION,
+  });
+  const queue = openPool({ ...singleConnection, plannerSettings: { enable_sort: 'off' } });
   const bucket = options.s3 && new S3Bucket(options.s3);
   const objects = new Objects(database, bucket);
   const blobs = new PgBlobStore(database, objects);
-  const treeWriter = new Database(connector, { ...limits, ...TREE_POOL_LIMITS }, logger);
+  const treeWriter = openPool({ ...limits, ...TREE_POOL_LIMITS });
   const circuits = new CircuitStore(database, blobs);
   let closing: Promise<void> | undefined;
   return {

@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { connect, createServer, type TLSSocket } from 'node:tls';
-import { type CertificatePair, createCa, issueCertificate } from '../../src/dev/certs/index.ts';
+import { type CertificatePair, createCa, issueCertificate } from '../../src/common/x509/index.ts';
 import { ensureCertificates } from '../../src/dev/cluster/certificates.ts';
 import { createTestCa as opensslCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
 import { fc } from '../support/fast-check.ts';

@@ -79,7 +79,7 @@ it('certificates are renewed on request, within 60 days of expiry, and for a new
   const after = (days: number) => ({ now: new Date(Date.now() + days * DAY_MS) });
   assert.deepEqual((await again({ renew: true })).changed, ['operator/operator.crt', ...hosts]);
   const named = await again({ choices: { gateway_names: ['zk.example'] } });
-  assert.deepEqual(named.changed, ['operator/cluster.yaml', ...hosts]);
+  assert.deepEqual(named.changed, [...hosts, 'operator/cluster.yaml']);
   assert.deepEqual((await again(after(300))).changed, []);
   assert.deepEqual((await again(after(310))).changed, ['operator/operator.crt', ...hosts]);
   const renewed = new X509Certificate(read('10.0.0.2/host.crt'));

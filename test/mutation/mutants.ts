@@ -8,6 +8,16 @@ import type { Mutant } from './checkout.ts';
 export const MUTANTS: readonly Mutant[] = [
   ...BOUND_MUTANTS,
   {
+    id: 'first-key-pruned',
+    description: 'The revoked first API key is pruned, so that the next start stores it again.',
+    edits: [{ file: 'src/store/admin/prune.ts', find: 'NOT is_first AND ', replace: '' }],
+  },
+  {
+    id: 'emptied-database-migrated',
+    description: 'A running service creates the schema in a database that is being restored.',
+    edits: [{ file: 'src/store/store.ts', find: 'attempt ??= run(client)', replace: 'attempt = run(client)' }],
+  },
+  {
     id: 'join-use-not-counted',
     description: 'A join token admits any number of workers.',
     edits: [{ file: 'src/coordinator/state/joining.ts', find: 'invitation.usesLeft -= 1;', replace: '' }],

@@ -164,7 +164,7 @@ describe('migrations', () => {
     assert.deepEqual(await execute(url, 'SELECT action FROM audit'), [{ action: 'key.create' }]);
   });
 
-  test('a revoked first key stays revoked after other revoked keys have been pruned', async () => {
+  test('a revoked first key stays revoked after other revoked keys have been pruned [mutant:first-key-pruned]', async () => {
     const [url, { key, hash }] = [await empty(), newApiKey()];
     const options = { connectionString: url, initialize: { firstKeyHash: sha256Hex(key) } };
     const first = await openTestStore(options);
@@ -178,7 +178,7 @@ describe('migrations', () => {
     assert.deepEqual([live, kept.map(({ name }) => name)], [undefined, ['operator']]);
   });
 
-  test('a running service does not create the schema again in a database that has been emptied', async () => {
+  test('a running service does not create the schema again in a database that has been emptied [mutant:emptied-database-migrated]', async () => {
     const url = await empty();
     const store = await openTestStore({ connectionString: url, initialize: { firstKeyHash: '' } });
     await migrate(url, 'down', { to: 0 });

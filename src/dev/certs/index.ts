@@ -5,12 +5,12 @@
  * The `write` functions serve `zkraft admin certs`, and replace files only if `force` is true. The `ensure` functions
  * serve `zkraft cluster`, and write only what is missing or due for renewal.
  */
-import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { link, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { chmod, readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
-import { makeDirectory, ZkraftError } from '../../common/index.ts';
+import { diskFailure, makeDirectory, replaceFile, ZkraftError } from '../../common/index.ts';
 import {
   type CertificatePair,
   checkNodeName,
@@ -18,8 +18,7 @@ import {
   issueCertificate,
   type Validity,
 } from '../../common/x509/index.ts';
-
-export { type CertificatePair, createCa, issueCertificate } from '../../common/x509/index.ts';
+import { createKeyFile } from '../../launch/encryption.ts';
 
 export interface CertificateFiles {
   readonly certFile: string;
@@ -126,7 +125,11 @@ export const filesOf = (dir: string, name: string): CertificateFiles => ({
 
 function checkOverwrite({ certFile, keyFile }: CertificateFiles, force: boolean, consequence: string): void {
   if (force) return;
-  for (const file of [certFile, keyFile]) if (existsSync(file)) throw fileExists(file, consequence);
+  const file = [certFile, keyFile].find((path) => existsSync(path));
+  if (file === undefined) return;
+  throw new ZkraftError('file_exists', `${file} already exists; use --force to replace it (${consequence})`, {
+    field: 'force',
+  });
 }
 
 /** Writes the key first, so that an interrupted write never leaves a certificate without a key file. */
@@ -135,32 +138,13 @@ async function writePair(
   { cert, key }: CertificatePair,
   force: boolean,
 ): Promise<void> {
-  await makeDirectory(dirname(keyFile), 0o700);
-  await write(keyFile, key, 0o600, force);
-  await write(certFile, cert, 0o644, force);
-}
-
-async function write(file: string, text: string, mode: number, force: boolean): Promise<void> {
-  const temporary = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   try {
-    await writeFile(temporary, text, { mode, flag: 'wx', flush: true });
-    // Without `force`, create a hard link. Unlike `rename`, `link` fails if another process has created the file in the
-    // meantime.
-    if (force) await rename(temporary, file);
-    else await link(temporary, file);
+    await makeDirectory(dirname(keyFile), 0o700);
+    // Without `force`, fail if another process has created the key in the meantime.
+    await (force ? replaceFile(keyFile, key) : createKeyFile(keyFile, key.trimEnd()));
+    await replaceFile(certFile, cert);
+    await chmod(certFile, 0o644);
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'EEXIST')
-      throw fileExists(file, 'another process has just created it');
-    throw new ZkraftError('config_invalid', `cannot write ${file}: ${(error as Error).message}`, {
-      field: 'dir',
-      cause: error,
-    });
-  } finally {
-    await rm(temporary, { force: true });
+    throw diskFailure(error, certFile, 'config_invalid');
   }
 }
-
-const fileExists = (file: string, consequence: string): ZkraftError =>
-  new ZkraftError('file_exists', `${file} already exists; use --force to replace it (${consequence})`, {
-    field: 'force',
-  });

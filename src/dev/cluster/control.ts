@@ -6,14 +6,10 @@ import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isProcessAlive, plural, tryReadFile, ZkraftError } from '../../common/index.ts';
-import { RECORD_FILES } from '../local-network.ts';
+import { type NetworkRecord, RECORD_FILES } from '../local-network.ts';
 import type { ProcessKind } from './plan.ts';
 
-export interface ClusterRecord {
-  /** PID of the supervisor, `zkraft cluster up`. */
-  readonly pid: number;
-  readonly gatewayUrl: string;
-  readonly databaseUrl: string;
+export interface ClusterRecord extends NetworkRecord {
   readonly processes: readonly RecordedProcess[];
 }
 
@@ -82,18 +78,13 @@ function orphansOf(record: ClusterRecord): number[] {
 /** Returns a process's NUL-separated command line, or an empty string if /proc does not provide it. */
 const commandLineOf = (pid: number): string => tryReadFile(`/proc/${pid}/cmdline`) ?? '';
 
-export interface ProcessStatus {
-  readonly name: string;
-  readonly kind: RecordedProcess['kind'];
-  readonly url: string;
+export interface ProcessStatus extends RecordedProcess {
   /** Result of the /health request. `unavailable` means that there was no valid response. */
   readonly health: 'ok' | 'unhealthy' | 'unavailable';
   /** Short human-readable description of the current activity. */
   readonly activity: string;
   readonly problems: readonly string[];
-  readonly logFile: string;
-  /** Last recorded process ID, if any. */
-  readonly pid: number | undefined;
+  readonly isLeader: boolean;
 }
 
 export interface ClusterStatus {
@@ -110,15 +101,20 @@ const RESPONSE_TIMEOUT_MS = 3_000;
  * and undefined for a coordinator that does not respond.
  */
 export async function raftStates(urls: readonly string[]): Promise<(string | undefined)[]> {
-  const results = urls.map(async (url) => {
-    const response = await fetch(`${url}/health`, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
-    const { raft } = (await response.json()) as { raft?: { state?: string; leader_address?: string } };
-    // A node that has not joined the cluster yet also reports `Follower`, so return `Waiting` for a follower that knows
-    // no leader.
-    return raft?.state === 'Follower' && raft.leader_address === '' ? 'Waiting' : raft?.state;
+  return (await Promise.all(urls.map(fetchHealth))).map((health) => {
+    const { state, leader_address } = (health?.body.raft ?? {}) as { state?: string; leader_address?: string };
+    // A node that has not joined the cluster yet also reports `Follower`.
+    return state === 'Follower' && leader_address === '' ? 'Waiting' : state;
   });
-  return await Promise.all(results.map((response) => response.catch(() => undefined)));
 }
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** Returns undefined if there is no valid response. */
+const fetchHealth = (url: string): Promise<{ ok: boolean; body: Fields } | undefined> =>
+  fetch(`${url}/health`, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) })
+    .then(async (response) => ({ ok: response.ok, body: (await response.json()) as Fields }))
+    .catch(() => undefined);
 
 /**
  * Queries /health of every process in the cluster. Rejects with `network_not_found` if the supervisor is not running.
@@ -130,33 +126,19 @@ export async function clusterStatus(dir: string): Promise<ClusterStatus> {
       field: 'dir',
     });
   }
-  const results = await Promise.all(record.processes.map(fetchStatus));
-  const leader = results.find(({ isLeader }) => isLeader)?.status.name;
-  return { gatewayUrl: record.gatewayUrl, leader, processes: results.map(({ status }) => status) };
+  const processes = await Promise.all(record.processes.map(fetchStatus));
+  return { gatewayUrl: record.gatewayUrl, leader: processes.find(({ isLeader }) => isLeader)?.name, processes };
 }
 
-type Fields = Readonly<Record<string, unknown>>;
-
-async function fetchStatus(
-  process: RecordedProcess,
-): Promise<{ readonly status: ProcessStatus; readonly isLeader: boolean }> {
-  const { name, kind, url, logFile, pid } = process;
-  const identity = { name, kind, url, logFile, pid };
-  try {
-    const response = await fetch(`${url}/health`, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
-    const body = (await response.json()) as Fields;
-    const problems = Array.isArray(body.problems)
-      ? body.problems.map((problem: Fields) => String(problem.message ?? problem.code ?? problem))
-      : [];
-    const health = response.ok ? 'ok' : 'unhealthy';
-    const raft = (body.raft ?? {}) as Fields;
-    return {
-      status: { ...identity, health, activity: describeActivity(kind, body), problems },
-      isLeader: raft.is_leader === true,
-    };
-  } catch {
-    return { status: { ...identity, health: 'unavailable', activity: '', problems: [] }, isLeader: false };
-  }
+async function fetchStatus(process: RecordedProcess): Promise<ProcessStatus> {
+  const { ok, body } = (await fetchHealth(process.url)) ?? {};
+  return {
+    ...process,
+    health: body ? (ok ? 'ok' : 'unhealthy') : 'unavailable',
+    activity: body ? describeActivity(process.kind, body) : '',
+    problems: ((body?.problems ?? []) as Fields[]).map((problem) => String(problem.message ?? problem.code ?? problem)),
+    isLeader: (body?.raft as Fields | undefined)?.is_leader === true,
+  };
 }
 
 function describeActivity(kind: RecordedProcess['kind'], body: Fields): string {

@@ -96,7 +96,6 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   if (!existsSync(own('host-settings.yaml'))) {
     await output.put(own('host-settings.yaml'), '# Further settings, which zkraft cluster init copies to all hosts.\n');
   }
-  await output.put(own('cluster.yaml'), stringify(choices));
   await output.put(own('settings.yaml'), settingsOf(undefined, choices, extra));
 
   const databaseCa = ROOT_CERT.exec(databaseUrl)?.[0];
@@ -115,6 +114,8 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
     const raftAddress = addressOf(host, extra.get('coordinator.raft.raft_port'));
     hosts.push({ host, dir, gatewayUrl, raftAddress, isNew: !previous?.hosts.includes(host) });
   }
+  // This file comes last, so that a repeat of an interrupted run still reports the new hosts.
+  await output.put(own('cluster.yaml'), `# Written by zkraft cluster init. Do not edit.\n${stringify(choices)}`);
   return { hosts, operatorDir, changed: output.changed, warnings };
 }
 

@@ -6,14 +6,13 @@
  * directory for each coordinator and worker.
  */
 import { existsSync, readFileSync } from 'node:fs';
-import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
-import { isPortFree, type Logger, makeDirectory, ZkraftError } from '../../common/index.ts';
+import { isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
 import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
-import { startDatabase } from '../data-directory.ts';
+import { createDataDirectory, startDatabase } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
 import { ensureCertificates } from './certificates.ts';
 import {
@@ -85,10 +84,10 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
   try {
     checkRaftPortsUnchanged(dir, plan);
     await checkPortsFree(plan);
-    await createDirectories(dir);
+    for (const name of ['config', 'logs']) await createDataDirectory(join(dir, name), 'dir');
     step(0, 'issuing certificates');
     await ensureCertificates(dir, plan, new Date());
-    await writeSettings(dir, plan);
+    for (const { name, settings } of plan) await replaceFile(settingsFile(dir, name), stringify(settings));
     const onProgress = (fraction: number, stage: string): void => step(0.02 + 0.78 * fraction, stage);
     const { postgres, store, failed } = await startDatabase(group, { ...options, dir, onProgress });
     await store.close();
@@ -116,7 +115,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
       }
     };
     const processes: SupervisedProcess[] = plan.map((planned) => {
-      const supervised = new SupervisedProcess({
+      return new SupervisedProcess({
         name: planned.name,
         command: main.command,
         args: [...main.args, planned.kind, '--config', settingsFile(dir, planned.name), '--json'],
@@ -136,7 +135,6 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         },
         stopMsMax: PROCESS_STOP_MS,
       });
-      return supervised;
     });
     // Stop the processes concurrently, because each worker may first wait for its running tasks to finish.
     const stopAll = async (): Promise<void> => void (await Promise.all(processes.map((child) => child.stop())));
@@ -204,7 +202,7 @@ function environmentWithoutSettings(): NodeJS.ProcessEnv {
 }
 
 /**
- * Returns environment variables that tune coordinators and gateways, as in the Docker images:
+ * Returns environment variables that tune coordinators and gateways, as in the Docker images and the systemd units:
  * - `MALLOC_ARENA_MAX` limits the number of malloc arenas, which saves memory.
  * - `--max-semi-space-size` keeps V8's young generation small, which saves memory and shortens GC pauses.
  * - `--v8-pool-size` gives V8 one helper thread instead of four. At 200 tasks/s, this option cut p99.9 submit latency
@@ -231,22 +229,6 @@ async function clearPreviousRun(dir: string, logger: Logger): Promise<void> {
   }
   logger.warn({ dir }, 'the previous cluster was not shut down; stopping its remaining processes');
   await killOrphans(last);
-}
-
-async function createDirectories(dir: string): Promise<void> {
-  try {
-    await makeDirectory(dir, 0o700);
-    for (const name of ['config', 'logs']) await mkdir(join(dir, name), { recursive: true, mode: 0o700 });
-  } catch (cause) {
-    throw new ZkraftError('config_invalid', `cannot create --dir ${dir}: ${(cause as Error).message}`, {
-      field: 'dir',
-      cause,
-    });
-  }
-}
-
-async function writeSettings(dir: string, plan: readonly PlannedProcess[]): Promise<void> {
-  for (const { name, settings } of plan) await writeFile(settingsFile(dir, name), stringify(settings), { mode: 0o600 });
 }
 
 /**

@@ -6,9 +6,9 @@
  * does not run as root, the server runs under zkraft's own account. If the account cannot reach the data directory (for
  * example, below a home directory with mode 0700), layout.ts stores the data elsewhere.
  */
-import { readFileSync, realpathSync, statSync } from 'node:fs';
+import { realpathSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { ZkraftError } from '../../common/index.ts';
+import { tryReadFile, ZkraftError } from '../../common/index.ts';
 
 /** Advice appended to error messages when the private PostgreSQL server cannot run. */
 export const USE_EXTERNAL_SERVER = 'run the services with your own PostgreSQL server (docs/guides/operate.md)';
@@ -29,11 +29,6 @@ export function spawnIdentity(account: Account): { uid?: number; gid?: number } 
   return account.switchesUser ? { uid: account.uid, gid: account.gid } : {};
 }
 
-function ownAccount(): Account {
-  const uid = process.getuid?.() ?? 0;
-  return { name: `uid ${uid}`, uid, gid: process.getgid?.() ?? 0, switchesUser: false };
-}
-
 /**
  * Returns the account under which the server runs. `ownerUid` is the owner of the existing data, if any. Throws
  * `postgres_failed` if no suitable account is available.
@@ -48,7 +43,7 @@ export function chooseAccount(ownerUid: number | undefined): Account {
         { field: 'data_dir' },
       );
     }
-    return ownAccount();
+    return { name: `uid ${uid}`, uid, gid: process.getgid?.() ?? 0, switchesUser: false };
   }
   const accounts = readAccounts();
   if (ownerUid !== undefined && ownerUid !== 0) {
@@ -66,13 +61,7 @@ export function chooseAccount(ownerUid: number | undefined): Account {
 }
 
 function readAccounts(): { name: string; uid: number; gid: number }[] {
-  let text = '';
-  try {
-    text = readFileSync('/etc/passwd', 'utf8');
-  } catch {
-    return [];
-  }
-  return text
+  return (tryReadFile('/etc/passwd') ?? '')
     .split('\n')
     .map((line) => line.split(':'))
     .filter((fields) => fields.length >= 7 && /^\d+$/.test(fields[2] ?? '') && /^\d+$/.test(fields[3] ?? ''))

@@ -111,7 +111,7 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
     const logFile = join(dir, 'postgres.log');
     const serverOptions: ServerOptions = { binaries, account, data: layout.data, socketDir, logFile, durable, signal };
     try {
-      throwIfAborted(signal);
+      signal?.throwIfAborted();
       if (major === undefined) await initializeCluster(serverOptions);
       const server = await (options.restart
         ? startSupervisedServer(serverOptions, logger)
@@ -212,8 +212,4 @@ function openDir(dir: string): string {
       },
     );
   }
-}
-
-function throwIfAborted(signal: AbortSignal | undefined): void {
-  if (signal?.aborted) throw new ZkraftError('cancelled', 'PostgreSQL startup was cancelled');
 }

@@ -6,7 +6,7 @@
  * recorded only in postgres.json. If a user deletes `<dir>`, the next start therefore creates a new database instead of
  * pairing the old database with a new Raft log.
  */
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import {
   chmodSync,
   chownSync,
@@ -23,7 +23,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, isAbsolute, join } from 'node:path';
-import { ZkraftError } from '../../common/index.ts';
+import { sha256Hex, tryReadFile, ZkraftError } from '../../common/index.ts';
 import { type Account, canEnter, USE_EXTERNAL_SERVER } from './account.ts';
 import { serverProcesses } from './orphans.ts';
 
@@ -107,7 +107,7 @@ export function writeLayoutRecord(layout: Layout, record: Omit<LayoutRecord, 've
 export function chooseLayout(dir: string, account: Account, record: LayoutRecord | undefined): Layout {
   if (record) return recordedLayout(dir, account, record);
   const reasons: string[] = [];
-  for (const root of [dir, ...externalRoots()]) {
+  for (const root of [dir, SYSTEM_ROOT, ...tempRoots()]) {
     try {
       return newLayout(dir, root, account);
     } catch (error) {
@@ -146,7 +146,7 @@ function newLayout(dir: string, root: string, account: Account): Layout {
   if (!insideDir && root === SYSTEM_ROOT) openSystemRoot();
   if (!insideDir) sweep(root);
   if (!canEnter(account, root)) throw new Error(`not accessible to ${account.name}`);
-  const label = createHash('sha256').update(dir).digest('hex').slice(0, 12);
+  const label = sha256Hex(dir).slice(0, 12);
   const serverDir = join(root, insideDir ? INSIDE : `${label}-${randomBytes(6).toString('hex')}`);
   mkdirSync(serverDir, { recursive: insideDir, mode: 0o700 });
   try {
@@ -188,10 +188,6 @@ function sweep(root: string): void {
 function restrictTo(account: Account, directory: string): void {
   if (account.switchesUser) chownSync(directory, account.uid, account.gid);
   chmodSync(directory, 0o700);
-}
-
-function externalRoots(): string[] {
-  return [SYSTEM_ROOT, ...tempRoots()];
 }
 
 function tempRoots(): string[] {
@@ -243,11 +239,6 @@ export function closeSocketDir(socketDir: string): void {
 
 /** Returns the PostgreSQL major version of the existing data, or undefined if no data exists. */
 export function dataMajor(layout: Layout): number | undefined {
-  let text: string;
-  try {
-    text = readFileSync(join(layout.data, 'PG_VERSION'), 'utf8').trim();
-  } catch {
-    return undefined;
-  }
-  return Number.parseInt(text, 10);
+  const text = tryReadFile(join(layout.data, 'PG_VERSION'));
+  return text === undefined ? undefined : Number.parseInt(text, 10);
 }

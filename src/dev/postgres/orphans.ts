@@ -9,7 +9,7 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, readlinkSync, realpathSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ZkraftError } from '../../common/index.ts';
+import { tryReadFile, ZkraftError } from '../../common/index.ts';
 
 const FAST_STOP_MS = 5_000;
 const IMMEDIATE_STOP_MS = 3_000;
@@ -18,12 +18,8 @@ const POLL_MS = 25;
 
 /** Returns the PID in postmaster.pid. The file exists while a server runs and remains after a crash. */
 function readPostmasterPid(data: string): number | undefined {
-  try {
-    const pid = Number.parseInt(readFileSync(join(data, 'postmaster.pid'), 'utf8').split('\n')[0] ?? '', 10);
-    return Number.isSafeInteger(pid) && pid > 1 ? pid : undefined;
-  } catch {
-    return undefined;
-  }
+  const pid = Number.parseInt(tryReadFile(join(data, 'postmaster.pid')) ?? '', 10);
+  return Number.isSafeInteger(pid) && pid > 1 ? pid : undefined;
 }
 
 /**
@@ -101,7 +97,7 @@ async function stopServer(data: string): Promise<'none' | 'stopped'> {
   );
 }
 
-function signalAll(pids: readonly number[], signal: NodeJS.Signals): void {
+export function signalAll(pids: readonly number[], signal: NodeJS.Signals): void {
   for (const pid of pids) {
     try {
       process.kill(pid, signal);

@@ -7,24 +7,14 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import {
-  closeSync,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-} from 'node:fs';
+import { closeSync, existsSync, mkdirSync, openSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import { backoffMs, type Logger, withTimeout, ZkraftError } from '../../common/index.ts';
+import { backoffMs, type Logger, tryReadFile, withTimeout, ZkraftError } from '../../common/index.ts';
 import { type Account, spawnIdentity, USE_EXTERNAL_SERVER } from './account.ts';
 import type { Binaries } from './binaries.ts';
-import { stopOrphanedServer } from './orphans.ts';
+import { signalAll, stopOrphanedServer } from './orphans.ts';
 
 const SUPERUSER = 'zkraft';
 const DATABASE = 'zkraft';
@@ -34,7 +24,7 @@ const READY_MS = 60_000;
 const READY_POLL_MS = 40;
 const STOP_FAST_MS = 5_000;
 const STOP_IMMEDIATE_MS = 3_000;
-const LOG_TAIL_BYTES = 2_000;
+const LOG_TAIL_CHARS = 2_000;
 const LOG_BYTES_MAX = 8 * 1024 * 1024;
 const RESTARTS_MAX = 8;
 const RESTART_BACKOFF = { initialMs: 50, capMs: 2_000 };
@@ -90,8 +80,8 @@ export function connectionString(socketDir: string, database = DATABASE): string
 }
 
 /**
- * Creates an empty database cluster in `data` atomically. Rejects with `postgres_failed`, or with `cancelled` if the
- * signal is aborted. No initdb process remains in either case.
+ * Creates an empty database cluster in `data` atomically. Rejects with `postgres_failed`, or with the reason of
+ * the signal. No initdb process remains in either case.
  */
 export async function initializeCluster(options: ServerOptions): Promise<void> {
   await removeUnfinished(options.data);
@@ -107,7 +97,7 @@ export async function initializeCluster(options: ServerOptions): Promise<void> {
     );
     // Kill the process group, because initdb has child processes.
     const kill = (): void => {
-      if (child.pid !== undefined) signalGroup(child.pid, 'SIGKILL');
+      if (child.pid !== undefined) signalAll([-child.pid], 'SIGKILL');
     };
     options.signal?.addEventListener('abort', kill, { once: true });
     const ended = await new Promise<number | string | null>((resolve) => {
@@ -115,7 +105,7 @@ export async function initializeCluster(options: ServerOptions): Promise<void> {
       child.once('exit', (code, signal) => resolve(signal ?? code));
     });
     options.signal?.removeEventListener('abort', kill);
-    if (options.signal?.aborted) throw new ZkraftError('cancelled', 'PostgreSQL startup was cancelled');
+    options.signal?.throwIfAborted();
     if (ended !== 0) throw failure(options, `initdb failed (exit code, signal or error: ${ended})`);
   } catch (error) {
     await removeUnfinished(options.data);
@@ -136,17 +126,9 @@ async function removeUnfinished(data: string): Promise<void> {
   }
 }
 
-function signalGroup(pid: number, signal: NodeJS.Signals): void {
-  try {
-    process.kill(-pid, signal);
-  } catch {
-    // The process group has already exited.
-  }
-}
-
 /**
  * Starts the server and resolves once the `zkraft` database accepts queries. Rejects with `postgres_failed` or
- * `cancelled`.
+ * the reason of the signal.
  */
 export async function startServer(options: ServerOptions): Promise<ServerProcess> {
   // Remove the socket's lock file. It may name a killed server that is still a zombie, or a reused PID, and PostgreSQL
@@ -270,7 +252,7 @@ async function waitReady(options: ServerOptions, ended: () => string | undefined
   const end = performance.now() + READY_MS;
   let last = 'its socket was not created';
   while (performance.now() < end) {
-    if (options.signal?.aborted) throw new ZkraftError('cancelled', 'PostgreSQL startup was cancelled');
+    options.signal?.throwIfAborted();
     const reason = ended();
     if (reason !== undefined) throw failure(options, reason);
     if (existsSync(join(options.socketDir, `.s.PGSQL.${PORT}`))) {
@@ -330,17 +312,9 @@ function openLog(path: string): number {
 }
 
 function failure(options: ServerOptions, reason: string): ZkraftError {
-  const tail = logTail(options.logFile);
+  const tail = tryReadFile(options.logFile)?.slice(-LOG_TAIL_CHARS).trim() ?? '(no log)';
   const remedy = tail.includes('could not look up effective user ID')
     ? `this process runs under a user ID that has no name: add an entry for that ID to /etc/passwd, or ${USE_EXTERNAL_SERVER}`
     : `see ${options.logFile}, or ${USE_EXTERNAL_SERVER}`;
   return new ZkraftError('postgres_failed', `${reason}; ${remedy}. The PostgreSQL log ends with:\n${tail}`);
-}
-
-function logTail(path: string): string {
-  try {
-    return readFileSync(path).subarray(-LOG_TAIL_BYTES).toString('utf8').trim();
-  } catch {
-    return '(no log)';
-  }
 }

@@ -69,6 +69,8 @@ export function newApiKey(random: (bytes: number) => Uint8Array = randomBytes): 
 
 /** Stores the key of `auth.first_key_sha256`, unless the database has it, even as a revoked key. */
 export async function storeFirstKey(client: ClientBase, hashHex: string): Promise<void> {
+  // Read first, so that a service can also start while the database is read-only.
+  if ((await client.query(`SELECT FROM api_keys WHERE hash = decode($1, 'hex')`, [hashHex])).rowCount) return;
   await client.query(
     `WITH created AS (
        INSERT INTO api_keys (id, name, hash, scopes, is_first)

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { type Logger, ZkraftError } from '../../../src/common/index.ts';
 import { silentLogger } from '../../../src/common/logging/index.ts';
-import { type CertificatePair, createCa, issueCertificate } from '../../../src/dev/certs/index.ts';
+import { type CertificatePair, createCa, issueCertificate } from '../../../src/common/x509/index.ts';
 import {
   FileSnapshotDirectory,
   type GrpcTransportOptions,

@@ -69,7 +69,7 @@ const issue = defineCommand(
 
 export const certs = commandGroup(
   'certs <action>',
-  'Create a development CA and TLS certificates',
+  'Create a CA and TLS certificates by hand; cluster init does this for a cluster',
   [init, issue],
   ['$0 admin certs issue coordinator-1', 'Issue a certificate (after zkraft admin certs init)'],
 );

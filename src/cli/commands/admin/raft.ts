@@ -3,6 +3,7 @@
 import type { Argv } from 'yargs';
 import { plural } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
+import { raftNodeId } from '../../../config/index.ts';
 import { commandGroup, defineCommand } from '../../command.ts';
 import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
 import { JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
@@ -52,8 +53,7 @@ async function loadClient(argv: Args) {
   const own = { config: argv.config, ...Object.fromEntries(flags) };
   const config = isExplicit && argv.dir === undefined ? settingsOf(own) : directSettings(argv);
   const peers = config.get('coordinator.raft.peers');
-  const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
-  const remote = peers.some(({ id }) => id === name) ? undefined : peers[0]?.address;
+  const remote = peers.some(({ id }) => id === raftNodeId(config)) ? undefined : peers[0]?.address;
   const address = argv.address ?? remote ?? `127.0.0.1:${config.get('coordinator.raft.raft_port')}`;
   return { raft, at: { address, security: raftSecurity(config) } };
 }
