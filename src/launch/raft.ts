@@ -130,7 +130,9 @@ export function listenHost(config: Config): string {
   if (listedHost !== 'localhost' && isLoopback(listedHost)) return listedHost;
   const isProtected = config.get('coordinator.raft.tls_enabled') || config.get('coordinator.private_network');
   if (listedHost === 'localhost' || !isProtected) return '127.0.0.1';
-  return config.sourceOf('coordinator.grpc_host') === 'default' ? '0.0.0.0' : config.get('coordinator.grpc_host');
+  if (config.sourceOf('coordinator.grpc_host') === 'default') return '0.0.0.0';
+  const host = config.get('coordinator.grpc_host');
+  return host.includes(':') ? `[${host}]` : host;
 }
 
 function listedPeers(config: Config, name: string): readonly ListedPeer[] {

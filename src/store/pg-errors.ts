@@ -105,6 +105,7 @@ const STATES: readonly Cause[] = [
   ],
   [/^28/, 'authentication failed: check database.user and database.password', 'database.user'],
   [/^3D000$/, 'the database does not exist: create it, or check database.database', 'database.database'],
+  [/^42501$/, 'the role lacks a privilege: make it the owner of the database', 'database.user'],
   [/^58/, 'the server encountered a system error: check the PostgreSQL log'],
 ];
 

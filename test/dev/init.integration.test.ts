@@ -8,6 +8,7 @@ import { sha256Hex } from '../../src/common/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { type InitOptions, initHosts } from '../../src/dev/cluster/init.ts';
 import { checkSettings } from '../../src/launch/check-settings.ts';
+import { listenHost } from '../../src/launch/raft.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const root = temporaryDirectory('init');
@@ -40,6 +41,8 @@ it('a host folder has valid settings with TLS and API keys, wherever it is copie
     checkSettings('gateway', config);
     assert.equal(config.get('tls.cert_file'), join(root, `moved-${i}`, 'host.crt'));
     assert.equal(config.get('coordinator.advertise_address'), ['a.example:9090', '10.0.0.2:9090', '[fd00::3]:9090'][i]);
+    assert.equal(config.get('coordinator.grpc_host'), i === 2 ? '::' : '0.0.0.0');
+    assert.equal(listenHost(config), i === 2 ? '[::]' : '0.0.0.0');
     assert.equal(config.get('database.url'), DATABASE_URL);
     assert.equal(config.get('auth.first_key_sha256'), hash);
     assert.equal(config.get('auth.mode'), 'keys');

@@ -164,6 +164,16 @@ describe('migrations', () => {
     assert.deepEqual(await execute(url, 'SELECT action FROM audit'), [{ action: 'key.create' }]);
   });
 
+  test('a role that may not create the schema gets an error with the remedy', async () => {
+    const [url, role] = [await empty(), `guest_${process.pid}`];
+    await execute(url, `CREATE ROLE ${role} LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
+    const options = { startsWithoutDatabase: true, initialize: { firstKeyHash: '' } };
+    await assert.rejects(openTestStore({ connectionString: url.replace('zkraft@', `${role}@`), ...options }), {
+      field: 'database.user',
+      message: /make it the owner of the database/,
+    });
+  });
+
   test('a revoked first key stays revoked after other revoked keys have been pruned [mutant:first-key-pruned]', async () => {
     const [url, { key, hash }] = [await empty(), newApiKey()];
     const options = { connectionString: url, initialize: { firstKeyHash: sha256Hex(key) } };

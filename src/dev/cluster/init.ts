@@ -196,7 +196,7 @@ function settingsOf(host: string | undefined, choices: Choices, extra: Config): 
   // Hosts with loopback addresses can share one machine.
   const listen = host && isLoopback(host) ? host : wildcard;
   const settings = host && {
-    'coordinator.grpc_host': listen.includes(':') ? `[${listen}]` : listen,
+    'coordinator.grpc_host': listen,
     'worker.token_file': 'worker-token',
     'server.host': listen,
     'metrics.host': listen === host ? host : '127.0.0.1',

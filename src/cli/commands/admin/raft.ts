@@ -175,7 +175,7 @@ const add = defineCommand(
     terminal.result({ success: true, peer: row }, [
       `${row?.node ?? argv.peer} is a ${row?.role ?? 'learner'}`,
       ...(row?.role === 'learner'
-        ? [`When the learner has caught up with the leader, run: zkraft admin raft promote ${row.node}`]
+        ? ['The leader makes it a voter once it has caught up; see zkraft admin raft list-peers']
         : []),
     ]);
   },
