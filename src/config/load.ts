@@ -266,9 +266,6 @@ function makeConfig(
   };
 }
 
-export const raftNodeId = (config: Config): string =>
-  config.get('coordinator.raft.node_id') || config.get('coordinator.id');
-
 /** Returns the values that replace the defaults of the settings table. Explicit settings take precedence over them. */
 function derivedDefaults(config: Config): Map<SettingKey, string> {
   const derived = new Map<SettingKey, string>();
@@ -279,7 +276,8 @@ function derivedDefaults(config: Config): Map<SettingKey, string> {
     derive('coordinator.grpc_host', '0.0.0.0');
     derive('metrics.host', '0.0.0.0');
   }
-  const peer = config.get('coordinator.raft.peers').find(({ id }) => id === raftNodeId(config));
+  const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
+  const peer = config.get('coordinator.raft.peers').find(({ id }) => id === name);
   if (peer === undefined) return derived;
   const host = peer.address.replace(/:\d+$/, '');
   const grpcPort = config.get('coordinator.grpc_port');

@@ -8,7 +8,7 @@
 import { isLoopback, isWildcard, type Logger, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import { raftAdmin } from '../common/rpc/index.ts';
-import { type Config, raftNodeId, type SettingKey } from '../config/index.ts';
+import type { Config, SettingKey } from '../config/index.ts';
 import type { CoordinatorOptions, StateEvent } from '../coordinator/index.ts';
 import {
   checkSecurity,
@@ -25,6 +25,9 @@ import { invalid, readCertificates, readTlsIdentity } from './tls.ts';
 
 type OpenLog = CoordinatorOptions['openLog'];
 type Result = readonly StateEvent[];
+
+export const raftNodeId = (config: Config): string =>
+  config.get('coordinator.raft.node_id') || config.get('coordinator.id');
 
 export interface RaftNodeLocation {
   readonly dir: string;

@@ -3,7 +3,6 @@
 import type { Argv } from 'yargs';
 import { plural } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
-import { raftNodeId } from '../../../config/index.ts';
 import { commandGroup, defineCommand } from '../../command.ts';
 import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
 import { JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
@@ -45,7 +44,7 @@ const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
 /** Loads the client and finds its node. Any flag but `--dir` turns off the search for a local network. */
 async function loadClient(argv: Args) {
   const raft = await import('../../raft-calls.ts');
-  const { raftSecurity } = await import('../../../launch/raft.ts');
+  const { raftNodeId, raftSecurity } = await import('../../../launch/raft.ts');
   const flags = (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
     argv[name] === undefined ? [] : [[`coordinator-raft-${name}`, argv[name]]],
   );
