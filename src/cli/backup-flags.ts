@@ -1,10 +1,9 @@
 /** Options shared by `zkraft admin backup` and `zkraft admin restore`. */
 import type { Argv } from 'yargs';
-import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import type { LocalNetwork } from '../dev/local-network.ts';
 import { dirFlag, type NetworkArgs, withDatabaseSettings } from './network.ts';
-import { settingsFlags, settingsOf, stringOption } from './options.ts';
+import { settingsFlags, settingsOf, stringOption, usageError } from './options.ts';
 import type { Terminal } from './terminal.ts';
 
 export type BackupPart = 'database' | 'raft';
@@ -42,9 +41,7 @@ export async function withTarget<T>(
 ): Promise<T> {
   const { only, 'raft-dir': flag } = argv;
   if (only === 'database' && flag !== undefined) {
-    throw new ZkraftError('usage', '--only database cannot be combined with --raft-dir; remove one of them', {
-      field: 'only',
-    });
+    throw usageError('--only database cannot be combined with --raft-dir; remove one of them', 'only');
   }
   const { withDatabaseAddress } = await import('../launch/database.ts');
   const runBody = (config: Config, local?: LocalNetwork): Promise<T> => {
@@ -53,5 +50,5 @@ export async function withTarget<T>(
     const raftDir = only === 'database' ? undefined : (flag ?? setting);
     return withDatabaseAddress(config, body({ config, local, raftDir }));
   };
-  return await (only === 'raft' ? runBody(settingsOf({ ...argv })) : withDatabaseSettings(argv, terminal, runBody));
+  return await (only === 'raft' ? runBody(settingsOf(argv)) : withDatabaseSettings(argv, terminal, runBody));
 }

@@ -1,8 +1,8 @@
 /** `zkraft trees follow`: keeps a stored tree equal to the tree of a contract. */
 import type { FollowOptions, FollowProgress } from '../client/node.ts';
-import { parseDurationMs, plural, ZkraftError } from '../common/index.ts';
+import { parseDurationMs, plural } from '../common/index.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from './gateway-calls.ts';
-import { stringOption } from './options.ts';
+import { argument, requiredOption, stringOption, usageError } from './options.ts';
 import type { Progress, Terminal } from './terminal.ts';
 
 /** Minimum time between two lines of progress. */
@@ -17,9 +17,9 @@ export const follow = gatewayCommand(
   "Keep a tree equal to a contract's tree, by reading its events",
   (yargs) =>
     gatewayFlags(yargs)
-      .positional('tree', { type: 'string', demandOption: true, describe: 'Tree ID or name' })
+      .positional('tree', argument('Tree ID or name'))
       .option('rpc-url', stringOption('URL of a JSON-RPC node [env: ETH_RPC_URL]'))
-      .option('address', { ...stringOption('Address of the contract'), demandOption: true })
+      .option('address', requiredOption('Address of the contract'))
       .option('from-block', stringOption('First block to read, unless the tree already follows it [default: 0]'))
       .option('confirmations', stringOption('Blocks that must follow an event before it is applied [default: 12]'))
       .option('once', { type: 'boolean', describe: 'Exit when the tree has all confirmed events' })
@@ -36,7 +36,7 @@ export const follow = gatewayCommand(
       })
       .check(({ preset, event }) => {
         if ((preset === undefined) !== (event === undefined)) return true;
-        throw new ZkraftError('usage', 'specify either --preset or --event (see zkraft trees follow --help)');
+        throw usageError('specify either --preset or --event (see zkraft trees follow --help)');
       })
       .example('$0 trees follow group --address 0x... --preset semaphore --group 0', 'Follow a Semaphore group')
       .example(
@@ -46,7 +46,7 @@ export const follow = gatewayCommand(
   async (argv, { client, terminal, signal }) => {
     const { followTree } = await import('../client/node.ts');
     const rpcUrl = argv['rpc-url'] ?? process.env.ETH_RPC_URL;
-    if (!rpcUrl) throw new ZkraftError('usage', 'specify --rpc-url, or set ETH_RPC_URL', { field: 'rpc-url' });
+    if (!rpcUrl) throw usageError('specify --rpc-url, or set ETH_RPC_URL', 'rpc-url');
     const { address, once, preset, group = '', event = '', 'leaf-arg': leafArg = '' } = argv;
     const [indexArg, rootArg, firstIndex] = [argv['index-arg'], argv['root-arg'], integerFlag(argv, 'first-index')];
     const options: FollowOptions = {

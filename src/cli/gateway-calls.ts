@@ -4,7 +4,7 @@ import type { Client } from '../client/index.ts';
 import { ZkraftError } from '../common/index.ts';
 import { type CommandBody, defineCommand } from './command.ts';
 import { findGateway, type GatewayAddress, hasDatabaseSettings, type NetworkArgs, networkFlags } from './network.ts';
-import { JSON_OPTION } from './options.ts';
+import { JSON_OPTION, usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 
 export interface GatewayArgs extends NetworkArgs {
@@ -26,7 +26,7 @@ export const connect = (argv: NetworkArgs): Promise<Client> => clientOf(findGate
 export async function clientOf({ url, apiKey, ca }: Omit<GatewayAddress, 'isLocal'>): Promise<Client> {
   const { createClient } = await import('../client/node.ts');
   const fetch = ca && (await import('./private-ca.ts')).fetchTrusting(ca);
-  return createClient({ url, ...(apiKey ? { apiKey } : {}), ...(fetch ? { fetch } : {}) });
+  return createClient({ url, apiKey: apiKey || undefined, fetch: fetch || undefined });
 }
 
 /**
@@ -71,5 +71,5 @@ export function integerFlag<Flag extends string>(
   const text = argv[flag];
   if (text === undefined) return undefined;
   if (/^\d{1,15}$/.test(text)) return Number(text);
-  throw new ZkraftError('usage', `--${flag} must be a non-negative integer, got ${text}`, { field: flag });
+  throw usageError(`--${flag} must be a non-negative integer, got ${text}`, flag);
 }

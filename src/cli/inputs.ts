@@ -1,8 +1,10 @@
 /** Reads input files, parses numeric arguments and writes `--out` files. */
+
 import { createReadStream } from 'node:fs';
 import { constants, open, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { describeJsonError, parseElement, SPARSE_DEPTH_MAX, sha256Hex, ZkraftError } from '../common/index.ts';
+import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 
 const TEXT_BYTES_MAX = 64 * 1024 * 1024;
@@ -63,7 +65,7 @@ export async function readStdin(noun: string, { terminal, signal }: InputContext
   let text = '';
   for await (const chunk of stdin) {
     text += chunk;
-    if (text.length > STDIN_CHARS_MAX) throw new ZkraftError('usage', `standard input is too long for the ${noun}`);
+    if (text.length > STDIN_CHARS_MAX) throw usageError(`standard input is too long for the ${noun}`);
     if (stdin.isTTY) break;
   }
   return text.trim();
@@ -82,7 +84,7 @@ export function parseDepth(text: string, flag: string, kind?: string): number {
 export function parseThreads(text: string | number | undefined): number | undefined {
   if (text === undefined) return undefined;
   if (/^\d{1,3}$/.test(String(text))) return Number(text);
-  throw new ZkraftError('usage', `--threads must be an integer from 0 to 64, got ${text}`, { field: 'threads' });
+  throw usageError(`--threads must be an integer from 0 to 64, got ${text}`, 'threads');
 }
 
 /** Parses a list such as `8,16` into distinct depths from 1 to 32. */

@@ -11,10 +11,9 @@ import {
   PACKAGE_ROOT,
   parseElement,
   ROW_FORMATS,
-  ZkraftError,
 } from '../common/index.ts';
 import { parseIndex } from './inputs.ts';
-import { stringOption } from './options.ts';
+import { stringOption, usageError } from './options.ts';
 import type { Terminal } from './terminal.ts';
 
 /** The sample file that the examples in the help cite, relative to the root of the package. */
@@ -76,7 +75,7 @@ export function leafFlags<T>(yargs: Argv<T>, shown: readonly string[] = ['column
     if (flag === undefined || argv.leaves !== undefined) return true;
     const hint =
       argv.entries === undefined ? '' : '; select the columns of --entries with --key-column and --value-column';
-    throw new ZkraftError('usage', `--${flag} requires --leaves${hint}`, { field: flag });
+    throw usageError(`--${flag} requires --leaves${hint}`, flag);
   });
 }
 

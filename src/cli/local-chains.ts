@@ -10,7 +10,7 @@ import { parseDepth, readBytes, readJson, writeJson, writeOut } from './inputs.t
 import { LEAF_FLAGS, leafFlags, leafPathOf } from './leaf-flags.ts';
 import { localArtifacts, proverConfig } from './local-prover.ts';
 import { buildTree, type LocalTreeArgs } from './local-trees.ts';
-import { JSON_OPTION, settingsFlags, stringOption } from './options.ts';
+import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
@@ -63,10 +63,7 @@ export const verifyChain = defineCommand(
   'Verify a transition chain locally (exit code 3: invalid)',
   (yargs) =>
     (settingsFlags(yargs, ['data']) as Argv<object>)
-      .option('chain', {
-        ...stringOption('JSON Lines file with one {"link","proof"} per line, in order'),
-        demandOption: true,
-      })
+      .option('chain', requiredOption('JSON Lines file with one {"link","proof"} per line, in order'))
       .option('depth', { ...stringOption('Start from the empty tree of this depth'), conflicts: 'state' })
       .option('state', stringOption('Start from this state file, which an earlier --out wrote'))
       .option('vkey', stringOption('Comma-separated CIRCUIT_ID=FILE [default: the keys in the data directory]'))
@@ -81,7 +78,7 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
   const { terminal, signal } = context;
   if (argv.depth === undefined || argv.out === undefined) {
     const message = 'without a tree name, --depth and --out are required (see zkraft trees prove --help)';
-    throw new ZkraftError('usage', message, { field: argv.depth === undefined ? 'depth' : 'out' });
+    throw usageError(message, argv.depth === undefined ? 'depth' : 'out');
   }
   const sequence = integerFlag(argv, 'sequence');
   const config = proverConfig(argv, terminal);
@@ -116,7 +113,7 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
 async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext): Promise<number> {
   const { createVerifier, emptyTransitionState, verifyTransition } = await import('../prover/verifier/node.ts');
   if ((argv.depth ?? argv.state) === undefined) {
-    throw new ZkraftError('usage', 'specify the state to start from: --depth for an empty tree, or --state');
+    throw usageError('specify the state to start from: --depth for an empty tree, or --state');
   }
   // The casts are safe, because verifyTransition validates the state, the links and the keys.
   const initial =
@@ -141,7 +138,7 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
       const id = builtInCircuit(String(claim?.link?.circuit_id))?.circuitId;
       if (id !== undefined && keys[id] === undefined) {
         const message = `there is no verification key for ${id}; download it with zkraft circuits vkey ${id} > vk.json, and pass --vkey ${id}=vk.json`;
-        throw new ZkraftError('usage', message, { field: 'vkey' });
+        throw usageError(message, 'vkey');
       }
       yield claim;
     }
@@ -174,7 +171,7 @@ async function readEdits({ append, changes }: LocalChainArgs): Promise<TreeEdit[
   if (append !== undefined) {
     return [{ type: 'append', leaves: new LeafFile(leafPathOf(append), { name: `--append ${append}` }) }];
   }
-  if (changes === undefined) throw new ZkraftError('usage', 'specify the changes with --append or --changes');
+  if (changes === undefined) throw usageError('specify the changes with --append or --changes');
   const json = await readJson(changes, 'changes');
   if (!Array.isArray(json)) {
     throw new ZkraftError('file_invalid', `--changes ${changes} must contain a JSON array`, { field: 'changes' });
@@ -196,7 +193,7 @@ async function readKeys(argv: VerifyArgs): Promise<Record<string, VerificationKe
   for (const entry of argv.vkey?.split(',') ?? []) {
     const [, circuitId, path] = /^([\w.-]+)=(.+)$/.exec(entry.trim()) ?? [];
     if (circuitId === undefined || path === undefined) {
-      throw new ZkraftError('usage', `--vkey must be a list of CIRCUIT_ID=FILE, got ${entry}`, { field: 'vkey' });
+      throw usageError(`--vkey must be a list of CIRCUIT_ID=FILE, got ${entry}`, 'vkey');
     }
     keys[circuitId] = (await readJson(path, 'vkey')) as VerificationKeyLike;
   }

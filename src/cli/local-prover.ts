@@ -9,8 +9,7 @@ export function proverConfig(
   argv: { readonly backend?: BackendChoice | undefined; readonly threads?: string | number | undefined },
   terminal: Terminal,
 ): ProverConfig {
-  const settings = settingsOf({ ...argv });
-  const threads = parseThreads(argv.threads);
+  const settings = settingsOf(argv);
   return {
     backend: argv.backend ?? settings.get('zkp.backend'),
     command: settings.get('zkp.command'),
@@ -19,12 +18,14 @@ export function proverConfig(
     gpuAdapter: settings.get('zkp.gpu_adapter'),
     cacheDir: resolve(settings.get('data.dir'), 'key-checks'),
     onWarning: (message) => terminal.warn(message),
-    ...(threads === undefined ? {} : { threads }),
+    threads: parseThreads(argv.threads),
   };
 }
+
+export const artifactsDir = (argv: object): string => resolve(settingsOf(argv).get('data.dir'), 'artifacts');
 
 /** Opens the store of keys in the data directory. */
 export async function localArtifacts(argv: object): Promise<ArtifactStore> {
   const { openDirectoryArtifacts } = await import('../prover/index.ts');
-  return await openDirectoryArtifacts(resolve(settingsOf({ ...argv }).get('data.dir'), 'artifacts'));
+  return await openDirectoryArtifacts(artifactsDir(argv));
 }

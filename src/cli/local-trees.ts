@@ -14,7 +14,7 @@ import {
   leafFlags,
   resultingRootOf,
 } from './leaf-flags.ts';
-import { keyOption, stringOption } from './options.ts';
+import { keyOption, stringOption, usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 
 export interface LocalTreeArgs extends LeafArgs {
@@ -41,7 +41,7 @@ type PositionArgs = Record<keyof typeof POSITION_OPTIONS, string | undefined>;
 export async function positionOf({ index, key }: PositionArgs, context: CommandContext): Promise<number | bigint> {
   if (key !== undefined) return await readKey(key, context);
   if (index !== undefined) return parseIndex(index, 'index');
-  throw new ZkraftError('usage', 'specify --index or, for a sparse tree, --key', { field: 'index' });
+  throw usageError('specify --index or, for a sparse tree, --key', 'index');
 }
 
 /** The flags that `localTreeFlags` adds. */

@@ -20,7 +20,7 @@ import {
   postgresDir,
   readLocalNetwork,
 } from '../dev/local-network.ts';
-import { CLUSTER_DIR, settingsOf, stringOption } from './options.ts';
+import { CLUSTER_DIR, settingsOf, stringOption, usageError } from './options.ts';
 import { readLogin } from './saved-login.ts';
 import type { Terminal } from './terminal.ts';
 
@@ -92,15 +92,13 @@ const DATABASE_KEYS = ['url', 'host', 'port', 'database', 'user', 'password'].ma
  * override the environment and the file. Throws `usage` if they are combined with a database flag.
  */
 export function hasDatabaseSettings(argv: NetworkArgs): boolean {
-  const config = settingsOf({ ...argv });
+  const config = settingsOf(argv);
   const given = DATABASE_KEYS.filter((key) => config.sourceOf(key) !== 'default');
   const named = (['url', 'dir'] as const).find((flag) => argv[flag] !== undefined);
   if (named === undefined) return given.length > 0;
   const conflict = given.find((key) => config.sourceOf(key).startsWith('flag'));
   if (conflict === undefined) return false;
-  throw new ZkraftError('usage', `--${named} and --${flagOf(conflict)} each name a network; remove one of them`, {
-    field: named,
-  });
+  throw usageError(`--${named} and --${flagOf(conflict)} each name a network; remove one of them`, named);
 }
 
 /**
@@ -118,10 +116,9 @@ export function findLocalNetwork(argv: NetworkArgs): LocalNetwork | undefined {
     : preferRunning(locals);
   if (local !== undefined) return announce(local, describe(local));
   if (!ZKRAFT_URL && readLogin() === undefined) return undefined;
-  throw new ZkraftError(
-    'usage',
+  throw usageError(
     `this command cannot use the gateway of ${ZKRAFT_URL ? 'ZKRAFT_URL' : 'zkraft login'}; give it that network's settings (DATABASE_URL or --config; --address for a Raft command), or name a local network with --dir`,
-    { field: 'dir' },
+    'dir',
   );
 }
 
@@ -133,12 +130,11 @@ export function findLocalNetwork(argv: NetworkArgs): LocalNetwork | undefined {
 export function directSettings(argv: NetworkArgs): Config {
   const local = findLocalNetwork(argv);
   if (local?.kind === 'dev') {
-    throw new ZkraftError(
-      'usage',
+    throw usageError(
       'zkraft dev has one coordinator and no Raft port; see its state with zkraft status, or start several coordinators with zkraft cluster up',
     );
   }
-  return local === undefined ? settingsOf({ ...argv }) : localSettings(argv, local, addressesOf(local).databaseUrl);
+  return local === undefined ? settingsOf(argv) : localSettings(argv, local, addressesOf(local).databaseUrl);
 }
 
 /**
@@ -151,7 +147,7 @@ export async function withDatabaseSettings<T>(
   body: (config: Config, local: LocalNetwork | undefined) => Promise<T>,
 ): Promise<T> {
   const local = findLocalNetwork(argv);
-  const own = settingsOf({ ...argv });
+  const own = settingsOf(argv);
   if (local === undefined) return await body(own, undefined);
   if (own.get('encryption.key') !== '') {
     const source = own.sourceOf('encryption.key');
@@ -220,7 +216,7 @@ function preferRunning(networks: readonly LocalNetwork[]): LocalNetwork | undefi
 function onlyOne(networks: readonly LocalNetwork[]): LocalNetwork | undefined {
   if (networks.length < 2) return networks[0];
   const choices = networks.map(({ dir }) => `--dir ${dir}`).join(' or ');
-  throw new ZkraftError('usage', `there are several local networks; choose one with ${choices}`, { field: 'dir' });
+  throw usageError(`there are several local networks; choose one with ${choices}`, 'dir');
 }
 
 function addressesOf(network: LocalNetwork): NonNullable<LocalNetwork['running']> {

@@ -14,12 +14,21 @@ import {
 import type { ServiceCommand } from '../launch/check-settings.ts';
 import type { Terminal } from './terminal.ts';
 
+/** Returns the error for a wrong combination or value of flags. `field` names the flag at fault. */
+export const usageError = (message: string, field?: string): ZkraftError =>
+  new ZkraftError('usage', message, { field });
+
 export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
 
 /** Default directory of `zkraft cluster`. */
 export const CLUSTER_DIR = './.zkraft-cluster';
 
 export const stringOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
+
+export const requiredOption = (describe: string) => ({ ...stringOption(describe), demandOption: true }) as const;
+
+/** Describes a required positional argument. */
+export const argument = (describe: string) => ({ type: 'string', demandOption: true, describe }) as const;
 
 /** The `--metadata` flag of a command that submits tasks. `metadataOf` parses it. */
 export const METADATA_OPTION = {
@@ -34,7 +43,7 @@ export function metadataOf(flags: readonly string[] | undefined): Record<string,
   const metadata = Object.fromEntries(pairs);
   if (pairs.every(({ length }) => length > 0) && Object.keys(metadata).length === pairs.length) return metadata;
   const message = 'each --metadata must be KEY=VALUE with a different key, as in --metadata order=17';
-  throw new ZkraftError('usage', message, { field: 'metadata' });
+  throw usageError(message, 'metadata');
 }
 
 export const PAGE_OPTIONS = {
@@ -64,11 +73,7 @@ export function settingsFlags<T>(
       requiresArg: true,
     });
   }
-  return yargs.option('config', {
-    type: 'string',
-    describe: 'YAML settings file [env: ZKRAFT_CONFIG]',
-    requiresArg: true,
-  });
+  return yargs.option('config', stringOption('YAML settings file [env: ZKRAFT_CONFIG]'));
 }
 
 /** Adds `--print-config` to a long-running command. */
@@ -80,9 +85,10 @@ export function printConfigFlag<T>(yargs: Argv<T>): Argv<T & { 'print-config'?: 
 }
 
 /** Loads the settings from the flags, the environment and the file named by `--config` or ZKRAFT_CONFIG. */
-export function settingsOf(argv: Readonly<Record<string, unknown>>, env: NodeJS.ProcessEnv = process.env): Config {
-  const file = typeof argv.config === 'string' ? argv.config : env.ZKRAFT_CONFIG;
-  return loadConfig({ flags: argv, env, file: file === '' ? undefined : file });
+export function settingsOf(argv: object, env: NodeJS.ProcessEnv = process.env): Config {
+  const flags: Record<string, unknown> = { ...argv };
+  const file = typeof flags.config === 'string' ? flags.config : env.ZKRAFT_CONFIG;
+  return loadConfig({ flags, env, file: file === '' ? undefined : file });
 }
 
 /** Implements `--print-config` and returns the exit code. Rejects if start-up would reject the settings. */

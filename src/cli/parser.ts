@@ -6,6 +6,7 @@ import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../common/index.ts';
 import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
 import type { CommandGroup } from './command.ts';
+import { usageError } from './options.ts';
 import { report } from './run.ts';
 import { fill, Terminal, wrapText } from './terminal.ts';
 
@@ -126,14 +127,14 @@ function withCopyableExamples(parser: Argv, width: number): Argv {
 /** Builds a usage error. If the arguments start with a command name, the message refers to the relevant `--help`. */
 function usage(message: string, commands: readonly CommandModule[], argv: readonly string[]): ZkraftError {
   const [name] = argv;
-  if (name === undefined || name.startsWith('-')) return new ZkraftError('usage', message);
+  if (name === undefined || name.startsWith('-')) return usageError(message);
   const path = commandPath(commands, argv);
-  if (path.length === 0) return new ZkraftError('usage', `unknown command ${name}; see zkraft --help`);
+  if (path.length === 0) return usageError(`unknown command ${name}; see zkraft --help`);
   // A misplaced URL can contain a key.
   const text = message
     .replace(/:\/\/\S+/g, '://***')
     .replace(/^Not enough arguments following: (.*)/, '--$1 needs a value');
-  return new ZkraftError('usage', `${text} (see zkraft ${path.join(' ')} --help)`);
+  return usageError(`${text} (see zkraft ${path.join(' ')} --help)`);
 }
 
 /** Returns the leading arguments that name a command and its subcommands. */
@@ -150,9 +151,7 @@ function rejectRepeatedFlags(parsed: Record<string, unknown>, argv: readonly str
   const lists = [...LIST_FLAGS, ...SETTING_KEYS.filter((key) => Array.isArray(SETTINGS[key].default)).map(flagOf)];
   for (const [flag, value] of Object.entries(parsed)) {
     if (!Array.isArray(value) || flag === '_' || lists.includes(flag)) continue;
-    const error = new ZkraftError('usage', `--${flag} was specified ${value.length} times but is allowed only once`, {
-      field: flag,
-    });
+    const error = usageError(`--${flag} was specified ${value.length} times but is allowed only once`, flag);
     process.exit(report(new Terminal(argv.includes('--json')), error));
   }
 }

@@ -80,10 +80,7 @@ export class ProofCollector {
         progress.count(done, submitted.length, 'proofs');
         return task;
       }),
-    ).finally(() => {
-      clearInterval(timer);
-      progress.stop();
-    });
+    ).finally(() => clearInterval(timer));
     const completed = tasks.filter((task) => task.status === 'completed').length;
     const success = completed === tasks.length;
     const dir = tasks.length === 1 ? (tasks[0] as Task).task_id : '';
@@ -208,13 +205,10 @@ export class ProofCollector {
     this.#context.terminal.note(`Waiting: ${waitingReason}`);
   };
 
-  #keyOf({
-    circuit_id: circuitId,
-    circuit_version: circuitVersion,
-  }: TaskOrBatch | BatchResult): Promise<VerificationKey> {
+  #keyOf({ circuit_id: id, circuit_version: version }: TaskOrBatch | BatchResult): Promise<VerificationKey> {
     const { client, signal } = this.#context;
-    const key = this.#keys.get(circuitVersion) ?? client.verificationKey(circuitId, circuitVersion, { signal });
-    this.#keys.set(circuitVersion, key);
+    const key = this.#keys.get(version) ?? client.verificationKey(id, version, { signal });
+    this.#keys.set(version, key);
     return key;
   }
 

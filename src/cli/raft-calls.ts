@@ -2,12 +2,15 @@
  * Client for the Raft admin service. A read-only query is served by the node that receives it. A request that changes
  * membership or leadership follows up to `HOPS_MAX` redirects to reach the leader.
  */
+
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { Socket } from 'node:net';
-import { Metadata, type ServiceError } from '@grpc/grpc-js';
+import { promisify } from 'node:util';
+import { Metadata } from '@grpc/grpc-js';
 import { ZkraftError } from '../common/index.ts';
 import { RemoteError, raftAdmin } from '../common/rpc/index.ts';
 import { operatorChannel, type raftSecurity } from '../launch/raft.ts';
+import { usageError } from './options.ts';
 
 export interface RaftTarget {
   /** The node's Raft address, as host:port. */
@@ -15,54 +18,27 @@ export interface RaftTarget {
   readonly security: ReturnType<typeof raftSecurity>;
 }
 
-type Client = raftAdmin.RaftAdminServiceClient;
-type Callback<T> = (error: ServiceError | null, response: T) => void;
-type Call<T> = (client: Client, metadata: Metadata, options: { deadline: number }, done: Callback<T>) => void;
+type Service = typeof raftAdmin.RaftAdminServiceService;
+export type RaftMethod = keyof Service;
+export type RaftRequest<Method extends RaftMethod> = Parameters<Service[Method]['requestSerialize']>[0];
+type RaftResponse<Method extends RaftMethod> = ReturnType<Service[Method]['responseDeserialize']>;
 
+const QUERIES: readonly RaftMethod[] = ['status', 'listPeers', 'snapshotInfo'];
 const QUERY_TIMEOUT_MS = 10_000;
 /** Timeout for membership and leadership changes. The timeout must exceed the duration of a leadership transfer. */
 const CHANGE_TIMEOUT_MS = 30_000;
 const HOPS_MAX = 3;
 
-export const raftStatus = (target: RaftTarget) =>
-  call<raftAdmin.StatusResponse>(target, (client, m, o, done) => client.status({}, m, o, done));
-
-export const listPeers = async (target: RaftTarget): Promise<raftAdmin.Peer[]> =>
-  (await call<raftAdmin.ListPeersResponse>(target, (client, m, o, done) => client.listPeers({}, m, o, done))).peers;
-
-export const snapshotInfo = async (target: RaftTarget): Promise<raftAdmin.Snapshot[]> =>
-  (await call<raftAdmin.SnapshotInfoResponse>(target, (client, m, o, done) => client.snapshotInfo({}, m, o, done)))
-    .snapshots;
-
-export const addPeer = async (target: RaftTarget, raftAddress: string): Promise<raftAdmin.Peer | undefined> =>
-  (await change<raftAdmin.AddPeerResponse>(target, (client, m, o, done) => client.addPeer({ raftAddress }, m, o, done)))
-    .peer;
-
-export const promotePeer = (target: RaftTarget, name: string, force: boolean) =>
-  change<raftAdmin.PromotePeerResponse>(target, (client, m, o, done) =>
-    client.promotePeer({ name, force }, m, o, done),
-  );
-
-export const removePeer = (target: RaftTarget, name: string, force: boolean) =>
-  change<raftAdmin.RemovePeerResponse>(target, (client, m, o, done) => client.removePeer({ name, force }, m, o, done));
-
-export const transferLeadership = async (target: RaftTarget, to: string): Promise<string> =>
-  (
-    await change<raftAdmin.TransferLeadershipResponse>(target, (client, m, o, done) =>
-      client.transferLeadership({ to }, m, o, done),
-    )
-  ).leader;
-
-export const stepDown = (target: RaftTarget) =>
-  change<raftAdmin.StepDownResponse>(target, (client, m, o, done) => client.stepDown({}, m, o, done));
-
-const change = <T>(target: RaftTarget, start: Call<T>): Promise<T> => call(target, start, CHANGE_TIMEOUT_MS);
-
 /**
  * Performs one admin call, following redirects to the leader. Throws if the address is malformed, the connection fails,
  * the call times out or the node returns an error.
  */
-async function call<T>(target: RaftTarget, start: Call<T>, deadlineMs = QUERY_TIMEOUT_MS): Promise<T> {
+export async function callRaft<Method extends RaftMethod>(
+  target: RaftTarget,
+  method: Method,
+  request: RaftRequest<Method>,
+): Promise<RaftResponse<Method>> {
+  const deadlineMs = QUERIES.includes(method) ? QUERY_TIMEOUT_MS : CHANGE_TIMEOUT_MS;
   let address = checkAddress(target.address);
   for (let hops = 0; ; hops += 1) {
     const sockets: Socket[] = [];
@@ -71,12 +47,8 @@ async function call<T>(target: RaftTarget, start: Call<T>, deadlineMs = QUERY_TI
     const { credentials, options, reason } = operatorChannel(address, target.security);
     const client = new raftAdmin.RaftAdminServiceClient(address, credentials, options);
     try {
-      return await new Promise<T>((resolve, reject) => {
-        start(client, new Metadata(), { deadline: Date.now() + deadlineMs }, (error, response) => {
-          if (error === null) resolve(response);
-          else reject(error);
-        });
-      });
+      const send = promisify(client[method]).bind(client) as (...args: unknown[]) => Promise<RaftResponse<Method>>;
+      return await send(request, new Metadata(), { deadline: Date.now() + deadlineMs });
     } catch (thrown) {
       const error = reason(thrown);
       const leader = error instanceof RemoteError ? error.leaderGrpcAddress : undefined;
@@ -96,7 +68,7 @@ async function call<T>(target: RaftTarget, start: Call<T>, deadlineMs = QUERY_TI
 
 /**
  * Diagnostics channel that reports every new client socket in this process. The CLI opens no unrelated sockets during
- * an admin call, so `call` can safely destroy all reported sockets.
+ * an admin call, so `callRaft` can safely destroy all reported sockets.
  */
 const CLIENT_SOCKETS = 'net.client.socket';
 
@@ -122,5 +94,5 @@ function withHint(error: ZkraftError, address: string, deadlineMs: number): Zkra
 
 function checkAddress(address: string): string {
   if (/^(\[[0-9a-fA-F:.]+\]|[^:\s/]+):\d{1,5}$/.test(address)) return address;
-  throw new ZkraftError('usage', `--address must be host:port, got ${address}`, { field: 'address' });
+  throw usageError(`--address must be host:port, got ${address}`, 'address');
 }

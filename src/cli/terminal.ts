@@ -39,6 +39,12 @@ export class Terminal {
     this.#write('stdout', this.json ? JSON.stringify(value, null, 2) : lines.join('\n'));
   }
 
+  /** Prints one page of a list as the result, and says how to get the next page. */
+  page<Page extends { readonly next_cursor?: string | undefined }>(page: Page, lines: readonly string[]): void {
+    this.result(page, lines);
+    if (page.next_cursor !== undefined) this.note(`Next page: --cursor ${page.next_cursor}`);
+  }
+
   /** Prints an event of a long-running command: `value` as a JSON line if `--json` is set, and `lines` otherwise. */
   event(value: object, lines: readonly string[]): void {
     this.#write('stdout', this.json ? JSON.stringify(value) : lines.join('\n'));
@@ -164,9 +170,20 @@ export function fill(parts: readonly string[], columns: number): string[] {
 
 export const wrapText = (text: string, columns: number): string[] => fill(text.split(' '), columns);
 
+/** A table cell. Null and undefined leave it empty. */
+type Cell = string | number | null | undefined;
+
+/** Formats names and values as two columns, without the names whose value is absent or empty. */
+export function facts(values: Readonly<Record<string, Cell>>): string[] {
+  return table(
+    undefined,
+    Object.entries(values).filter(([, value]) => (value ?? '') !== ''),
+  );
+}
+
 /** Formats rows as left-aligned columns, each as wide as its widest cell. */
-export function table(head: readonly string[] | undefined, rows: readonly (readonly string[])[]): string[] {
-  const all = head === undefined ? rows : [head, ...rows];
+export function table(head: readonly string[] | undefined, rows: readonly (readonly Cell[])[]): string[] {
+  const all = (head === undefined ? rows : [head, ...rows]).map((row) => row.map((cell) => String(cell ?? '')));
   const widths: number[] = [];
   for (const row of all) {
     for (const [i, cell] of row.entries()) widths[i] = Math.max(widths[i] ?? 0, cell.length);

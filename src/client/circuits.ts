@@ -26,6 +26,10 @@ const PUBLISH_MS = 600_000;
 
 const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
 
+function checkSignal({ signal }: CallOptions): void {
+  if (signal?.aborted) throw cancelled(signal);
+}
+
 export function createCircuitClient(transport: Transport, access: FileAccess): CircuitClient {
   const pathOf = (circuitId: string, suffix = '', version?: string): string =>
     withQuery(`api/v1/circuits/${pathSegment(circuitId, 'circuitId')}${suffix}`, { version });
@@ -50,7 +54,7 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     const digests: Record<string, string> = {};
     for (const [step, source] of sources) {
       const reporter = (phase: 'hashing' | 'uploading') => (fraction: number) => {
-        if (options.signal?.aborted) throw cancelled(options.signal);
+        checkSignal(options);
         options.onProgress?.({ phase, step, fraction });
       };
       digests[step] = await access.digest(source, reporter('hashing'));
@@ -62,7 +66,7 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
   /** Creates a registration and waits for its outcome. */
   async function register(circuitId: string, path: string, body: object, options: RegisterOptions): Promise<Circuit> {
     const { signal, onProgress } = options;
-    if (signal?.aborted) throw cancelled(signal);
+    checkSignal(options);
     // This request does not use the caller's signal: an aborted call needs the response to cancel the registration.
     const created = await transport.call<Registration>({ method: 'POST', path, body }, {}, REGISTRATION);
     const registrationId = created.registration_id;
@@ -93,13 +97,10 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
 
   const client: CircuitClient = {
     async addCircuit({ zkey, wasm, r1cs, ptau, sym, ...fields }, options = {}) {
-      const checkSignal = (): void => {
-        if (options.signal?.aborted) throw cancelled(options.signal);
-      };
       const body = {
         ...fields,
         ...(sym !== undefined && {
-          signal_declarations: await readDeclarations(await access.open(sym, 'sym'), checkSignal),
+          signal_declarations: await readDeclarations(await access.open(sym, 'sym'), () => checkSignal(options)),
         }),
         sample_input: fields.sample_input === undefined ? undefined : exactJson(fields.sample_input, 'sample_input'),
         files: await uploadAll({ wasm, r1cs, zkey, ptau }, options),
@@ -122,9 +123,7 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     },
     async discardUpload(file, options = {}) {
       const source = await access.open(file, 'file');
-      const digest = await access.digest(source, () => {
-        if (options.signal?.aborted) throw cancelled(options.signal);
-      });
+      const digest = await access.digest(source, () => checkSignal(options));
       const { path } = await beginUpload(transport, digest, source.bytes, options);
       await transport.delete(path, 'upload_not_found', options);
     },

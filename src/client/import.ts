@@ -336,12 +336,8 @@ async function compare(
   call: CallOptions,
 ): Promise<void> {
   let i = 0;
-  for await (const page of target.treeLeaves(tree_id, {
-    ...call,
-    version,
-    start: start + offset,
-    count: lines.length,
-  })) {
+  const range = { version, start: start + offset, count: lines.length };
+  for await (const page of target.treeLeaves(tree_id, { ...call, ...range })) {
     for (const leaf of page) {
       if (BigInt(leaf) !== BigInt(lines[i] as string)) {
         throw new ZkraftError(

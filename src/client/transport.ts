@@ -261,29 +261,13 @@ export class Transport {
       throw failureOf(response, parsed, this.#base);
     } catch (thrown) {
       if (thrown instanceof Failure) throw thrown;
+      const { origin } = this.#base;
       if (limit.aborted) {
-        throw new Failure(
-          new ZkraftError(
-            'request_timeout',
-            `${this.#base.origin} did not send a complete response before the request timed out; check the gateway and the network, then retry`,
-            {
-              cause: thrown,
-            },
-          ),
-          true,
-        );
+        const message = `${origin} did not send a complete response before the request timed out; check the gateway and the network, then retry`;
+        throw new Failure(new ZkraftError('request_timeout', message, { cause: thrown }), true);
       }
-      throw new Failure(
-        new ZkraftError(
-          'gateway_unavailable',
-          `${this.#base.origin} cannot be reached or the connection was lost${reasonOf(thrown)}; is the gateway running there?`,
-          {
-            field: 'url',
-            cause: thrown,
-          },
-        ),
-        true,
-      );
+      const message = `${origin} cannot be reached or the connection was lost${reasonOf(thrown)}; is the gateway running there?`;
+      throw new Failure(new ZkraftError('gateway_unavailable', message, { field: 'url', cause: thrown }), true);
     }
   }
 
@@ -388,14 +372,8 @@ function failureOf(response: Response, body: Record<string, unknown> | undefined
     return new Failure(new ZkraftError(codeOfStatus(status), `${code}: ${message}`), status === 503, afterMs);
   }
   if (status === 0 || (status >= 300 && status < 400)) {
-    const error = new ZkraftError(
-      'invalid_request',
-      `${base.href} redirects, and this client does not follow redirects; use the target URL instead`,
-      {
-        field: 'url',
-      },
-    );
-    return new Failure(error, false);
+    const message = `${base.href} redirects, and this client does not follow redirects; use the target URL instead`;
+    return new Failure(new ZkraftError('invalid_request', message, { field: 'url' }), false);
   }
   const error = new ZkraftError(
     codeOfStatus(status),

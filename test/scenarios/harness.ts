@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type RaftTarget, transferLeadership } from '../../src/cli/raft-calls.ts';
+import { callRaft, type RaftTarget } from '../../src/cli/raft-calls.ts';
 import { type Client, type ClusterWorker, createClient, type Task } from '../../src/client/index.ts';
 import { COORDINATORS, type ComponentName } from '../support/network/components.ts';
 import { DEPTH, type Health, Network, type NetworkOptions, RELAXED_TIMEOUTS } from '../support/network/network.ts';
@@ -242,7 +242,7 @@ export class Harness {
 
   /** Transfers leadership, like `zkraft admin raft transfer-leadership`, and waits for the new leader. */
   async transferLeadership(to: CoordinatorName): Promise<void> {
-    await transferLeadership(this.raftTarget(await this.leader()), to);
+    await callRaft(this.raftTarget(await this.leader()), 'transferLeadership', { to });
     await this.until(`${to} leads`, async () => (await this.health(to))?.raft.is_leader);
   }
 

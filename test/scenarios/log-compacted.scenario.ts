@@ -6,7 +6,7 @@
  * minutes, so the scenario instead quarantines an unregistered worker repeatedly, which appends one entry each time.
  */
 import assert from 'node:assert/strict';
-import { snapshotInfo } from '../../src/cli/raft-calls.ts';
+import { callRaft } from '../../src/cli/raft-calls.ts';
 import { scaled } from '../support/scale.ts';
 import type { Harness, Scenario } from './harness.ts';
 
@@ -32,7 +32,7 @@ async function compactPastStoppedFollower(harness: Harness): Promise<void> {
   await harness.completed(ids);
 
   const snapshots = await harness.until("all snapshots are newer than the stopped follower's log", async () => {
-    const found = await snapshotInfo(harness.raftTarget(leader));
+    const { snapshots: found } = await callRaft(harness.raftTarget(leader), 'snapshotInfo', {});
     const oldest = Math.min(...found.map(({ index }) => Number(index)));
     return oldest > left && found;
   });

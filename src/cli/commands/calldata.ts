@@ -1,10 +1,10 @@
 /** `zkraft calldata`: formats a proof as the arguments of a Solidity verifier. */
 import type { Groth16Proof } from '../../client/index.ts';
-import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
+import { formatCalldata, toCalldata } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { connect, type GatewayArgs, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
-import { stringOption } from '../options.ts';
+import { stringOption, usageError } from '../options.ts';
 
 interface Args extends GatewayArgs {
   readonly proof?: string;
@@ -22,7 +22,7 @@ export const calldata = defineCommand(
       .option('task', stringOption('ID of a completed task or batch item, whose proof is read from the gateway'))
       .check(({ proof, task }) => {
         if ((proof === undefined) !== (task === undefined)) return true;
-        throw new ZkraftError('usage', 'specify either --proof and --public, or --task (see zkraft calldata --help)');
+        throw usageError('specify either --proof and --public, or --task (see zkraft calldata --help)');
       })
       .example('$0 calldata --proof proof.json --public public.json', 'Format local files without a gateway'),
   async (argv, { terminal, signal }) => {

@@ -10,13 +10,11 @@ import { CircomBuild, DEVELOPMENT_KEYS, INCLUDE_OPTION } from '../circom-build.t
 import { commandGroup } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
-import { stringOption } from '../options.ts';
-import { type Progress, type Terminal, table } from '../terminal.ts';
+import { argument, requiredOption, stringOption, usageError } from '../options.ts';
+import { facts, type Progress, type Terminal, table } from '../terminal.ts';
 
 const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
 
-const required = (describe: string) => ({ ...stringOption(describe), demandOption: true }) as const;
-const argument = (describe: string) => ({ type: 'string', demandOption: true, describe }) as const;
 const VERSION_OPTION = stringOption('Digest of a version [default: the default version]');
 const STAGE_OPTION = { type: 'boolean', describe: 'Add the version without making it the default' } as const;
 
@@ -45,7 +43,7 @@ const add = gatewayCommand(
       .option('stage', STAGE_OPTION)
       .check(({ circom, zkey, wasm }) => {
         if (circom !== undefined || (zkey !== undefined && wasm !== undefined)) return true;
-        throw new ZkraftError('usage', 'specify --circom, or both --zkey and --wasm (see zkraft circuits add --help)');
+        throw usageError('specify --circom, or both --zkey and --wasm (see zkraft circuits add --help)');
       })
       .example('$0 circuits add range --circom range.circom', 'Compile, generate development keys and register')
       .example('$0 circuits add range --zkey c.zkey --wasm c.wasm --sym c.sym', 'Upload a key; run it again to resume'),
@@ -141,8 +139,8 @@ const setKey = gatewayCommand(
   'Verify a ceremony key and add it as a new version',
   (yargs) =>
     circuitArgument(yargs)
-      .option('zkey', required('Final proving key of the ceremony'))
-      .option('ptau', required('Powers-of-tau file from which the ceremony started'))
+      .option('zkey', requiredOption('Final proving key of the ceremony'))
+      .option('ptau', requiredOption('Powers-of-tau file from which the ceremony started'))
       .option('stage', STAGE_OPTION)
       .example('$0 circuits set-key merkle-20 --zkey final.zkey --ptau pot.ptau', 'Rotate the key'),
   ({ id: circuitId, zkey, ptau, stage }, context) =>
@@ -159,7 +157,7 @@ const ls = gatewayCommand(
       { success: true, circuits },
       table(
         ['CIRCUIT', 'STATUS', 'CONSTRAINTS', 'SETUP', 'VERSION'],
-        circuits.map((c) => [c.circuit_id, c.status, String(c.constraints), c.trusted_setup, c.circuit_version]),
+        circuits.map((c) => [c.circuit_id, c.status, c.constraints, c.trusted_setup, c.circuit_version]),
       ),
     );
   },
@@ -181,7 +179,7 @@ const exportFiles = gatewayCommand(
   'Download the circuit, its keys and its verifier',
   (yargs) =>
     circuitArgument(yargs)
-      .option('out', required('Directory for circuit.{r1cs,wasm,zkey}, verification_key.json and Verifier.sol'))
+      .option('out', requiredOption('Directory for circuit.{r1cs,wasm,zkey}, verification_key.json and Verifier.sol'))
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits export merkle-20 --out circuit', 'Download the files for a ceremony'),
   async ({ id: circuitId, out, 'circuit-version': circuitVersion }, { client, terminal, signal }) => {
@@ -191,7 +189,7 @@ const exportFiles = gatewayCommand(
       client,
       { circuit_id: circuitId, circuit_version: circuitVersion, out },
       { signal, onProgress: ({ file, fraction }) => progress.update(fraction, file) },
-    ).finally(progress.stop);
+    );
     terminal.result(
       { success: true, circuit_id: circuitId, circuit_version: circuit.circuit_version, out: resolve(out), files },
       [`Exported version ${circuit.circuit_version} to ${resolve(out)}:`, ...files.map((file) => `  ${file}`)],
@@ -347,12 +345,10 @@ async function register(
       }
       current.progress.update(fraction, isValidating ? step : phase);
     },
-  })
-    .catch((cause: unknown) => {
-      if (!signal.aborted || current?.isValidating) throw cause;
-      throw new ZkraftError('cancelled', 'the upload was interrupted; run the same command to resume it', { cause });
-    })
-    .finally(() => current?.progress.stop());
+  }).catch((cause: unknown) => {
+    if (!signal.aborted || current?.isValidating) throw cause;
+    throw new ZkraftError('cancelled', 'the upload was interrupted; run the same command to resume it', { cause });
+  });
   printCircuit(terminal, circuit);
   if (!circuit.is_default) {
     const command = `zkraft circuits activate ${circuit.circuit_id} ${circuit.circuit_version}`;
@@ -360,16 +356,9 @@ async function register(
   }
 }
 
-function registrationLine({
-  circuit_id: circuitId,
-  status,
-  stage,
-  progress,
-  circuit_version: circuitVersion,
-  error,
-}: Registration): string {
-  const detail = status === 'validating' ? `${stage}, ${Math.floor(progress * 100)}%` : (error ?? circuitVersion);
-  return `${circuitId}  ${status}${detail === undefined ? '' : `  ${detail}`}`;
+function registrationLine({ circuit_id, status, stage, progress, circuit_version, error }: Registration): string {
+  const detail = status === 'validating' ? `${stage}, ${Math.floor(progress * 100)}%` : (error ?? circuit_version);
+  return `${circuit_id}  ${status}${detail === undefined ? '' : `  ${detail}`}`;
 }
 
 const SETUP_CHECKS: Readonly<Record<string, string>> = {
@@ -389,7 +378,7 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
   const ms = (value: number): string => `${Math.ceil(value)} ms`;
   const mib = (bytes: number): string => `${Math.ceil(bytes / 2 ** 20)} MiB`;
   const basis = cost.measured ? 'measured' : 'estimated';
-  const facts = Object.entries({
+  const lines = facts({
     Circuit: circuit.circuit_id,
     Version: circuit.circuit_version,
     Status: suspendedReason === undefined ? circuit.status : `${circuit.status}: ${suspendedReason}`,
@@ -401,14 +390,14 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
     Time: `witness ${ms(cost.witness_ms)}, proof ${ms(cost.prove_ms)} on one thread, key load ${ms(cost.load_ms)} (${basis})`,
     Memory: `key ${mib(cost.key_bytes)}, each proof ${mib(cost.proof_bytes)} (${basis})`,
     'Time limit': timeoutMs === undefined ? undefined : formatDurationMs(timeoutMs),
-  }).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]]));
+  });
   terminal.result({ success: true, ...circuit }, [
-    ...table(undefined, facts),
+    ...lines,
     '',
     ...inputLines(circuit),
     ...table(
       ['POSITION', 'PUBLIC SIGNAL', 'BINDING'],
-      signals.map(({ position, name, bound }) => [String(position), name, bound ? 'bound' : 'unbound']),
+      signals.map(({ position, name, bound }) => [position, name, bound ? 'bound' : 'unbound']),
     ),
     ...(signals.every(({ bound }) => bound)
       ? []
@@ -422,7 +411,7 @@ function inputLines({ inputs }: Circuit): string[] {
   if (inputs === undefined) return [];
   const rows = inputs.map(({ name = '(unnamed)', dimensions = [], length, public: isPublic }) => [
     name + dimensions.map((size) => `[${size}]`).join(''),
-    String(length),
+    length,
     isPublic ? 'public' : 'private',
   ]);
   const advice = inputs.every(({ name }) => name)

@@ -45,7 +45,7 @@ export const dev = defineCommand(
       .example('$0 dev --depths 8,20 --server-port 9000', 'Use port 9000 and tree depths 8 and 20')
       .epilogue(ROOT_DATABASE_NOTE),
   async (argv, { terminal, signal }) => {
-    const given = settingsOf({ ...argv });
+    const given = settingsOf(argv);
     if (argv['print-config'] === true) return await printConfig('dev', given, terminal);
     const { choosePorts, launchDev } = await import('../../dev/network.ts');
     const config = settingsOf({ ...argv, ...(await choosePorts(given)) });

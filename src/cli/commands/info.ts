@@ -1,9 +1,11 @@
 /** `zkraft info`: describes the installation, the machine and the circuits in the data directory. */
+
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
 import { plural, VERSION } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { testGpu } from '../gpu-test.ts';
+import { localArtifacts } from '../local-prover.ts';
 import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
 
 export const info = defineCommand(
@@ -16,11 +18,11 @@ export const info = defineCommand(
       .example('$0 info --json', 'Collect details for a bug report')
       .example('$0 info --gpu-test --zkp-gpu-adapter nvidia', 'Check a GPU after a driver update'),
   async (argv, context) => {
-    const { describeBackends, openDirectoryArtifacts } = await import('../../prover/index.ts');
+    const { describeBackends } = await import('../../prover/index.ts');
     const { describePostgresBinaries } = await import('../../dev/postgres/index.ts');
-    const config = settingsOf(argv as unknown as Record<string, unknown>);
+    const config = settingsOf(argv);
     const dataDir = resolve(config.get('data.dir'));
-    const artifacts = await openDirectoryArtifacts(resolve(dataDir, 'artifacts'));
+    const artifacts = await localArtifacts(argv);
     const circuits = (await artifacts.circuits.list()).map((c) => ({
       circuit_id: c.circuitId,
       digest: c.digest,

@@ -4,7 +4,7 @@ import { Writable } from 'node:stream';
 import { isLoopback, messageOf, tryReadFile, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { clientOf } from '../gateway-calls.ts';
-import { JSON_OPTION, stringOption } from '../options.ts';
+import { JSON_OPTION, stringOption, usageError } from '../options.ts';
 import { forgetLogin, loginFile, saveLogin } from '../saved-login.ts';
 
 export const login = defineCommand(
@@ -25,7 +25,7 @@ export const login = defineCommand(
   async (argv, { terminal, signal }) => {
     const { url, forget } = argv;
     if (forget === (url !== undefined)) {
-      throw new ZkraftError('usage', 'specify either the URL of a gateway or --forget', { field: 'url' });
+      throw usageError('specify either the URL of a gateway or --forget', 'url');
     }
     if (url === undefined) {
       await forgetLogin();
@@ -35,7 +35,7 @@ export const login = defineCommand(
     const ca = argv['ca-file'] === undefined ? undefined : (tryReadFile(argv['ca-file']) ?? '');
     if (ca !== undefined && !(url.startsWith('https:') && ca.includes('-BEGIN CERTIFICATE-'))) {
       const message = '--ca-file needs an https:// URL and a readable PEM certificate, such as operator/ca.crt';
-      throw new ZkraftError('usage', message, { field: 'ca-file' });
+      throw usageError(message, 'ca-file');
     }
     const identify = async (apiKey?: string) => (await clientOf({ url, apiKey, ca })).identity({ signal });
     let apiKey = process.env.ZKRAFT_API_KEY || undefined;

@@ -3,7 +3,6 @@
 import { createWriteStream } from 'node:fs';
 import { rename } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
 import { makeDirectory, parseDurationMs, parseElement, plural, timerMs, ZkraftError } from '../../common/index.ts';
@@ -31,8 +30,10 @@ import {
   INSECURE_KEY_WARNING,
   JSON_OPTION,
   keyOption,
+  requiredOption,
   settingsFlags,
   stringOption,
+  usageError,
 } from '../options.ts';
 import type { CommandContext } from '../run.ts';
 
@@ -41,7 +42,7 @@ const proveFlags = (yargs: Argv<object>) =>
     leafFlags(settingsFlags(yargs, ['data', 'zkp.command']) as Argv<object>),
     'Kind of the tree [default: sparse with --entries]',
   )
-    .option('out', { ...stringOption('Output directory for the proof and verification key'), demandOption: true })
+    .option('out', requiredOption('Output directory for the proof and verification key'))
     .option('backend', {
       choices: BACKEND_CHOICES,
       describe: 'Prover backend; auto means wasm [default: the setting zkp.backend]',
@@ -101,49 +102,42 @@ export const prove = defineCommand(
   async (argv, context) => {
     const { indices, items } = argv;
     if (argv.bundle && indices === undefined) {
-      throw new ZkraftError('usage', '--bundle requires --indices; add --indices or omit --bundle', {
-        field: 'bundle',
-      });
+      throw usageError('--bundle requires --indices; add --indices or omit --bundle', 'bundle');
     }
     if (indices !== undefined) return await withTimeout(argv, context, (timed) => proveIndices(argv, indices, timed));
     if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
     const hasInput = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
-    const limits = argv.timeout === undefined ? {} : { timeoutMs: parseDurationMs(argv.timeout, 'timeout') };
+    const timeoutMs = argv.timeout === undefined ? undefined : parseDurationMs(argv.timeout, 'timeout');
     const { createProver } = await import('../../prover/index.ts');
     // Create the prover first, so that its threads start while the main thread opens the circuit.
     await using prover = await createProver(proverConfig(argv, context.terminal));
     const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
     const progress = context.terminal.progress('Proving');
-    try {
-      const result = await start(prover, {
-        ...limits,
-        signal: context.signal,
-        onProgress: (phase, fraction) =>
-          progress.update(fraction, phase === 'load' ? 'loading the key' : 'computing the proof'),
-        onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
-      });
-      progress.stop();
-      const out = await writeProof(argv.out, result, circuit);
-      context.terminal.result(
-        {
-          success: true,
-          out,
-          circuit_id: circuit.circuitId,
-          public_signals: result.publicSignals,
-          backend: result.backend,
-          timings_ms: rounded(result.timings),
-        },
-        [
-          `Proved and verified (${circuit.circuitId}, ${result.backend}, ${Math.round(result.timings.witnessMs + result.timings.proveMs)} ms).`,
-          `Public signals: ${result.publicSignals.join(', ')}`,
-          `Written to ${out}: proof.json, public.json, verification_key.json`,
-          `Check: zkraft verify --vkey ${join(argv.out, 'verification_key.json')} --proof ${join(argv.out, 'proof.json')} --public ${join(argv.out, 'public.json')}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
-        ],
-      );
-      return 0;
-    } finally {
-      progress.stop();
-    }
+    const result = await start(prover, {
+      timeoutMs,
+      signal: context.signal,
+      onProgress: (phase, fraction) =>
+        progress.update(fraction, phase === 'load' ? 'loading the key' : 'computing the proof'),
+      onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
+    });
+    const out = await writeProof(argv.out, result, circuit);
+    context.terminal.result(
+      {
+        success: true,
+        out,
+        circuit_id: circuit.circuitId,
+        public_signals: result.publicSignals,
+        backend: result.backend,
+        timings_ms: rounded(result.timings),
+      },
+      [
+        `Proved and verified (${circuit.circuitId}, ${result.backend}, ${Math.round(result.timings.witnessMs + result.timings.proveMs)} ms).`,
+        `Public signals: ${result.publicSignals.join(', ')}`,
+        `Written to ${out}: proof.json, public.json, verification_key.json`,
+        `Check: zkraft verify --vkey ${join(argv.out, 'verification_key.json')} --proof ${join(argv.out, 'proof.json')} --public ${join(argv.out, 'public.json')}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
+      ],
+    );
+    return 0;
   },
 );
 
@@ -206,7 +200,7 @@ async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath |
   if (argv.leaves === undefined || argv.index === undefined) {
     const message =
       'specify --leaves with --index, --indices or --items; or --entries with --key; or --path; or --circuit with --input; or --zkey with either --wasm and --input or --wtns';
-    throw new ZkraftError('usage', message, { field: argv.leaves === undefined ? 'leaves' : 'index' });
+    throw usageError(message, argv.leaves === undefined ? 'leaves' : 'index');
   }
   const leafIndex = parseIndex(argv.index, 'index');
   return (await provableTree(argv, context, proverConfig(argv, context.terminal).kernel)).path(leafIndex);
@@ -221,17 +215,9 @@ async function loadBuiltIn(
   const { loadCircuit, setUpCircuit } = await import('../../prover/index.ts');
   const artifacts = await localArtifacts(argv);
   const progress = terminal.progress(`Keys for ${circuitId}`);
-  try {
-    const pinned = await setUpCircuit({
-      circuitId,
-      artifacts,
-      signal,
-      onProgress: (stage, fraction) => progress.update(fraction, stage),
-    });
-    return await loadCircuit(artifacts, pinned);
-  } finally {
-    progress.stop();
-  }
+  const onProgress = (stage: string, fraction: number) => progress.update(fraction, stage);
+  const pinned = await setUpCircuit({ circuitId, artifacts, signal, onProgress }).finally(progress.stop);
+  return await loadCircuit(artifacts, pinned);
 }
 
 /** Prepares the proof of `--input` or `--wtns`, for a built-in circuit or for the circuit in `--zkey`. */
@@ -256,7 +242,7 @@ async function openCustomCircuit(argv: Args, { terminal }: CommandContext): Prom
   for (const flag of wtns === undefined ? (['zkey', 'wasm', 'input'] as const) : (['zkey'] as const)) {
     if (argv[flag] !== undefined) continue;
     const message = `--${flag} is missing; a custom circuit needs --zkey with either --wasm and --input or --wtns, and the output of zkraft trees path needs only --path`;
-    throw new ZkraftError('usage', message, { field: flag });
+    throw usageError(message, flag);
   }
   if (allowInsecureKey) terminal.warn(INSECURE_KEY_WARNING);
   const { circuitFromFiles } = await import('../../prover/index.ts');
@@ -331,7 +317,6 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
       }
     });
   } finally {
-    progress.stop();
     job.close();
   }
   const seconds = (performance.now() - startedMs) / 1000;
@@ -380,62 +365,57 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   const progress = terminal.progress('Proving');
-  try {
-    await using prover = await createProver(proverConfig(argv, context.terminal));
-    progress.count(0, count, 'proofs');
-    const startedMs = performance.now();
-    const counts: Counts = { proved: 0, failed: 0, additions: 0, additionsAlone: 0 };
-    const items = prover.proveMerkleBatch(
-      circuit,
-      { tree, items: selectedItems(tree, ranges, externalHash) },
-      { signal },
-    );
-    const selected = selectedItems(tree, ranges, externalHash);
-    async function* lines(): AsyncGenerator<string> {
-      for await (const item of items) {
-        const { leafIndex } = selected.next().value as MerkleItem;
-        tally(counts, item);
-        progress.count(counts.proved + counts.failed, count, 'proofs');
-        yield JSON.stringify(lineOf(leafIndex, item));
-      }
+  await using prover = await createProver(proverConfig(argv, context.terminal));
+  progress.count(0, count, 'proofs');
+  const startedMs = performance.now();
+  const counts: Counts = { proved: 0, failed: 0, additions: 0, additionsAlone: 0 };
+  const items = prover.proveMerkleBatch(
+    circuit,
+    { tree, items: selectedItems(tree, ranges, externalHash) },
+    { signal },
+  );
+  const selected = selectedItems(tree, ranges, externalHash);
+  async function* lines(): AsyncGenerator<string> {
+    for await (const item of items) {
+      const { leafIndex } = selected.next().value as MerkleItem;
+      tally(counts, item);
+      progress.count(counts.proved + counts.failed, count, 'proofs');
+      yield JSON.stringify(lineOf(leafIndex, item));
     }
-    const head = { circuit_id: circuit.circuitId, merkle_root: tree.root.toString(), external_hash: `${externalHash}` };
-    const written = await writeOut(argv.out, async (dir) => {
-      await makeDirectory(dir);
-      await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
-      if (argv.bundle) {
-        const path = join(dir, 'proofs.json');
-        const key = { ...head, verification_key: circuit.verificationKey };
-        await writeText(`${path}.part`, asBundle(key, lines()));
-        await rename(`${path}.part`, path);
-      } else {
-        await writeText(join(dir, 'proofs.ndjson'), asLines(lines()));
-      }
-    });
-    progress.stop();
-    const seconds = (performance.now() - startedMs) / 1000;
-    const file = argv.bundle ? 'proofs.json' : 'proofs.ndjson';
-    terminal.result(
-      {
-        success: counts.failed === 0,
-        out: written,
-        file,
-        ...head,
-        proved: counts.proved,
-        failed: counts.failed,
-        seconds: Number(seconds.toFixed(3)),
-        additions: counts.additions,
-        additions_alone: counts.additionsAlone,
-      },
-      [
-        `Proved and verified ${counts.proved} of ${plural(count, 'leaf', 'leaves')} (${circuit.circuitId}) in ${seconds.toFixed(1)} s.`,
-        `Written to ${written}: ${file}, verification_key.json`,
-      ],
-    );
-    return counts.failed === 0 ? 0 : 1;
-  } finally {
-    progress.stop();
   }
+  const head = { circuit_id: circuit.circuitId, merkle_root: tree.root.toString(), external_hash: `${externalHash}` };
+  const written = await writeOut(argv.out, async (dir) => {
+    await makeDirectory(dir);
+    await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
+    if (argv.bundle) {
+      const path = join(dir, 'proofs.json');
+      const key = { ...head, verification_key: circuit.verificationKey };
+      await pipeline(asBundle(key, lines()), createWriteStream(`${path}.part`));
+      await rename(`${path}.part`, path);
+    } else {
+      await pipeline(asLines(lines()), createWriteStream(join(dir, 'proofs.ndjson')));
+    }
+  });
+  const seconds = (performance.now() - startedMs) / 1000;
+  const file = argv.bundle ? 'proofs.json' : 'proofs.ndjson';
+  terminal.result(
+    {
+      success: counts.failed === 0,
+      out: written,
+      file,
+      ...head,
+      proved: counts.proved,
+      failed: counts.failed,
+      seconds: Number(seconds.toFixed(3)),
+      additions: counts.additions,
+      additions_alone: counts.additionsAlone,
+    },
+    [
+      `Proved and verified ${counts.proved} of ${plural(count, 'leaf', 'leaves')} (${circuit.circuitId}) in ${seconds.toFixed(1)} s.`,
+      `Written to ${written}: ${file}, verification_key.json`,
+    ],
+  );
+  return counts.failed === 0 ? 0 : 1;
 }
 
 /** Yields an item for each index in `ranges`. Without `ranges`, yields an item for each leaf that was not removed. */
@@ -478,8 +458,4 @@ async function* asBundle(head: object, lines: AsyncIterable<string>): AsyncGener
     separator = ',\n';
   }
   yield '\n]}\n';
-}
-
-async function writeText(path: string, text: AsyncIterable<string>): Promise<void> {
-  await pipeline(Readable.from(text), createWriteStream(path));
 }

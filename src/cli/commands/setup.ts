@@ -1,6 +1,6 @@
 /** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file or constraint system. */
+
 import { existsSync } from 'node:fs';
-import { resolve } from 'node:path';
 import { makeDirectory, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
 import { CircomBuild, DEVELOPMENT_KEYS, INCLUDE_OPTION } from '../circom-build.ts';
@@ -8,8 +8,9 @@ import { defineCommand } from '../command.ts';
 import { connectUnlessDirect } from '../gateway-calls.ts';
 import { parseDepths, readBytes, writeOut } from '../inputs.ts';
 import type { NetworkKeys } from '../key-publishing.ts';
+import { artifactsDir, localArtifacts } from '../local-prover.ts';
 import { type NetworkArgs, networkFlags } from '../network.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
+import { JSON_OPTION, settingsFlags, stringOption, usageError } from '../options.ts';
 import type { CommandContext } from '../run.ts';
 import { withStore } from './admin/database.ts';
 
@@ -59,13 +60,12 @@ export const setup = defineCommand(
   async (argv, { terminal, signal }) => {
     const file = argv.circom ?? argv.r1cs;
     if (file !== undefined) return await setUpSource(file, argv, { terminal, signal });
-    if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw usageError();
+    if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw wrongFlags();
     const depths = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
-    const { merkleCircuitId, openDirectoryArtifacts, requireBuiltInCircuit } = await import('../../prover/index.ts');
+    const { merkleCircuitId, requireBuiltInCircuit } = await import('../../prover/index.ts');
     const named = argv.circuit?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuit').circuitId) ?? [];
     const circuitIds = new Set([...depths.map(merkleCircuitId), ...named]);
-    const dir = resolve(settingsOf({ ...argv }).get('data.dir'), 'artifacts');
-    const local = await openDirectoryArtifacts(dir);
+    const [dir, local] = [artifactsDir(argv), await localArtifacts(argv)];
     const setUp = (network?: NetworkKeys) =>
       setUpBuiltIns({ circuitIds, ptau: argv.ptau, dir, local, network }, { terminal, signal });
     if (!argv.publish) return await setUp();
@@ -108,7 +108,7 @@ async function setUpBuiltIns(
       circuitId,
       artifacts: local,
       signal,
-      ...(ptau === undefined ? {} : { ptauPath: ptau }),
+      ptauPath: ptau,
       onProgress: (stage, fraction) => report(fraction, stage),
     });
     const defaultVersion = (await network?.publish(circuitId, report)) ?? digest;
@@ -141,9 +141,8 @@ async function setUpBuiltIns(
   return 0;
 }
 
-const usageError = (): ZkraftError =>
-  new ZkraftError(
-    'usage',
+const wrongFlags = (): ZkraftError =>
+  usageError(
     'specify either --depth or --circuit, optionally with --ptau and --publish, or --circom or --r1cs with --out; to give a network your own circuit, run zkraft circuits add ID --circom FILE',
   );
 
@@ -153,7 +152,7 @@ async function setUpSource(
   { out, include, r1cs, depth, circuit, ptau, publish }: Args,
   { terminal, signal }: CommandContext,
 ): Promise<number> {
-  if (out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) throw usageError();
+  if (out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) throw wrongFlags();
   const build = new CircomBuild(out, { terminal, signal });
   const { zkey, verification_key } = build.files;
   const files = r1cs === undefined ? build.files : { zkey, verification_key };

@@ -15,7 +15,7 @@ import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '
 import { parseDepth, parseIndices, readJson, readKey } from '../inputs.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
-import { METADATA_OPTION, metadataOf, stringOption } from '../options.ts';
+import { METADATA_OPTION, metadataOf, stringOption, usageError } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
 const INLINE_LEAVES_MAX = 1000;
@@ -158,7 +158,7 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
     [given('items', 'rows') && !argv.wait, 'a job submits its rows gradually, so omit --no-wait'],
   ];
   const broken = rules.find(([isBroken]) => isBroken);
-  if (broken !== undefined) throw new ZkraftError('usage', `${broken[1]} (see zkraft submit --help)`);
+  if (broken !== undefined) throw usageError(`${broken[1]} (see zkraft submit --help)`);
   return true;
 }
 
@@ -225,13 +225,11 @@ async function submitJob(
   const { total, proved, failed, trees, resultsPath } = await run({
     signal,
     onProgress: (job) => progress.count(job.proved, job.total, 'proofs'),
-  })
-    .catch((cause: unknown) => {
-      if (!signal.aborted) throw cause;
-      const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}; run the same command to resume it`;
-      throw new ZkraftError(deadline?.aborted ? 'request_timeout' : 'cancelled', message, { cause });
-    })
-    .finally(() => progress.stop());
+  }).catch((cause: unknown) => {
+    if (!signal.aborted) throw cause;
+    const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}; run the same command to resume it`;
+    throw new ZkraftError(deadline?.aborted ? 'request_timeout' : 'cancelled', message, { cause });
+  });
   const success = failed.length === 0;
   const results = resolve(resultsPath);
   const lines = [
@@ -261,7 +259,7 @@ async function submitInputs(circuitId: string, argv: Args, context: GatewayConte
     const { readTemplate } = await import('../../client/node.ts');
     const request = { ...common, ...(await readTemplate(argv.template)) } as CircuitTaskRequest;
     if (JSON.stringify([request.paths, request.input, request.expected_public_signals]).includes('"$row.')) {
-      throw new ZkraftError('usage', '--template refers to $row, so add --rows FILE and --out DIR', { field: 'rows' });
+      throw usageError('--template refers to $row, so add --rows FILE and --out DIR', 'rows');
     }
     const requested = Array.isArray(request.expected_public_signals)
       ? { expected: request.expected_public_signals }

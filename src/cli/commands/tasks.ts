@@ -3,8 +3,8 @@ import type { Argv } from 'yargs';
 import type { EventType, TaskHistory, TaskOrBatch } from '../../client/index.ts';
 import { commandGroup } from '../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
-import { table } from '../terminal.ts';
+import { argument, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
+import { facts, table } from '../terminal.ts';
 
 /** Splits a `--types` flag. The gateway validates the names. */
 export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);
@@ -15,11 +15,7 @@ const metadataText = ({ metadata = {} }: Pick<TaskOrBatch, 'metadata'>): string 
     .join(', ');
 
 const taskArgument = (yargs: Argv<object>) =>
-  gatewayFlags(yargs).positional('id', {
-    type: 'string',
-    demandOption: true,
-    describe: 'ID of a task or batch, or at least its first 8 characters',
-  });
+  gatewayFlags(yargs).positional('id', argument('ID of a task or batch, or at least its first 8 characters'));
 
 const ls = gatewayCommand(
   'ls',
@@ -59,8 +55,7 @@ const ls = gatewayCommand(
     ]);
     const hasMetadata = page.submissions.some((task) => task.metadata !== undefined);
     const head = ['TASK', 'STATUS', 'CIRCUIT', 'PROOFS', 'SUBMITTED', 'ERROR', hasMetadata ? 'METADATA' : ''];
-    terminal.result(page, table(head, rows));
-    if (page.next_cursor !== undefined) terminal.note(`Next page: --cursor ${page.next_cursor}`);
+    terminal.page(page, table(head, rows));
   },
 );
 
@@ -159,7 +154,7 @@ export const tasks = commandGroup(
 /** Formats the fields that a task or batch has, followed by the events of a task. */
 function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[] {
   const isCancelling = task.cancel_requested_at !== undefined && task.completed_at === undefined;
-  const facts = Object.entries({
+  const lines = facts({
     [task.size === undefined ? 'Task' : 'Batch']: task.task_id,
     Status: isCancelling ? `${task.status}, cancellation requested` : task.status,
     Error: task.error && `${task.error} [${task.code}${task.fault ? `, ${task.fault} fault` : ''}]`,
@@ -178,8 +173,8 @@ function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[
       .join(', '),
     'Resubmitted from': task.resubmitted_from,
     'Resubmitted as': history?.resubmitted_as.join(', '),
-  }).flatMap(([name, value]) => (value ? [[name, value]] : []));
-  if (history === undefined) return table(undefined, facts);
-  const events = history.events.map((e) => [e.at, e.kind, String(e.attempt), e.worker_id ?? '', e.error ?? '']);
-  return [...table(undefined, facts), '', ...table(['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'ERROR'], events)];
+  });
+  if (history === undefined) return lines;
+  const events = history.events.map((e) => [e.at, e.kind, e.attempt, e.worker_id, e.error]);
+  return [...lines, '', ...table(['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'ERROR'], events)];
 }

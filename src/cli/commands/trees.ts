@@ -20,7 +20,16 @@ import {
   printRoot,
   shapeOf,
 } from '../local-trees.ts';
-import { keyOption, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
+import {
+  argument,
+  keyOption,
+  METADATA_OPTION,
+  metadataOf,
+  PAGE_OPTIONS,
+  requiredOption,
+  stringOption,
+  usageError,
+} from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 import { type Terminal, table } from '../terminal.ts';
 
@@ -42,8 +51,7 @@ const CHANGE_OPTIONS = {
   'idempotency-key': stringOption('Apply the change only once, even if the command is repeated with this key'),
 };
 
-const treeArgument = (yargs: Argv<object>) =>
-  gatewayFlags(yargs).positional('tree', { type: 'string', demandOption: true, describe: 'Tree ID or name' });
+const treeArgument = (yargs: Argv<object>) => gatewayFlags(yargs).positional('tree', argument('Tree ID or name'));
 
 /**
  * Adds the optional tree name of a command that also works locally. The `stored` flags apply only with the name, and the
@@ -58,7 +66,7 @@ const optionalTreeArgument = <T>(yargs: Argv<T>, stored: string[], local: string
       const misplaced = (argv.tree === undefined ? stored : local).find((flag) => argv[flag] !== undefined);
       if (misplaced === undefined) return true;
       const rule = argv.tree === undefined ? 'requires the name of a stored tree' : 'cannot be used with a tree name';
-      throw new ZkraftError('usage', `--${misplaced} ${rule}`, { field: misplaced });
+      throw usageError(`--${misplaced} ${rule}`, misplaced);
     });
 
 /** Adds the flags of `root` and `path`, which take either a tree name or a file. */
@@ -69,9 +77,7 @@ const storedOrLocalTree = (yargs: Argv<object>, ...stored: string[]) =>
     .hide('threads')
     .check(({ tree, leaves, entries }) => {
       if ((tree ?? leaves ?? entries) !== undefined) return true;
-      throw new ZkraftError('usage', 'specify the name of a stored tree, or a file with --leaves or --entries', {
-        field: 'leaves',
-      });
+      throw usageError('specify the name of a stored tree, or a file with --leaves or --entries', 'leaves');
     });
 
 const create = gatewayCommand(
@@ -93,16 +99,16 @@ const create = gatewayCommand(
       .example('$0 trees create denied --kind sparse --depth 161', 'Create a tree whose keys are addresses'),
   async (argv, context) => {
     const { client, terminal, signal } = context;
-    const { name, kind, 'zero-value': zeroValue, 'public-leaves': publicLeaves } = argv;
-    const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth', kind);
-    const transitions = {
+    const request = {
+      name: argv.name,
+      kind: argv.kind,
+      depth: argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth', argv.kind),
+      zero_value: argv['zero-value'],
+      public_leaves: argv['public-leaves'],
       prove_transitions: argv['prove-transitions'],
       circuit_versions: argv['circuit-versions']?.split(','),
     };
-    const tree = await client.createTree(
-      { name, kind, depth, zero_value: zeroValue, public_leaves: publicLeaves, ...transitions },
-      { signal },
-    );
+    const tree = await client.createTree(request, { signal });
     printTree(terminal, tree);
     await warnOfMissingKeys(tree, context);
   },
@@ -113,15 +119,12 @@ const ls = gatewayCommand(
   'List your trees',
   (yargs) => gatewayFlags(yargs).options(PAGE_OPTIONS).example('$0 trees ls --limit 100', 'List up to 100 trees'),
   async ({ limit, cursor }, { client, terminal, signal }) => {
-    const { trees, next_cursor: nextCursor } = await client.trees({ limit, cursor, signal });
-    terminal.result(
-      { success: true, trees, next_cursor: nextCursor },
-      table(
-        ['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'VERSION', 'BYTES'],
-        trees.map((t) => [t.tree_id, t.name ?? '', t.kind, t.depth, t.size, t.version, t.storage_bytes].map(String)),
-      ),
+    const { trees, next_cursor } = await client.trees({ limit, cursor, signal });
+    const rows = trees.map((t) => [t.tree_id, t.name, t.kind, t.depth, t.size, t.version, t.storage_bytes]);
+    terminal.page(
+      { success: true, trees, next_cursor },
+      table(['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'VERSION', 'BYTES'], rows),
     );
-    if (nextCursor !== undefined) terminal.note(`Next page: --cursor ${nextCursor}`);
   },
 );
 
@@ -154,7 +157,7 @@ const importFile = gatewayCommand(
       .check(({ leaves, entries }) => {
         if ((leaves ?? entries) !== undefined) return true;
         const message = 'specify a file with --leaves or, for a sparse tree, with --entries';
-        throw new ZkraftError('usage', message, { field: 'leaves' });
+        throw usageError(message, 'leaves');
       })
       .example('$0 trees import members --leaves all.txt', 'Append the leaves that the tree still lacks')
       .example('$0 trees import members --leaves new.txt --start 5000', 'Add a file to a tree that has 5000 leaves')
@@ -192,15 +195,12 @@ const importFile = gatewayCommand(
       unit === 'entries'
         ? client.importEntries(target, entryFileOf(argv, terminal, onRead), options)
         : client.importLeaves(target, leafFileOf(argv, terminal, onRead), { ...options, start, appendLeavesMax });
-    const { tree, ...counts } = await importing
-      .catch((error) => {
-        if (signal.aborted)
-          throw new ZkraftError('cancelled', 'interrupted; run the same command to resume the import');
-        if (error?.code !== 'tree_not_found' || isValidated) throw error;
-        const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
-        throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add ${flags}`);
-      })
-      .finally(() => progress.stop());
+    const { tree, ...counts } = await importing.catch((error) => {
+      if (signal.aborted) throw new ZkraftError('cancelled', 'interrupted; run the same command to resume the import');
+      if (error?.code !== 'tree_not_found' || isValidated) throw error;
+      const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
+      throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add ${flags}`);
+    });
     const [action, sent] = 'written' in counts ? ['Entries set', counts.written] : ['Leaves appended', counts.appended];
     const repeated = 'repeated' in counts && counts.repeated > 0 ? ` Repeated rows: ${counts.repeated}.` : '';
     const others = tree.size - start - sent - counts.skipped;
@@ -242,10 +242,7 @@ const update = gatewayCommand(
       .options(CHANGE_OPTIONS)
       .check(({ index, key, updates, cursor }) => {
         if ((index ?? key ?? updates ?? cursor) !== undefined) return true;
-        throw new ZkraftError(
-          'usage',
-          'specify --index, --key or --updates, or only --cursor (see zkraft trees update --help)',
-        );
+        throw usageError('specify --index, --key or --updates, or only --cursor (see zkraft trees update --help)');
       })
       .example('$0 trees update members --index 3 < leaf.txt', 'Replace one leaf')
       .example('$0 trees update denied --key 0xab --value 2', 'Set one entry')
@@ -289,7 +286,7 @@ const remove = gatewayCommand(
     if (index !== undefined) {
       return printTree(terminal, await client.removeLeaves(tree, parseIndices(index, 'index', UPDATES_MAX), options));
     }
-    if (key === undefined) throw new ZkraftError('usage', 'specify --index or --key (see zkraft trees remove --help)');
+    if (key === undefined) throw usageError('specify --index or --key (see zkraft trees remove --help)');
     // Standard input has one key per line. If commas separated keys, the values of an export would be deleted as keys.
     const texts = key === '-' ? (await readStdin('keys', context)).split(/\n\s*/) : key.split(',');
     const keys = texts.map((text, i) => parseElement(text.trim(), `key ${i + 1} of --key`, 'invalid_entry'));
@@ -302,7 +299,7 @@ const rollback = gatewayCommand(
   'Return to a retained version, as a new version',
   (yargs) =>
     treeArgument(yargs)
-      .option('to-version', { ...stringOption('The version to restore'), demandOption: true })
+      .option('to-version', requiredOption('The version to restore'))
       .options(CHANGE_OPTIONS)
       .example('$0 trees rollback members --to-version 4', 'Undo all changes after version 4'),
   async (argv, { client, terminal, signal }) => {
@@ -330,12 +327,9 @@ const versions = gatewayCommand(
         ...(version.delete ?? []).map((key) => `key ${key} deleted`),
       ]);
     }
-    const page = await client.treeVersions(argv.tree, { limit: argv.limit, cursor: argv.cursor, signal });
-    terminal.result(
-      { success: true, versions: page.versions, next_cursor: page.next_cursor },
-      versionLines(page.versions),
-    );
-    if (page.next_cursor !== undefined) terminal.note(`Next page: --cursor ${page.next_cursor}`);
+    const { limit, cursor } = argv;
+    const { versions, next_cursor } = await client.treeVersions(argv.tree, { limit, cursor, signal });
+    terminal.page({ success: true, versions, next_cursor }, versionLines(versions));
   },
 );
 
@@ -403,7 +397,7 @@ const prove = defineCommand(
     if (chain.from_version !== undefined && chain.tree_id === treeId)
       return await collector.collectChain(chain, { retries: true });
     const message = `--task is not a transition chain of ${tree}; use an ID from zkraft trees prove or zkraft trees versions`;
-    throw new ZkraftError('usage', message, { field: 'task' });
+    throw usageError(message, 'task');
   },
 );
 
@@ -416,10 +410,7 @@ const setCircuits = gatewayCommand(
       .option('all', { type: 'boolean', describe: 'Allow the default version of every available circuit' })
       .check((argv) => {
         if ((argv['circuit-versions'] === undefined) === (argv.all === true)) return true;
-        throw new ZkraftError(
-          'usage',
-          'specify either --circuit-versions or --all (see zkraft trees set-circuits --help)',
-        );
+        throw usageError('specify either --circuit-versions or --all (see zkraft trees set-circuits --help)');
       })
       .example('$0 trees set-circuits members --circuit-versions DIGEST,DIGEST', 'Use new keys after a rotation'),
   async (argv, { client, terminal, signal }) =>
@@ -509,7 +500,7 @@ const exportTree = gatewayCommand(
       .option('out', stringOption('Output file; repeat the command to resume [default: standard output]'))
       .check(({ json, out }) => {
         if (!json || out !== undefined) return true;
-        throw new ZkraftError('usage', '--json requires --out, because the exported lines are not JSON');
+        throw usageError('--json requires --out, because the exported lines are not JSON');
       })
       .example('$0 trees export members --out leaves.txt', 'Save the current leaves'),
   async (argv, { client, terminal, signal }) => {
@@ -523,11 +514,8 @@ const exportTree = gatewayCommand(
     async function* lines(start: number): AsyncGenerator<string> {
       done = start;
       if (start > 0) terminal.note(`Resuming after ${plural(start, one, many)}.`);
-      for await (const page of client[tree.kind === 'sparse' ? 'treeEntries' : 'treeLeaves'](id, {
-        version,
-        start,
-        signal,
-      })) {
+      const download = tree.kind === 'sparse' ? client.treeEntries : client.treeLeaves;
+      for await (const page of download(id, { version, start, signal })) {
         yield page.map((item) => (typeof item === 'string' ? `${item}\n` : `${item.key},${item.value}\n`)).join('');
         done += page.length;
         progress?.count(done, size, many);
@@ -641,8 +629,8 @@ const rootText = (root: string | null): string => root ?? '(requires the leaves 
 /** Quotes a cursor, which can contain any character. */
 const cursorText = ({ cursor }: Tree | TreeVersion): string => (cursor === null ? '' : JSON.stringify(cursor));
 
-const transitionText = ({ transition_task_id: transitionTaskId, proved }: Tree | TreeVersion): string =>
-  transitionTaskId === undefined ? '' : `${transitionTaskId} (${proved ? 'proved' : 'not proved'})`;
+const transitionText = ({ transition_task_id: id, proved }: Tree | TreeVersion): string =>
+  id === undefined ? '' : `${id} (${proved ? 'proved' : 'not proved'})`;
 
 const treeLines = (tree: Tree): string[] =>
   table(undefined, [
@@ -672,10 +660,10 @@ function versionLines(list: readonly TreeVersion[]): string[] {
   return table(
     ['VERSION', 'CREATED', 'CHANGE', 'SIZE', 'ROOT', ...optional.map(([title]) => title)],
     list.map((row) => [
-      String(row.version),
+      row.version,
       row.created_at,
       changeText(row),
-      String(row.size),
+      row.size,
       rootText(row.root),
       ...optional.map(([, text]) => text(row)),
     ]),

@@ -2,18 +2,16 @@
 import type { IntegerLike, ProofLike, VerificationKeyLike } from '../../prover/index.ts';
 import { defineCommand } from '../command.ts';
 import { readJson } from '../inputs.ts';
-import { ALLOW_INSECURE_KEY_OPTION, INSECURE_KEY_WARNING, JSON_OPTION } from '../options.ts';
-
-const file = (describe: string) => ({ type: 'string', requiresArg: true, demandOption: true, describe }) as const;
+import { ALLOW_INSECURE_KEY_OPTION, INSECURE_KEY_WARNING, JSON_OPTION, requiredOption } from '../options.ts';
 
 export const verify = defineCommand(
   'verify',
   'Verify a proof (exit code 0: valid, 3: invalid, 2: malformed input)',
   (yargs) =>
     yargs
-      .option('vkey', file('Verification key file, in snarkjs format'))
-      .option('proof', file('Proof file (proof.json)'))
-      .option('public', file('Public signals file (public.json)'))
+      .option('vkey', requiredOption('Verification key file, in snarkjs format'))
+      .option('proof', requiredOption('Proof file (proof.json)'))
+      .option('public', requiredOption('Public signals file (public.json)'))
       .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
       .option('json', JSON_OPTION)
       .example('$0 verify --vkey verification_key.json --proof proof.json --public public.json', ''),

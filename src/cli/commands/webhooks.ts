@@ -7,8 +7,8 @@ import { ZkraftError } from '../../common/index.ts';
 import { commandGroup } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readBytes } from '../inputs.ts';
-import { PAGE_OPTIONS, stringOption } from '../options.ts';
-import { type Terminal, table } from '../terminal.ts';
+import { argument, PAGE_OPTIONS, stringOption, usageError } from '../options.ts';
+import { facts, type Terminal, table } from '../terminal.ts';
 import { eventTypesOf } from './tasks.ts';
 
 const TEST_POLL_MS = 250;
@@ -37,9 +37,7 @@ async function headersOf(flags: readonly string[] | undefined): Promise<Record<s
     for (const line of content.trim().split(/\s*\n/)) {
       const [, name, value = ''] = /^([^:]+):(.*)$/.exec(line) ?? [];
       if (name === undefined || headers.has(name)) {
-        throw new ZkraftError('usage', "each --header must be 'NAME: VALUE' with a different name", {
-          field: 'header',
-        });
+        throw usageError("each --header must be 'NAME: VALUE' with a different name", 'header');
       }
       headers.set(name, value.trim());
     }
@@ -47,15 +45,14 @@ async function headersOf(flags: readonly string[] | undefined): Promise<Record<s
   return Object.fromEntries(headers);
 }
 
-const webhookArgument = (yargs: Argv<object>) =>
-  gatewayFlags(yargs).positional('webhook', { type: 'string', demandOption: true, describe: 'Webhook ID' });
+const webhookArgument = (yargs: Argv<object>) => gatewayFlags(yargs).positional('webhook', argument('Webhook ID'));
 
 const add = gatewayCommand(
   'add <endpoint>',
   'Create a webhook and print its signing secret',
   (yargs) =>
     gatewayFlags(yargs)
-      .positional('endpoint', { type: 'string', demandOption: true, describe: 'URL that receives the events' })
+      .positional('endpoint', argument('URL that receives the events'))
       .options(SETTINGS_OPTIONS)
       .example('$0 webhooks add https://example.com/hooks/zkraft', 'Deliver the events of tasks and batches')
       .example('$0 webhooks add https://example.com/hooks/zkraft --header @headers.txt', 'Also send credentials'),
@@ -122,12 +119,10 @@ const test = gatewayCommand(
   'test <webhook>',
   'Send a test message and show the first attempt',
   (yargs) => webhookArgument(yargs).example('$0 webhooks test ID', 'Exit with 1 if the attempt fails'),
-  async (argv, context) => {
-    const { webhook_id: webhookId, delivery_id: deliveryId } = await context.client.testWebhook(argv.webhook, {
-      signal: context.signal,
-    });
-    const delivery = await firstAttempt(context, webhookId, deliveryId);
-    context.terminal.result({ ...delivery, success: delivery.status === 'succeeded' }, deliveryLines([delivery]));
+  async ({ webhook }, context) => {
+    const { client, terminal, signal } = context;
+    const delivery = await firstAttempt(context, await client.testWebhook(webhook, { signal }));
+    terminal.result({ ...delivery, success: delivery.status === 'succeeded' }, deliveryLines([delivery]));
     return delivery.status === 'succeeded' ? 0 : 1;
   },
 );
@@ -141,12 +136,8 @@ const deliveries = gatewayCommand(
       .options(PAGE_OPTIONS)
       .example('$0 webhooks deliveries ID --status failed --json', 'Print failed deliveries with their attempts'),
   async ({ webhook, status, limit, cursor }, { client, terminal, signal }) => {
-    const page = await client.webhookDeliveries(webhook, { status, limit, cursor, signal });
-    terminal.result(
-      { success: true, deliveries: page.deliveries, next_cursor: page.next_cursor },
-      deliveryLines(page.deliveries),
-    );
-    if (page.next_cursor !== undefined) terminal.note(`Next page: --cursor ${page.next_cursor}`);
+    const { deliveries, next_cursor } = await client.webhookDeliveries(webhook, { status, limit, cursor, signal });
+    terminal.page({ success: true, deliveries, next_cursor }, deliveryLines(deliveries));
   },
 );
 
@@ -155,7 +146,7 @@ const retry = gatewayCommand(
   'Send a delivery again now',
   (yargs) =>
     webhookArgument(yargs)
-      .positional('delivery', { type: 'string', demandOption: true, describe: 'Delivery ID' })
+      .positional('delivery', argument('Delivery ID'))
       .example('$0 webhooks retry ID DELIVERY', 'Queue another attempt'),
   async ({ webhook, delivery }, { client, terminal, signal }) => {
     const queued = await client.retryDelivery(webhook, delivery, { signal });
@@ -181,7 +172,8 @@ export const webhooks = commandGroup(
 );
 
 /** Polls the newest entries of the log until the delivery has been attempted. */
-async function firstAttempt({ client, signal }: GatewayContext, webhookId: string, deliveryId: string) {
+async function firstAttempt({ client, signal }: GatewayContext, queued: Delivery) {
+  const { webhook_id: webhookId, delivery_id: deliveryId } = queued;
   for (const endMs = performance.now() + TEST_WAIT_MS; performance.now() < endMs; await sleep(TEST_POLL_MS)) {
     const page = await client.webhookDeliveries(webhookId, { limit: 100, signal });
     const delivery = page.deliveries.find((entry) => entry.delivery_id === deliveryId && entry.attempt_count > 0);
@@ -196,20 +188,18 @@ async function firstAttempt({ client, signal }: GatewayContext, webhookId: strin
 const stateOf = ({ enabled }: Webhook): string => (enabled ? 'enabled' : 'disabled');
 
 function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?: string }): void {
-  const { secret, previous_secret_expires_at: previousSecretExpiresAt } = webhook;
-  terminal.result(
-    { ...webhook, secret },
-    table(undefined, [
-      ['Webhook', webhook.webhook_id],
-      ['URL', webhook.url],
-      ...(webhook.header_names.length === 0 ? [] : [['Headers', webhook.header_names.join(', ')]]),
-      ['State', stateOf(webhook)],
-      ['Events', webhook.event_types.join(', ')],
-      ...(webhook.description === '' ? [] : [['Description', webhook.description]]),
-      ...(secret === undefined ? [] : [['Secret', secret]]),
-      ...(previousSecretExpiresAt === undefined ? [] : [['Old secret', `also signs until ${previousSecretExpiresAt}`]]),
-    ]),
-  );
+  const { secret, previous_secret_expires_at: oldSecretExpiry } = webhook;
+  const lines = facts({
+    Webhook: webhook.webhook_id,
+    URL: webhook.url,
+    Headers: webhook.header_names.join(', '),
+    State: stateOf(webhook),
+    Events: webhook.event_types.join(', '),
+    Description: webhook.description,
+    Secret: secret,
+    'Old secret': oldSecretExpiry && `also signs until ${oldSecretExpiry}`,
+  });
+  terminal.result(webhook, lines);
   if (webhook.warning !== undefined) terminal.warn(webhook.warning);
   if (secret !== undefined) terminal.note('Save the secret now: it is not shown again.');
 }
@@ -217,11 +207,9 @@ function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?:
 const deliveryLines = (list: readonly Delivery[]): string[] =>
   table(
     ['DELIVERY', 'CREATED', 'EVENT', 'STATUS', 'ATTEMPTS', 'LAST RESULT'],
-    list.map(
-      ({ delivery_id: deliveryId, created_at: createdAt, event, status, attempt_count: attemptCount, attempts }) => {
-        const last = attempts.at(-1);
-        const result = last === undefined ? '' : (last.error ?? `HTTP ${last.http_status}`);
-        return [deliveryId, createdAt, event.type, status, String(attemptCount), result];
-      },
-    ),
+    list.map(({ delivery_id, created_at, event, status, attempt_count, attempts }) => {
+      const last = attempts.at(-1);
+      const result = last && (last.error ?? `HTTP ${last.http_status}`);
+      return [delivery_id, created_at, event.type, status, attempt_count, result];
+    }),
   );

@@ -1,7 +1,7 @@
 /** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
 import { readFileSync } from 'node:fs';
 import { parseJoinToken, ZkraftError } from '../../common/index.ts';
-import { stringOption } from '../options.ts';
+import { stringOption, usageError } from '../options.ts';
 import { serviceCommand } from '../service-command.ts';
 
 export const worker = serviceCommand({
@@ -26,7 +26,7 @@ export const worker = serviceCommand({
       .conflicts('join', 'join-file'),
   settingsFrom: async ({ join, 'join-file': file }) => {
     const token = typeof file === 'string' ? readToken(file) : join;
-    if (token === '') throw new ZkraftError('usage', 'the join token is empty', { field: 'join' });
+    if (token === '') throw usageError('the join token is empty', 'join');
     if (typeof token !== 'string') return {};
     // A malformed token would otherwise be taken for the shared secret.
     parseJoinToken(token);

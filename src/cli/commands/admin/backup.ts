@@ -1,21 +1,18 @@
 /** `zkraft admin backup`: copies the database and a node's Raft directory to a backup directory. */
-import { plural, ZkraftError } from '../../../common/index.ts';
+
+import { plural } from '../../../common/index.ts';
 import { encryptionKeyFile } from '../../../dev/local-network.ts';
 import { partFlags, withTarget } from '../../backup-flags.ts';
 import { defineCommand } from '../../command.ts';
-import { table } from '../../terminal.ts';
+import { requiredOption, usageError } from '../../options.ts';
+import { facts } from '../../terminal.ts';
 
 export const backup = defineCommand(
   'backup',
   "Back up the database and a stopped node's Raft directory",
   (yargs) =>
     partFlags(yargs, 'pg_dump')
-      .option('to', {
-        type: 'string',
-        requiresArg: true,
-        demandOption: true,
-        describe: 'Backup directory (must be new or empty)',
-      })
+      .option('to', requiredOption('Backup directory (must be new or empty)'))
       .example('$0 admin backup --to /backups/monday', 'Back up the database while it is in use')
       .example(
         '$0 admin backup --to /backups/monday --raft-dir /var/lib/zkp/raft',
@@ -31,9 +28,7 @@ export const backup = defineCommand(
     const { dir, manifest, bytes, local } = await withTarget(argv, terminal, async ({ config, local, raftDir }) => {
       const isRaftOnly = argv.only === 'raft';
       if (isRaftOnly && raftDir === undefined) {
-        throw new ZkraftError('usage', '--only raft requires --raft-dir or the coordinator.raft.raft_dir setting', {
-          field: 'raft-dir',
-        });
+        throw usageError('--only raft requires --raft-dir or the coordinator.raft.raft_dir setting', 'raft-dir');
       }
       const progress = terminal.stages('Backing up');
       const created = await createBackup({
@@ -51,20 +46,16 @@ export const backup = defineCommand(
     const { database, raft, files } = manifest;
     terminal.event({ event: 'backup', success: true, dir, bytes, files: files.length, database, raft }, [
       `Backup complete: ${dir}, ${plural(files.length, 'file')}, ${(bytes / 1e6).toFixed(1)} MB`,
-      ...table(undefined, [
-        ...(database === null
-          ? []
-          : [['database', `${database.name}, schema version ${database.schema_version}, ${tasksOf(database.tasks)}`]]),
-        ...(raft === null
-          ? []
-          : [['Raft directory', `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`]]),
-      ]),
+      ...facts({
+        database: database && `${database.name}, schema version ${database.schema_version}, ${tasksOf(database.tasks)}`,
+        'Raft directory': raft && `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`,
+      }),
       ...(database !== null && raft === null && !local
         ? ['The backup does not include a Raft directory; see docs/guides/recover.md']
         : []),
       ...(database?.s3_keys.length
         ? [
-            `The backup does not contain the ${database.s3_keys.length} circuit files in S3 (s3_keys in manifest.json). Back up the bucket separately.`,
+            `The backup does not contain the ${plural(database.s3_keys.length, 'circuit file')} in S3 (s3_keys in manifest.json). Back up the bucket separately.`,
           ]
         : []),
       ...(database?.master_key_ids ?? []).map(

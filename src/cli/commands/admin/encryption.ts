@@ -1,8 +1,7 @@
 /** `zkraft admin encryption`: manages the master keys that protect leaves and private inputs in the database. */
-import { ZkraftError } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
 import { defineCommand } from '../../command.ts';
-import { stringOption } from '../../options.ts';
+import { stringOption, usageError } from '../../options.ts';
 import { type Terminal, table } from '../../terminal.ts';
 import { databaseFlags, withStore } from './database.ts';
 
@@ -25,7 +24,7 @@ export const encryption = defineCommand(
   async (argv, { terminal, signal }) => {
     if (argv.action === 'generate') return generate(argv.out, terminal);
     if (argv.out !== undefined) {
-      throw new ZkraftError('usage', '--out applies only to zkraft admin encryption generate', { field: 'out' });
+      throw usageError('--out applies only to zkraft admin encryption generate', 'out');
     }
     return await withStore(argv, terminal, (store) =>
       argv.action === 'rotate' ? rotate(store, terminal, signal) : status(store, terminal),
@@ -60,7 +59,7 @@ async function status(store: Store, terminal: Terminal): Promise<number> {
     [
       ...table(
         ['MASTER KEY', 'CONFIGURED', 'ACTIVE', 'DATA KEYS'],
-        keys.map((key) => [key.id, yesOrNo(key.configured), yesOrNo(key.active), String(key.dataKeys)]),
+        keys.map((key) => [key.id, yesOrNo(key.configured), yesOrNo(key.active), key.dataKeys]),
       ),
       ...(keys.some((key) => key.active) ? [] : ['The database has no encrypted data yet.']),
       ...(success

@@ -8,7 +8,7 @@ import { parseDurationMs } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
 import { commandGroup, defineCommand } from '../../command.ts';
 import { connectUnlessDirect, type GatewayArgs, gatewayFlags } from '../../gateway-calls.ts';
-import { settingsFlags, stringOption } from '../../options.ts';
+import { argument, requiredOption, settingsFlags, stringOption } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
 import { type Terminal, table } from '../../terminal.ts';
 import { withStore } from './database.ts';
@@ -27,8 +27,8 @@ async function databaseKeys({ keys }: Store): Promise<Keys> {
   return {
     async createKey({ name, scopes = DEFAULT_SCOPES, expires_in: lifetime }) {
       const { key, hash } = newApiKey();
-      const expiry = lifetime === undefined ? {} : { expiresInMs: parseDurationMs(lifetime) };
-      return { key, ...apiKeyJson(await keys.create({ name, hash, scopes, ...expiry }, auditIdentity())) };
+      const expiresInMs = lifetime === undefined ? undefined : parseDurationMs(lifetime);
+      return { key, ...apiKeyJson(await keys.create({ name, hash, scopes, expiresInMs }, auditIdentity())) };
     },
     keys: async ({ limit, cursor }) => ({ keys: (await keys.list(cursor, limit)).map(apiKeyJson) }),
     revokeKey: async (id) => apiKeyJson(await keys.revoke(id, auditIdentity())),
@@ -55,10 +55,7 @@ const create = keysCommand(
   'Create a key, whose secret is shown only once',
   (yargs) =>
     yargs
-      .option('name', {
-        ...stringOption('Owner of the tasks submitted with the key. An owner can have several keys'),
-        demandOption: true,
-      })
+      .option('name', requiredOption('Owner of the tasks submitted with the key. An owner can have several keys'))
       .option(
         'scopes',
         stringOption(
@@ -117,7 +114,7 @@ const revoke = keysCommand(
   'Revoke a key',
   (yargs) =>
     yargs
-      .positional('id', { type: 'string', demandOption: true, describe: 'Key ID, or at least its first 4 characters' })
+      .positional('id', argument('Key ID, or at least its first 4 characters'))
       .example('$0 admin keys revoke 1f0c7a52', 'Revoke a key (effective within seconds)'),
   async ({ id }, keys, terminal) => {
     const key = await keys.revokeKey(id);

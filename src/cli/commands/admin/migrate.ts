@@ -20,10 +20,7 @@ export const migrate = defineCommand(
     const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
     const { migrate: runMigrations } = await import('../../../store/index.ts');
     const { migrations } = await withDatabaseSettings(argv, terminal, (config) =>
-      withDatabaseAddress(
-        config,
-        runMigrations(databaseOptions(config), argv.direction, argv.to === undefined ? {} : { to: argv.to }),
-      ),
+      withDatabaseAddress(config, runMigrations(databaseOptions(config), argv.direction, { to: argv.to })),
     );
     terminal.result(
       { success: true, migrations },

@@ -1,35 +1,21 @@
 /** `zkraft admin owners`: the usage, weights and quotas of owners, through a gateway. */
 import type { Argv } from 'yargs';
-import type { OwnerChanges, OwnerUsage, Usage } from '../../../client/index.ts';
-import { formatBytes, ZkraftError } from '../../../common/index.ts';
+import type { OwnerUsage } from '../../../client/index.ts';
+import { formatBytes } from '../../../common/index.ts';
 import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
-import { stringOption } from '../../options.ts';
+import { argument, stringOption, usageError } from '../../options.ts';
 import { table } from '../../terminal.ts';
 
 const PAGE_OWNERS = 100;
+const USAGE_COLUMNS = ['PROOFS', 'FAILED', 'CANCELLED', 'PROVING SECONDS', 'TASKS', 'LOGS', 'TREES', 'FILES'];
 
 const periodFlags = (yargs: Argv<object>) =>
   gatewayFlags(yargs)
     .option('from', stringOption('First UTC day, as YYYY-MM-DD [default: the first day of the month]'))
     .option('to', stringOption('Last UTC day, as YYYY-MM-DD [default: today]'));
 
-const TOTALS_HEAD = ['PROOFS', 'FAILED', 'CANCELLED', 'PROVING SECONDS'];
-const totalsCells = ({
-  proofs,
-  failed,
-  cancelled,
-  proving_seconds: provingSeconds,
-}: Omit<Usage['days'][number], 'day'>): string[] => [
-  ...[proofs, failed, cancelled].map(String),
-  provingSeconds.toFixed(1),
-];
-const limitText = (limit: number | null, otherwise: string): string => String(limit ?? otherwise);
-const settingsText = (
-  { weight, pending_proofs_max: pendingProofsMax, daily_proofs_max: dailyProofsMax }: Required<OwnerChanges>,
-  otherwise: string,
-): string =>
-  `weight ${weight}; limit on pending proofs: ${limitText(pendingProofsMax, otherwise)}; on proofs per day: ${limitText(dailyProofsMax, otherwise)}`;
+const limitText = (limit: number | null) => limit ?? 'default';
 
 const ls = gatewayCommand(
   'ls',
@@ -46,14 +32,14 @@ const ls = gatewayCommand(
     terminal.result({ success: true, ...period, owners: all }, [
       `Usage from ${period.from} to ${period.to} (UTC)`,
       ...table(
-        ['OWNER', 'WEIGHT', 'WORKERS', 'PENDING MAX', 'DAILY MAX', ...TOTALS_HEAD, 'TASKS', 'LOGS', 'TREES', 'FILES'],
+        ['OWNER', 'WEIGHT', 'WORKERS', 'PENDING MAX', 'DAILY MAX', ...USAGE_COLUMNS],
         all.map((owner) => [
           owner.owner,
-          String(owner.weight),
+          owner.weight,
           owner.dedicated_workers ? 'dedicated' : 'shared',
-          limitText(owner.pending_proofs_max, 'default'),
-          limitText(owner.daily_proofs_max, 'default'),
-          ...totalsCells(owner),
+          limitText(owner.pending_proofs_max),
+          limitText(owner.daily_proofs_max),
+          ...[owner.proofs, owner.failed, owner.cancelled, owner.proving_seconds.toFixed(1)],
           ...[owner.task_bytes, owner.log_bytes, owner.tree_bytes, owner.file_bytes].map(formatBytes),
         ]),
       ),
@@ -66,7 +52,7 @@ const set = gatewayCommand(
   "Change an owner's weight, quotas or use of dedicated workers",
   (yargs) =>
     gatewayFlags(yargs)
-      .positional('owner', { type: 'string', demandOption: true, describe: "The name of the owner's API keys" })
+      .positional('owner', argument("The name of the owner's API keys"))
       .option('weight', stringOption('Share of proving time relative to other owners, 1 to 1000'))
       .option('pending-proofs-max', stringOption('Limit on pending proofs, or "default" for server.pending_tasks_max'))
       .option('daily-proofs-max', stringOption('Limit on proofs per UTC day, or "default" for server.daily_proofs_max'))
@@ -93,8 +79,7 @@ const set = gatewayCommand(
       daily_proofs_max: limitFlag('daily-proofs-max'),
     };
     if (Object.values(changes).every((value) => value === undefined))
-      throw new ZkraftError(
-        'usage',
+      throw usageError(
         'nothing to change; pass --weight, --pending-proofs-max, --daily-proofs-max or --dedicated-workers',
       );
     const caller = await client.identity({ signal });
@@ -104,8 +89,9 @@ const set = gatewayCommand(
         `this gateway ignores API keys and gives all tasks to the owner ${caller.owner}; set auth.mode to keys so that the settings of ${settings.owner} apply`,
       );
     }
+    const limits = `limit on pending proofs: ${limitText(settings.pending_proofs_max)}; on proofs per day: ${limitText(settings.daily_proofs_max)}`;
     terminal.result(settings, [
-      `${settings.owner} has ${settings.dedicated_workers ? 'dedicated workers; ' : ''}${settingsText(settings, 'default')}`,
+      `${settings.owner} has ${settings.dedicated_workers ? 'dedicated workers; ' : ''}weight ${settings.weight}; ${limits}`,
     ]);
   },
 );

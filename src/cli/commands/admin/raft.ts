@@ -5,7 +5,8 @@ import { plural } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
 import { commandGroup, defineCommand } from '../../command.ts';
 import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
-import { JSON_OPTION, settingsOf, stringOption } from '../../options.ts';
+import { argument, JSON_OPTION, requiredOption, settingsOf, stringOption } from '../../options.ts';
+import type { RaftMethod, RaftRequest } from '../../raft-calls.ts';
 import { table } from '../../terminal.ts';
 
 interface Args extends NetworkArgs {
@@ -41,9 +42,9 @@ const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
     conflicts: ['address', 'dir'],
   });
 
-/** Loads the client and finds its node. Any flag but `--dir` turns off the search for a local network. */
-async function loadClient(argv: Args) {
-  const raft = await import('../../raft-calls.ts');
+/** Finds the node and calls it. Any flag but `--dir` turns off the search for a local network. */
+async function call<Method extends RaftMethod>(argv: Args, method: Method, request: RaftRequest<Method>) {
+  const { callRaft } = await import('../../raft-calls.ts');
   const { raftNodeId, raftSecurity } = await import('../../../launch/raft.ts');
   const flags = (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
     argv[name] === undefined ? [] : [[`coordinator-raft-${name}`, argv[name]]],
@@ -54,7 +55,7 @@ async function loadClient(argv: Args) {
   const peers = config.get('coordinator.raft.peers');
   const remote = peers.some(({ id }) => id === raftNodeId(config)) ? undefined : peers[0]?.address;
   const address = argv.address ?? remote ?? `127.0.0.1:${config.get('coordinator.raft.raft_port')}`;
-  return { raft, at: { address, security: raftSecurity(config) } };
+  return await callRaft({ address, security: raftSecurity(config) }, method, request);
 }
 
 const status = defineCommand(
@@ -62,8 +63,7 @@ const status = defineCommand(
   "Show a node's state, leader and log indexes",
   (yargs) => targetFlags(yargs).example('$0 admin raft status --address 10.0.0.5:7000', 'Query a remote node'),
   async (argv, { terminal }) => {
-    const { raft, at: endpoint } = await loadClient(argv);
-    const s = await raft.raftStatus(endpoint);
+    const s = await call(argv, 'status', {});
     const json = {
       state: s.state,
       waiting: s.waiting,
@@ -83,7 +83,7 @@ const status = defineCommand(
     terminal.result({ success: true, ...json, refusals }, [
       ...table(
         undefined,
-        Object.entries(json).map(([key, value]) => [key.replaceAll('_', ' '), value === '' ? '-' : String(value)]),
+        Object.entries(json).map(([key, value]) => [key.replaceAll('_', ' '), String(value) || '-']),
       ),
       ...(s.waiting
         ? ['this node has no log and is waiting to be added to a cluster (zkraft admin raft add-peer)']
@@ -105,17 +105,17 @@ const list = defineCommand(
       .example('$0 admin raft list-peers --raft-dir /var/lib/zkp/raft', 'Read the directory of a stopped node'),
   async (argv, { terminal }) => {
     const offline = argv['raft-dir'] === undefined ? undefined : await offlinePeers(argv['raft-dir']);
-    const peers = offline?.peers ?? (await onlinePeers(argv));
+    const peers = offline?.peers ?? (await call(argv, 'listPeers', {})).peers.map(peerRow);
     const rows = peers.map((peer) => [
       peer.node || '-',
       peer.role,
       peer.leader ? 'yes' : '',
       peer.raft_address || '-',
       peer.client_address || '-',
-      peer.lag_entries === undefined ? '' : String(peer.lag_entries),
+      peer.lag_entries,
       peer.in_touch === undefined ? '' : peer.in_touch ? 'yes' : 'no',
-      peer.link ?? '',
-      String(peer.incarnation),
+      peer.link,
+      peer.incarnation,
     ]);
     const columns = ['NODE', 'ROLE', 'LEADER', 'RAFT', 'CLIENTS', 'LAG', 'IN CONTACT', 'LINK', 'INCARNATION'];
     terminal.result(
@@ -139,21 +139,16 @@ const snapshots = defineCommand(
   (yargs) => nodeOrDirectoryFlags(yargs).example('$0 admin raft snapshot-info', 'Query the local node'),
   async (argv, { terminal }) => {
     const found =
-      argv['raft-dir'] === undefined ? await onlineSnapshots(argv) : await offlineSnapshots(argv['raft-dir']);
+      argv['raft-dir'] === undefined
+        ? (await call(argv, 'snapshotInfo', {})).snapshots.map(snapshotRow)
+        : await offlineSnapshots(argv['raft-dir']);
     terminal.result(
       { success: true, snapshots: found },
       found.length === 0
         ? ['this node has no snapshots']
         : table(
             ['INDEX', 'TERM', 'VOTERS', 'LEARNERS', 'BYTES', 'PROBLEM'],
-            found.map((snapshot) => [
-              String(snapshot.index),
-              String(snapshot.term),
-              String(snapshot.voters.length),
-              String(snapshot.learners.length),
-              snapshot.bytes === undefined ? '' : String(snapshot.bytes),
-              snapshot.problem ?? '',
-            ]),
+            found.map((s) => [s.index, s.term, s.voters.length, s.learners.length, s.bytes, s.problem]),
           ),
     );
     return found.some(({ problem }) => problem !== undefined) ? 1 : 0;
@@ -165,11 +160,10 @@ const add = defineCommand(
   "Add a new node as a non-voting learner, or update a member's addresses",
   (yargs) =>
     targetFlags(yargs)
-      .positional('peer', { type: 'string', demandOption: true, describe: 'Raft address (host:port) of the new node' })
+      .positional('peer', argument('Raft address (host:port) of the new node'))
       .example('$0 admin raft add-peer 10.0.0.8:7000', 'Add the node at this address as a learner'),
   async (argv, { terminal }) => {
-    const { raft, at: endpoint } = await loadClient(argv);
-    const peer = await raft.addPeer(endpoint, argv.peer);
+    const { peer } = await call(argv, 'addPeer', { raftAddress: argv.peer });
     const row = peer === undefined ? undefined : peerRow(peer);
     terminal.result({ success: true, peer: row }, [
       `${row?.node ?? argv.peer} is a ${row?.role ?? 'learner'}`,
@@ -182,7 +176,7 @@ const add = defineCommand(
 
 const named = (yargs: Argv<object>, force: string) =>
   targetFlags(yargs)
-    .positional('name', { type: 'string', demandOption: true, describe: 'Name of the node' })
+    .positional('name', argument('Name of the node'))
     .option('force', { type: 'boolean', default: false, describe: force });
 
 const promote = defineCommand(
@@ -194,8 +188,7 @@ const promote = defineCommand(
       'Promote even if the learner lags behind or has not been in contact with the leader long enough',
     ).example('$0 admin raft promote c3', ''),
   async (argv, { terminal }) => {
-    const { raft, at: endpoint } = await loadClient(argv);
-    await raft.promotePeer(endpoint, argv.name, argv.force);
+    await call(argv, 'promotePeer', { name: argv.name, force: argv.force });
     terminal.result({ success: true, node: argv.name, role: 'voter' }, [`${argv.name} is a voter`]);
   },
 );
@@ -209,8 +202,7 @@ const remove = defineCommand(
       '',
     ),
   async (argv, { terminal }) => {
-    const { raft, at: endpoint } = await loadClient(argv);
-    await raft.removePeer(endpoint, argv.name, argv.force);
+    await call(argv, 'removePeer', { name: argv.name, force: argv.force });
     terminal.result({ success: true, node: argv.name }, [
       `${argv.name} was removed; stop its process if it is still running`,
     ]);
@@ -225,8 +217,7 @@ const transfer = defineCommand(
       .option('to', stringOption('Name of the new leader [default: the most up-to-date voter]'))
       .example('$0 admin raft transfer-leadership --to c2', 'Make c2 the leader before maintenance on c1'),
   async (argv, { terminal }) => {
-    const { raft, at: endpoint } = await loadClient(argv);
-    const leader = await raft.transferLeadership(endpoint, argv.to ?? '');
+    const { leader } = await call(argv, 'transferLeadership', { to: argv.to ?? '' });
     terminal.result({ success: true, leader }, [`${leader} is the leader`]);
   },
 );
@@ -240,8 +231,7 @@ const down = defineCommand(
       'Find the leader through the local node and make it step down',
     ),
   async (argv, { terminal }) => {
-    const { raft, at: endpoint } = await loadClient(argv);
-    await raft.stepDown(endpoint);
+    await call(argv, 'stepDown', {});
     terminal.result({ success: true }, ['the leader has stepped down']);
   },
 );
@@ -251,10 +241,7 @@ const recover = defineCommand(
   'Turn a stopped node into a new cluster after permanent quorum loss',
   (yargs) =>
     yargs
-      .option('raft-dir', {
-        ...stringOption('Raft directory of the node with the most up-to-date log'),
-        demandOption: true,
-      })
+      .option('raft-dir', requiredOption('Raft directory of the node with the most up-to-date log'))
       .option('force-new-cluster', {
         type: 'boolean',
         default: false,
@@ -295,16 +282,6 @@ export const raft = commandGroup(
   [status, list, snapshots, add, promote, remove, transfer, down, recover],
   ['$0 admin raft list-peers', 'List the members known to the local node'],
 );
-
-async function onlinePeers(argv: Args): Promise<PeerRow[]> {
-  const { raft, at: endpoint } = await loadClient(argv);
-  return (await raft.listPeers(endpoint)).map(peerRow);
-}
-
-async function onlineSnapshots(argv: Args): Promise<SnapshotRow[]> {
-  const { raft, at: endpoint } = await loadClient(argv);
-  return (await raft.snapshotInfo(endpoint)).map(snapshotRow);
-}
 
 interface PeerRow {
   readonly node: string;
@@ -391,7 +368,7 @@ async function offlineSnapshots(dir: string): Promise<SnapshotRow[]> {
     term,
     voters: confState.voters,
     learners: confState.learners,
-    ...(bytes !== undefined && { bytes }),
-    ...(problem !== undefined && { problem }),
+    bytes,
+    problem,
   }));
 }

@@ -3,14 +3,14 @@ import { ZkraftError } from '../../../common/index.ts';
 import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
 import { partFlags, withTarget } from '../../backup-flags.ts';
 import { defineCommand } from '../../command.ts';
-import { stringOption } from '../../options.ts';
+import { requiredOption, stringOption } from '../../options.ts';
 
 export const restore = defineCommand(
   'restore',
   'Verify and restore a backup',
   (yargs) =>
     partFlags(yargs, 'pg_restore')
-      .option('from', { type: 'string', requiresArg: true, demandOption: true, describe: 'Backup directory' })
+      .option('from', requiredOption('Backup directory'))
       .option(
         'replace-database',
         stringOption(

@@ -4,7 +4,7 @@ import { plural, ZkraftError } from '../../../common/index.ts';
 import type { BatchRow, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
 import { commandGroup, defineCommand } from '../../command.ts';
 import { withDatabaseSettings } from '../../network.ts';
-import { stringOption } from '../../options.ts';
+import { argument, stringOption, usageError } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
 import { table } from '../../terminal.ts';
 import { databaseFlags, withStore } from './database.ts';
@@ -12,11 +12,7 @@ import { databaseFlags, withStore } from './database.ts';
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
 const withIdArgument = <T>(yargs: Argv<T>, subject = 'Task ID') =>
-  databaseFlags(yargs).positional('id', {
-    type: 'string',
-    demandOption: true,
-    describe: `${subject}, or at least its first 8 characters`,
-  });
+  databaseFlags(yargs).positional('id', argument(`${subject}, or at least its first 8 characters`));
 
 const ls = defineCommand(
   'ls',
@@ -33,13 +29,7 @@ const ls = defineCommand(
     const { status, owner, request, limit, before } = argv;
     const tasks = await withStore(argv, terminal, async (store) => {
       const last = before === undefined ? undefined : requireTask(await store.control.taskHistory(before), before).task;
-      return store.control.listTasks({
-        limit,
-        ...(status === undefined ? {} : { status }),
-        ...(owner === undefined ? {} : { owner }),
-        ...(request === undefined ? {} : { requestId: request }),
-        ...(last === undefined ? {} : { before: last }),
-      });
+      return store.control.listTasks({ limit, status, owner, requestId: request, before: last });
     });
     terminal.result(
       { success: true, tasks: tasks.map(taskJson) },
@@ -49,11 +39,11 @@ const ls = defineCommand(
           task.id,
           statusOf(task),
           task.circuitId,
-          String(task.attempt),
+          task.attempt,
           task.owner,
           task.createdAt.toISOString(),
-          task.workerId ?? '',
-          task.errorCode ?? '',
+          task.workerId,
+          task.errorCode,
         ]),
       ),
     );
@@ -137,7 +127,7 @@ const prune = defineCommand(
   async (argv, { terminal, signal }) => {
     const { days } = argv;
     if (!(days >= 1 && days <= 36_500)) {
-      throw new ZkraftError('usage', `--days must be from 1 to 36500, got ${days}`, { field: 'days' });
+      throw usageError(`--days must be from 1 to 36500, got ${days}`, 'days');
     }
     const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
     const { prune: deleteOld } = await import('../../../store/index.ts');
@@ -149,13 +139,12 @@ const prune = defineCommand(
         signal,
         onProgress: ({ tasks }) => progress.update(0, plural(tasks, 'task')),
       });
-      return withDatabaseAddress(config, work).finally(progress.stop);
+      return withDatabaseAddress(config, work);
     });
     terminal.result({ success: true, before: before.toISOString(), tasks, batches, audit_rows: auditRows }, [
       `Deleted ${plural(tasks, 'task')}, ${plural(batches, 'batch', 'batches')} and ${plural(auditRows, 'audit row')} from before ${before.toISOString()}.`,
       'PostgreSQL will reuse the freed disk space. Run VACUUM FULL to return the space to the operating system.',
     ]);
-    return 0;
   },
 );
 
@@ -242,7 +231,6 @@ function historyLines({ task, cancelRequestId, events, resubmittedAs }: TaskHist
     const detail = `by ${task.cancelRequestedBy ?? 'unknown'}, request ${cancelRequestId ?? 'unknown'}`;
     rows.push([task.cancelRequestedAt.getTime(), 'cancel_requested', '', '', detail]);
   }
-  const inOrder = rows.map((line, i) => ({ line, i })).sort((a, b) => a.line[0] - b.line[0] || a.i - b.i);
   return [
     ...table(undefined, [
       ['task', task.id],
@@ -261,7 +249,7 @@ function historyLines({ task, cancelRequestId, events, resubmittedAs }: TaskHist
     '',
     ...table(
       ['TIME', 'EVENT', 'ATTEMPT', 'WORKER', 'DETAIL'],
-      inOrder.map(({ line: [atMs, ...cells] }) => [new Date(atMs).toISOString(), ...cells]),
+      rows.sort(([a], [b]) => a - b).map(([atMs, ...cells]) => [new Date(atMs).toISOString(), ...cells]),
     ),
   ];
 }

@@ -5,13 +5,13 @@ import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
 import { diskFailure, plural, systemCodeOf } from '../../../common/index.ts';
 import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
-import { stringOption } from '../../options.ts';
-import { table } from '../../terminal.ts';
+import { argument, stringOption } from '../../options.ts';
+import { facts, table } from '../../terminal.ts';
 
 const PAGE_WORKERS = 1_000;
 
 const withId = (yargs: Argv<object>, describe = 'Worker ID') =>
-  gatewayFlags(yargs).positional('id', { type: 'string', demandOption: true, describe });
+  gatewayFlags(yargs).positional('id', argument(describe));
 
 /** Describes the limits of an invitation, or returns an empty string if it has none. */
 const limitsText = (owners: readonly string[] | null, slots: number | null): string =>
@@ -81,12 +81,7 @@ const invitations = gatewayCommand(
   (yargs) => gatewayFlags(yargs).example('$0 admin workers invitations', 'Show which tokens can still be used'),
   async (_argv, { client, terminal, signal }) => {
     const listed = await client.invitations({ signal });
-    const rows = listed.map(({ id, uses_left, expires_at, owners, slots }) => [
-      id,
-      String(uses_left),
-      expires_at,
-      limitsText(owners, slots),
-    ]);
+    const rows = listed.map((i) => [i.id, i.uses_left, i.expires_at, limitsText(i.owners, i.slots)]);
     terminal.result(
       { success: true, invitations: listed },
       table(['INVITATION', 'USES LEFT', 'EXPIRES', 'LIMITS'], rows),
@@ -175,24 +170,23 @@ const workerCommand = (
   );
 
 function linesOf(worker: WorkerDetails): string[] {
-  const { state, liveness, certificate_expires_at: expiry } = worker;
-  const limits = limitsText(worker.owners, worker.slots_max);
+  const { state, liveness } = worker;
   return [
-    ...table(undefined, [
-      ['worker', worker.worker_id],
-      ['identity', worker.identity],
-      ['state', state],
-      ...(liveness === state ? [] : [['liveness', liveness]]),
-      ['load', `${worker.used} of ${worker.slots}`],
-      ['allowance', worker.allowance === null ? 'unlimited' : `${worker.allowance} tasks`],
-      ['version', worker.software_version],
-      ['backends', worker.backends.join(', ')],
-      ['host', worker.host],
-      ...(expiry === null ? [] : [['certificate expires', expiry]]),
-      ...(limits === '' ? [] : [['limits', limits]]),
-      ['bad proofs', String(worker.bad_proofs)],
-      ...(noteOf(worker) === '' ? [] : [['receives no tasks', noteOf(worker)]]),
-    ]),
+    ...facts({
+      worker: worker.worker_id,
+      identity: worker.identity,
+      state,
+      liveness: liveness === state ? undefined : liveness,
+      load: `${worker.used} of ${worker.slots}`,
+      allowance: worker.allowance === null ? 'unlimited' : `${worker.allowance} tasks`,
+      version: worker.software_version,
+      backends: worker.backends.join(', '),
+      host: worker.host,
+      'certificate expires': worker.certificate_expires_at,
+      limits: limitsText(worker.owners, worker.slots_max),
+      'bad proofs': worker.bad_proofs,
+      'receives no tasks': noteOf(worker),
+    }),
     ...worker.leases.map(
       ({ task_id, attempt, started, request_id }) =>
         `task ${task_id}, attempt ${attempt}, ${started ? 'started' : 'assigned'}, request ${request_id}`,
