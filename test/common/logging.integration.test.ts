@@ -74,9 +74,15 @@ it('the logger spends only a limited time waiting if the reader of its output pi
   assert.ok(Number(text) > 0 && Number(text) < 500, `${text} waits`);
 });
 
-it('the console format writes a record and its fields on one line', () => {
+it('the console format writes a record and its fields on one line, and an error with its stack trace', () => {
   const file = join(temporaryDirectory('log'), 'log');
   const log = createLogger({ level: 'info', format: 'console', output: file }, { service: 'worker' });
-  log.info({ coordinators: ['a:9090'], slots: 2 }, 'worker started');
-  assert.match(readFileSync(file, 'utf8'), /^\[[\d:.]+\] INFO: worker started .*a:9090.*\n$/);
+  log.info({ coordinators: ['a:9090'], slots: 2, host: 'a\nb' }, 'worker started');
+  log.warn({ err: new Error('refused') }, 'no connection');
+  const [first, second, ...rest] = readFileSync(file, 'utf8')
+    .replaceAll(/^\[[\d:.]+\] /gm, '')
+    .split('\n');
+  assert.equal(first, 'INFO: worker started service=worker coordinators=["a:9090"] slots=2 host="a\\nb"');
+  assert.equal(second, 'WARN: no connection service=worker');
+  assert.match(rest.join('\n'), /Error: refused\n +at /);
 });

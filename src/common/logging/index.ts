@@ -71,6 +71,19 @@ const isTerminal = (output: string): boolean =>
 export const logFormatOf = ({ format, output }: LoggingOptions): 'json' | 'console' =>
   format !== 'auto' ? format : isTerminal(output) ? 'console' : 'json';
 
+/** Formats a record as its message followed by NAME=VALUE pairs. A value that is not a simple word is written as JSON. */
+function messageWithFields({
+  time: _time,
+  level: _level,
+  err: _err,
+  msg = '',
+  ...fields
+}: Record<string, unknown>): string {
+  const text = (value: unknown) =>
+    typeof value === 'string' && /^[\w.:/-]+$/.test(value) ? value : JSON.stringify(value);
+  return [msg, ...Object.entries(fields).map(([name, value]) => `${name}=${text(value)}`)].join(' ');
+}
+
 export function createLogger(options: LoggingOptions, bindings: Record<string, unknown> = {}): Logger {
   const config: LoggerOptions = {
     level: options.level,
@@ -96,8 +109,9 @@ export function createLogger(options: LoggingOptions, bindings: Record<string, u
       }),
       colorize: isTerminal(options.output),
       translateTime: 'SYS:HH:MM:ss.l',
-      singleLine: true,
-      ignore: 'pid,hostname',
+      messageFormat: messageWithFields,
+      // Only an error, with its stack trace, gets further lines.
+      include: 'time,level,err',
     });
     return pino(config, stream);
   }
