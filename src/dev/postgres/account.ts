@@ -11,7 +11,7 @@ import { dirname } from 'node:path';
 import { tryReadFile, ZkraftError } from '../../common/index.ts';
 
 /** Advice appended to error messages when the private PostgreSQL server cannot run. */
-export const USE_EXTERNAL_SERVER = 'run the services with your own PostgreSQL server (docs/guides/operate.md)';
+export const USE_EXTERNAL_SERVER = 'run the services with your own PostgreSQL server (docs/guides/deploy.md)';
 
 export interface Account {
   readonly name: string;
