@@ -1,0 +1,309 @@
+/**
+ * Follows docs/guides/deploy.md with the `npm pack` tarball, as a normal user, on machines that are network namespaces.
+ * The operator's commands come from the guide, with depth 4. The tests share one network and depend on their order.
+ */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
+import { chmodSync, copyFileSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Task } from '../../src/client/index.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { findBinaries } from '../../src/dev/postgres/binaries.ts';
+import type { VerificationKey } from '../../src/prover/formats/index.ts';
+import { type Machine, Machines, USER, WITHOUT_NAMESPACES } from '../support/network/machines.ts';
+import { HANG_TIMEOUT_MS, type TestProcess } from '../support/network/process.ts';
+import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { Application } from './application.ts';
+
+const missing = ['systemd-analyze', 'curl', 'openssl'].find((tool) => spawnSync(tool, ['--help']).error);
+const skip = WITHOUT_NAMESPACES || (missing !== undefined && `${missing} is not installed`);
+
+const GUIDE = readFileSync(join(PACKAGE_ROOT, 'docs/guides/deploy.md'), 'utf8');
+const UNITS = ['zkraft-coordinator.service', 'zkraft-gateway.service'];
+const DATABASE = 'postgres://zkraft:secret@10.0.0.20/postgres?sslmode=verify-full&sslrootcert=database/ca.crt';
+const CURL = 'curl --silent --show-error --fail-with-body --max-time 10 --connect-timeout 2';
+const TRUST = '--cacert cluster/operator/ca.crt';
+const AUTHORIZE = '--header "Authorization: Bearer $(cat cluster/operator/api-key)"';
+/** The errors of curl for a server that accepts a connection, and closes it without a response. */
+const CLOSED = /curl: \((16|18|35|52|55|56)\)/;
+const RAFT = '--config cluster/operator/settings.yaml';
+
+/** Returns a shell code block of the guide, by its heading and its position below that heading. */
+function guide(heading: string, index = 0): string {
+  const section = GUIDE.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
+  const block = [...section.matchAll(/^```sh\n(.*?)^```$/gms)][index]?.[1];
+  assert.ok(block, `the guide has no such block under "${heading}"`);
+  return `DATABASE='${DATABASE}'\n${block.replaceAll('--depth 20', '--depth 4')}`;
+}
+
+/** Repeats `attempt` until it succeeds. Slower than `until`, because each attempt starts a process. */
+async function eventually<T>(attempt: () => Promise<T>): Promise<T> {
+  for (const endMs = Date.now() + HANG_TIMEOUT_MS; ; await sleep(500)) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (Date.now() > endMs) throw error;
+    }
+  }
+}
+
+describe('a network that is deployed from the tarball', { skip }, () => {
+  let app: Application;
+  let machines: Machines;
+  let operator: Machine;
+  let workerMachine: Machine;
+  let worker: TestProcess;
+  let joinCommand: string;
+  const hosts: Machine[] = [];
+  /** The running start script of each host. */
+  const scripts = new Map<Machine, TestProcess>();
+  let key: VerificationKey | undefined;
+  let submissions = 0;
+
+  const first = (): Machine => hosts[0] as Machine;
+  const digests = () => operator.run('find cluster -type f -printf "%p %m %T@ " -exec sha256sum {} ";" | sort');
+
+  /** Calls a host's gateway from the operator's machine. Retries only a request that exceeded the rate limit. */
+  async function api<Body = Task>(host: Machine, path: string, flags = ''): Promise<Body> {
+    const url = `https://${host.address}:8080/api/v1/${path}`;
+    try {
+      return JSON.parse(await operator.run(`${CURL} ${TRUST} ${AUTHORIZE} ${flags} ${url}`));
+    } catch (error) {
+      if (!String(error).includes('"rate_limited"')) throw error;
+      await sleep(1_000);
+      return api(host, path, flags);
+    }
+  }
+
+  /** Does what the guide's scp and ssh do. Without systemd, a script must end before it can run again. */
+  async function copyAndStart(host: Machine): Promise<void> {
+    const source = join(operator.home, 'cluster', host.address);
+    assert.equal(spawnSync('cp', ['-rp', source, host.home]).status, 0);
+    await scripts.get(host)?.stop();
+    const script = host.start(`exec ./${host.address}/start --foreground`);
+    scripts.set(host, script);
+    await eventually(async () => assert.ok(script.hasExited || script.stdout.split('"event":"ready"').length > 2));
+    assert.ok(!script.hasExited, script.tail());
+  }
+
+  /** Waits until every host is a voter in contact with the leader and has a working gateway. Returns the leader. */
+  function settled(): Promise<string> {
+    const peersAt = async (address: string): Promise<{ node: string; [field: string]: unknown }[]> =>
+      JSON.parse(await operator.run(`zkraft admin raft list-peers ${RAFT} --address ${address}:7000 --json`)).peers;
+    return eventually(async () => {
+      const leader = (await peersAt(first().address)).find((peer) => peer.leader)?.node;
+      assert.ok(leader);
+      const voters = (await peersAt(leader)).filter((peer) => peer.role === 'voter' && (peer.leader || peer.in_touch));
+      assert.deepEqual(
+        voters.map(({ node }) => node).sort(),
+        hosts.map(({ address }) => address),
+      );
+      for (const host of hosts) await api(host, 'tasks?limit=1');
+      return leader;
+    });
+  }
+
+  /** Submits a task with an external hash of its own. */
+  async function submit(host: Machine): Promise<{ id: string; hash: string }> {
+    const hash = String(++submissions);
+    const body = JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth: 4, external_hash: hash });
+    const flags = `--header 'Content-Type: application/json' --data '${body}'`;
+    return { id: (await api(host, 'tasks/merkle', flags)).task_id, hash };
+  }
+
+  /** Waits for the task's proof, and checks with snarkjs that it is valid and belongs to this task. */
+  async function assertProved(host: Machine, { id, hash }: { id: string; hash: string }): Promise<void> {
+    const task = await eventually(async () => {
+      const task = await api(host, `tasks/${id}?wait=5s`);
+      assert.match(task.status, /completed|failed|cancelled/, JSON.stringify(task));
+      return task;
+    });
+    assert.ok(task.status === 'completed', JSON.stringify(task));
+    assert.equal(task.public_signals.at(-1), hash);
+    key ??= await api<VerificationKey>(host, 'circuits/merkle-4/verification-key');
+    assert.ok(await snarkjsVerify(key, task.public_signals, task.proof));
+  }
+
+  /** Submits tasks to every gateway while `action` runs. Every acknowledged task must be proved. Returns their number. */
+  async function whileTasksFlow(action: () => Promise<void>): Promise<number> {
+    const acknowledged: { id: string; hash: string }[] = [];
+    let isFlowing = true;
+    const flows = hosts.map(async (host) => {
+      for (; isFlowing; await sleep(1_000))
+        await submit(host).then(
+          (task) => acknowledged.push(task),
+          () => {},
+        );
+    });
+    try {
+      await action();
+    } finally {
+      isFlowing = false;
+      await Promise.all(flows);
+    }
+    assert.notEqual(acknowledged.length, 0);
+    for (const task of acknowledged) await assertProved(first(), task);
+    return acknowledged.length;
+  }
+
+  /** Cuts a host off just after its gateway has accepted tasks. The others must prove those, and new ones, without it. */
+  async function assertSurvivesWithout(host: Machine): Promise<void> {
+    const others = hosts.filter((other) => other !== host);
+    const accepted = await Promise.all(Array.from({ length: 10 }, () => submit(host)));
+    await host.cutOff();
+    await assert.rejects(submit(host), /curl: \(28\)/);
+    for (const other of others) await assertProved(other, await eventually(() => submit(other)));
+    for (const task of accepted) await assertProved(others[0] as Machine, task);
+    await host.reconnect();
+  }
+
+  before(async () => {
+    app = new Application();
+    await app.install([]);
+    chmodSync(app.directory, 0o755);
+    // Copy Node, because the user may have no access to its directory.
+    copyFileSync(process.execPath, app.path('node_modules/.bin/node'));
+    machines = new Machines(app.path('node_modules/.bin'));
+    operator = await machines.add('10.0.0.100');
+    workerMachine = await machines.add('10.0.0.10');
+    for (const n of [1, 2, 3]) hosts.push(await machines.add(`10.0.0.${n}`));
+
+    const database = await machines.add('10.0.0.20');
+    await operator.run(guide('Patroni on three hosts').replace(/--hosts \S+/, `--hosts ${database.address}`));
+    spawnSync('cp', ['-rp', join(operator.home, 'database'), database.home]);
+    const { bin } = findBinaries({ account: USER, dataMajor: undefined });
+    await database.run(`echo secret > password
+      ${bin}/initdb --pgdata data --username zkraft --pwfile password --encoding UTF8 --no-sync
+      echo 'hostssl all all all scram-sha-256' > data/pg_hba.conf`);
+    const tls = '--ssl=on --ssl-cert-file=../database/postgres.crt --ssl-key-file=../database/postgres.key';
+    const server = database.start(`exec ${bin}/postgres -D data -h ${database.address} -k '' -F -N 300 ${tls}`);
+    await eventually(async () => assert.match(server.stderr, /ready to accept connections/));
+  });
+  after(async () => {
+    await Promise.all([machines?.remove(), closeSnarkjs()]);
+    app?.remove();
+  });
+
+  it('cluster init, one start command per host and one join command give a network that proves', async () => {
+    await operator.run(guide("Generate the hosts' folders"));
+    await Promise.all(hosts.map(copyAndStart));
+    await settled();
+    await operator.run(guide('Start the hosts', 1));
+    await operator.run(guide('Publish circuit keys'));
+    joinCommand = await operator.run(guide('Add workers'));
+    assert.match(joinCommand, /^zkraft worker --join \S+$/);
+    worker = await workerMachine.start(`exec ${joinCommand}`).untilReady();
+    await operator.run(guide('Connect clients'));
+    for (const host of hosts) await assertProved(host, await submit(host));
+  });
+
+  it("each host runs its units' ExecStart lines, without privileges", () => {
+    for (const [host, { pid }] of scripts) {
+      const expected = UNITS.map((unit) => {
+        const text = readFileSync(join(host.home, host.address, unit), 'utf8');
+        return /^ExecStart=\/usr\/bin\/env zkraft (.*)$/m
+          .exec(text)?.[1]
+          ?.replace('%S', join(host.home, '../.local/state'));
+      });
+      const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
+      const commandOf = (child: string) =>
+        readFileSync(`/proc/${child}/cmdline`, 'utf8').split('\0').slice(2, -1).join(' ');
+      assert.deepEqual(children.map(commandOf), expected);
+      for (const child of children) {
+        assert.notEqual(statSync(`/proc/${child}`).uid, 0);
+        assert.match(readFileSync(`/proc/${child}/status`, 'utf8'), /^CapEff:\s+0+$/m);
+      }
+    }
+  });
+
+  it("systemd-analyze accepts the hosts' units, also with the drop-in for root, and the worker's unit", async () => {
+    const verify = (units: string) => first().run(`systemd-analyze verify ${units} 2>&1`);
+    await first().run(`for unit in ${UNITS.join(' ')}; do
+      install -D -m 644 10.0.0.1/system.conf system/$unit.d/system.conf; cp 10.0.0.1/$unit system; done`);
+    for (const units of ['10.0.0.1', 'system', app.path('node_modules/zkraft/systemd')]) {
+      assert.doesNotMatch(await verify(`${units}/*.service`), /zkraft/);
+    }
+  });
+
+  it('a host listens on three ports, which refuse plaintext and callers without credentials', async () => {
+    for (const host of hosts) {
+      const sockets = await host.run("ss -Hltn | awk '$4 !~ /^127/ { print $4 }' | sort");
+      assert.deepEqual(sockets.split('\n'), ['0.0.0.0:7000', '0.0.0.0:8080', '0.0.0.0:9090']);
+      const get = (flags: string, scheme: string, port: number) =>
+        operator.run(`${CURL} ${flags} ${scheme}://${host.address}:${port}/api/v1/tasks`);
+      await assert.rejects(get(AUTHORIZE, 'http', 8080), CLOSED);
+      await assert.rejects(get(AUTHORIZE, 'https', 8080), /curl: \(60\)/);
+      await assert.rejects(get(TRUST, 'https', 8080), /error: 401/);
+      for (const port of [7000, 9090]) await assert.rejects(get('--http2-prior-knowledge', 'http', port), CLOSED);
+      await assert.rejects(get(TRUST, 'https', 7000), CLOSED);
+    }
+    const leader = await settled();
+    const stranger = `zkraft worker --worker-coordinator-address ${leader}:9090 --tls-ca-file cluster/operator/ca.crt`;
+    await assert.rejects(operator.run(`exec ${stranger}`), /exit code 2.*unauthenticated/s);
+  });
+
+  it('running cluster init again changes nothing', async () => {
+    const before = await digests();
+    await operator.run(guide("Generate the hosts' folders"));
+    assert.equal(await digests(), before);
+  });
+
+  it('no task is lost while each host in turn is cut off', async (t) => {
+    const leaders = new Set([await settled()]);
+    const tasks = await whileTasksFlow(async () => {
+      for (const host of hosts) {
+        await assertSurvivesWithout(host);
+        leaders.add(await settled());
+      }
+    });
+    assert.ok(leaders.size > 1);
+    t.diagnostic(`${tasks} tasks in the background; leaders: ${[...leaders].join(', ')}`);
+  });
+
+  it('renewal replaces the certificate on every port, and loses no task', async () => {
+    async function served(host: Machine): Promise<string[]> {
+      const hello = (port: number) =>
+        operator.run(`openssl s_client -alpn h2,http/1.1 -connect ${host.address}:${port} || true`);
+      const outputs = await Promise.all([7000, 8080, 9090].map(hello));
+      return [...new Set(outputs.map((output) => new X509Certificate(output).serialNumber))];
+    }
+    await operator.run(guide('Renew certificates'));
+    await whileTasksFlow(async () => {
+      for (const host of hosts) {
+        const renewed = new X509Certificate(readFileSync(join(operator.home, 'cluster', host.address, 'host.crt')));
+        assert.ok(!(await served(host)).includes(renewed.serialNumber));
+        await copyAndStart(host);
+        await settled();
+        assert.deepEqual(await served(host), [renewed.serialNumber]);
+      }
+    });
+    await operator.run('zkraft status');
+  });
+
+  it('an added host serves requests and counts towards the majority', async () => {
+    const added = await machines.add('10.0.0.4');
+    await whileTasksFlow(async () => {
+      await operator.run(guide('Add a host'));
+      await copyAndStart(added);
+      await operator.run(guide('Add a host', 1));
+      hosts.push(added);
+      const leader = await settled();
+      // Three of four hosts are a majority only with the new one.
+      await assertSurvivesWithout(hosts.find(({ address }) => address === leader) as Machine);
+      await settled();
+    });
+  });
+
+  it('the worker has run throughout without logging its token, and exits when it is revoked', async () => {
+    assert.ok(!worker.hasExited, worker.tail());
+    await operator.run(`zkraft admin workers revoke ${/"worker_id":"(.*?)"/.exec(worker.stdout + worker.stderr)?.[1]}`);
+    assert.equal(await worker.waitForExit(), 2, worker.tail());
+    await worker.closed;
+    const output = worker.stdout + worker.stderr;
+    assert.match(output, /"level":"fatal".*"code":"worker_revoked"/);
+    assert.ok(!output.includes(joinCommand.split('.')[1] ?? ''));
+  });
+});
