@@ -90,9 +90,9 @@ export class Machines {
     };
   }
 
-  /** Stops all processes, the latest first, which also ends the namespaces. */
+  /** Stops all processes, which also ends the namespaces. After SIGTERM, PostgreSQL would wait for its clients. */
   async remove(): Promise<void> {
-    for (const child of [...this.#processes].reverse()) await child.stop();
+    await Promise.all([...this.#processes].map((child) => child.stop('SIGINT')));
   }
 
   /** Runs a command in the namespaces of `holder`, as the root of the user namespace. */
