@@ -132,11 +132,13 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     const acknowledged: { id: string; hash: string }[] = [];
     let isFlowing = true;
     const flows = hosts.map(async (host) => {
-      for (; isFlowing; await sleep(1_000))
-        await submit(host).then(
-          (task) => acknowledged.push(task),
-          () => {},
-        );
+      for (; isFlowing; await sleep(1_000)) {
+        const task = await submit(host).catch(() => undefined);
+        if (task === undefined) continue;
+        acknowledged.push(task);
+        // Waiting for the proof keeps the queue short on a slow machine.
+        await api(host, `tasks/${task.id}?wait=5s`).catch(() => {});
+      }
     });
     try {
       await action();
