@@ -52,7 +52,7 @@ export function HealthBanner({ health }: { health: GatewayHealth | undefined }) 
         <strong>
           {health ? `The network ${health.can_prove ? 'can' : 'cannot'} prove.` : 'Checking the network…'}
         </strong>
-        {problems.map(({ summary }) => ` ${summary}.`)}
+        {problems.map(({ severity, summary }) => severity === problems[0]?.severity && ` ${summary}.`)}
       </span>
     </>
   );

@@ -28,7 +28,7 @@ const NAMES_MAX = 5;
 
 const RESTART = {
   remedy:
-    'On a host that zkraft cluster init set up, run this command, with --user if a normal user installed the units.',
+    'On a host from zkraft cluster init, run this command as root, or with --user if a normal user started the host.',
   command: 'systemctl restart zkraft-coordinator',
 };
 
@@ -66,7 +66,7 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
 }
 
 function coordinatorProblem({ hasLeader, status }: HealthFacts, live: readonly ServiceFacts[]): Problem | undefined {
-  const members = status?.members ?? [];
+  const members = status?.members.toSorted((a, b) => a.name.localeCompare(b.name)) ?? [];
   if (hasLeader) {
     const lost = members.filter((member) => !member.is_active).map(({ name }) => name);
     if (lost.length === 0) return undefined;
@@ -188,18 +188,24 @@ function certificateProblem(services: readonly ServiceFacts[], nowMs: number): P
   const all = services.flatMap((service) =>
     service.certificates.map(({ setting, isCa, expiresAtMs }) => ({
       name: `the ${isCa ? 'CA ' : ''}certificate in ${setting} of ${nameOf(service)}`,
+      isCa,
       expiresAtMs,
     })),
   );
   const expiry = expiryOf(all, nowMs, 'A certificate');
-  return (
-    expiry && {
-      ...expiry,
-      remedy:
-        'Replace the certificates and restart the services, one host at a time. If zkraft cluster init wrote them to DIR, run this command, then copy each folder to its host and run its start script.',
-      command: 'zkraft cluster init --out DIR --renew',
-    }
-  );
+  if (expiry === undefined) return undefined;
+  // A renewal cannot make a certificate outlast its CA.
+  if (all.some(({ isCa, expiresAtMs }) => isCa && expiresAtMs - nowMs < EXPIRY_WARNING_MS)) {
+    const remedy =
+      'Create a new CA and append it to every CA file. Then issue new certificates, invite the workers again, and remove the old CA. Restart the services after each step, one host at a time.';
+    return { ...expiry, remedy };
+  }
+  return {
+    ...expiry,
+    remedy:
+      'Replace the certificates and restart the services, one host at a time. If zkraft cluster init wrote them to DIR, run this command, then copy each folder to its host and run its start script.',
+    command: 'zkraft cluster init --out DIR --renew',
+  };
 }
 
 function workerCertificateProblem(workers: readonly WorkerStatus[], nowMs: number): Problem | undefined {

@@ -109,7 +109,7 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ],
   [
     'warning certificate_expiring',
-    /CA certificate in tls.ca_file of coordinator b/,
+    /CA certificate in tls.ca_file of coordinator b.*Create a new CA/,
     { reports: { b: expiring(1, 'tls.ca_file', true) } },
   ],
   [

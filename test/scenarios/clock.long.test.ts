@@ -1,13 +1,15 @@
-/** Runs PostgreSQL and all services on one machine whose clock is wrong by a year, in each direction. */
+/** Runs PostgreSQL and the services with wrong clocks. */
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as PgClient } from 'pg';
-import { createClient } from '../../src/client/index.ts';
+import { createClient, type Problem } from '../../src/client/index.ts';
+import { createCa, issueCertificate } from '../../src/common/x509/index.ts';
 import { merkleCircuitId } from '../../src/prover/index.ts';
 import { migrate, openStore } from '../../src/store/index.ts';
-import { startService } from '../support/cli.ts';
+import { startService, zkraft } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { startShiftedMachine, WITHOUT_FAKETIME } from '../support/faketime.ts';
 import type { TestProcess } from '../support/network/process.ts';
@@ -90,4 +92,55 @@ test('a wrong clock deletes nothing early, delays no deletion of a tree, and lea
   await assertNothingLost();
   await until('the tasks of all dates have expired', async () => (await count('tasks')) === 0, TIMEOUT_MS, 1_000);
   assert.equal(await count('events'), taskIds.length, 'events are kept for a day');
+});
+
+test('zkraft status names a wrong clock and expiring certificates', { skip: WITHOUT_FAKETIME }, async (t) => {
+  const { env: shifted, shift, url } = await startShiftedMachine(t);
+  const dir = temporaryDirectory('diagnosis');
+  const ca = await createCa('test', { now: new Date(), days: 365 });
+  const caFile = join(dir, 'ca.crt');
+  writeFileSync(caFile, ca.cert);
+  async function start(command: string, flags: string, env: NodeJS.ProcessEnv = {}) {
+    const { cert, key } = await issueCertificate(ca, command, ['127.0.0.1'], { now: new Date(), days: 10 });
+    const path = join(dir, command);
+    writeFileSync(`${path}.crt`, cert);
+    writeFileSync(`${path}.key`, key);
+    const args = `${flags} --data-dir ${path} --tls-cert-file ${path}.crt --tls-key-file ${path}.key`.split(' ');
+    const service = await startService(command, args, { ...env, DATABASE_URL: url });
+    t.after(() => service.kill());
+    return service.ready;
+  }
+  const { grpc } = await start(
+    'coordinator',
+    `--coordinator-id c1 --coordinator-grpc-port 0 --coordinator-http-port 0 --coordinator-raft-raft-port 0 --coordinator-raft-raft-dir ${dir}/raft --tls-ca-file ${caFile}`,
+  );
+  await start(
+    'worker',
+    `--worker-id worker-1 --worker-coordinator-address ${grpc} --metrics-port 0 --tls-ca-file ${caFile}`,
+  );
+  const { http } = await start('gateway', '--server-port 0', shifted);
+  /** Waits until the JSON of the problems matches `pattern`. */
+  const diagnosed = (pattern: RegExp, env: NodeJS.ProcessEnv = {}) =>
+    until(`the diagnosis matches ${pattern}`, async () => {
+      const args = ['status', '--json', '--url', http as string];
+      const { code, stdout } = await zkraft(args, { ...env, NODE_EXTRA_CA_CERTS: caFile });
+      const problems: Problem[] = JSON.parse(stdout).problems ?? [];
+      return pattern.test(JSON.stringify(problems)) && [code, ...problems.map((problem) => problem.code)];
+    });
+
+  const expiring = ['certificate_expiring', 'certificate_expiring'];
+  const allThree = /tls.cert_file of coordinator c1 expires.*tls.cert_file of gateway.*certificate of worker-1 expires/;
+  assert.deepEqual(await diagnosed(allThree), [4, 'no_circuit_key', ...expiring]);
+  const store = await openStore({ encryptionKeys, connectionString: url });
+  await putBuiltInKeys(store.artifacts, merkleCircuitId(4)).finally(() => store.close());
+  await closeSnarkjs();
+  assert.deepEqual(await diagnosed(allThree), [0, ...expiring]);
+
+  // The database and the gateway share the shifted clock.
+  shift(1);
+  const skew = /The clock of coordinator c1 is 86\d{3} s behind the database's\./;
+  assert.deepEqual(await diagnosed(skew), [0, ...expiring, 'clock_skew']);
+  shift(20);
+  await diagnosed(/A certificate has expired/);
+  assert.deepEqual(await diagnosed(/gateway's certificate has expired.*--renew/, shifted), [4, 'gateway_unavailable']);
 });

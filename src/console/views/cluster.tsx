@@ -37,7 +37,7 @@ function Workers({ workers, worker_count: workerCount, is_stale: isStale }: Clus
   );
   const note = `${shown.length < workerCount ? `${shown.length} of ` : ''}${formatCount(workerCount)}`;
   return (
-    <Card title="Workers" note={`${note} · a slot holds several assigned tasks`} actions={search}>
+    <Card title="Workers" note={`${note} · a slot can hold several tasks`} actions={search}>
       {workerCount === 0 ? (
         <Empty icon="circuits" title="No workers">
           Tasks stay pending until a worker connects.

@@ -141,7 +141,7 @@ function TaskNotice(task: TaskOrBatch) {
   if (cancelRequestedAt) return <Notice tone="busy" title="Cancellation requested" />;
   return (
     waitingReason && (
-      <Notice tone="warning" title="Waiting for a worker">
+      <Notice tone="warning" title="Waiting">
         {waitingReason}
       </Notice>
     )
