@@ -7,10 +7,11 @@ const system = matchMedia('(prefers-color-scheme: dark)');
 const changes = new EventTarget();
 let chosen = load('localStorage', 'theme');
 
-const currentTheme = (): string => chosen ?? (system.matches ? 'dark' : 'light');
+/** Reads the applied theme. Reading `system.matches` during a render could make Chromium omit the change event. */
+const currentTheme = (): string => document.documentElement.dataset.theme as string;
 
 function applyTheme(): void {
-  document.documentElement.dataset.theme = currentTheme();
+  document.documentElement.dataset.theme = chosen ?? (system.matches ? 'dark' : 'light');
   changes.dispatchEvent(new Event('change'));
 }
 system.addEventListener('change', applyTheme);
