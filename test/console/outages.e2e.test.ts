@@ -97,7 +97,10 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
         await tab.page.getByRole('navigation').waitFor();
         return tab;
       }
-      const pages = await Promise.all([...scaled(paths.slice(0, 2), paths).map((path) => open(path, admin)), open('/', reader)]);
+      const pages = await Promise.all([
+        ...scaled(paths.slice(0, 2), paths).map((path) => open(path, admin)),
+        open('/', reader),
+      ]);
       const [overview, readersOverview] = [pages[0], pages.at(-1)] as [Tab, Tab];
       const signIn = await Tab.open(browser, url);
       const tabs = [...pages, signIn];
