@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { type CompletedTask, createClient, type VerificationKey, ZkraftError } from '../src/client/index.ts';
+import { type CompletedTask, createClient, ZkraftError } from '../src/client/index.ts';
 import { PACKAGE_ROOT } from '../src/common/index.ts';
 import { ensurePostgres } from './setup/postgres.ts';
 
@@ -36,7 +36,7 @@ process.exit();
 
 /** Starts `zkraft dev` on free ports. */
 function startNetwork(): { gatewayUrl: Promise<string>; stop(): Promise<void> } {
-  const args = ['dev', '--json', '--data-dir', DATA_DIR, '--depths', '8,16', ...PORT_FLAGS.map((flag) => `${flag}=0`)];
+  const args = ['dev', '--json', '--data-dir', DATA_DIR, '--depths', '8', ...PORT_FLAGS.map((flag) => `${flag}=0`)];
   // A separate process group keeps Ctrl-C from reaching the child, so the child receives only the SIGINT from `stop`.
   const child = spawn(process.execPath, [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -73,7 +73,7 @@ async function demonstrate(gatewayUrl: string): Promise<void> {
   const leaves: string[] = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8'));
 
   console.log(`\n1. Storing examples/leaves.json as a tree at ${gatewayUrl}`);
-  const { tree_id } = await client.createTree({ depth: 16 });
+  const { tree_id } = await client.createTree({ depth: 8 });
   const tree = await client.appendLeaves(tree_id, leaves);
   console.log(`   tree ${tree_id}: ${tree.size} leaves, version ${tree.version}, root ${tree.root?.slice(0, 12)}...`);
   const changed = await client.appendLeaves(tree_id, ['42']);
@@ -96,23 +96,22 @@ async function demonstrate(gatewayUrl: string): Promise<void> {
   );
   const provingTime = secondsSince(submittedMs);
 
-  console.log("\n3. Verifying the proofs with snarkjs and the gateway's verification keys");
-  const keys = new Map<string, VerificationKey>();
+  console.log("\n3. Verifying the proofs with snarkjs and the gateway's verification key");
+  const key = await client.verificationKey('merkle-8');
   for (const [i, { task_id, circuit_id, merkle_root, version, proof, public_signals }] of tasks.entries()) {
-    if (!keys.has(circuit_id)) keys.set(circuit_id, await client.verificationKey(circuit_id));
-    assert.ok(await groth16.verify(keys.get(circuit_id), public_signals, proof), `task ${task_id}: invalid proof`);
+    assert.ok(await groth16.verify(key, public_signals, proof), `task ${task_id}: invalid proof`);
     const expected = [version === undefined ? merkle_root : tree.root, String(i)];
     assert.deepEqual(public_signals, expected, `task ${task_id}: the proof is for a different root or external hash`);
     console.log(`   ${task_id}  ${circuit_id}, root ${merkle_root?.slice(0, 12)}...: VERIFIED`);
   }
 
   console.log('\n4. Verifying altered proofs');
-  const [{ circuit_id, proof, public_signals }, other] = tasks as [CompletedTask, CompletedTask];
+  const [{ proof, public_signals }, other] = tasks as [CompletedTask, CompletedTask];
   for (const [description, signals, altered] of [
     ['a valid proof with a different root', public_signals.with(0, `${BigInt(public_signals[0] ?? 0) + 1n}`), proof],
     ['a proof assembled from two valid proofs', public_signals, { ...proof, pi_a: other.proof.pi_a }],
   ] as const) {
-    assert.equal(await groth16.verify(keys.get(circuit_id), signals, altered), false, `${description} was accepted`);
+    assert.equal(await groth16.verify(key, signals, altered), false, `${description} was accepted`);
     console.log(`   ${description}: REJECTED`);
   }
 
@@ -138,5 +137,5 @@ async function demonstrate(gatewayUrl: string): Promise<void> {
 Summary
    The network generated ${tasks.length} membership proofs in ${provingTime}. A proof does not reveal its leaf.
    The coordinator verified each proof before accepting it, and snarkjs verified it again.
-   The keys (${[...keys.keys()].join(', ')}) come from a single-party setup. Use them only for development.`);
+   The keys come from a single-party setup. Use them only for development.`);
 }
