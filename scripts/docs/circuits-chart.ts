@@ -2,102 +2,96 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Measure, ProverName } from '../../bench/circuits/report.ts';
-import { duration, machineText, type Report, type Row } from '../../bench/harness/report.ts';
+import { duration, machineText, type Report } from '../../bench/harness/report.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
-type Column = readonly [title: string, measure: Measure, figure: 'wall_ms' | 'peak_rss_mb'];
-
-/** Pairs of columns under a heading. A column shows one measure, so it never mixes whole and warm processes. */
-const GROUPS: readonly (readonly [heading: string, Column, Column])[] = [
-  ['Warm process', ['Witness', 'witness', 'wall_ms'], ['Proof from a witness', 'warm', 'wall_ms']],
-  ['Whole process, from the inputs', ['Time', 'first', 'wall_ms'], ['Peak memory', 'first', 'peak_rss_mb']],
-  ['Whole process, given a witness', ['Time', 'wtns', 'wall_ms'], ['Peak memory', 'wtns', 'peak_rss_mb']],
+/** A column shows one measure, so it never compares a whole process with a warm one. */
+const COLUMNS: readonly { heading: string; note: string; measure: Measure; baseline: ProverName }[] = [
+  {
+    heading: 'A proof in a running process',
+    note: 'Witness and key in memory',
+    measure: 'warm',
+    baseline: 'snarkjs',
+  },
+  {
+    heading: 'One command, given a witness',
+    note: 'Start, key loading and proof',
+    measure: 'wtns',
+    baseline: 'rapidsnark',
+  },
 ];
-const COLUMNS = GROUPS.flatMap(([, ...columns]) => columns);
-const LEGEND: readonly ProverName[] = ['zkraft', 'snarkjs', 'rapidsnark', 'original calculator'];
 
 // Layout, in pixels.
 const MARGIN = 16;
-const LABEL_WIDTH = 150;
-const COLUMN_WIDTH = 132;
-const GROUP_WIDTH = 2 * COLUMN_WIDTH + MARGIN;
-const BAR_WIDTH_MAX = 66;
-const LINE_HEIGHT = 16;
-const HEADER_HEIGHT = 84;
-const ROW_HEIGHT = 48;
-const WIDTH = LABEL_WIDTH + GROUPS.length * GROUP_WIDTH;
+const LABEL_WIDTH = 170;
+const COLUMN_WIDTH = 290;
+const BAR_WIDTH_MAX = 150;
+const LINE_HEIGHT = 18;
+const HEADER_HEIGHT = 54;
+const ROW_HEIGHT = 54;
+const WIDTH = LABEL_WIDTH + COLUMNS.length * COLUMN_WIDTH;
 
 /** The chart paints its own background, so that it is readable even if the page and the browser use different themes. */
 const STYLE = `<style>
-text { font: 12px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
-.bold { font-weight: 700 } .note { fill: #59636e } .background { fill: #fff } .rule { fill: #8884 }
-.zkraft { fill: #2f81f7 } .snarkjs { fill: #e08a1e } .rapidsnark { fill: #8b949e } .original { fill: #a371f7 }
+text { font: 13px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
+.bold { font-weight: 700 } .note { fill: #59636e; font-size: 12px } .background { fill: #fff } .rule { fill: #8884 }
+.zkraft { fill: #6366f1 } .snarkjs, .rapidsnark { fill: #8b949e }
 @media (prefers-color-scheme: dark) { text { fill: #e6edf3 } .note { fill: #9ea7b1 } .background { fill: #0d1117 } }
 </style>`;
 
-const text = (x: number, y: number, content: string, style = 'plain'): string =>
+const text = (x: number, y: number, content: string, style: string): string =>
   `<text class="${style}" x="${x}" y="${y}">${content.replaceAll('&', '&amp;').replaceAll('<', '&lt;')}</text>`;
 
 const rect = (x: number, y: number, width: number, height: number, style: string): string =>
   `<rect class="${style}" x="${x}" y="${y}" width="${width}" height="${height}"/>`;
 
-/** Returns the CSS class of a prover or a row, which is the first word of its name. */
-const classOf = (name: string): string => name.replace(/ .*/, '');
+/** Returns an SVG image with one row for each of `circuits`. Throws if the report lacks a time that the chart shows. */
+export function circuitsChart(report: Report, circuits: readonly string[]): string {
+  const resultsOf = (circuit: string) => report.results.filter(({ params }) => params.circuit === circuit);
 
-/** Draws one bar for each row, scaled to the largest value. */
-function bars(x: number, top: number, rows: readonly Row[], figure: Column[2]): string[] {
-  const values = rows.flatMap(({ figures }) => figures[figure] ?? []);
-  if (values.length === 0 || values.length < rows.length) return [text(x, top, 'not measured', 'note')];
-  return values.flatMap((value, i) => {
-    const y = top + i * LINE_HEIGHT;
-    const width = Math.max(1, Math.round((BAR_WIDTH_MAX * value) / Math.max(...values)));
-    const isBest = values.length > 1 && value === Math.min(...values);
-    return [
-      rect(x, y - 10, width, 12, classOf(rows[i]?.name ?? '')),
-      text(x + width + 5, y, figure === 'wall_ms' ? duration(value) : `${value} MiB`, isBest ? 'bold' : 'plain'),
-    ];
-  });
-}
+  /** Draws zkraft's bar and the baseline's bar, scaled to the longer one. */
+  function pair(circuit: string, { measure, baseline }: (typeof COLUMNS)[number], x: number, top: number): string[] {
+    const rows = resultsOf(circuit).find(({ params }) => params.measure === measure)?.rows;
+    const bars = ['zkraft', baseline].map((prover) => {
+      const ms = rows?.find(({ name }) => name.startsWith(prover))?.figures.wall_ms;
+      if (ms === undefined) throw new Error(`The report lacks ${prover}'s time for ${measure} on ${circuit}`);
+      return { prover, ms };
+    });
+    const times = bars.map(({ ms }) => ms);
+    return bars.flatMap(({ prover, ms }, i) => {
+      const y = top + i * LINE_HEIGHT;
+      const width = Math.max(1, Math.round((BAR_WIDTH_MAX * ms) / Math.max(...times)));
+      const style = ms === Math.min(...times) ? 'bold' : 'plain';
+      return [rect(x, y - 12, width, 14, prover), text(x + width + 6, y, `${prover} ${duration(ms)}`, style)];
+    });
+  }
 
-/** Returns an SVG image with one row for each circuit. */
-export function circuitsChart(report: Report): string {
-  const { results } = report;
-  const circuits = [...new Map(results.map(({ params }) => [String(params.circuit), Number(params.constraints)]))];
-  const rowsOf = (circuit: string, measure: Measure) =>
-    results.find(({ params }) => params.circuit === circuit && params.measure === measure)?.rows ?? [];
-  const singleRuns = results.flatMap(({ params, rows }) =>
-    rows.filter(({ figures }) => figures.runs === 1).map(({ name }) => `${classOf(name)} on ${params.circuit}`),
-  );
+  const [first] = report.results;
   const notes = [
-    `${machineText(report)}, ${results[0]?.params.threads} threads. Each pair of bars has its own linear scale.`,
-    `Times are medians of interleaved runs.${singleRuns.length > 0 ? ` Single runs: ${[...new Set(singleRuns)].join(', ')}.` : ''}`,
+    `Medians of ${first?.rows[0]?.figures.runs} interleaved runs; shorter is better. Each pair has its own scale. zkraft uses its WebAssembly kernels.`,
+    `${machineText(report)}, ${first?.params.threads} threads.`,
   ];
-  const columnX = (i: number): number => LABEL_WIDTH + Math.floor(i / 2) * GROUP_WIDTH + (i % 2) * COLUMN_WIDTH;
+  const columnX = (i: number): number => LABEL_WIDTH + i * COLUMN_WIDTH;
   const notesTop = HEADER_HEIGHT + circuits.length * ROW_HEIGHT + MARGIN;
   const height = notesTop + notes.length * LINE_HEIGHT;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}" role="img">`,
-    '<title>Time and peak memory of zkraft and other provers</title>',
+    '<title>Proving times of zkraft, snarkjs and rapidsnark</title>',
     STYLE,
     rect(0, 0, WIDTH, height, 'background'),
-    text(MARGIN, 26, 'Shorter is better', 'bold'),
-    ...LEGEND.flatMap((prover, i) => [
-      rect(LABEL_WIDTH + 100 * i, 16, 12, 12, classOf(prover)),
-      text(LABEL_WIDTH + 100 * i + 17, 26, prover),
+    ...COLUMNS.flatMap(({ heading, note }, i) => [
+      text(columnX(i), 26, heading, 'bold'),
+      text(columnX(i), 44, note, 'note'),
     ]),
-    ...GROUPS.flatMap(([heading], i) => [
-      rect(columnX(2 * i) - MARGIN / 2, 44, 1, notesTop - MARGIN - 44, 'rule'),
-      text(columnX(2 * i), 58, heading, 'bold'),
-    ]),
-    ...COLUMNS.map(([title], i) => text(columnX(i), 74, title, 'note')),
-    ...circuits.flatMap(([circuit, constraints], row) => {
+    ...circuits.flatMap((circuit, row) => {
       const top = HEADER_HEIGHT + row * ROW_HEIGHT;
-      const y = top + 20;
+      const y = top + 23;
+      const constraints = Number(resultsOf(circuit)[0]?.params.constraints).toLocaleString('en');
       return [
         rect(MARGIN, top, WIDTH - 2 * MARGIN, 1, 'rule'),
         text(MARGIN, y, circuit, 'bold'),
-        text(MARGIN, y + LINE_HEIGHT, `${constraints.toLocaleString('en')} constraints`, 'note'),
-        ...COLUMNS.flatMap(([, measure, figure], i) => bars(columnX(i), y, rowsOf(circuit, measure), figure)),
+        text(MARGIN, y + LINE_HEIGHT, `${constraints} constraints`, 'note'),
+        ...COLUMNS.flatMap((column, i) => pair(circuit, column, columnX(i), y)),
       ];
     }),
     ...notes.map((note, i) => text(MARGIN, notesTop + i * LINE_HEIGHT, note, 'note')),
@@ -105,5 +99,8 @@ export function circuitsChart(report: Report): string {
   ].join('\n');
 }
 
-export const chartPage = (): string =>
-  circuitsChart(JSON.parse(readFileSync(join(PACKAGE_ROOT, 'bench/results/circuits.json'), 'utf8')));
+/** The chart shows a small, a medium and a large circuit. The report has more. */
+export function chartPage(): string {
+  const report = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'bench/results/circuits.json'), 'utf8'));
+  return circuitsChart(report, ['semaphore-20', 'rsa', 'email']);
+}

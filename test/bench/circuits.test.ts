@@ -48,13 +48,15 @@ describe('circuits reports', () => {
     sample('zkraft', ['repeat'], 80),
     sample('zkraft', ['wtns'], 150),
     sample('rapidsnark', ['wtns'], 50),
+    sample('zkraft', ['warm'], 30),
+    sample('snarkjs', ['warm'], 300),
   ];
   const report: Report = {
     bench: 'circuits',
     machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
     node: '20.19.0',
     headline: { subject: '', figure: '' },
-    results: (['first', 'repeat', 'wtns'] as const).map((measure) =>
+    results: (['first', 'repeat', 'wtns', 'warm'] as const).map((measure) =>
       circuitResult({ circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 }, measure, samples),
     ),
     notes: [],
@@ -62,9 +64,11 @@ describe('circuits reports', () => {
 
   it('each measure has medians, ratios, the load time and the number of runs, with zkraft in the first row', () => {
     assert.deepEqual(
-      report.results.flatMap(({ rows }) =>
-        rows.map(({ name, figures: f }) => [name, f.wall_ms, f.ratio_wall, f.key_load_ms, f.runs]),
-      ),
+      report.results
+        .slice(0, 3)
+        .flatMap(({ rows }) =>
+          rows.map(({ name, figures: f }) => [name, f.wall_ms, f.ratio_wall, f.key_load_ms, f.runs]),
+        ),
       [
         ['zkraft', 200, undefined, 100, 3],
         ['snarkjs', 400, 2, undefined, 1],
@@ -76,21 +80,24 @@ describe('circuits reports', () => {
     );
   });
 
-  it('circuitsChart draws each measure in its own column, and marks the fastest prover even if that prover is not zkraft', () => {
-    const svg = circuitsChart(report);
-    const headingAt = (x?: string) => new RegExp(`<text class="bold" x="${x}" y="58">(.*)<`).exec(svg)?.[1];
-    const bars = [...svg.matchAll(/<rect class="(\w+)" x="(\d+)".* width="(\d+)".*\n<text class="(\w+)".*>(\d+ ms)</g)];
+  it('circuitsChart compares like with like, and marks the fastest prover even if that prover is not zkraft', () => {
+    const svg = circuitsChart(report, ['a<b']);
+    const headingAt = (x?: string) => new RegExp(`<text class="bold" x="${x}" y="26">(.*)<`).exec(svg)?.[1];
+    const bars = [
+      ...svg.matchAll(
+        /<rect class="(zkraft|snarkjs|rapidsnark)" x="(\d+)".* width="(\d+)".*\n<text class="(\w+)".*>(.*)</g,
+      ),
+    ];
     assert.deepEqual(
       bars.map(([, prover, x, ...rest]) => `${headingAt(x)}: ${prover} ${rest.join(' ')}`),
       [
-        'Whole process, from the inputs: zkraft 33 bold 200 ms',
-        'Whole process, from the inputs: snarkjs 66 plain 400 ms',
-        'Whole process, given a witness: zkraft 66 plain 150 ms',
-        'Whole process, given a witness: rapidsnark 22 bold 50 ms',
+        'A proof in a running process: zkraft 15 bold zkraft 30 ms',
+        'A proof in a running process: snarkjs 150 plain snarkjs 300 ms',
+        'One command, given a witness: zkraft 150 plain zkraft 150 ms',
+        'One command, given a witness: rapidsnark 50 bold rapidsnark 50 ms',
       ],
     );
     assert.match(svg, />a&lt;b</);
-    assert.match(svg, />not measured</);
-    assert.match(svg, /Single runs: snarkjs on a&lt;b/);
+    assert.throws(() => circuitsChart(report, ['rsa']), /lacks zkraft's time for warm on rsa/);
   });
 });
