@@ -1,123 +1,91 @@
+/**
+ * Runs the shell blocks of the README in an application that has the `npm pack` tarball. At full size, npm installs the
+ * application, and the test also runs the cluster and the benchmark.
+ */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { type DevProcess, startDev } from '../support/cli.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { Application } from '../package/application.ts';
+import { FREE_PORTS } from '../support/cli.ts';
+import { TestProcess } from '../support/network/process.ts';
+import { FULL_SIZE } from '../support/scale.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { blocksOf } from './blocks.ts';
 
-interface Block {
-  readonly language: string;
-  readonly code: string;
-}
-
-function blocksOf(path: string): Block[] {
-  return [...readFileSync(join(PACKAGE_ROOT, path), 'utf8').matchAll(/^```(\w*)\n([\s\S]*?)^```$/gm)].map((match) => ({
-    language: match[1] as string,
-    code: match[2] as string,
-  }));
-}
-
-/** Returns the commands of a shell block, with continuation lines joined and comments removed. */
-const commandsOf = (code: string): string[] =>
-  code
-    .replaceAll(/\\\n\s*/g, '')
-    .split('\n')
-    .map((line) => line.trim())
-    .filter((line) => line !== '' && !line.startsWith('#'));
-
-const readme = blocksOf('README.md');
-const dataDir = temporaryDirectory('readme');
-/** README commands that this test does not run. The test checks only that package.json defines their scripts. */
-const TOP_LEVEL = ['npm run demo', 'npm test', 'npm start'];
-/** README commands that are left to the cluster tests, because `cluster up` runs until it is stopped. */
-const CLUSTER = /^npm run -s zkraft -- (cluster up|admin workers invite|worker --join-file)\b/;
-const COMMAND_MS = 240_000;
+const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8');
+const blocks = blocksOf(readme, 'sh');
+const [, preparation = '', dev = '', example = '', http = '', batch = '', cluster = '', worker = '', bench = ''] =
+  blocks;
 
 describe('the README', () => {
-  let network: DevProcess;
-  let taskId = '';
-  const shell = (command: string): { code: number | null; out: string } => {
-    const localized = command
-      .replaceAll('http://127.0.0.1:8080', network.gatewayUrl)
-      .replaceAll('./report.html', join(dataDir, 'report.html'))
-      .replaceAll('./proofs', join(dataDir, 'proofs'))
-      .replaceAll('./proof', join(dataDir, 'proof'));
-    const short = localized.startsWith('npm run bench')
-      ? `${localized.replace('--depth 20', '--depth 8')} --runs 1 --launches 1`
-      : localized;
-    const { status, stdout, stderr } = spawnSync('sh', ['-c', short], {
-      cwd: PACKAGE_ROOT,
-      encoding: 'utf8',
-      timeout: COMMAND_MS,
-      env: { ...process.env, TASK_ID: taskId, ZKRAFT_URL: network.gatewayUrl, ZKRAFT_DATA_DIR: dataDir },
-    });
-    return { code: status, out: `${stdout}${status === 0 ? '' : stderr}` };
-  };
+  const app = new Application();
+  const env = { ...process.env, PATH: `${app.path('node_modules/.bin')}:${process.env.PATH}` };
+  const started: TestProcess[] = [];
+  let network: TestProcess;
+
+  const localize = (code: string) => code.replaceAll('http://127.0.0.1:8080', network?.ready.gateway_url ?? '');
+  const shell = (commands: string) => app.run('sh', ['-ec', `PATH='${env.PATH}'\n${localize(commands)}`]);
+  const text = (name: string) => readFileSync(app.path(name), 'utf8');
+
+  /** Runs a command that continues until it is stopped, and waits until it is ready. */
+  function start(command: string, flags = ''): Promise<TestProcess> {
+    const args = ['-c', `exec ${command.trim()} ${flags} --json`];
+    const child = new TestProcess(command, args, { command: 'sh', cwd: app.directory, env });
+    started.unshift(child);
+    return child.untilReady();
+  }
 
   before(async () => {
-    await putMerkleKeys(join(dataDir, 'artifacts'), [8]);
-    network = await startDev(join(dataDir, 'network'), [], [8]);
+    assert.equal(blocks.length, 9, 'every shell block needs a test');
+    await (FULL_SIZE ? app.install([]) : app.link([]));
+    await shell(preparation.replace(/ && npm install \S+\.tgz$/m, ''));
+    // PostgreSQL runs as another user when the tests run as root.
+    chmodSync(app.directory, 0o755);
+    if (!FULL_SIZE) await putMerkleKeys(app.path('.zkraft/artifacts'), [16]);
+    network = await start(dev, `${FREE_PORTS.join(' ')} ${FULL_SIZE ? '' : '--depths 16'}`);
   });
   after(async () => {
-    await network?.stop();
+    for (const child of started) await child.stop();
+    app.remove();
   });
 
-  it('the curl and zkraft commands in the README succeed (cluster commands are not run)', () => {
-    const commands = readme.filter((block) => block.language === 'sh').flatMap((block) => commandsOf(block.code));
-    const scripts = (
-      JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package.json'), 'utf8')) as { scripts: Record<string, string> }
-    ).scripts;
-    const seen = { topLevel: 0, cluster: 0, curl: 0, zkraft: 0, bench: 0 };
-    for (const command of commands) {
-      if (CLUSTER.test(command)) {
-        seen.cluster += 1;
-        continue;
-      }
-      if (TOP_LEVEL.includes(command)) {
-        seen.topLevel += 1;
-        assert.ok(scripts[command.replace(/^npm (run )?/, '')], command);
-        continue;
-      }
-      // Only the long tier runs benchmarks.
-      if (command.startsWith('npm run bench') && !FULL_SIZE) continue;
-      const { code, out } = shell(command);
-      assert.equal(code, 0, `${command}\n${out}`);
-      if (command.startsWith('curl')) {
-        seen.curl += 1;
-        const response = JSON.parse(out) as { success: boolean; task_id: string; status: string };
-        assert.equal(response.success, true, out);
-        if (taskId !== '') assert.equal(response.status, 'completed', out);
-        taskId = response.task_id;
-      } else if (command.startsWith('npm run bench')) seen.bench += 1;
-      else seen.zkraft += 1;
-    }
-    assert.deepEqual(seen, { topLevel: 3, cluster: 3, curl: 2, zkraft: 7, bench: scaled(0, 1) });
-    if (FULL_SIZE) assert.match(readFileSync(join(dataDir, 'report.html'), 'utf8'), /<div class="bar baseline"/);
+  it('the first example writes calldata for every row, and a verifier', async () => {
+    await shell(example);
+    const [, ...rows] = text('allocation.csv').trim().split('\n');
+    const results = text('claims/results.jsonl').trim().split('\n');
+    assert.deepEqual(
+      results.map((line) => BigInt(JSON.parse(line).calldata[3][3])).sort(),
+      rows.map((row) => BigInt(row.split(',')[1] ?? '')).sort(),
+    );
+    assert.match(text('Verifier.sol'), /contract Groth16Verifier/);
   });
 
-  it('the TypeScript sample in the README completes a task against a local gateway', () => {
-    const programs = readme.filter((block) => block.language === 'ts');
-    assert.equal(programs.length, 1);
-    // The file must be inside the package for `zkraft/client` to resolve to this checkout.
-    const directory = join(PACKAGE_ROOT, '.zkraft-test');
-    mkdirSync(directory, { recursive: true });
-    for (const [i, { code }] of programs.entries()) {
-      const file = join(directory, `readme-${process.pid}-${i}.mts`);
-      writeFileSync(file, code.replaceAll('http://127.0.0.1:8080', network.gatewayUrl));
-      try {
-        const { status, stdout, stderr } = spawnSync(process.execPath, ['--import', 'tsx', file], {
-          cwd: PACKAGE_ROOT,
-          encoding: 'utf8',
-        });
-        assert.equal(status, 0, stderr);
-        assert.match(stdout, /^completed \[/);
-      } finally {
-        rmSync(file);
-      }
-    }
+  it('curl, the command line and the program prove members of the stored tree', async () => {
+    const { status, public_signals: signals } = JSON.parse(await shell(http));
+    assert.equal(status, 'completed');
+    await shell(batch);
+    assert.equal(await shell(`grep -l ${signals[0]} proofs/*/*/public.json | wc -l`), '5');
+    app.write('prove.mjs', localize(blocksOf(readme, 'js').join('')));
+    assert.match(await app.node('prove.mjs'), new RegExp(`^groth16 \\[\\s+'${signals[0]}'`));
   });
+
+  if (FULL_SIZE) {
+    it('a third worker joins the local cluster', async () => {
+      await network.stop();
+      await start(cluster, '--first-port 23400');
+      const [invite = '', join = ''] = worker.split('\n');
+      await shell(invite);
+      await start(join);
+      assert.equal(JSON.parse(await shell('zkraft admin workers ls --json')).workers.length, 3);
+      await shell('zkraft status');
+      for (const child of started) await child.stop();
+    });
+
+    it('the benchmark writes a page that compares zkraft with snarkjs', async () => {
+      await shell(bench);
+      assert.match(text('report.html'), /semaphore-20.*snarkjs/s);
+    });
+  }
 });

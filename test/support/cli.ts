@@ -54,12 +54,15 @@ export function startService(command: string, args: readonly string[], env?: Nod
 
 export type DevProcess = TestProcess & { readonly gatewayUrl: string };
 
+/** The flags with which `zkraft dev` listens on free ports. */
+export const FREE_PORTS = ['server', 'coordinator-grpc', 'coordinator-http', 'metrics'].map(
+  (name) => `--${name}-port=0`,
+);
+
 /** Starts `zkraft dev` on free ports, with cached keys for `depths`, and waits until it is ready. */
 export async function startDev(dataDir: string, flags: readonly string[] = [], depths = [4, 8]): Promise<DevProcess> {
   await putMerkleKeys(join(dataDir, 'artifacts'), depths);
-  const listeners = ['server', 'coordinator-grpc', 'coordinator-http', 'metrics'];
-  const ports = listeners.flatMap((name) => [`--${name}-port`, '0']);
-  const dev = await startService('dev', ['--data-dir', dataDir, '--depths', depths.join(), ...ports, ...flags]);
+  const dev = await startService('dev', ['--data-dir', dataDir, '--depths', depths.join(), ...FREE_PORTS, ...flags]);
   return Object.assign(dev, { gatewayUrl: dev.ready.gateway_url as string });
 }
 

@@ -1,35 +1,25 @@
-/**
- * Runs the commands of the tutorials, and of the guide to sparse trees, in an application that has the `npm pack` tarball.
- * At full size, npm installs the application, the tutorial downloads Semaphore's key itself, and sparse trees have the
- * documented depths instead of 4.
- */
+/** Runs the commands of the tutorials, and of the guide to sparse trees, in an application that installs the `npm pack` tarball. */
 import assert from 'node:assert/strict';
-import { chmodSync, readFileSync, symlinkSync } from 'node:fs';
+import { chmodSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { poseidon3 } from 'poseidon-lite/poseidon3';
-import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
 import { compile } from '../../examples/chain.ts';
 import { createClient, toCalldata } from '../../src/client/index.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { Fr } from '../../src/prover/bn254/index.ts';
 import { Application } from '../package/application.ts';
 import { Anvil } from '../support/anvil.ts';
-import { isRegistryUnavailable } from '../support/foreign-packages.ts';
+import { FREE_PORTS } from '../support/cli.ts';
 import { TestProcess } from '../support/network/process.ts';
-import { FULL_SIZE } from '../support/scale.ts';
-import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
+import { putMerkleKeys } from '../support/shared-keys.ts';
+import { blocksOf } from './blocks.ts';
 
 const read = (path: string): string => readFileSync(join(PACKAGE_ROOT, path), 'utf8');
 
-const blocksOf = (markdown: string, language: string): string[] =>
-  Array.from(markdown.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms')), ([, code = '']) => code);
-
 /** Returns the code blocks in one language from a README under examples/. */
 const codeBlocks = (example: string, language: string) => blocksOf(read(`examples/${example}/README.md`), language);
-
-const scaleDepths = (text: string): string => (FULL_SIZE ? text : text.replaceAll(/\b(64|161)\b/g, '4'));
 
 describe('the tutorials', () => {
   const app = new Application();
@@ -46,18 +36,12 @@ describe('the tutorials', () => {
     chain = await Anvil.start();
     const installs = preparation.matchAll(/^npm install (?:\S+\.tgz )?(.*)$/gm);
     const packages = [...installs].flatMap(([, names = '']) => names.split(' '));
-    if (FULL_SIZE) await app.install(packages);
-    else await app.link([...packages, '@zk-kit/lean-imt.sol'], ['tsx']);
+    await app.install(packages);
     await shell(preparation.replaceAll(/^npm install .*$/gm, ''));
     // PostgreSQL runs as another user when the tests run as root.
     chmodSync(app.directory, 0o755);
-    const artifacts = await putMerkleKeys(app.path('.zkraft/artifacts'), [4]);
-    if (!FULL_SIZE) await putBuiltInKeys(artifacts, 'merkle-sparse-4');
-    const ports = ['server', 'coordinator-grpc', 'coordinator-http', 'metrics'].flatMap((name) => [
-      `--${name}-port`,
-      '0',
-    ]);
-    const dev = [app.path('node_modules/.bin/zkraft'), 'dev', '--depths', '4', '--json', ...ports];
+    await putMerkleKeys(app.path('.zkraft/artifacts'), [4]);
+    const dev = [app.path('node_modules/.bin/zkraft'), 'dev', '--depths', '4', '--json', ...FREE_PORTS];
     network = await new TestProcess('zkraft dev', dev, { cwd: app.directory }).untilReady();
   });
   after(async () => {
@@ -105,25 +89,15 @@ describe('the tutorials', () => {
     });
   });
 
-  it("Semaphore's contract accepts the votes of a followed group, once each", async (t) => {
-    let blocks = codeBlocks('semaphore', 'sh');
-    if (!FULL_SIZE) {
-      try {
-        const files = await downloadSemaphore(join(PACKAGE_ROOT, '.cache/semaphore'));
-        for (const type of ['zkey', 'wasm'] as const) symlinkSync(files[type], app.path(`semaphore-20.${type}`));
-      } catch (error) {
-        if (!isRegistryUnavailable(error)) throw error;
-        return t.skip('the Semaphore key could not be fetched');
-      }
-      blocks = blocks.filter((block) => !block.startsWith('npm pack'));
-    }
+  it("Semaphore's contract accepts the votes of a followed group, once each", async () => {
+    const blocks = codeBlocks('semaphore', 'sh');
     const expected = codeBlocks('semaphore', 'text').join('');
     assert.equal(`${await shell(blocks.join(''))}\n`.slice(-expected.length), expected);
   });
 
   it('the deny list admits an absent address, and rejects a listed address and a stale root', async (t) => {
     const url = network.ready.gateway_url ?? '';
-    const blocks = codeBlocks('deny-list', 'sh').map(scaleDepths);
+    const blocks = codeBlocks('deny-list', 'sh');
     assert.match(await shell(blocks.slice(0, -1).join('')), /exists = 0\n/);
     assert.equal(`${await shell(`export ZKRAFT_URL=${url}\n${blocks.at(-1)}`)}\n`, codeBlocks('deny-list', 'text')[0]);
 
@@ -156,7 +130,7 @@ describe('the tutorials', () => {
   });
 
   it('the commands, the circuit and the program in the guide to sparse trees work', async (t) => {
-    const guide = scaleDepths(/^## Sparse trees$.*?^## /ms.exec(read('docs/guides/trees.md'))?.[0] ?? '');
+    const guide = /^## Sparse trees$.*?^## /ms.exec(read('docs/guides/trees.md'))?.[0] ?? '';
     for (const language of ['circom', 'json', 'ts'])
       app.write(`status.${language}`, blocksOf(guide, language).join(''));
     await shell(blocksOf(guide, 'sh').join(''));
