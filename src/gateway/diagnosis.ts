@@ -177,7 +177,7 @@ function circuitProblems({ hasCircuit, builtIn, treeShapes }: HealthFacts, gatew
       ...(missing.length > 0 && { detail: `Stored trees need ${listOf(missing)}.` }),
       remedy: gateway.allowsSingleParty
         ? 'Publish keys with this command, or register your own circuit.'
-        : `Publish keys with this command. One party generates them, so then install a ceremony key with zkraft circuits set-key, or ${allow}.`,
+        : `Publish keys with this command. One party generates them, so then install a ceremony key with zkraft circuits set-key ID --zkey FILE --ptau FILE, or ${allow}.`,
       command: `zkraft setup --circuit ${missing.slice(0, NAMES_MAX).join() || merkleCircuitId(20)} --publish`,
     });
   }
