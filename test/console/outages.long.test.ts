@@ -1,6 +1,6 @@
 /**
  * Stops parts of a real cluster while every page of the console is open in its own tab, and checks what the pages and
- * `zkraft status` report. The small test opens only some pages.
+ * `zkraft status` report.
  * The delay until the last page shows the problem is printed, not asserted.
  */
 import assert from 'node:assert/strict';
@@ -13,7 +13,6 @@ import { zkraft } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { COORDINATORS, type ComponentName, WORKERS } from '../support/network/components.ts';
 import { DEPTH, type Network, withNetwork } from '../support/network/network.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { Tab } from './tab.ts';
 
 const NO_MAJORITY = 'The coordinators have no majority';
@@ -27,17 +26,14 @@ type Outage = readonly [
   fault: keyof typeof UNDO,
   summary: string,
 ];
-const SAMPLED: readonly Outage[] = [
+const OUTAGES: readonly Outage[] = [
   ['followers', 'pause', NO_MAJORITY],
   ['postgres', 'stop', NO_DATABASE],
-];
-const OUTAGES = scaled<readonly Outage[]>(SAMPLED, [
-  ...SAMPLED,
   ['leader-and-follower', 'kill', NO_MAJORITY],
   ['postgres', 'pause', NO_DATABASE],
   ['gateway', 'pause', NO_GATEWAY],
   ['gateway', 'kill', NO_GATEWAY],
-]);
+];
 
 const banner = (tab: Tab) => tab.card('Health');
 const seeEverywhere = (tabs: readonly Tab[], text: string) =>
@@ -97,10 +93,7 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
         await tab.page.getByRole('navigation').waitFor();
         return tab;
       }
-      const pages = await Promise.all([
-        ...scaled(paths.slice(0, 2), paths).map((path) => open(path, admin)),
-        open('/', reader),
-      ]);
+      const pages = await Promise.all([...paths.map((path) => open(path, admin)), open('/', reader)]);
       const [overview, readersOverview] = [pages[0], pages.at(-1)] as [Tab, Tab];
       const signIn = await Tab.open(browser, url);
       const tabs = [...pages, signIn];
@@ -167,26 +160,24 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
         await untilRecovered();
       });
 
-      if (FULL_SIZE) {
-        await t.test('the loss of the leader alone is a warning', async (t) => {
-          const [leader] = (await leaderFirst(network)) as [ComponentName];
-          await network.component(leader).kill();
-          let errors = 0;
-          await until('a new leader reports', async () => {
-            const { can_prove: canProve, problems } = await client.health();
-            if (!canProve) errors += 1;
-            return problems.some(({ code }) => code === 'coordinator_unreachable');
-          });
-          // A busy machine can make an election slow, so this is not asserted.
-          t.diagnostic(`diagnoses with an error during the election: ${errors}`);
-          await overview.see('The network can prove. A coordinator is unreachable.');
-          await overview.inspect('warning');
-          assert.equal((await status(admin)).code, 0);
-          await network.component(leader).start();
-          await untilRecovered();
-          await overview.inspect('healthy');
+      await t.test('the loss of the leader alone is a warning', async (t) => {
+        const [leader] = (await leaderFirst(network)) as [ComponentName];
+        await network.component(leader).kill();
+        let errors = 0;
+        await until('a new leader reports', async () => {
+          const { can_prove: canProve, problems } = await client.health();
+          if (!canProve) errors += 1;
+          return problems.some(({ code }) => code === 'coordinator_unreachable');
         });
-      }
+        // A busy machine can make an election slow, so this is not asserted.
+        t.diagnostic(`diagnoses with an error during the election: ${errors}`);
+        await overview.see('The network can prove. A coordinator is unreachable.');
+        await overview.inspect('warning');
+        assert.equal((await status(admin)).code, 0);
+        await network.component(leader).start();
+        await untilRecovered();
+        await overview.inspect('healthy');
+      });
     } finally {
       await browser.close();
     }
