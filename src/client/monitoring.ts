@@ -13,6 +13,11 @@ const HEALTH_TIMEOUT_MS = 6_000;
 function gatewayProblem({ message }: ZkraftError): Problem {
   const [detail] = message.split('; ');
   const base = { code: 'gateway_unavailable', severity: 'error', detail: `${detail}.` } as const;
+  if (/UNABLE_TO_(GET|VERIFY)|SELF_SIGNED/.test(message)) {
+    const remedy = "Log in to this URL with the CA's certificate. A Node.js program reads it from NODE_EXTRA_CA_CERTS.";
+    const command = 'zkraft login URL --ca-file FILE';
+    return { ...base, summary: "The gateway's certificate is not from a trusted CA", remedy, command };
+  }
   if (!message.includes('CERT_HAS_EXPIRED')) {
     const remedy = 'Check the URL and the network, and start the gateway or use another one.';
     return { ...base, summary: 'The gateway is unreachable', remedy };

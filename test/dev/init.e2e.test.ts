@@ -44,8 +44,15 @@ it('one command starts a copied folder, and the first API key and the private CA
 
   const key = { ZKRAFT_API_KEY: readFileSync(join(dir, 'out/operator/api-key'), 'utf8').trim() };
   assert.match((await run(login, key)).stderr, /not from a trusted CA.*--ca-file/);
+  assert.match((await run(`status --url https://127.0.0.1:${port}`)).stdout, /not from a trusted CA.*--ca-file/s);
   assert.match(await succeed(`${login} --ca-file out/operator/ca.crt`, key), /as operator \(admin, access\)/);
   await eventually(async () => assert.match(await succeed('admin workers invite'), /^zkraft worker --join zkj1\./));
+  const { code, stdout, stderr } = await run('status', { ZKRAFT_API_KEY: 'wrong' });
+  assert.deepEqual(
+    [code, /No worker is available/.test(stdout), /figures are unavailable/.test(stderr)],
+    [4, true, true],
+    stderr,
+  );
   assert.match(await succeed('admin raft list-peers --config out/operator/settings.yaml'), /127\.0\.0\.1 +voter +yes/);
 
   host.kill('SIGTERM');

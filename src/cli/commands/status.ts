@@ -78,7 +78,14 @@ function parseInterval(text: string): number {
 
 async function readStatus(selection: Selection, context: GatewayContext): Promise<NetworkStatus> {
   const { healthy, can_prove, problems } = await context.client.health({ signal: context.signal });
-  return { can_prove, problems, window: selection.window, ...(healthy && (await readFigures(selection, context))) };
+  const diagnosis = { can_prove, problems, window: selection.window };
+  try {
+    return { ...diagnosis, ...(healthy && (await readFigures(selection, context))) };
+  } catch (error) {
+    if (can_prove || context.signal.aborted) throw error;
+    context.terminal.warn(`The figures are unavailable: ${ZkraftError.from(error).message}`);
+    return diagnosis;
+  }
 }
 
 async function readFigures({ window, mine, from, to }: Selection, { client, signal }: GatewayContext) {
