@@ -169,3 +169,11 @@ it('an existing cluster gets neither a new master key or CA, nor an entirely new
   }
   assert.deepEqual(snapshot(), before);
 });
+
+it("without the operator's folder, the secrets in the hosts' folders are not replaced", async () => {
+  const { out, again, snapshot } = await newCluster();
+  rmSync(join(out, 'operator'), { recursive: true });
+  const before = snapshot();
+  await assert.rejects(again({ choices: { hosts: HOSTS }, databaseUrl: DATABASE_URL }), { code: 'config_invalid' });
+  assert.deepEqual(snapshot(), before);
+});

@@ -98,12 +98,15 @@ function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
   const isNew = hosts.every((host) => host.isNew);
   const added = hosts.filter((host) => host.isNew);
   const startOf = ({ host, dir }: (typeof hosts)[number]): string =>
-    `  scp -rp ${dir} ${host.includes(':') ? `[${host}]` : host}: && ssh ${host} ./${basename(dir)}/start`;
+    `  scp -rp ${dir} ${host.includes(':') ? `[${host}]` : host}: && ssh ${host} sudo ./${basename(dir)}/start`;
   const updated = hosts.filter((host) => !host.isNew && changed.some((path) => dirname(path) === basename(host.dir)));
   const section = (title: string, lines: readonly string[]) => (lines.length === 0 ? [] : ['', title, ...lines]);
   return [
     `Keep ${operatorDir} private and back it up: it has the CA's key, the master key and the first API key.`,
-    ...section('Copy each new folder to its host, where zkraft must be installed, and start it:', added.map(startOf)),
+    ...section(
+      'Copy each new folder to its host, where zkraft must be installed, and start it (sudo is optional):',
+      added.map(startOf),
+    ),
     ...(isNew
       ? section('Then log in, publish circuit keys (see --allow-single-party-keys) and invite a worker:', [
           `  zkraft login ${hosts[0]?.gatewayUrl} --ca-file ${own('ca.crt')} < ${own('api-key')}`,

@@ -81,7 +81,9 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   if (!databaseUrl)
     throw usage('database-url', 'is required; give the URL of a PostgreSQL database that all hosts reach');
   const warnings = warningsFor(choices, previous, databaseUrl);
-  if (previous) for (const name of SHARED.slice(0, 4)) requireFile(own(name));
+  // The hosts' folders may hold the last copies of the secrets, which new ones would overwrite.
+  const hasHostFolder = choices.hosts.some((host) => existsSync(join(options.out, nodeId(host), 'encryption.key')));
+  if (previous || hasHostFolder) for (const name of SHARED.slice(0, 4)) requireFile(own(name));
   const extra = loadConfig({ file: existsSync(own('host-settings.yaml')) ? own('host-settings.yaml') : undefined });
 
   const output = new Output(options);
