@@ -30,6 +30,7 @@ const WARM_STEPS = [
   ['warm', 'zkraft', 'circuit'],
   ['warm', 'snarkjs', 'snarkjs circuit'],
   ['task', 'zkraft', 'circuit'],
+  ['task', 'snarkjs', 'snarkjs circuit'],
   ['task', 'without tables', 'circuit'],
 ] as const;
 
@@ -44,8 +45,7 @@ const LONG_SAMPLE_MS = 20_000;
 
 /** Returns the measures to take. Throws `usage` if there are none. */
 export function measuresOf({ measures, contenders, rapidsnark }: CircuitsOptions): Measure[] {
-  const ofSnarkjs = (measure: Measure) => measure !== 'witness' && measure !== 'task';
-  const selected: Measure[] = contenders.includes('zkraft') ? measures : measures.filter(ofSnarkjs);
+  const selected: Measure[] = measures.filter((measure) => measure !== 'witness' || contenders.includes('zkraft'));
   // rapidsnark's command cannot compute a witness or keep a key loaded, so it has a measure of its own.
   if (rapidsnark !== undefined) return [...selected, 'wtns'];
   if (selected.length === 0) throw usage('contenders', `must include zkraft for the measures ${measures.join(', ')}`);

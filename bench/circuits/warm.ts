@@ -75,9 +75,12 @@ export const makeOurs: ContenderFactory = async ({ params, threads }) => {
 export const makeSnarkjs: ContenderFactory = async ({ params, threads }) => {
   const { loadSnarkjs } = await import('../prover/snarkjs-curve.ts');
   const { snarkjs, curve, name } = await loadSnarkjs(threads);
-  const paths = params as CircuitPaths;
+  const { measure, ...paths } = params as WarmParams;
   const inMemory = async (path: string) => ({ type: 'mem', data: await readFile(path) }) as const;
   const zkey = (await stat(paths.zkey)).size > READ_BYTES_MAX ? paths.zkey : await inMemory(paths.zkey);
-  const wtns = await inMemory(paths.wtns);
-  return { name, ...timeProofs(() => snarkjs.groth16.prove(zkey, wtns)), close: () => curve.terminate() };
+  const file = await inMemory(measure === 'warm' ? paths.wtns : paths.wasm);
+  const input = await readInput(paths.input);
+  const prove = () =>
+    measure === 'warm' ? snarkjs.groth16.prove(zkey, file) : snarkjs.groth16.fullProve(input, file, zkey);
+  return { name, ...timeProofs(prove), close: () => curve.terminate() };
 };

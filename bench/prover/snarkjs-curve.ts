@@ -23,7 +23,11 @@ export interface InMemory {
 export interface SnarkjsModule {
   readonly curves: { getCurveFromName(name: 'bn128', options?: { singleThread: boolean }): Promise<SnarkjsCurve> };
   readonly groth16: {
-    fullProve(input: unknown, wasm: InMemory, zkey: InMemory): Promise<{ proof: unknown; publicSignals: unknown }>;
+    fullProve(
+      input: unknown,
+      wasm: InMemory,
+      zkey: InMemory | string,
+    ): Promise<{ proof: unknown; publicSignals: unknown }>;
     prove(zkey: InMemory | string, wtns: InMemory): Promise<{ proof: unknown; publicSignals: unknown }>;
     verify(verificationKey: unknown, publicSignals: unknown, proof: unknown): Promise<boolean>;
   };

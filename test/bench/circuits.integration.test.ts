@@ -83,13 +83,14 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
           ['repeat', 'zkraft', 'snarkjs'],
           ['witness', 'zkraft', 'original calculator'],
           ['warm', 'zkraft', 'snarkjs'],
-          ['task', 'zkraft', 'without tables'],
+          ['task', 'zkraft', 'snarkjs', 'without tables'],
           ['wtns', 'zkraft', 'rapidsnark'],
         ],
       );
       for (const { params } of report.results)
         assert.deepEqual([params.constraints, params.zkey_bytes], [1, readFileSync(paths.zkey).length]);
-      for (const key of ['ready_ms', 'peak_rss_mb']) assertAbove(rowsOf(report, /task/), key, 0);
+      const ourTasks = rowsOf(report, /task/).filter(({ name }) => !name.startsWith('snarkjs'));
+      for (const key of ['ready_ms', 'peak_rss_mb']) assertAbove(ourTasks, key, 0);
       const first = rowsOf(report, /first/);
       if (process.platform === 'linux')
         for (const key of ['cpu_ms', 'peak_rss_mb']) assertAbove(first.slice(0, 2), key, 0);
@@ -115,7 +116,7 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
   });
 
   it('the benchmark rejects measures that none of the selected provers has', async () => {
-    await assert.rejects(measureFake({ contenders: 'snarkjs', measures: 'witness,task' }), { field: 'contenders' });
+    await assert.rejects(measureFake({ contenders: 'snarkjs', measures: 'witness' }), { field: 'contenders' });
   });
 
   it('the benchmark fails if a prover writes no proof, an invalid proof or a proof of another statement', async () => {
