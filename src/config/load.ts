@@ -7,6 +7,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, resolve } from 'node:path';
+import { unescape as decode } from 'node:querystring';
 import { isWildcard, parseDurationMs, ZkraftError } from '../common/index.ts';
 import { checkCombinations } from './combinations.ts';
 import { envOf, findUnknownVariable, isServiceLink } from './environment.ts';
@@ -105,9 +106,17 @@ function findValue(
   return { raw: SETTINGS[key].default, origin: 'default' };
 }
 
+/** Matches the path of the CA file in a database URL. */
+export const ROOT_CERT = /(?<=[?&]sslrootcert=)[^&]+/;
+
+/** Makes the path of the CA file in a database URL absolute. */
+export const resolveRootCert = (url: string, directory: string): string =>
+  url.replace(ROOT_CERT, (path) => encodeURIComponent(resolve(directory, decode(path))));
+
+/** Reads a secret. If it is a database URL, its CA file is relative to the secret's file. */
 function readSecret(path: string, name: string): string {
   try {
-    return readFileSync(path, 'utf8').replace(/\r?\n$/, '');
+    return resolveRootCert(readFileSync(path, 'utf8').replace(/\r?\n$/, ''), dirname(path));
   } catch (cause) {
     throw new ZkraftError(
       'config_invalid',

@@ -121,15 +121,20 @@ it("the operator's settings, choices and master keys reach every host and persis
   }
 });
 
-it("the database's CA is copied to the hosts, and an unverified connection gives a warning", async () => {
+it("the database's CA is copied to every folder, and an unverified connection gives a warning", async () => {
   const plain = await newCluster('postgres://db.example/zk?sslmode=require');
   assert.match(plain.result.warnings.join(), /sslmode=verify-full/);
   const ca = join(root, 'database ca.crt');
   cpSync(join(plain.out, 'operator/ca.crt'), ca);
-  const { read, again } = await newCluster(`${DATABASE_URL}&sslrootcert=${ca}`);
-  assert.equal(read('a.example/database-url'), `${DATABASE_URL}&sslrootcert=database-ca.crt\n`);
-  assert.equal(read('a.example/database-ca.crt'), plain.read('operator/ca.crt'));
-  assert.deepEqual((await again()).changed, []);
+  const { out, again } = await newCluster(`${DATABASE_URL}&sslrootcert=${ca}`);
+  const moved = `${out} moved`;
+  renameSync(out, moved);
+  rmSync(ca);
+  for (const folder of ['operator', 'a.example']) {
+    const url = new URL(loadConfig({ file: join(moved, folder, 'settings.yaml') }).get('database.url'));
+    assert.equal(readFileSync(url.searchParams.get('sslrootcert') ?? '', 'utf8'), plain.read('operator/ca.crt'));
+  }
+  assert.deepEqual((await again({ out: moved })).changed, []);
 });
 
 it('invalid input names its flag, never quotes the password, and writes nothing', async () => {

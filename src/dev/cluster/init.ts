@@ -8,7 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { chmod } from 'node:fs/promises';
 import { isIP } from 'node:net';
-import { dirname, join, relative, resolve } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { unescape as decode } from 'node:querystring';
 import { Document, parse, stringify } from 'yaml';
 import {
@@ -24,7 +24,7 @@ import {
   ZkraftError,
 } from '../../common/index.ts';
 import { isDnsName } from '../../common/x509/index.ts';
-import { type Config, loadConfig, SETTING_KEYS } from '../../config/index.ts';
+import { type Config, loadConfig, ROOT_CERT, resolveRootCert, SETTING_KEYS } from '../../config/index.ts';
 import { newApiKey, parseDatabaseOptions } from '../../store/index.ts';
 import {
   type CertificateFiles,
@@ -68,7 +68,6 @@ const OPERATOR = 'operator';
 const SHARED = ['ca.crt', 'worker-ca.crt', 'worker-ca.key', 'encryption.key', 'worker-token', 'api-key.sha256'];
 /** Files of the package's systemd directory that every host gets. */
 const UNITS = ['start', 'zkraft-coordinator.service', 'zkraft-gateway.service', 'system.conf'];
-const ROOT_CERT = /(?<=[?&]sslrootcert=)[^&]+/;
 
 /** Rejects with `usage` or `config_invalid` before it writes anything if an argument or a needed file is unusable. */
 export async function initHosts(options: InitOptions): Promise<InitResult> {
@@ -76,10 +75,10 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   const own = (name: string): string => join(operatorDir, name);
   const previous = (parse(tryReadFile(own('cluster.yaml')) ?? '') ?? undefined) as Choices | undefined;
   const choices = choose(options.choices, previous);
-  const givenUrl = options.databaseUrl ?? tryReadFile(own('database-url'))?.trim() ?? options.defaultDatabaseUrl;
-  const databaseUrl = givenUrl?.replace(ROOT_CERT, (path) => encodeURIComponent(resolve(decode(path))));
-  if (!databaseUrl)
-    throw usage('database-url', 'is required; give the URL of a PostgreSQL database that all hosts reach');
+  const keptUrl = options.databaseUrl === undefined ? tryReadFile(own('database-url'))?.trim() : undefined;
+  const givenUrl = options.databaseUrl ?? keptUrl ?? options.defaultDatabaseUrl;
+  if (!givenUrl) throw usage('database-url', 'is required; give the URL of a PostgreSQL database that all hosts reach');
+  const databaseUrl = resolveRootCert(givenUrl, keptUrl ? operatorDir : '.');
   const warnings = warningsFor(choices, previous, databaseUrl);
   // The hosts' folders may hold the last copies of the secrets, which new ones would overwrite.
   const hasHostFolder = choices.hosts.some((host) => existsSync(join(options.out, nodeId(host), 'encryption.key')));
@@ -90,7 +89,10 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   await output.secret(own('encryption.key'));
   await output.secret(own('worker-token'));
   await output.firstApiKey(operatorDir);
-  await output.put(own('database-url'), `${databaseUrl}\n`);
+  const databaseCa = ROOT_CERT.exec(databaseUrl)?.[0];
+  if (databaseCa) await output.copy(decode(databaseCa), own('database-ca.crt'));
+  await output.put(own('database-url'), `${databaseUrl.replace(ROOT_CERT, 'database-ca.crt')}\n`);
+  const shared = [...SHARED, 'database-url', ...(databaseCa ? ['database-ca.crt'] : [])];
   const ca = caFiles(operatorDir);
   await output.ca(ca, 'zkraft root CA');
   await output.ca(filesOf(operatorDir, 'worker-ca'), 'zkraft worker CA');
@@ -100,16 +102,12 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   }
   await output.put(own('settings.yaml'), settingsOf(undefined, choices, extra));
 
-  const databaseCa = ROOT_CERT.exec(databaseUrl)?.[0];
   const hosts = [];
   for (const host of choices.hosts) {
     const dir = join(options.out, nodeId(host));
-    for (const name of SHARED) await output.copy(own(name), join(dir, name));
+    for (const name of shared) await output.copy(own(name), join(dir, name));
     for (const name of UNITS) await output.copy(join(PACKAGE_ROOT, 'systemd', name), join(dir, name));
     await chmod(join(dir, 'start'), 0o700);
-    // The services run in the host's folder, so the relative path is right wherever the folder is.
-    if (databaseCa) await output.copy(decode(databaseCa), join(dir, 'database-ca.crt'));
-    await output.put(join(dir, 'database-url'), `${databaseUrl.replace(ROOT_CERT, 'database-ca.crt')}\n`);
     await output.certificate(ca, filesOf(dir, 'host'), nodeId(host), [host, ...choices.gateway_names, ...LOCAL_HOSTS]);
     await output.put(join(dir, 'settings.yaml'), settingsOf(host, choices, extra));
     const gatewayUrl = `https://${addressOf(host, extra.get('server.port'))}`;
