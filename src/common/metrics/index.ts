@@ -45,8 +45,14 @@ export interface Metrics<Table> {
 export function registerMetrics<Table extends Readonly<Record<string, MetricRow>>>(
   registry: Registry,
   table: Table,
-  refresh?: () => void,
+  refresh?: () => void | Promise<void>,
 ): Metrics<Table> {
+  // A scrape collects all gauges at once, so they share one refresh.
+  let refreshing: Promise<void> | undefined;
+  const collect = (): Promise<void> =>
+    (refreshing ??= Promise.resolve(refresh?.()).finally(() => {
+      refreshing = undefined;
+    }));
   const gauges = new Map<string, Gauge>();
   const counters = new Map<string, Counter>();
   const histograms = new Map<string, Histogram>();
@@ -54,8 +60,7 @@ export function registerMetrics<Table extends Readonly<Record<string, MetricRow>
     const options = { name, help, labelNames: labels, registers: [registry] };
     if (type === 'counter') counters.set(name, new Counter(options));
     else if (type === 'histogram') histograms.set(name, new Histogram({ ...options, buckets: [...buckets] }));
-    // The registry collects the metrics in order, so the first gauge refreshes the others before they are read.
-    else gauges.set(name, new Gauge(refresh && gauges.size === 0 ? { ...options, collect: refresh } : options));
+    else gauges.set(name, new Gauge({ ...options, collect }));
   }
   return {
     registry,

@@ -5,17 +5,11 @@
  * then passes the node to `watch`. Label values are bounded: `peer` is a member name or `other`, and `reason` is a
  * `DropReason`. Text from a rejected peer never becomes a label.
  */
-import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
+import type { Gauge, Registry } from 'prom-client';
+import { type MetricRow, registerMetrics } from '../../common/metrics/index.ts';
 import type { DropReason, TransportObserver } from '../transport/options.ts';
 import type { NodeObserver } from './ports.ts';
 import type { NodeGauges } from './status.ts';
-
-interface MetricRow {
-  readonly type: 'gauge' | 'counter' | 'histogram';
-  readonly help: string;
-  readonly labels?: readonly string[];
-  readonly buckets?: readonly number[];
-}
 
 const DISK_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5];
 const LAG_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 5];
@@ -116,11 +110,6 @@ export const RAFT_METRICS = {
   },
 } as const satisfies Readonly<Record<string, MetricRow>>;
 
-type Name = keyof typeof RAFT_METRICS;
-type Named<Type extends MetricRow['type']> = {
-  [K in Name]: (typeof RAFT_METRICS)[K]['type'] extends Type ? K : never;
-}[Name];
-
 /** Limit on distinct `peer` labels, which accumulate as members are replaced. Further peers are labelled `other`. */
 const PEER_LABELS_MAX = 64;
 
@@ -133,30 +122,8 @@ export interface RaftMetrics {
 
 export function createRaftMetrics(registry: Registry): RaftMetrics {
   let watched: { measure(): Promise<NodeGauges> } | undefined;
-  let measuring: Promise<void> | undefined;
-  const gauges = new Map<string, Gauge>();
-  const counters = new Map<string, Counter>();
-  const histograms = new Map<string, Histogram>();
-  // The first gauge collected in a scrape queries the node, and the others share the result.
-  const collect = async (): Promise<void> => {
-    measuring ??= refresh().finally(() => {
-      measuring = undefined;
-    });
-    await measuring;
-  };
-  const registers = [registry];
-  for (const [name, row] of Object.entries(RAFT_METRICS) as [Name, MetricRow][]) {
-    const { help } = row;
-    const labelNames = [...(row.labels ?? [])];
-    if (row.type === 'gauge') gauges.set(name, new Gauge({ name, help, labelNames, registers, collect }));
-    else if (row.type === 'counter') counters.set(name, new Counter({ name, help, labelNames, registers }));
-    else histograms.set(name, new Histogram({ name, help, buckets: [...(row.buckets ?? [])], registers }));
-  }
-  const set = (name: Named<'gauge'>, value: number): void => gauges.get(name)?.set(value);
-  const add = (name: Named<'counter'>, value: number, labels: Readonly<Record<string, string>> = {}): void =>
-    counters.get(name)?.inc(labels, value);
-  const observe = (name: Named<'histogram'>, value: number): void => histograms.get(name)?.observe(value);
-  const time = (name: Named<'histogram'>, durationMs: number): void => observe(name, durationMs / 1_000);
+  const { set, add, observe, time } = registerMetrics(registry, RAFT_METRICS, refresh);
+  const lags = registry.getSingleMetric('raft_peer_lag_entries') as Gauge;
 
   async function refresh(): Promise<void> {
     const sample = await watched?.measure();
@@ -169,10 +136,9 @@ export function createRaftMetrics(registry: Registry): RaftMetrics {
     set('raft_leader', sample.isLeader ? 1 : 0);
     set('raft_proposals_in_flight', sample.proposalsInFlight);
     set('raft_messages_dropped', sample.messagesDropped);
-    const lags = gauges.get('raft_peer_lag_entries');
     // Clear all lag series, so that former members disappear and a former leader reports no lag values.
-    lags?.reset();
-    for (const [peer, entries] of sample.peerLagEntries) lags?.set({ peer }, entries);
+    lags.reset();
+    for (const [peer, entries] of sample.peerLagEntries) lags.set({ peer }, entries);
   }
 
   const peers = new Set<string>();
@@ -181,8 +147,8 @@ export function createRaftMetrics(registry: Registry): RaftMetrics {
     peers.add(peer);
     return peer;
   };
-  const addForPeer = (name: Named<'counter'>, peer: string, value: number): void =>
-    add(name, value, { peer: peerLabel(peer) });
+  const addForPeer = (name: Parameters<typeof add>[0], peer: string, value: number): void =>
+    add(name, { peer: peerLabel(peer) }, value);
 
   return {
     node: {
@@ -192,14 +158,14 @@ export function createRaftMetrics(registry: Registry): RaftMetrics {
       },
       applied: (durationMs, entries) => {
         time('raft_apply_seconds', durationMs);
-        add('raft_apply_entries_total', entries);
+        add('raft_apply_entries_total', {}, entries);
       },
       snapshotted: (durationMs, bytes) => {
         time('raft_snapshot_seconds', durationMs);
         set('raft_snapshot_bytes', bytes);
       },
       committed: (durationMs) => time('raft_commit_seconds', durationMs),
-      leaderChanged: () => add('raft_leader_changes_total', 1),
+      leaderChanged: () => add('raft_leader_changes_total'),
       eventLoopLag: (lagMs) => time('raft_event_loop_lag_seconds', lagMs),
     },
     transport: {
@@ -215,11 +181,11 @@ export function createRaftMetrics(registry: Registry): RaftMetrics {
         // Use the label `other` for a recipient whose address is unknown. The transport reports such a recipient by
         // numeric ID, and those IDs would count against `PEER_LABELS_MAX`.
         const label = reason === 'unknown' ? 'other' : peerLabel(peer);
-        add('raft_transport_dropped_messages_total', messages, { peer: label, reason });
+        add('raft_transport_dropped_messages_total', { peer: label, reason }, messages);
       },
       connected: (peer) => addForPeer('raft_transport_connects_total', peer, 1),
       disconnected: (peer) => addForPeer('raft_transport_disconnects_total', peer, 1),
-      refused: () => add('raft_transport_refused_total', 1),
+      refused: () => add('raft_transport_refused_total'),
       snapshotSent: (peer, bytes) => addForPeer('raft_transport_snapshot_sent_bytes_total', peer, bytes),
       snapshotReceived: (peer, bytes) => addForPeer('raft_transport_snapshot_received_bytes_total', peer, bytes),
     },
