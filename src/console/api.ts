@@ -55,7 +55,8 @@ export function useReading<T>(
   });
   // A query without data clears its error during each retry. Keep the error, so that the view does not flicker.
   const lastError = useRef<ZkraftError>(undefined);
-  if (query.error || query.isSuccess) lastError.current = query.error ? ZkraftError.from(query.error) : undefined;
+  if (query.error || (query.isSuccess && !query.isPlaceholderData))
+    lastError.current = query.error ? ZkraftError.from(query.error) : undefined;
   // The data of the previous key has no time in this query.
   const readAtMs = useRef(0);
   readAtMs.current = query.dataUpdatedAt || readAtMs.current;

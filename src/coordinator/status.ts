@@ -45,6 +45,8 @@ const WORKERS_MAX = 1_000;
  * queue is sampled less often.
  */
 const SAMPLE_PAUSE_FACTOR = 30;
+/** A stalled database makes a sample slow too, and the old sample must not pass for the present when it is back. */
+const PAUSE_MS_MAX = 10_000;
 /** Proofs are counted per worker in windows of this length, of which the last minute's are kept. */
 const WINDOW_MS = 2_000;
 const WINDOWS = 60_000 / WINDOW_MS;
@@ -105,7 +107,7 @@ export class StatusPublisher {
           logger.debug({ err: error }, 'could not sample the queue or the clock; will retry'),
         );
       }
-      const pauseMs = Math.max(INTERVAL_MS, pauseFactor * (now() - startMs));
+      const pauseMs = Math.min(PAUSE_MS_MAX, Math.max(INTERVAL_MS, pauseFactor * (now() - startMs)));
       await sleep(pauseMs, undefined, { signal, ref: false }).catch(() => {});
     }
   }

@@ -303,14 +303,14 @@ const changeInBulk: Step = async (tab, { client }) => {
   for (const taskId of [wrong, single, deleted, batch]) await select(taskId);
   await tab.button('Unfinished 3').waitFor();
   await tab.inspect('selection');
-  await tab.click('Cancel 3 tasks');
+  await tab.click('Cancel 2 tasks and 1 batch');
   await tab.click('Cancel');
   await tab.see(/^3 accepted$/, dialog);
   assert.deepEqual(new Set(await Promise.all([single, deleted, batch].map(statusOf))), new Set(['cancelled']));
   await tab.click('Close');
 
   for (const taskId of [wrong, single, deleted, batch]) await select(taskId);
-  await tab.click('Resubmit 4 tasks');
+  await tab.click('Resubmit 3 tasks and 1 batch');
   await client.deleteTask(deleted);
   // Leave the third request unanswered, so that the run is stopped there and then continued.
   let requests = 0;

@@ -44,7 +44,7 @@ async function* unsuccessfulItems({ client, signal }: ActionContext, batchId: st
   }
 }
 
-/** Rejects only if the next task would fail too, as in an outage or at a full backlog. */
+/** Rejects only if the next task would fail too, as in an outage, at a full backlog or at a quota. */
 async function apply(client: Client, verb: string, target: BulkTarget, signal: AbortSignal): Promise<Outcome> {
   const { task_id: taskId, fault } = target;
   if (verb === 'Resubmit' && fault === 'input') {
@@ -56,7 +56,7 @@ async function apply(client: Client, verb: string, target: BulkTarget, signal: A
     return { target, kind: 'Accepted', message: created ? 'new task' : 'existing task', newId };
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
-    if (signal.aborted || error.retryable) throw error;
+    if (signal.aborted || error.retryable || error.row.http === 429) throw error;
     return { target, kind: 'Rejected', message: error.message };
   }
 }

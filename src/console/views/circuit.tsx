@@ -30,7 +30,7 @@ export function CircuitView({ circuitId }: { circuitId: string }) {
     <Page
       title={circuitId}
       parent={{ label: 'Circuits', path: '/circuits' }}
-      badge={data && <Status status={data.status} />}
+      badge={data && <Status status={reading.staleSince ? 'unknown' : data.status} />}
       actions={data && <CircuitActions {...data} />}
     >
       <Loaded reading={reading}>
@@ -192,7 +192,13 @@ function CircuitActions(circuit: Circuit) {
       </Link>
       {canSubmit && (
         <DialogButton title="Submit an input" isPrimary>
-          {() => (circuitType === 'merkle' ? <MerkleForm {...circuit} /> : <InputForm {...circuit} />)}
+          {() =>
+            circuitType === 'merkle' ? (
+              <MerkleForm {...circuit} />
+            ) : (
+              <InputForm key={circuit.circuit_version} {...circuit} />
+            )
+          }
         </DialogButton>
       )}
     </>

@@ -26,7 +26,8 @@ export function FirstRun() {
     .sort((a, b) => a - b);
   const lacks = (code: string) => health?.problems.some((found) => found.code === code && found.severity === 'error');
   function state(isMissing: boolean | undefined) {
-    if (isMissing === undefined || !health?.healthy) return <Status status="unknown" />;
+    if (isMissing === undefined || !health?.healthy || lacks('database_unavailable'))
+      return <Status status="unknown" />;
     return isMissing ? <Badge tone="bad">Missing</Badge> : <Status status="ready" />;
   }
   const proveExample: Action = async ({ client, signal }) =>

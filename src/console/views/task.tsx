@@ -60,7 +60,7 @@ export function TaskView({ taskId }: { taskId: string }) {
       badge={
         data && (
           <span role="status">
-            <Status status={data.status} />
+            <Status status={reading.staleSince && !isFinished(data) ? 'unknown' : data.status} />
           </span>
         )
       }

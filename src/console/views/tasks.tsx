@@ -142,10 +142,11 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
   const isSelected = (row: Submission): boolean => selected.some(({ task_id: taskId }) => taskId === row.task_id);
   const mayChange = can('cancel') || can('submit');
 
-  function checkbox(label: string, rows: readonly Submission[]) {
+  /** Clearing the box leaves `kept` selected. The page's box keeps nothing, so that no hidden row stays selected. */
+  function checkbox(label: string, rows: readonly Submission[], kept?: readonly Submission[]) {
     const isChecked = rows.every(isSelected);
     const others = selected.filter(({ task_id: taskId }) => !rows.some((row) => row.task_id === taskId));
-    const toggle = () => setSelected(isChecked ? others : [...others, ...rows]);
+    const toggle = () => setSelected(isChecked ? (kept ?? others) : [...others, ...rows]);
     return mayChange && <input type="checkbox" aria-label={label} checked={isChecked} onChange={toggle} />;
   }
 
@@ -153,13 +154,15 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
     const latest = selected.map((old) => rows.find((row) => row.task_id === old.task_id) ?? old);
     function button(verb: BulkRequest['verb'], applies: (row: Submission) => boolean) {
       const targets = latest.filter(applies).map((row) => ({ ...row, isBatch: row.progress !== undefined }));
-      const title = `${verb} ${plural(targets.length, 'task')}`;
+      const batches = targets.filter(({ isBatch }) => isBatch).length;
+      const counts = [plural(targets.length - batches, 'task'), plural(batches, 'batch', 'batches')];
+      const title = `${verb} ${counts.filter((count) => !count.startsWith('0')).join(' and ')}`;
       return targets.length > 0 && <Button onClick={() => setRequest({ verb, title, targets })}>{title}</Button>;
     }
     return (
       <div className="actions selection">
         <span className="check muted">
-          {checkbox('Select the page', rows)}
+          {checkbox('Select the page', rows, [])}
           {selected.length > 0 ? `${formatCount(selected.length)} selected` : 'Select tasks to cancel or resubmit'}
         </span>
         <div className="actions">
