@@ -47,7 +47,8 @@ export const healthResponse = Type.Object(
     ...checksResponse.properties,
     can_prove: flag('whether the network can prove tasks; false if any problem is an error'),
     problems: Type.Array(problem, {
-      description: 'the diagnosis, errors first; without the admin scope, only the errors, without their details',
+      description:
+        'the diagnosis, errors first; without the admin scope, only errors and no_worker, with details only for the database',
     }),
   },
   { title: 'Health' },

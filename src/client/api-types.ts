@@ -897,7 +897,10 @@ export interface Health {
   checks: Record<string, string>;
   /** Whether the network can prove tasks; false if any problem is an error. */
   can_prove: boolean;
-  /** The diagnosis, errors first; without the admin scope, only the errors, without their details. */
+  /**
+   * The diagnosis, errors first; without the admin scope, only errors and no_worker, with details only for
+   * the database.
+   */
   problems: readonly Problem[];
 }
 

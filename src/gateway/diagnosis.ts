@@ -36,15 +36,18 @@ const RESTART = {
 export const databaseProblem = ({ code, message }: ZkraftError): Problem => ({
   code: 'database_unavailable',
   severity: 'error',
-  summary: `The database is ${code === 'database_unavailable' ? 'unreachable' : 'unusable'}`,
+  summary: `The database is ${code === 'database_unavailable' ? 'unavailable' : 'unusable'}`,
   detail: sentence(message),
   remedy:
     code === 'database_unavailable'
-      ? 'Start PostgreSQL or promote its standby, and check that the gateway can reach it. The services reconnect by themselves.'
+      ? 'If PostgreSQL has stopped or is a standby, start or promote it. Otherwise, check its load, its disk and the connection from the gateway. The services reconnect by themselves.'
       : 'Check the logs of the gateway and of PostgreSQL.',
 });
 
-/** Returns the problems, errors first. Only an administrator gets the warnings, the details and the real remedies. */
+/**
+ * Returns the problems, errors first. Only an administrator gets the details, the real remedies and the warnings, except
+ * that every caller is warned about the workers, because its own tasks may wait.
+ */
 export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boolean): Problem[] {
   const live = facts.services.filter(({ role, ageMs }) => ageMs < SILENT_MS[role]);
   const members = facts.status?.members.map(({ name }) => name) ?? [];
@@ -60,9 +63,10 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
     clockProblem(live),
   ].filter((one) => typeof one === 'object');
   const errors = found.filter(({ severity }) => severity === 'error');
-  if (isAdmin) return [...errors, ...found.filter(({ severity }) => severity === 'warning')];
+  const warnings = found.filter(({ severity, code }) => severity === 'warning' && (isAdmin || code === 'no_worker'));
+  if (isAdmin) return [...errors, ...warnings];
   const remedy = 'Tell the operator. With an admin key, zkraft status shows the cause and the remedy.';
-  return errors.map(({ code, severity, summary }) => ({ code, severity, summary, remedy }));
+  return [...errors, ...warnings].map(({ code, severity, summary }) => ({ code, severity, summary, remedy }));
 }
 
 function coordinatorProblem({ hasLeader, status }: HealthFacts, live: readonly ServiceFacts[]): Problem | undefined {
@@ -82,12 +86,15 @@ function coordinatorProblem({ hasLeader, status }: HealthFacts, live: readonly S
   const base = { code: 'no_majority', severity: 'error', summary: 'The coordinators have no majority' } as const;
   const voters = members.filter(({ role }) => role === 'voter').map(({ name }) => name);
   const silent = voters.filter((voter) => !live.some(({ role, name }) => role === 'coordinator' && name === voter));
-  if (2 * silent.length < voters.length) {
+  if (status && 2 * silent.length < voters.length) {
+    // A leader keeps its followers while it cannot reach the database.
+    const leader = silent.includes(status.leader)
+      ? `If the last leader, ${status.leader}, still runs, restore its connection to PostgreSQL or stop it. `
+      : '';
     return {
       ...base,
       detail: `${voters.length - silent.length} of ${plural(voters.length, 'coordinator')} can reach the database, but none is leading. Tasks wait.`,
-      remedy:
-        'Check that the coordinators can reach each other on the Raft port. Their logs name any certificate that they reject.',
+      remedy: `${leader}Check that the coordinators can reach each other on the Raft port. Their logs name any certificate that they reject.`,
     };
   }
   return {
@@ -96,7 +103,7 @@ function coordinatorProblem({ hasLeader, status }: HealthFacts, live: readonly S
       voters.length === 0
         ? 'No leader has used this database yet. Tasks wait.'
         : `${listOf(silent)} (${silent.length} of ${voters.length}) stopped, or cannot reach the database. Tasks wait.`,
-    remedy: `Start ${voters.length === 0 ? 'a majority of the coordinators, including the first' : listOf(silent)}. ${RESTART.remedy}`,
+    remedy: `Start ${voters.length === 0 ? 'a majority of the coordinators, including the first' : listOf(silent)}. If they run, their logs say why they cannot use the database, which may belong to another cluster. ${RESTART.remedy}`,
     command: RESTART.command,
   };
 }

@@ -186,13 +186,19 @@ export class HealthChecks {
 /** Resolves to the result of a check, or to its error if it fails or times out. */
 type Check<T> = () => Promise<(T extends void ? undefined : T) | ZkraftError>;
 
-/** Wraps `check` so that calls within `CHECK_CACHE_MS` share one result. */
+/** Wraps `check` so that calls share one result until it is known and `CHECK_CACHE_MS` have passed since the first. */
 function cachedCheck<T>(check: () => Promise<T>): Check<T> {
-  let last: { readonly result: Promise<T | ZkraftError>; readonly untilMs: number } | undefined;
+  let result: Promise<T | ZkraftError>;
+  let untilMs = 0;
   return () => {
     const nowMs = performance.now();
-    if (last === undefined || last.untilMs <= nowMs) last = { result: attempt(check), untilMs: nowMs + CHECK_CACHE_MS };
-    return last.result as ReturnType<Check<T>>;
+    if (untilMs <= nowMs) {
+      untilMs = Number.POSITIVE_INFINITY;
+      result = attempt(check).finally(() => {
+        untilMs = nowMs + CHECK_CACHE_MS;
+      });
+    }
+    return result as ReturnType<Check<T>>;
   };
 }
 

@@ -16,7 +16,7 @@ import { DEPTH, type Network, withNetwork } from '../support/network/network.ts'
 import { Tab } from './tab.ts';
 
 const NO_MAJORITY = 'The coordinators have no majority';
-const NO_DATABASE = 'The database is unreachable';
+const NO_DATABASE = 'The database is unavailable';
 const NO_GATEWAY = 'The gateway is unreachable';
 const UNDO = { pause: 'resume', kill: 'start', stop: 'start' } as const;
 

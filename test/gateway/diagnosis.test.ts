@@ -75,8 +75,13 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     /b and c \(2 of 3\) stopped.*Start b and c/,
     { hasLeader: false, reports: { b: silent, c: silent } },
   ],
-  ['error no_majority', /2 of 3 coordinators can reach.*Raft port/, { hasLeader: false, reports: { c: silent } }],
-  ['error no_majority', /No leader has used/, { hasLeader: false, status: null, capacity: [] }],
+  [
+    'error no_majority',
+    /2 of 3 coordinators can reach.*wait\. Check.*Raft port/,
+    { hasLeader: false, reports: { c: silent } },
+  ],
+  ['error no_majority', /last leader, a, still runs.*PostgreSQL/, { hasLeader: false, reports: { a: silent } }],
+  ['error no_majority', /No leader has used.*another cluster/, { hasLeader: false, status: null, capacity: [] }],
   ['warning coordinator_unreachable', /cannot reach b\./, { inactive: 'b' }],
   ['error no_worker', /zkraft worker --worker-coordinator-address a:9090$/, unserved],
   [
@@ -132,14 +137,14 @@ for (const [expected, text, changes] of CASES) {
   });
 }
 
-test('without the admin scope, a caller gets only the summaries of errors [mutant:diagnosis-detail]', () => {
+test('without the admin scope, a caller gets only the summaries of errors and of worker problems [mutant:diagnosis-detail]', () => {
   for (const [, , changes] of CASES) {
     const problems = problemsOf(changes);
     const remedy = 'Tell the operator. With an admin key, zkraft status shows the cause and the remedy.';
     assert.deepEqual(
       problemsOf(changes, false),
       problems.flatMap(({ code, severity, summary }) =>
-        severity === 'error' ? { code, severity, summary, remedy } : [],
+        severity === 'error' || code === 'no_worker' ? { code, severity, summary, remedy } : [],
       ),
     );
   }

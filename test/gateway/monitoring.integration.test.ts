@@ -335,7 +335,7 @@ test('without authentication, only a local gateway has an administrator, and no 
 const HISTORY = scaled(10_000, 1_000_000);
 const BATCH_SIZE = 50;
 
-test(`with ${HISTORY} finished tasks, no query of the console or the leader's status scans the task table`, async (t) => {
+test(`with ${HISTORY} finished tasks, no query of the console or the leader's status scans the task table [mutant:submission-counts-unbounded]`, async (t) => {
   // One owner has nearly all tasks. The older half are single tasks, which a scan by time would have to search for.
   const common = `'big', sha256(n::text::bytea), true, 'merkle-4', sha256(''), 0, 'r', now() - ($1 - n) * interval '10 ms'`;
   const columns = 'owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, created_at';

@@ -5,6 +5,7 @@ import { Writable } from 'node:stream';
 import { after, before, describe, test } from 'node:test';
 import pino from 'pino';
 import { ERROR_TABLE, isErrorCode, sha256Hex, VERSION, ZkraftError } from '../../src/common/index.ts';
+import { HealthChecks } from '../../src/gateway/service-routes.ts';
 import {
   freezeClock,
   get,
@@ -55,6 +56,18 @@ describe('health', () => {
       await Promise.all(Array.from({ length: 50 }, () => get(gateway.url, '/ready')));
       assert.equal(queries, 1);
     });
+  });
+
+  test('health probes do not start a query while the previous one runs [mutant:health-checks-overlap]', async (t) => {
+    const clock = freezeClock(t);
+    const ping = t.mock.fn(() => Promise.reject(new ZkraftError('database_unavailable', 'PostgreSQL is down')));
+    const checks = new HealthChecks({ health: { ping } } as never, undefined as never, false);
+    const slow = checks.ready();
+    clock.advance(300);
+    await Promise.all([slow, checks.ready()]);
+    assert.equal(ping.mock.callCount(), 1);
+    await checks.ready();
+    assert.equal(ping.mock.callCount(), 2);
   });
 
   test('a gateway without circuits is healthy but not ready, and suggests zkraft setup', () =>

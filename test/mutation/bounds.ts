@@ -234,6 +234,24 @@ const GATEWAY: readonly Mutant[] = [
     edits: [{ file: 'src/store/tasks/metadata.ts', find: 'SEARCH_ROWS_MAX = 1_000', replace: 'SEARCH_ROWS_MAX = 1e9' }],
   },
   {
+    id: 'submission-counts-unbounded',
+    description: 'The counts by status have no limit.',
+    edits: [
+      { file: 'src/store/admin/monitoring.ts', find: 'LAST_ID, countMax];', replace: 'LAST_ID, countMax * 1e6];' },
+    ],
+  },
+  {
+    id: 'health-checks-overlap',
+    description: 'A health probe starts a query while the previous one still runs.',
+    edits: [
+      {
+        file: 'src/gateway/service-routes.ts',
+        find: 'untilMs = Number.POSITIVE_INFINITY',
+        replace: 'untilMs = nowMs + CHECK_CACHE_MS',
+      },
+    ],
+  },
+  {
     id: 'references-expand-unbounded',
     description: 'References are expanded before their size is checked.',
     edits: [
