@@ -70,7 +70,9 @@ export function randomCircuit(random: SeededRandom): string {
   };
 
   const functions = lines(FUNCTIONS, (k) => {
-    const body = `${lines(3, () => statement(1))}\nv[${variable()} & 3] = ${expression(2)};\nreturn ${expression(2)};`;
+    const statements = `${lines(3, () => statement(1))}\nv[${variable()} & 3] = ${expression(2)};`;
+    // circom 2.1.6 crashes while it infers the type of a function that returns f(f(a, v), v).
+    const body = `${statements}\nreturn ${expression(2).replace(/^(?=f\d\(f)/, '0 + ')};`;
     defined++;
     return `function f${k}(a, given) {\nvar v[4] = given;\nv[${k}] = a;\n${body}\n}`;
   });
