@@ -299,7 +299,16 @@ const changeInBulk: Step = async (tab, { client }) => {
   const deleted = (await client.submitProof(request)).task_id;
   const inputs = [2, 3].map((count) => ({ ...request.input, count }));
   const batch = (await client.submitProof({ circuit_id: 'cost', inputs })).task_id;
+  const hidden = (await client.submitProof({ ...request, fresh: true })).task_id;
   await tab.follow('Tasks');
+  // Clearing the page's box also clears a selected row that has left the page.
+  await select(hidden);
+  await client.cancelTask(hidden);
+  await client.deleteTask(hidden);
+  await tab.page.getByLabel(`Select ${hidden}`).waitFor({ state: 'detached' });
+  await tab.page.getByLabel('Select the page').check();
+  await tab.page.getByLabel('Select the page').uncheck();
+  await tab.see('Select tasks to cancel or resubmit');
   for (const taskId of [wrong, single, deleted, batch]) await select(taskId);
   await tab.button('Unfinished 3').waitFor();
   await tab.inspect('selection');

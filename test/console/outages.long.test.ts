@@ -124,6 +124,8 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
           for (const tab of summary === NO_MAJORITY ? [overview] : pages) {
             assert.notEqual(await tab.page.locator('.stale').count(), 0, tab.page.url());
           }
+          const circuit = pages[paths.length - 1] as Tab;
+          if (summary !== NO_MAJORITY) await circuit.page.locator('h1 + .badge:text("Unknown")').waitFor();
           const [text, json] = await Promise.all([status(admin), status(reader, '--json')]);
           assert.deepEqual([text.code, json.code, json.json().can_prove], [4, 4, false]);
           assert.match(text.stdout, new RegExp(`^The network cannot prove.\\s+Error +${summary}.*^Remedy `, 'ms'));
