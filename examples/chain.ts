@@ -46,7 +46,7 @@ const read = (packagePath: string): string => readFileSync(require.resolve(packa
 export class Chain {
   readonly url: string;
 
-  constructor(url = process.env.RPC_URL ?? 'http://127.0.0.1:8545') {
+  constructor(url = process.env.ETH_RPC_URL ?? 'http://127.0.0.1:8545') {
     this.url = url;
   }
 

@@ -125,7 +125,10 @@ describe('templates and jobs', () => {
       truncateSync(results, bytes() - 100);
     }
     const { code, stdout } = await cli(command);
-    assert.match(stdout, new RegExp(`^${ROWS - 1} of ${ROWS} proved.*\n.*version 1, root ${root}\nFailed rows: 7\n`));
+    assert.match(
+      stdout,
+      new RegExp(`^${ROWS - 1} of ${ROWS} proved.*\n.*version 1, root ${root}\n1 row failed, numbered from 0: 7\n`),
+    );
     assert.equal(code, 1);
 
     const written = resultsOf('killed');

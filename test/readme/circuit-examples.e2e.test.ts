@@ -89,7 +89,7 @@ describe('the examples that need a network', () => {
     await app.link(['solc']);
     app.write('package.json', '{"type": "module"}');
     const preparation = `cp -r node_modules/zkraft/examples .
-      export RPC_URL=${chain.url} PATH="${PACKAGE_ROOT}/node_modules/.bin:$PATH"; npx() { "$@"; }\n`;
+      export ETH_RPC_URL=${chain.url} PATH="${PACKAGE_ROOT}/node_modules/.bin:$PATH"; npx() { "$@"; }\n`;
     const output = await shell(preparation + codeBlock('transitions', 'sh'), app.directory);
     assert.equal(output, codeBlock('transitions', 'text'));
     assert.deepEqual(await published(), circuitIds);

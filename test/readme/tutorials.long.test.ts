@@ -28,7 +28,7 @@ describe('the tutorials', () => {
   let chain: Anvil;
 
   const shell = (commands: string): Promise<string> =>
-    app.run('sh', ['-ec', `export PATH="$PWD/node_modules/.bin:$PATH" RPC_URL=${chain.url}\n${commands}`]);
+    app.run('sh', ['-ec', `export PATH="$PWD/node_modules/.bin:$PATH" ETH_RPC_URL=${chain.url}\n${commands}`]);
 
   const text = (name: string) => readFileSync(app.path(name), 'utf8');
 

@@ -401,7 +401,9 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
     ),
     ...(signals.every(({ bound }) => bound)
       ? []
-      : ['Unbound positions are not checked against the request. Pin them with submit --expected-public-signals.']),
+      : [
+          'Unbound positions are not checked against the request. Pin them with expected_public_signals in a template, or with submit --expected-public-signals.',
+        ]),
     '',
     ...versionLines(circuit),
   ]);

@@ -9,7 +9,7 @@ import type {
   TreeSource,
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
-import { parseDurationMs, parseElement, timerMs, ZkraftError } from '../../common/index.ts';
+import { parseDurationMs, parseElement, plural, timerMs, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readJson, readKey } from '../inputs.ts';
@@ -238,7 +238,7 @@ async function submitJob(
   ];
   if (!success) {
     lines.push(
-      `Failed rows: ${failed.slice(0, FAILURES_SHOWN_MAX).join(', ')}${failed.length > FAILURES_SHOWN_MAX ? ', ...' : ''}`,
+      `${plural(failed.length, 'row')} failed, numbered from 0: ${failed.slice(0, FAILURES_SHOWN_MAX).join(', ')}${failed.length > FAILURES_SHOWN_MAX ? ', ...' : ''}`,
       'The results file gives the reasons. The same command retries these rows with the same values and tree versions.',
       'After you correct a row or change a tree, prove those rows in a new job, with another --out.',
     );

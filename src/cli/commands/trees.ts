@@ -593,7 +593,7 @@ async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, sign
   terminal.warn(
     `the network has no keys for depth ${depth}, so the built-in Merkle circuit cannot prove this tree's ${contents}. ` +
       `If you need that circuit, run zkraft setup ${flag}${depth} --publish (requires the admin scope)${others}.` +
-      (kind === 'sparse' ? ' zkraft dev generates these keys on first use.' : ''),
+      (kind === 'sparse' ? ' On zkraft dev, the first task also generates them.' : ''),
   );
 }
 

@@ -258,7 +258,7 @@ async function checkPortsFree(plan: readonly PlannedProcess[]): Promise<void> {
       if (await isPortFree(port)) continue;
       throw new ZkraftError(
         'port_in_use',
-        `port ${port}, required by ${name}, is in use; free the port or choose other ports with --first-port`,
+        `port ${port}, required by ${name}, is in use; stop its user, such as zkraft dev, or choose other ports with --first-port`,
         { field: 'first-port' },
       );
     }

@@ -23,6 +23,6 @@ export async function lockTree(run: Run, owner: string, id: string): Promise<voi
 export const treeNotFound = (): ZkraftError =>
   new ZkraftError(
     'tree_not_found',
-    'tree not found; use the tree_id or name of one of your trees, which GET /api/v1/trees lists',
+    'tree not found; use the tree_id or name of one of your trees, which zkraft trees ls and GET /api/v1/trees list',
     { field: 'tree_id' },
   );
