@@ -8,9 +8,9 @@ import { PACKAGE_ROOT } from '../../src/common/index.ts';
 /** A column shows one measure, so it never compares a whole process with a warm one. */
 const COLUMNS: readonly { heading: string; note: string; measure: Measure; baseline: ProverName }[] = [
   {
-    heading: 'A proof in a running process',
-    note: 'Witness and key in memory',
-    measure: 'warm',
+    heading: 'A task in a running process',
+    note: 'Witness and proof, key in memory',
+    measure: 'task',
     baseline: 'snarkjs',
   },
   {
@@ -99,7 +99,7 @@ export function circuitsChart(report: Report, circuits: readonly string[]): stri
   ].join('\n');
 }
 
-/** The chart shows a small, a medium and a large circuit. The report has more. */
+/** The chart shows a small, a medium and a large circuit. */
 export function chartPage(): string {
   const report = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'bench/results/circuits.json'), 'utf8'));
   return circuitsChart(report, ['semaphore-20', 'rsa', 'email']);

@@ -48,15 +48,15 @@ describe('circuits reports', () => {
     sample('zkraft', ['repeat'], 80),
     sample('zkraft', ['wtns'], 150),
     sample('rapidsnark', ['wtns'], 50),
-    sample('zkraft', ['warm'], 30),
-    sample('snarkjs', ['warm'], 300),
+    sample('zkraft', ['task'], 30),
+    sample('snarkjs', ['task'], 300),
   ];
   const report: Report = {
     bench: 'circuits',
     machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
     node: '20.19.0',
     headline: { subject: '', figure: '' },
-    results: (['first', 'repeat', 'wtns', 'warm'] as const).map((measure) =>
+    results: (['first', 'repeat', 'wtns', 'task'] as const).map((measure) =>
       circuitResult({ circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 }, measure, samples),
     ),
     notes: [],
@@ -91,13 +91,13 @@ describe('circuits reports', () => {
     assert.deepEqual(
       bars.map(([, prover, x, ...rest]) => `${headingAt(x)}: ${prover} ${rest.join(' ')}`),
       [
-        'A proof in a running process: zkraft 15 bold zkraft 30 ms',
-        'A proof in a running process: snarkjs 150 plain snarkjs 300 ms',
+        'A task in a running process: zkraft 15 bold zkraft 30 ms',
+        'A task in a running process: snarkjs 150 plain snarkjs 300 ms',
         'One command, given a witness: zkraft 150 plain zkraft 150 ms',
         'One command, given a witness: rapidsnark 50 bold rapidsnark 50 ms',
       ],
     );
     assert.match(svg, />a&lt;b</);
-    assert.throws(() => circuitsChart(report, ['rsa']), /lacks zkraft's time for warm on rsa/);
+    assert.throws(() => circuitsChart(report, ['rsa']), /lacks zkraft's time for task on rsa/);
   });
 });
