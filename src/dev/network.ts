@@ -99,7 +99,12 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     const prover = await createWorkerProver(config, logger, signal);
     group.addClosable('prover', () => prover.close());
 
-    step(0.9, 'starting the coordinator');
+    // The gateway blocks the event loop while it compiles its schemas, which would time out the coordinator's queries.
+    step(0.9, 'starting the gateway');
+    const onDemandKeys = new OnDemandKeys(join(dataDir, 'artifacts'), store, logger);
+    group.addClosable('on-demand keys', () => onDemandKeys.close());
+    const gateway = group.add(await launchGateway(config, { store, logger, provideKeys: onDemandKeys.provide }));
+    step(0.94, 'starting the coordinator');
     const coordinator = group.add(
       await launchCoordinator(devClusterConfig(config), {
         store,
@@ -108,10 +113,6 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
         log: { dir: devRaftDir(dataDir), raftPort: 0 },
       }),
     );
-    step(0.94, 'starting the gateway');
-    const onDemandKeys = new OnDemandKeys(join(dataDir, 'artifacts'), store, logger);
-    group.addClosable('on-demand keys', () => onDemandKeys.close());
-    const gateway = group.add(await launchGateway(config, { store, logger, provideKeys: onDemandKeys.provide }));
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
     const worker = group.add(
