@@ -304,6 +304,7 @@ const changeInBulk: Step = async (tab, { client }) => {
   // Clearing the page's box also clears a selected row that has left the page.
   await select(hidden);
   await client.cancelTask(hidden);
+  assert.equal(await statusOf(hidden), 'cancelled');
   await client.deleteTask(hidden);
   await tab.page.getByLabel(`Select ${hidden}`).waitFor({ state: 'detached' });
   await tab.page.getByLabel('Select the page').check();
