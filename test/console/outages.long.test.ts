@@ -100,7 +100,8 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
       async function untilRecovered(): Promise<void> {
         await Promise.all(tabs.map((tab) => banner(tab).and(tab.page.locator('.good')).waitFor()));
         for (const tab of pages) await tab.page.locator('.stale, .loading').first().waitFor({ state: 'detached' });
-        await until('the queue is empty', async () => (await queueFigures(overview)).join() === '0,0');
+        for (const tab of [overview, readersOverview])
+          await until('the queue is empty', async () => (await queueFigures(tab)).join() === '0,0');
       }
       await untilRecovered();
 
