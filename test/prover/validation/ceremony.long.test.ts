@@ -6,7 +6,7 @@ import { validateCircuit } from '../../../src/prover/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { hostileCircuit } from '../../support/hostile-calculators.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, type MemoryFile, smallPtau } from '../../support/snarkjs-oracle.ts';
-import { requestFor, validateHere } from './requests.ts';
+import { requestFor } from './requests.ts';
 
 const { wasm, r1cs } = await hostileCircuit('honest');
 const { zKey } = await loadSnarkjs();
@@ -46,6 +46,6 @@ it('validation rejects a key that has no secret phase 2 contribution or was not 
     [{ zkey: two, ptau: await smallPtau(3) }, 'key_refused', /zkey verify rejected the key \(Invalid alpha1/],
     [{ zkey: two, ptau: ptau.subarray(0, -9) }, 'ptau_invalid', /truncated/],
   ] as const) {
-    await assert.rejects(validateHere({ wasm, r1cs, ...files }), isCodedError(code, message));
+    await assert.rejects(validateCircuit(requestFor({ wasm, r1cs, ...files })), isCodedError(code, message));
   }
 });
