@@ -10,7 +10,7 @@ import type { Database, Row } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
 import type { Submission } from './submission-types.ts';
-import { IS_DEDICATED } from './waiting-reasons.ts';
+import { hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** A column for a query on `tasks`: the encrypted input, or null if the input was erased. */
 export const INPUT_COLUMN = '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id) AS ciphertext';
@@ -23,7 +23,7 @@ export const SMALL_INPUT_COLUMN = `(SELECT CASE WHEN octet_length(ciphertext) <=
   FROM task_inputs WHERE task_id = tasks.id) AS ciphertext`;
 
 const READ = `
-SELECT task_id AS id, ciphertext, (SELECT ${IS_DEDICATED} FROM tasks WHERE tasks.id = task_id) AS is_dedicated
+SELECT task_id AS id, ciphertext, (SELECT ${hasDedicatedWorkers()} FROM tasks WHERE tasks.id = task_id) AS is_dedicated
 FROM task_inputs WHERE task_id = ANY($1::uuid[]) AND ciphertext IS NOT NULL`;
 const READ_ROWS_MAX = 512;
 const ERASE_ROWS_MAX = 2_000;

@@ -8,7 +8,7 @@ import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 import type { Row } from '../database.ts';
 import type { Metadata } from './metadata.ts';
 import type { TreeReference } from './submission-types.ts';
-import { IS_DEDICATED, waitingReasonOf } from './waiting-reasons.ts';
+import { waitingReasonOf } from './waiting-reasons.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
@@ -108,7 +108,7 @@ export interface TaskEvent {
 
 const COMMON_COLUMNS =
   'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
-export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes, ${IS_DEDICATED} AS is_dedicated`;
+export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes`;
 export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, trees, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from, metadata`;
 export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals, link`;
 /** A condition on `tasks` that excludes a link of a chain once a resubmission has taken the link's position. */

@@ -18,6 +18,7 @@ import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
 import { TaskInputs } from './inputs.ts';
 import { READY_COLUMNS, type ReadyTask, readyTaskOf, type TaskEvent, type TaskStatus } from './rows.ts';
+import { hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** A position in the ready queue of one owner and priority, which is ordered by `created_at` and then `id`. */
 export type ReadyKey = Pick<ReadyTask, 'owner' | 'priority' | 'createdAt' | 'id'>;
@@ -126,11 +127,12 @@ const PAGE_ROWS_MAX = 10_000;
  * Table statistics describe a queue poorly, so the plan must not depend on them. Only `tasks_ready_idx` provides the
  * requested order, and the connection disables sorting. The owner is compared with `= ANY`, because a plain `=` would
  * let the planner drop the owner from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
+ * `is_dedicated` depends on the lane instead of the row, so that PostgreSQL reads `owners` once for each lane.
  */
 const READY = `
 SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[], $8::text[]) AS lane (priority, created_at, id, owner)
 CROSS JOIN LATERAL (
-  SELECT ${READY_COLUMNS} FROM tasks
+  SELECT ${READY_COLUMNS}, ${hasDedicatedWorkers('lane.owner')} AS is_dedicated FROM tasks
   WHERE status = 'pending' AND cancel_requested_at IS NULL AND id <> ALL($6::uuid[]) AND circuit_digest <> ALL($7::bytea[])
     AND (not_before IS NULL OR not_before <= $2 OR not_before > $2 + interval '2 minutes')
     AND tasks.owner COLLATE "C" = ANY(ARRAY[lane.owner]) AND tasks.priority = lane.priority

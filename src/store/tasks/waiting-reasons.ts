@@ -5,8 +5,9 @@
 import { estimateCost } from '../../prover/index.ts';
 import type { Row } from '../database.ts';
 
-/** A condition on `tasks`: the task's owner has dedicated workers. */
-export const IS_DEDICATED = '((SELECT dedicated_workers FROM owners WHERE owners.owner = tasks.owner) IS TRUE)';
+/** Returns an SQL condition: the owner in the column `owner` has dedicated workers. */
+export const hasDedicatedWorkers = (owner = 'tasks.owner'): string =>
+  `((SELECT dedicated_workers FROM owners WHERE owners.owner = ${owner}) IS TRUE)`;
 
 /** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
 export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);
@@ -25,7 +26,7 @@ export const HAS_LEADER = `EXISTS (SELECT FROM cluster_status
  */
 export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPending} THEN (
   SELECT json_build_object('suspended', suspended_reason, 'cost', cost, 'capacity', (SELECT capacity FROM cluster),
-                           'owner', tasks.owner, 'dedicated', ${IS_DEDICATED},
+                           'owner', tasks.owner, 'dedicated', ${hasDedicatedWorkers()},
                            'manifest', CASE WHEN cost IS NULL THEN manifest END,
                            'lastError', error_code, 'isDelayed', not_before > now(),
                            'hasLeader', ${HAS_LEADER})
