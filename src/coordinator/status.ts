@@ -45,7 +45,7 @@ const WORKERS_MAX = 1_000;
  * queue is sampled less often.
  */
 const SAMPLE_PAUSE_FACTOR = 30;
-/** A stalled database makes a sample slow too, and the old sample must not pass for the present when it is back. */
+/** Limit on that pause. Without it, one sample that a database stall delayed would postpone the next for minutes. */
 const PAUSE_MS_MAX = 10_000;
 /** Proofs are counted per worker in windows of this length, of which the last minute's are kept. */
 const WINDOW_MS = 2_000;

@@ -186,7 +186,7 @@ export class HealthChecks {
 /** Resolves to the result of a check, or to its error if it fails or times out. */
 type Check<T> = () => Promise<(T extends void ? undefined : T) | ZkraftError>;
 
-/** Wraps `check` so that calls share one result until it is known and `CHECK_CACHE_MS` have passed since the first. */
+/** Wraps `check` so that calls share one run. The next run starts after it has ended and is `CHECK_CACHE_MS` old. */
 function cachedCheck<T>(check: () => Promise<T>): Check<T> {
   let result: Promise<T | ZkraftError>;
   let untilMs = 0;

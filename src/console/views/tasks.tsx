@@ -142,7 +142,7 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
   const isSelected = (row: Submission): boolean => selected.some(({ task_id: taskId }) => taskId === row.task_id);
   const mayChange = can('cancel') || can('submit');
 
-  /** Clearing the box leaves `kept` selected. The page's box keeps nothing, so that no hidden row stays selected. */
+  /** Returns a box that selects `rows`. Clearing it leaves `kept` selected, which by default is every other row. */
   function checkbox(label: string, rows: readonly Submission[], kept?: readonly Submission[]) {
     const isChecked = rows.every(isSelected);
     const others = selected.filter(({ task_id: taskId }) => !rows.some((row) => row.task_id === taskId));
