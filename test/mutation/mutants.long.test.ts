@@ -20,12 +20,12 @@ const checkout = new MutantCheckout();
 
 for (const mutant of MUTANTS) {
   it(`${mutant.id}: ${mutant.description}`, async (t) => {
-    const run = (root: string) =>
+    const run = (root: string, env: NodeJS.ProcessEnv = {}) =>
       runFile(testFileOf(mutant), {
         root,
         timeoutMs: TIMEOUT_MS,
         titlePattern: `\\[mutant:${mutant.id}\\]`,
-        env: { ZKRAFT_FULL: undefined },
+        env: { ZKRAFT_FULL: undefined, ...env },
       });
     const original = await run(PACKAGE_ROOT);
     assert.ok(
@@ -33,7 +33,9 @@ for (const mutant of MUTANTS) {
       `the test does not pass on the unmodified code: ${JSON.stringify(original, null, 2)}`,
     );
     checkout.apply(mutant);
-    const mutated = await run(checkout.root);
+    // The shared server's databases have the unmodified schema, so a test of another schema starts its own server.
+    const changesSchema = mutant.edits.some(({ file }) => file.endsWith('.sql'));
+    const mutated = await run(checkout.root, changesSchema ? { ZKRAFT_TEST_POSTGRES: undefined } : {});
     const failure = mutated.tests.find(({ failureType = '' }) => DETECTIONS.includes(failureType));
     assert.ok(failure?.detail, `the mutant survived: ${JSON.stringify(mutated, null, 2)}`);
     assert.doesNotMatch(failure.detail, /ReferenceError|SyntaxError|is not a function/, 'the edit is not valid code');
