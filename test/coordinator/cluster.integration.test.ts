@@ -64,6 +64,28 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
   );
 
   withCluster(
+    'the new leader sends an assignment that was lost in a failover, as the same attempt',
+    async (fixture) => {
+      const first = await fixture.leader();
+      const worker = await fixture.joined(first, 'w1');
+      const row = fixture.submit();
+      // The worker never lists this lease, as if the leader had failed between the commit and the send.
+      const lost = await worker.assignment();
+      worker.stopHeartbeats();
+      fixture.network.isolate(first.name);
+      const reconnected = fixture.worker(await fixture.leader([first.name]), 'w1');
+      const { keep } = await whenServing(() => reconnected.register({ heldLeases: [] }));
+      assert.deepEqual(keep, []);
+      reconnected.receive();
+      const { lease } = await reconnected.assignment();
+      assert.deepEqual(lease, lost.lease);
+      await reconnected.complete(lease, proofs.proof, proofs.signals);
+      await eventually(() => row.status === 'completed');
+      assert.equal(row.attempt, 1);
+    },
+  );
+
+  withCluster(
     'when a registering worker reports a lost connection to the leader, a follower waits for the election and names the new leader',
     async (fixture) => {
       const first = await fixture.leader();

@@ -37,12 +37,13 @@ describe('restarts', () => {
   );
 
   coordinatorTest(
-    'after a coordinator restart, a worker keeps the leases listed in its registration, and its other tasks are retried',
+    'after a coordinator restart, a worker keeps the leases listed in its registration, and its other started tasks are retried',
     async (fixture) => {
       const worker = await fixture.worker('w1', 2);
       const rows = [fixture.submit(), fixture.submit()];
       const [first, second] = [await worker.assignment(0), await worker.assignment(1)];
       await worker.acknowledge(first.lease);
+      await worker.start(second.lease);
       worker.stopHeartbeats();
       await fixture.restart();
       const reconnected = fixture.client('w1');

@@ -158,11 +158,11 @@ export class LeaseTable {
 
   /**
    * Returns the leases whose assignments a worker has not acknowledged. The leader resends those assignments when the
-   * worker opens a task stream.
+   * worker opens a task stream. `sendsMax` excludes the assignments that this leader has sent more often.
    */
-  undelivered(workerId: string): LeaseRef[] {
+  undelivered(workerId: string, sendsMax = Number.POSITIVE_INFINITY): LeaseRef[] {
     return [...this.#entries.values()]
-      .filter((entry) => entry.lease.workerId === workerId && !entry.delivered)
+      .filter((entry) => entry.lease.workerId === workerId && !entry.delivered && entry.sends <= sendsMax)
       .map((entry) => entry.lease);
   }
 

@@ -26,7 +26,7 @@ import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler, SchedulingPolicy } from '../scheduler/index.ts';
-import { isDrained, isQuarantined, type LeaseRef, mayAct, taskUnder, type Worker } from '../state/index.ts';
+import { isDrained, isQuarantined, type LeaseRef, mayAct, sameLease, taskUnder, type Worker } from '../state/index.ts';
 import type { ArtifactCall, ArtifactSender } from './artifact-sender.ts';
 import { type Caller, certificateName, identify, requireWorkerId, type TlsAuthContext, workerKeyHash } from './auth.ts';
 import type { CallLimits } from './call-limits.ts';
@@ -234,11 +234,15 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       );
     }
     limits.spend('Raft entries', caller.account);
-    const { index, events } = await replica.propose(command);
+    // The previous leader may have failed between committing an assignment and sending it, which is not the worker's
+    // fault. The leases that this leader has not sent therefore stay, and are sent when the task stream opens.
+    const isListed = (lease: LeaseRef): boolean => command.held.some((listed) => sameLease(listed, lease));
+    const unsent = leader.leases.undelivered(id, 0).filter((lease) => !isListed(lease));
+    const { index, events } = await replica.propose({ ...command, held: [...command.held, ...unsent] });
     const [event] = events;
     // A concurrent registration with a different key was committed first.
     if (event?.kind === 'worker_refused') throw workerIdTaken(id);
-    const kept = event?.kind === 'worker_added' ? event.kept : [];
+    const kept = event?.kind === 'worker_added' ? event.kept.filter(isListed) : [];
     for (const lease of kept) leader.leases.renew(lease, now());
     const { term, clusterId } = replica.status();
     return {

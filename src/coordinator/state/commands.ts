@@ -22,7 +22,7 @@ export type CommandBody =
   | {
       readonly kind: 'worker_added';
       readonly worker: Omit<Worker, 'sessionId' | 'draining' | 'owners'>;
-      /** Leases that the worker claims to hold. Applying the command expires the worker's other leases. */
+      /** Leases that the worker claims to hold or has yet to receive. Applying the command expires its other leases. */
       readonly held: readonly LeaseRef[];
     }
   | { readonly kind: 'worker_removed'; readonly workerId: string; readonly sessionId: number; readonly reason: string }
