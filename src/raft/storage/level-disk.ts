@@ -95,7 +95,11 @@ export class LevelDisk implements Disk {
   }
 
   async clear(range: KeyRange): Promise<void> {
-    await this.#db.clear(range);
+    const db = this.#db;
+    await db.clear(range);
+    // LevelDB keeps deleted entries in its table files until it compacts them, and maps those files into memory. Left
+    // to its own schedule, it holds tens of megabytes of deleted entries on disk and in the resident set.
+    if (db.status === 'open') await db.compactRange(range.gte, range.lt);
   }
 
   async readMarks(): Promise<readonly [Uint8Array, Uint8Array] | undefined> {
