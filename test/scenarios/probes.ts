@@ -110,17 +110,21 @@ export function untilLeader(network: Network): Promise<ComponentName> {
 
 /**
  * Kills the leader and a paused worker that holds a lease. Then resumes the other worker and restarts the killed
- * processes.
+ * processes. The worker restarts only after its leases have expired, because it would keep those that it had not
+ * started, and no task would be retried.
  */
 export async function killLeaderAndWorker(network: Network): Promise<void> {
-  const { worker } = await until('a worker holds a lease', async () => {
-    const holders = `SELECT worker_id AS worker FROM tasks WHERE status IN ('assigned', 'in_progress')`;
-    return (await network.query<{ worker: ComponentName }>(holders))[0];
-  });
-  const killed = [worker, await untilLeader(network)].map((name) => network.component(name));
-  await Promise.all(killed.map((component) => component.kill()));
+  const holders = async (): Promise<ComponentName[]> => {
+    const leased = `SELECT worker_id AS worker FROM tasks WHERE status IN ('assigned', 'in_progress')`;
+    return (await network.query<{ worker: ComponentName }>(leased)).map(({ worker }) => worker);
+  };
+  const holder = await until('a worker holds a lease', async () => (await holders())[0]);
+  const [worker, leader] = [network.component(holder), network.component(await untilLeader(network))];
+  await Promise.all([worker.kill(), leader.kill()]);
   releaseProofs(network);
-  await Promise.all(killed.map((component) => component.start()));
+  await leader.start();
+  await until("the killed worker's leases have expired", async () => !(await holders()).includes(holder));
+  await worker.start();
 }
 
 /** Waits until each worker has completed a task, and has therefore cached the circuit. */
