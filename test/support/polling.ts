@@ -2,16 +2,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const INTERVAL_MS = 5;
-/** Keeps a failing test from hanging. The limit is a count because some tests stop the clock. */
-const ATTEMPTS_MAX = 12_000;
+/** Keeps a failing test from hanging. Measured with `process.uptime`, because some tests stop the other clocks. */
+const TIMEOUT_SECONDS = 120;
 
 /** Polls until `condition` holds. A failure reports `description`, or else the source of the condition. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
   description = String(condition),
 ): Promise<void> {
-  for (let attempts = 0; !(await condition()); attempts++) {
-    if (attempts === ATTEMPTS_MAX) throw new Error(`condition never held: ${description}`);
+  const deadline = process.uptime() + TIMEOUT_SECONDS;
+  while (!(await condition())) {
+    if (process.uptime() > deadline) throw new Error(`condition never held: ${description}`);
     await sleep(INTERVAL_MS);
   }
 }
