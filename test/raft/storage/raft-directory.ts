@@ -35,7 +35,7 @@ export interface RaftDirectory {
  * Creates a log that spans several LevelDB tables and the write-ahead log, with overwritten entries, two snapshots and
  * a compaction. Unless `closed` is true, the directory looks as if its process had been killed.
  */
-export async function createRaftDirectory(closed: boolean, rounds = 5): Promise<RaftDirectory> {
+export async function createRaftDirectory(closed: boolean, rounds = 6): Promise<RaftDirectory> {
   const dir = await freshDir();
   const store = storeOf(dir);
   await store.open();
