@@ -13,7 +13,7 @@ import { FAULT_CYCLE_LENGTH } from './fault-plan.ts';
 const SEED = Number(process.env.ZKRAFT_CHAOS_SEED ?? 20);
 const FAULTS = FAULT_CYCLE_LENGTH;
 const TASKS = 3 * FAULTS;
-const TIMEOUT_MS = 12 * 60_000;
+const TIMEOUT_MS = 15 * 60_000;
 const WITHOUT_PROC = existsSync('/proc/self/stat') ? false : 'needs /proc to find the processes of PostgreSQL';
 
 describe('network with killed, paused, restarted and partitioned components', { skip: WITHOUT_PROC }, () => {

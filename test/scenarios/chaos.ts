@@ -80,6 +80,8 @@ const STEADY_MS = 1_000;
 const BACKLOG_MARGIN = 12;
 /** Time after the last task within which the honest workers must be able to receive tasks again. */
 const WORKERS_SETTLE_MS = 120_000;
+/** Time after the last fault for which the workloads continue if an attack of the hostile worker has not happened. */
+const ATTACKS_WAIT_MS = 120_000;
 
 /**
  * Runs the scenario. Rejects on a timeout, or if a component exits unexpectedly or fails to start or stop. All
@@ -157,9 +159,11 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
     },
   ];
   const operator = operatorWorkload(network, admin);
+  const attacker = await hostileOwner(clients, admin, random(), circuits.endless);
+  const liar = await hostileWorker(network, admin, random(), falseFaults);
   const others = [
-    await hostileOwner(clients, admin, random(), circuits.endless),
-    await hostileWorker(network, admin, random(), falseFaults),
+    attacker,
+    liar,
     revocationWorkload(clients, admin, random()),
     ...[alice, bob].map((owner) => rereadWorkload(clients, owner, random())),
   ];
@@ -169,6 +173,9 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
   const stopWorkloads = runWorkloads(workloads, abort);
   const stopOperator = runWorkloads([operator], abort);
   const { injections, load, submitting } = await injectUnderLoad(network, alice, options, abort);
+  // Only about ten tasks of a short run can refute a false fault, and the hostile worker may have received none of them.
+  const hasMadeEveryAttack = async () => Object.values((await liar.audit()).counts).every((count) => count > 0);
+  await until('every attack has happened', hasMadeEveryAttack, ATTACKS_WAIT_MS, POLL_INTERVAL_MS).catch(() => {});
   await Promise.all([stopWorkloads(), submitting]);
   await waitForAllTasks(network, report, signal);
   const workerViolations = await settledWorkers(admin);
