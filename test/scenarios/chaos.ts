@@ -80,7 +80,7 @@ const STEADY_MS = 1_000;
 const BACKLOG_MARGIN = 12;
 /** Time after the last task within which the honest workers must be able to receive tasks again. */
 const WORKERS_SETTLE_MS = 120_000;
-/** Time after the last fault for which the workloads continue if an attack of the hostile worker has not happened. */
+/** Longest wait after the last fault for the hostile worker to make each of its attacks. */
 const ATTACKS_WAIT_MS = 120_000;
 
 /**
@@ -159,11 +159,10 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
     },
   ];
   const operator = operatorWorkload(network, admin);
-  const attacker = await hostileOwner(clients, admin, random(), circuits.endless);
-  const liar = await hostileWorker(network, admin, random(), falseFaults);
+  const workerAttacks = await hostileWorker(network, admin, random(), falseFaults);
   const others = [
-    attacker,
-    liar,
+    await hostileOwner(clients, admin, random(), circuits.endless),
+    workerAttacks,
     revocationWorkload(clients, admin, random()),
     ...[alice, bob].map((owner) => rereadWorkload(clients, owner, random())),
   ];
@@ -173,8 +172,10 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
   const stopWorkloads = runWorkloads(workloads, abort);
   const stopOperator = runWorkloads([operator], abort);
   const { injections, load, submitting } = await injectUnderLoad(network, alice, options, abort);
-  // Only about ten tasks of a short run can refute a false fault, and the hostile worker may have received none of them.
-  const hasMadeEveryAttack = async () => Object.values((await liar.audit()).counts).every((count) => count > 0);
+  // One attack reports a valid input of a registered circuit as faulty. A short run has only about ten such inputs, so
+  // the hostile worker may not have received one yet.
+  const hasMadeEveryAttack = async () =>
+    Object.values((await workerAttacks.audit()).counts).every((count) => count > 0);
   await until('every attack has happened', hasMadeEveryAttack, ATTACKS_WAIT_MS, POLL_INTERVAL_MS).catch(() => {});
   await Promise.all([stopWorkloads(), submitting]);
   await waitForAllTasks(network, report, signal);
