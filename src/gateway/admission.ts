@@ -179,11 +179,19 @@ export class RequestAdmission {
    * is then returned, unless the handler has called `keepQuota`.
    */
   async reserveQuota(tasks: number, bytes: number): Promise<void> {
+    (await this.prepareQuota(tasks, bytes))(tasks);
+  }
+
+  /** Runs the queries of `reserveQuota`, and returns a function that makes the reservation without using the database. */
+  async prepareQuota(expectedTasks: number, bytes: number): Promise<(tasks: number) => void> {
     this.#quota ??= { account: this.#context.quotas.memo(this.#owner), tasks: 0, bytes: 0, isStored: false };
     const quota = this.#quota;
-    await quota.account.reserve(tasks, bytes);
-    quota.tasks += tasks;
-    quota.bytes += bytes;
+    const reserve = await quota.account.prepare(expectedTasks, bytes);
+    return (tasks) => {
+      reserve(tasks);
+      quota.tasks += tasks;
+      quota.bytes += bytes;
+    };
   }
 
   /** Records that the request has stored what it reserved of the quotas. */

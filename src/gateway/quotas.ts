@@ -1,6 +1,6 @@
 /**
  * Each owner's use of its quotas: pending proofs, proofs per day and stored bytes. Each item of a batch counts as one
- * proof. Requests reach a quota only through `RequestAdmission.reserveQuota`.
+ * proof. Requests reach a quota only through `RequestAdmission`.
  *
  * The gateway reads an owner's usage from the database, then keeps an estimate by adding what it stores. Gateways keep
  * separate estimates, so an owner who uses several gateways can exceed a limit by what each admits between two queries.
@@ -72,11 +72,10 @@ export class QuotaAccount {
   }
 
   /**
-   * Reserves an amount until `release`, or rejects with `proof_quota_exceeded`, `backlog_full` or `storage_quota_exceeded`.
-   * Rejects with `rate_limited` if the amount may fit once the owner's other requests have ended, and with the error of a
-   * query if there is no estimate.
+   * Reads the usage again if the estimate is too old for a reservation of this amount, and returns the function that makes
+   * the reservation. Rejects with the error of a query if there is no estimate.
    */
-  async reserve(tasks: number, bytes: number): Promise<void> {
+  async prepare(tasks: number, bytes: number): Promise<(exactTasks?: number) => void> {
     const { storage } = this.#options;
     if (tasks > 0 && this.#needsCount(tasks)) {
       this.#counting ??= this.#count().finally(() => {
@@ -84,16 +83,23 @@ export class QuotaAccount {
       });
       await this.#counting;
     }
-    const isMeasured = bytes > 0 && storage !== undefined;
-    if (isMeasured && this.#needsMeasurement(bytes, storage.bytesMax)) {
+    if (bytes > 0 && storage !== undefined && this.#needsMeasurement(bytes, storage.bytesMax)) {
       this.#measuring ??= this.#measure(storage).finally(() => {
         this.#measuring = undefined;
       });
       await this.#measuring;
     }
-    // Check and reserve without yielding, so that concurrent requests cannot share the remaining quota.
+    return (exactTasks = tasks) => this.#reserve(exactTasks, bytes);
+  }
+
+  /**
+   * Reserves an amount until `release`, or throws `proof_quota_exceeded`, `backlog_full` or `storage_quota_exceeded`. Throws
+   * `rate_limited` if the amount may fit once the owner's other requests have ended.
+   */
+  #reserve(tasks: number, bytes: number): void {
+    const { storage } = this.#options;
     if (tasks > 0) this.#checkTasks(tasks, this.#counts as Counts);
-    if (isMeasured) this.#checkBytes(bytes, storage.bytesMax);
+    if (bytes > 0 && storage !== undefined) this.#checkBytes(bytes, storage.bytesMax);
     this.#reserved.tasks += tasks;
     this.#reserved.bytes += bytes;
   }

@@ -293,7 +293,7 @@ const BACKLOG_FULL = { code: 'backlog_full', message: /server\.pending_tasks_max
 
 describe('pending task limit', () => {
   async function storeTasks(quotas: Quotas, owner: string, tasks: number): Promise<void> {
-    await quotas.memo(owner).reserve(tasks, 0);
+    (await quotas.memo(owner).prepare(tasks, 0))();
     quotas.memo(owner).release(tasks, 0, true);
   }
 

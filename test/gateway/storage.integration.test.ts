@@ -146,11 +146,11 @@ describe('storage quota', () => {
   test('a request in progress holds its bytes across measurements, and returns them if it stores nothing [mutant:quota-reservations-ignored]', async () => {
     const storage = { bytesMax: 100, read: async () => 10 };
     const account = new QuotaAccount('alice', { max: 1, count: async () => 0, storage });
-    await account.reserve(0, 60);
-    await assert.rejects(account.reserve(0, 60), { code: 'rate_limited' });
-    await assert.rejects(account.reserve(0, 91), FULL);
+    (await account.prepare(0, 60))();
+    assert.throws(await account.prepare(0, 60), { code: 'rate_limited' });
+    assert.throws(await account.prepare(0, 91), FULL);
     account.release(0, 60, false);
-    await account.reserve(0, 90);
+    (await account.prepare(0, 90))();
   });
 
   test('at the quota, an owner can delete and cancel, but cannot add to its logs [mutant:log-bytes-unbounded]', async (t) => {

@@ -3,6 +3,7 @@
  * placeholder keys. The tests finish links as the leader would.
  */
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
@@ -15,6 +16,7 @@ import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { encodeManifest } from '../../src/prover/artifacts/index.ts';
 import { builtInCircuit, linkPublicSignals } from '../../src/prover/index.ts';
+import { Database, type Run } from '../../src/store/database.ts';
 import type { Store } from '../../src/store/index.ts';
 import { kindOf } from '../../src/tasks/index.ts';
 import { openTestStore } from '../store/support.ts';
@@ -522,6 +524,43 @@ describe('transition chains', () => {
     assert.equal((await other.getTask<Batch>(transitionTaskId)).size, 2);
     await assert.rejects(other.setTreeCircuits(tree.tree_id, [large]), { code: 'circuit_suspended' });
     await store.artifacts.circuits.resume({ circuitId: APPEND_8 }, by);
+  });
+
+  test('a change plans its chain without a second connection, even if no key, circuit or quota is cached', async (t) => {
+    const coldStore = await openTestStore({ connectionString });
+    const cold = await gatewayOn(coldStore, { artifacts: coldStore.artifacts });
+    t.after(() => cold.close().then(coldStore.close));
+    const tree = await clientOf(cold).createTree({ depth: DEPTH, public_leaves: true, prove_transitions: true });
+    const inTransaction = new AsyncLocalStorage<true>();
+    t.after(() => inTransaction.disable());
+    const { transaction, query } = Database.prototype;
+    const nested: string[] = [];
+    t.mock.method(
+      Database.prototype,
+      'transaction',
+      function (this: Database, name: string, work: (run: Run) => never) {
+        return transaction.call(this, name, (run) => inTransaction.run(true, work, run));
+      },
+    );
+    t.mock.method(Database.prototype, 'query', function (this: Database, ...args: Parameters<typeof query>) {
+      if (inTransaction.getStore()) nested.push(args[0]);
+      return query.apply(this, args);
+    });
+    const { transition_task_id: chainId } = await clientOf(cold).appendLeaves(tree.tree_id, leavesOf(2));
+    assert.deepEqual(nested, []);
+    assert.deepEqual(circuitsOf(await finish(chainId, [], clientOf(cold))), [APPEND_2]);
+  });
+
+  test('a change never uses a circuit version that the tree dropped just before the change locked it', async (t) => {
+    const [small = '', large = ''] = [digests[APPEND_2], digests[APPEND_8]];
+    const treeId = await createTree({ public_leaves: true, prove_transitions: true, circuit_versions: [small] });
+    const change = store.trees.change.bind(store.trees);
+    t.mock.method(store.trees, 'change', async (...args: Parameters<typeof change>) => {
+      await store.trees.setCircuitVersions(args[0], treeId, [large]);
+      return await change(...args);
+    });
+    const { transition_task_id: chainId } = await client.appendLeaves(treeId, leavesOf(2));
+    assert.deepEqual(circuitsOf(await finish(chainId)), [APPEND_8]);
   });
 
   test('a page of results ends early if its links have many leaves', async () => {

@@ -367,7 +367,7 @@ const POSTGRESQL: readonly Mutant[] = [
     edits: [
       {
         file: 'src/gateway/quotas.ts',
-        find: 'if (isMeasured) this.#checkBytes',
+        find: 'if (bytes > 0 && storage !== undefined) this.#checkBytes',
         replace: 'if (false) this.#checkBytes',
       },
     ],

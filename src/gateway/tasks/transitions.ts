@@ -22,6 +22,7 @@ import {
   type LeafChange,
   type NewBatchItem,
   type NewTree,
+  type StoredTree,
   type TreeCaller,
   type TreeHistory,
   UPDATES_MAX,
@@ -72,8 +73,8 @@ type ResolvedChain = Omit<ResolvedRequest, 'content'> & { readonly content: Chai
 interface ChainOptions {
   readonly toVersion: number;
   readonly remedy: Remedy;
-  /** The circuit version that the request names. */
-  readonly digest?: string | undefined;
+  /** The version of each circuit that the chain may use, by circuit ID. */
+  readonly versions: ReadonlyMap<string, PinnedCircuit>;
   /** The client's connection. Planning stops when it closes. */
   readonly socket?: Socket;
 }
@@ -99,11 +100,8 @@ export class Transitions {
   }
 
   /** Waits for the development keys that a change needs. Call this method before the change locks its tree. */
-  async prepareChange(owner: string, treeId: string, change: ChangeRequest): Promise<void> {
-    if (change.type !== 'append' && change.type !== 'update') return;
-    if (this.#deps.provideKeys === undefined || changeCount(change) === 0) return;
-    const tree = await this.#deps.trees.get(owner, treeId);
-    if (tree.provesTransitions) await this.#ensureKeys(tree, change.type);
+  async prepareChange(tree: NewTree, change: ChangeRequest): Promise<void> {
+    if (needsChain(tree, change)) await this.#ensureKeys(tree, change.type);
   }
 
   /** Validates a body that matches `transitionBody`. */
@@ -151,27 +149,42 @@ export class Transitions {
       admission.reserve(Math.min(bytes, PLAN_BYTES_MAX));
       if (leaves > updates) await this.#ensureKeys(current, 'append');
       if (updates > 0) await this.#ensureKeys(current, 'update');
-      return await this.#outline(await trees.history(first, to), {
-        toVersion: to,
-        remedy: SHORTER_RANGE,
-        digest,
-        socket,
-      });
+      const history = await trees.history(first, to);
+      const chosen = await this.#choose(first, new Set(history.changes.map(({ type }) => type)), digest);
+      return this.#outline(history, { toVersion: to, remedy: SHORTER_RANGE, versions: chosen, socket });
     };
     return { hash: sha256(JSON.stringify(['transition', reference, from, to, digest])), resolve };
   }
 
   /**
-   * Returns the function that admits and plans the chain of a tree's change. The store checks the chain's bytes, because
-   * a removal may exceed the storage quota.
+   * Returns the function that admits and plans the chain of a tree's change, if the change needs one. That function runs
+   * in the change's transaction, so this method reads the circuits and the quotas beforehand. The store checks the chain's
+   * bytes, because a removal may exceed the storage quota.
    */
-  planner({ owner, requestId, keyId }: TreeCaller, admission: RequestAdmission): ChainPlanner {
+  async planner(
+    { owner, requestId, keyId }: TreeCaller,
+    target: StoredTree,
+    change: ChangeRequest,
+    admission: RequestAdmission,
+  ): Promise<ChainPlanner | undefined> {
+    if (!needsChain(target, change)) return undefined;
     const options = { owner, requestId, ...(keyId !== undefined && { keyId }), priority: 0, fresh: false };
+    const tree = await this.#deps.trees.get(owner, target.id);
+    const prepared = this.#choose(tree, new Set([change.type])).then(async (versions) => {
+      // A chain has at most one link for each leaf.
+      return { versions, reserveQuota: await admission.prepareQuota(changeCount(change), 0) };
+    });
+    // Defer an error, because a repeated request succeeds without a new chain.
+    await prepared.catch(() => {});
     return async (history, isRemoval) => {
-      const outline = await this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE });
+      if (String(history.tree.circuitVersions) !== String(tree.circuitVersions)) {
+        throw new ZkraftError('tree_busy', 'the circuit_versions of the tree have just changed; retry the request');
+      }
+      const { versions, reserveQuota } = await prepared;
+      const outline = this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE, versions });
       let exceedsQuota = false;
       try {
-        await admission.reserveQuota(outline.content.circuitDigests.length, 0);
+        reserveQuota(outline.content.circuitDigests.length);
       } catch (error) {
         exceedsQuota = isRemoval && ['proof_quota_exceeded', 'backlog_full'].includes(ZkraftError.from(error).code);
         if (!exceedsQuota) throw error;
@@ -181,11 +194,10 @@ export class Transitions {
   }
 
   /** Divides the changes into links and chooses their circuits, without hashing. */
-  async #outline(history: TreeHistory, { toVersion, remedy, digest, socket }: ChainOptions): Promise<ResolvedChain> {
+  #outline(history: TreeHistory, { toVersion, remedy, versions, socket }: ChainOptions): ResolvedChain {
     const { tree, read, changes } = history;
     const leaves = changes.reduce((sum, change) => sum + changeCount(change), 0);
     checkLimit(leaves, CHAIN_LEAVES_MAX, 'leaves', remedy);
-    const versions = await this.#choose(tree, new Set(changes.map(({ type }) => type)), digest);
     const circuits = [...versions.keys()];
     const links = splitTransition(tree, changes, circuits).map(
       ({ circuitId }) => versions.get(circuitId) as PinnedCircuit,
@@ -280,6 +292,9 @@ export class Transitions {
     throw firstError ?? new ZkraftError('circuit_unavailable', message);
   }
 }
+
+const needsChain = (tree: NewTree, change: ChangeRequest): change is ChangeRequest & LeafChange =>
+  tree.provesTransitions && (change.type === 'append' || change.type === 'update') && changeCount(change) > 0;
 
 /** Returns the depth of a tree whose transitions can be proved. Otherwise throws an error that names `field`. */
 function provableDepth({ shape, publicLeaves }: NewTree, field: string): number {

@@ -150,7 +150,8 @@ function addWriteRoutes(
     read: () => Promise<ChangeRequest>,
   ) => {
     const caller = callerOf(request);
-    const id = await trees.idOf(caller.owner, reference);
+    const target = await trees.get(caller.owner, reference);
+    const { id } = target;
     request.admission.leaveSlot();
     const change = await read();
     const { type } = change;
@@ -159,9 +160,16 @@ function addWriteRoutes(
       const [code, field, noun] = EMPTY_CHANGE[type];
       throw new ZkraftError(code, `${field} is empty; send at least one ${noun}, or a cursor`, { field });
     }
-    await transitions.prepareChange(caller.owner, id, change);
-    const { tree, created } = await write(request, 'tree_writes', id, () =>
-      trees.change(caller, id, change, treeLimits, hasher, transitions.planner(caller, request.admission)),
+    await transitions.prepareChange(target, change);
+    const { tree, created } = await write(request, 'tree_writes', id, async () =>
+      trees.change(
+        caller,
+        id,
+        change,
+        treeLimits,
+        hasher,
+        await transitions.planner(caller, target, change, request.admission),
+      ),
     );
     if (created) {
       request.admission.keepQuota();

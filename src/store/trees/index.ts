@@ -199,7 +199,7 @@ export class TreeStore {
    * transitions, it accepts no rollback, `planChain` is required, and the store inserts that chain in the same transaction.
    * A rollback, or a change that only removes leaves or entries, may exceed the owner's quotas, within a reserve.
    */
-  change(
+  async change(
     caller: TreeCaller,
     id: string,
     change: ChangeRequest,
@@ -208,6 +208,7 @@ export class TreeStore {
     planChain?: ChainPlanner,
   ): Promise<TreeWrite> {
     const { owner, idempotencyKey } = caller;
+    const taskKey = planChain && (await this.#keyring.tasks());
     const write = async (run: Run): Promise<TreeWrite> => {
       await lockTree(run, owner, id);
       const { tree, key, row } = await this.#open(run, owner, id);
@@ -265,11 +266,11 @@ export class TreeStore {
       let otherBytes = AUDIT_BYTES;
       let proofs = 0;
       if (tree.provesTransitions && (type === 'append' || type === 'update') && count > 0) {
-        invariant(planChain, 'a change to a tree that proves its transitions must have a chain planner');
+        invariant(planChain && taskKey, 'a change to a tree that proves its transitions must have a chain planner');
         const history = { tree, read: pages.read, changes: [change] };
         const { chain, exceedsQuota } = await planChain(history, isRemoval);
         if (exceedsQuota) proofs = chain.items.length;
-        taskId = await insertBatchWith(run, chain, await this.#keyring.tasks());
+        taskId = await insertBatchWith(run, chain, taskKey);
         otherBytes += submissionBytes(chain.items, chain);
       }
       const detail = type === 'rollback' ? { to_version: change.toVersion } : { count };

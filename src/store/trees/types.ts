@@ -144,7 +144,8 @@ export interface TreeHistory {
 
 /**
  * A function that plans and admits the chain of one change. If it rejects, the store rejects the change. Only the chain
- * of a removal may exceed the quotas on proofs, and the store then charges it to the reserve.
+ * of a removal may exceed the quotas on proofs, and the store then charges it to the reserve. The function runs in the
+ * change's transaction, so it may use the database only through `history.read`.
  */
 export type ChainPlanner = (
   history: TreeHistory,
