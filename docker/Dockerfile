@@ -22,7 +22,7 @@ COPY bench bench
 COPY src src
 RUN node scripts/build.mjs
 
-# Install the production dependencies, without the optional WebGPU package.
+# Install the production dependencies, without the optional packages: WebGPU and PGlite.
 FROM ${NODE_IMAGE} AS packages
 WORKDIR /packages
 COPY package.json package-lock.json ./

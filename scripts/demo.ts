@@ -10,7 +10,6 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type CompletedTask, createClient, ZkraftError } from '../src/client/index.ts';
 import { PACKAGE_ROOT } from '../src/common/index.ts';
-import { ensurePostgres } from './setup/postgres.ts';
 
 const DATA_DIR = join(PACKAGE_ROOT, '.zkraft', 'demo');
 const PORT_FLAGS = ['--server-port', '--coordinator-grpc-port', '--coordinator-http-port', '--metrics-port'];
@@ -19,9 +18,7 @@ const STOP_TIMEOUT_MS = 30_000;
 
 const secondsSince = (startMs: number): string => `${((performance.now() - startMs) / 1000).toFixed(1)} s`;
 
-// Continue if PostgreSQL cannot be downloaded, because `zkraft dev` then prints installation instructions.
-await ensurePostgres(join(DATA_DIR, 'postgres')).catch((error: Error) => console.error(error.message));
-console.log('Starting PostgreSQL, a coordinator, a gateway and a worker. The first run also generates keys.');
+console.log('Starting a database, a coordinator, a gateway and a worker. The first run also generates keys.');
 const network = startNetwork();
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => network.stop().finally(() => process.exit(130)));
 try {
@@ -42,21 +39,23 @@ function startNetwork(): { gatewayUrl: Promise<string>; stop(): Promise<void> } 
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true,
   });
-  let errors = '';
-  const recordError = (text: string): void => {
-    errors = (errors + text).slice(-4_000);
-  };
-  child.stderr.on('data', recordError);
-  const exited = once(child, 'exit').then(([code, signal]) => {
-    if (code !== 0) throw new Error(`zkraft dev exited with ${signal ?? code}:\n${errors}`);
+  let reportedError: string | undefined;
+  let log = '';
+  child.stderr.on('data', (text) => {
+    log = (log + text).slice(-4_000);
+  });
+  const exited = once(child, 'close').then(([code, signal]) => {
+    if (code !== 0) throw new Error(reportedError ?? `zkraft dev exited with ${signal ?? code}:\n${log}`);
   });
   const gatewayUrl = new Promise<string>((resolve, reject) => {
     exited.then(() => reject(new Error('zkraft dev stopped before it was ready')), reject);
     createInterface({ input: child.stdout }).on('line', (line) => {
       const event = line.startsWith('{') ? JSON.parse(line) : {};
       if (event.event === 'progress') console.log(`  ${event.stage}`);
-      if (event.event === 'ready') resolve(event.gateway_url);
-      if (event.error) recordError(`${line}\n`);
+      if (event.success === false) reportedError = event.error.message;
+      if (event.event !== 'ready') return;
+      console.log(`  database: ${event.database}`);
+      resolve(event.gateway_url);
     });
   });
   const stop = (): Promise<void> => {

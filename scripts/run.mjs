@@ -38,6 +38,7 @@ function install() {
 
 const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < 20 || (major === 20 && minor < 19)) fail(`zkraft requires Node 20.19 or later; found ${process.version}.`);
+if (process.platform === 'win32') fail('On Windows, clone and build zkraft in WSL.');
 install();
 await build();
 if (process.argv[2] !== undefined) {

@@ -1,8 +1,7 @@
 /** `npm run -s zkraft -- ...`: runs the CLI of this checkout, after downloading PostgreSQL if the command needs it. */
 
-/** The commands that start their own PostgreSQL server, each with its default data directory if it has one. */
+/** The commands that need a PostgreSQL server, each with its default data directory if it has one. */
 const DATA_DIRECTORIES = {
-  dev: '.zkraft/postgres',
   'cluster up': '.zkraft-cluster/postgres',
   'bench cluster': undefined,
   'bench trees': undefined,

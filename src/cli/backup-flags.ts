@@ -1,5 +1,6 @@
 /** Options shared by `zkraft admin backup` and `zkraft admin restore`. */
 import type { Argv } from 'yargs';
+import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import type { LocalNetwork } from '../dev/local-network.ts';
 import { dirFlag, type NetworkArgs, withDatabaseSettings } from './network.ts';
@@ -43,8 +44,16 @@ export async function withTarget<T>(
   if (only === 'database' && flag !== undefined) {
     throw usageError('--only database cannot be combined with --raft-dir; remove one of them', 'only');
   }
-  const { withDatabaseAddress } = await import('../launch/database.ts');
+  const { databaseOptions, withDatabaseAddress } = await import('../launch/database.ts');
+  const { installServer } = await import('../dev/postgres/index.ts');
+  const { isEmbedded } = await import('../store/index.ts');
   const runBody = (config: Config, local?: LocalNetwork): Promise<T> => {
+    if (only !== 'raft' && isEmbedded(databaseOptions(config))) {
+      throw new ZkraftError(
+        'postgres_missing',
+        `backups need a PostgreSQL server, but this network has the embedded database: ${installServer()}, and start a new network with zkraft dev --database server --data-dir DIR. To save this network, stop it and copy its directory`,
+      );
+    }
     const key = 'coordinator.raft.raft_dir';
     const setting = local || config.sourceOf(key) === 'default' ? undefined : config.get(key);
     const raftDir = only === 'database' ? undefined : (flag ?? setting);

@@ -2,12 +2,12 @@
 import { realpathSync } from 'node:fs';
 
 export const ROOT_DATABASE_NOTE =
-  'PostgreSQL does not run as root. Under root, its files are therefore in /var/lib/zkraft, and a copy of the ' +
+  'A PostgreSQL server does not run as root. Under root, its files are therefore in /var/lib/zkraft, and a copy of the ' +
   "network's directory lacks the database. Use zkraft admin backup --to DIR to save it.";
 
 /** Returns the lines of a banner that name `databaseDir`, if it is outside the network's directory. */
-export const outsideDataNote = (dir: string, databaseDir: string): string[] =>
-  databaseDir.startsWith(realpathSync(dir))
+export const outsideDataNote = (dir: string, databaseDir: string | undefined): string[] =>
+  databaseDir === undefined || databaseDir.startsWith(realpathSync(dir))
     ? []
     : [
         '',

@@ -20,6 +20,7 @@ import {
   postgresDir,
   readLocalNetwork,
 } from '../dev/local-network.ts';
+import { storedKind } from '../dev/postgres/layout.ts';
 import { CLUSTER_DIR, settingsOf, stringOption, usageError } from './options.ts';
 import { readLogin } from './saved-login.ts';
 import type { Terminal } from './terminal.ts';
@@ -139,7 +140,7 @@ export function directSettings(argv: NetworkArgs): Config {
 
 /**
  * Runs `body` with the settings for a command that uses the database: the user's own, or those of the local network. If
- * that network is stopped, its PostgreSQL server runs until `body` settles.
+ * that network is stopped, its database runs until `body` settles. Rejects with `usage` if its database is external.
  */
 export async function withDatabaseSettings<T>(
   argv: NetworkArgs,
@@ -149,14 +150,20 @@ export async function withDatabaseSettings<T>(
   const local = findLocalNetwork(argv);
   const own = settingsOf(argv);
   if (local === undefined) return await body(own, undefined);
+  if (storedKind(postgresDir(local.dir)) === 'external') {
+    throw usageError(
+      `${describe(local)} does not save the URL of its database; repeat this command with --database-url URL and without --dir, and set ZKRAFT_ENCRYPTION_KEY_FILE=${encryptionKeyFile(local.dir)}`,
+      'database-url',
+    );
+  }
   if (own.get('encryption.key') !== '') {
     const source = own.sourceOf('encryption.key');
     terminal.warn(`Ignoring ${source}: a local network's master keys must be in ${encryptionKeyFile(local.dir)}.`);
   }
   if (local.running) return await body(localSettings(argv, local, local.running.databaseUrl), local);
   terminal.note('The network is stopped; starting only its database.');
-  const { startPrivatePostgres } = await import('../dev/postgres/index.ts');
-  const postgres = await startPrivatePostgres({ dir: postgresDir(local.dir) });
+  const { startLocalDatabase } = await import('../dev/database.ts');
+  const postgres = await startLocalDatabase(local.dir, 'auto');
   try {
     return await body(localSettings(argv, local, postgres.connectionString), local);
   } finally {
@@ -172,7 +179,7 @@ const RAFT_KEYS = [
 ] as const;
 
 /** Returns the settings of a local network. They override the environment, which may describe another network. */
-function localSettings(argv: NetworkArgs, local: LocalNetwork, databaseUrl: string): Config {
+function localSettings(argv: NetworkArgs, local: LocalNetwork, databaseUrl: string | undefined): Config {
   const coordinator = coordinatorSettings(local);
   const settings = {
     'database.url': databaseUrl,

@@ -84,7 +84,8 @@ function exitOnceWritten(): void {
 /** Prints an error and returns its exit code. */
 export function report(terminal: Terminal, error: ZkraftError): number {
   terminal.stopProgress();
-  if (terminal.json) terminal.result({ success: false, error: error.toJSON() }, []);
+  // Use one line, because the command may be one that prints JSON lines.
+  if (terminal.json) terminal.event({ success: false, error: error.toJSON() }, []);
   else terminal.note(`zkraft: ${error.message} [${error.code}]`);
   // An internal error indicates a bug, so print the stack trace of its cause.
   if (error.code === 'internal' && error.cause instanceof Error) process.stderr.write(`${error.cause.stack}\n`);

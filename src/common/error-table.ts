@@ -643,10 +643,10 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     4,
-    'No usable PostgreSQL binaries of the required version were found, or zkraft cannot start PostgreSQL on this platform. Install PostgreSQL or use an existing server.',
+    'No usable PostgreSQL binaries of the required version were found, the command does not support the embedded database, or zkraft cannot start a database on this platform. Install PostgreSQL or use an existing server.',
   ),
   postgres_failed: failure(
-    'The local PostgreSQL server that zkraft manages could not be set up or started, or exited unexpectedly.',
+    'The embedded database or local PostgreSQL server that zkraft manages could not be set up or started, or exited unexpectedly.',
   ),
   cluster_failed: failure(
     'A process of the local cluster failed to start or could not be stopped, or the coordinators did not form a cluster. See the logs in the cluster directory.',

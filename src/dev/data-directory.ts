@@ -7,12 +7,14 @@ import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import type { ServiceGroup } from '../launch/lifecycle.ts';
 import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
 import { generateMasterKey, migrate, openStore, type Store, type StoreOptions } from '../store/index.ts';
-import { encryptionKeyFile, postgresDir } from './local-network.ts';
-import { type PrivatePostgres, startPrivatePostgres } from './postgres/index.ts';
+import { type DatabaseChoice, type LocalDatabase, startLocalDatabase } from './database.ts';
+import { encryptionKeyFile } from './local-network.ts';
 
 export interface DatabaseOptions {
   /** The network's directory, which must exist. */
   readonly dir: string;
+  /** Defaults to `server`. */
+  readonly database?: DatabaseChoice;
   /** Merkle tree depths for which keys are published. */
   readonly depths: readonly number[];
   readonly store?: Pick<StoreOptions, 'maxConnections' | 's3'>;
@@ -22,10 +24,10 @@ export interface DatabaseOptions {
   readonly onProgress: (fraction: number, stage: string) => void;
 }
 
-export interface LocalDatabase {
-  readonly postgres: PrivatePostgres;
+export interface PreparedDatabase {
+  readonly postgres: LocalDatabase;
   readonly store: Store;
-  /** A promise that rejects when PostgreSQL cannot be restarted. */
+  /** A promise that rejects when the database has stopped for good. */
   readonly failed: Promise<never>;
 }
 
@@ -37,20 +39,15 @@ export async function createDataDirectory(dir: string, field: string): Promise<v
 }
 
 /**
- * Starts the directory's PostgreSQL server, migrates the database and publishes the keys. Closing `group` closes the
- * store and stops the server.
+ * Starts the directory's database, migrates it and publishes the keys. Closing `group` closes the
+ * store and stops the database.
  */
-export async function startDatabase(group: ServiceGroup, options: DatabaseOptions): Promise<LocalDatabase> {
+export async function startDatabase(group: ServiceGroup, options: DatabaseOptions): Promise<PreparedDatabase> {
   const { dir, logger, signal, onProgress } = options;
   onProgress(0, 'starting PostgreSQL');
-  const postgres = await startPrivatePostgres({ dir: postgresDir(dir), restart: true, logger, signal });
+  const postgres = await startLocalDatabase(dir, options.database ?? 'server', { logger, signal });
   group.addClosable('postgres', () => postgres.stop());
-  const failed = postgres.exited.then((): never => {
-    throw new ZkraftError(
-      'postgres_failed',
-      `the private PostgreSQL server in ${dir} keeps exiting; see postgres/postgres.log there`,
-    );
-  });
+  const failed = postgres.exited.then((error) => Promise.reject(error));
   // Prevent an unhandled rejection: the promise also rejects during a normal shutdown, when it may have no handler.
   failed.catch(() => {});
   onProgress(0.05, 'migrating the database');

@@ -7,7 +7,7 @@ import { existsSync, lstatSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isLoopback, lockHolder, tryReadFile, ZkraftError } from '../common/index.ts';
 import { type Config, loadConfig } from '../config/index.ts';
-import { LOCK_FILE, RECORD_FILE } from './postgres/layout.ts';
+import { LOCK_FILE, storedKind } from './postgres/layout.ts';
 
 /** The files in which `zkraft dev` and `zkraft cluster up` record their addresses while they run. */
 export const RECORD_FILES = { dev: 'dev.json', cluster: 'cluster.json' } as const;
@@ -17,7 +17,8 @@ export interface NetworkRecord {
   /** PID of `zkraft dev` or `zkraft cluster up`. */
   readonly pid: number;
   readonly gatewayUrl: string;
-  readonly databaseUrl: string;
+  /** Absent if the database is external. */
+  readonly databaseUrl?: string | undefined;
 }
 
 export interface LocalNetwork {
@@ -49,7 +50,7 @@ export function coordinatorSettings({ kind, dir }: LocalNetwork): Config {
  */
 export function readLocalNetwork(path: string): LocalNetwork | undefined {
   const dir = resolve(path);
-  if (!existsSync(join(postgresDir(dir), RECORD_FILE))) return undefined;
+  if (storedKind(postgresDir(dir)) === undefined) return undefined;
   const kind = existsSync(settingsFile(dir, 'gateway')) ? 'cluster' : 'dev';
   const file = join(dir, RECORD_FILES[kind]);
   checkOwner(dir, [file, postgresDir(dir), dirname(settingsFile(dir, 'gateway')), encryptionKeyFile(dir)]);
@@ -61,7 +62,7 @@ export function readLocalNetwork(path: string): LocalNetwork | undefined {
   const isLocal =
     URL.canParse(record.gatewayUrl) &&
     isLoopback(new URL(record.gatewayUrl).hostname) &&
-    /^postgresql:\/\/\w+@\/\w+\?host=%2F[^&]*&port=\d+$/.test(record.databaseUrl);
+    (record.databaseUrl === undefined || /^postgresql:\/\/\w+@\/\w+\?host=%2F[^&]*&port=\d+$/.test(record.databaseUrl));
   if (!isLocal) throw untrusted(dir, `${RECORD_FILES[kind]} names an address that is not a loopback address`);
   return { kind, dir, running: record };
 }

@@ -1,5 +1,5 @@
 /**
- * Runs `zkraft dev`: a gateway, a coordinator and a worker in one process, with a private PostgreSQL server.
+ * Runs `zkraft dev`: a gateway, a coordinator and a worker in one process, with their own database.
  *
  * The services run the same code as in production and communicate over real SQL, gRPC and HTTP connections. Data is
  * stored under `data.dir`.
@@ -16,6 +16,7 @@ import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import { createDataDirectory, startDatabase } from './data-directory.ts';
+import type { DatabaseChoice, LocalDatabase } from './database.ts';
 import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
 import { OnDemandKeys } from './on-demand-keys.ts';
 import { LOCK_FILE } from './postgres/layout.ts';
@@ -29,6 +30,7 @@ const CLOSE_LIMITS = { drainMs: 1_000, flushMs: 1_000 };
 export interface DevOptions {
   readonly config: Config;
   readonly logger: Logger;
+  readonly database: DatabaseChoice;
   /** Merkle tree depths for which keys are published during startup. */
   readonly depths: readonly number[];
   readonly signal?: AbortSignal;
@@ -41,10 +43,10 @@ export interface DevNetwork {
   readonly coordinatorGrpc: string;
   readonly workerUrl: string;
   readonly dataDir: string;
-  readonly databaseUrl: string;
-  /** Directory of PostgreSQL's files. It is outside `dataDir` if the server's account cannot reach `dataDir`. */
-  readonly databaseDir: string;
-  /** A promise that rejects when the coordinator or the worker fails, or PostgreSQL cannot be restarted. */
+  readonly database: Pick<LocalDatabase, 'kind' | 'serverDir'>;
+  /** Undefined for an external database, whose URL may contain a password. */
+  readonly databaseUrl: string | undefined;
+  /** A promise that rejects when the coordinator, the worker or the database fails. */
   readonly done: Promise<void>;
   close(): Promise<void>;
 }
@@ -128,10 +130,11 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     step(0.98, 'loading the proving keys');
     await waitForWorkers(Promise.race([worker.ready, worker.done]), logger, signal);
     const gatewayUrl = gateway.addresses.http as string;
+    const databaseUrl = postgres.kind === 'external' ? undefined : postgres.connectionString;
     const record: NetworkRecord = {
       pid: process.pid,
       gatewayUrl: gatewayUrl.replace(/\/\/(0\.0\.0\.0|\[?::\]?):/, '//127.0.0.1:'),
-      databaseUrl: postgres.connectionString,
+      databaseUrl,
     };
     const recordFile = join(dataDir, RECORD_FILES.dev);
     await replaceFile(recordFile, `${JSON.stringify(record, null, 2)}\n`);
@@ -143,8 +146,8 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
       coordinatorGrpc: grpc,
       workerUrl: worker.addresses.http as string,
       dataDir,
-      databaseUrl: postgres.connectionString,
-      databaseDir: postgres.serverDir,
+      database: postgres,
+      databaseUrl,
       done: Promise.race([coordinator.done, worker.done, failed].filter((done) => done !== undefined)),
       close: () => group.close(),
     };

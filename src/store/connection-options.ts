@@ -23,6 +23,14 @@ export interface DatabaseOptions {
   readonly sslMode?: string;
 }
 
+/** The role in the URL of the embedded database of `zkraft dev`, which runs one transaction at a time. */
+export const EMBEDDED_ROLE = 'zkraft_embedded';
+/** Time for which a client of the embedded database waits for its turn, in addition to its other time limits. */
+export const EMBEDDED_WAIT_MS = 240_000;
+
+export const isEmbedded = ({ connectionString = '' }: DatabaseOptions): boolean =>
+  connectionString.startsWith(`postgresql://${EMBEDDED_ROLE}@/`);
+
 export interface Host {
   /** A host name, an IP address or the directory of a Unix socket. */
   readonly host: string;

@@ -9,11 +9,17 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, type ClientConfig } from 'pg';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
-import { type DatabaseOptions, type Host, parseDatabaseOptions, type Target } from './connection-options.ts';
+import {
+  type DatabaseOptions,
+  EMBEDDED_WAIT_MS,
+  type Host,
+  isEmbedded,
+  parseDatabaseOptions,
+  type Target,
+} from './connection-options.ts';
 import { ConnectionFailure, mapPgError, noPrimaryError } from './pg-errors.ts';
 
-/** Time limit for opening a connection, or for obtaining one from a pool. */
-export const CONNECT_MS = 5_000;
+const CONNECT_MS = 5_000;
 /** Time limit for probing a host. It is below `CONNECT_MS`, so that a pool reports the probe's error, not its own. */
 const PROBE_MS = 4_000;
 /** Time for which a search waits for the remaining hosts after it has found a primary. */
@@ -58,6 +64,10 @@ interface Primary {
 
 /** Chooses the host for all connections of a store, and closes them when another host becomes the primary. */
 export class Connector {
+  /** Time limit for opening a connection, or for obtaining one from a pool. */
+  readonly connectMs: number;
+  /** Time that is added to each limit, because a statement may have to wait for unrelated transactions. */
+  readonly #waitMs: number;
   readonly #target: Target;
   readonly #logger: Logger;
   readonly #open = new Set<Client>();
@@ -73,6 +83,8 @@ export class Connector {
   constructor(options: DatabaseOptions, logger: Logger = silentLogger) {
     this.#target = parseDatabaseOptions(options);
     this.#logger = logger;
+    this.#waitMs = isEmbedded(options) ? EMBEDDED_WAIT_MS : 0;
+    this.connectMs = CONNECT_MS + this.#waitMs;
   }
 
   /**
@@ -81,7 +93,7 @@ export class Connector {
    */
   clientClass(applicationName: string, settings: Settings, queryTimeoutMs = 0): new () => Connection {
     const connector = this;
-    const config = { ...this.#config(applicationName), query_timeout: queryTimeoutMs };
+    const config = { ...this.#config(applicationName), query_timeout: queryTimeoutMs && queryTimeoutMs + this.#waitMs };
     return class extends Client {
       isPooled = false;
 
@@ -104,7 +116,7 @@ export class Connector {
     return {
       ...this.#target.config,
       application_name: applicationName,
-      connectionTimeoutMillis: CONNECT_MS,
+      connectionTimeoutMillis: this.connectMs,
       keepAlive: true,
       keepAliveInitialDelayMillis: 10_000,
     };
@@ -128,7 +140,7 @@ export class Connector {
     try {
       await connectTo(client, host);
       // A pooler makes the first query wait until a server connection is free.
-      const query = { text: START_SESSION, values: [JSON.stringify(settings)], query_timeout: CONNECT_MS };
+      const query = { text: START_SESSION, values: [JSON.stringify(settings)], query_timeout: this.connectMs };
       const [state] = (await client.query(query)).rows;
       if (state.read_only && this.#target.needsPrimary) throw new ConnectionFailure(READ_ONLY);
       client.isPooled = isPooled(client, state.pid);
@@ -178,7 +190,7 @@ export class Connector {
     const { hosts } = this.#target;
     const current = this.#primary;
     const done = new AbortController();
-    const timers = [setTimeout(() => done.abort(), PROBE_MS)];
+    const timers = [setTimeout(() => done.abort(), PROBE_MS + this.#waitMs)];
     const results = await Promise.allSettled(
       hosts.map(async (host): Promise<Primary> => {
         const timeline = await this.#probe(host, done.signal);

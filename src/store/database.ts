@@ -6,7 +6,7 @@
  */
 import { type ClientBase, Pool, type PoolClient, type QueryResult, type QueryResultRow } from 'pg';
 import { type Logger, ZkraftError } from '../common/index.ts';
-import { CONNECT_MS, type Connection, type Connector } from './connection.ts';
+import type { Connection, Connector } from './connection.ts';
 import { assertSchemaCompatible } from './migrations/index.ts';
 import { mapPgError } from './pg-errors.ts';
 
@@ -64,7 +64,7 @@ export class Database {
     this.#queueMax = limits.queueMax;
     this.#pool = new Pool({
       Client: connector.clientClass(limits.applicationName, settings, statementTimeoutMs + DRIVER_GRACE_MS),
-      connectionTimeoutMillis: CONNECT_MS,
+      connectionTimeoutMillis: connector.connectMs,
       max: limits.maxConnections,
       min: Math.min(limits.idleConnections, limits.maxConnections),
       idleTimeoutMillis: IDLE_MS,
@@ -120,6 +120,9 @@ export class Database {
   /**
    * Runs `work` in a transaction. Commits if `work` resolves, and rolls back if `work` rejects. Unless the transaction
    * is declared read-only, its commit includes `awaitStandby`.
+   *
+   * `work` must not wait for another connection or for a client. The embedded database runs nothing else meanwhile, and
+   * a server's pool may have no connection left.
    */
   async transaction<T>(operation: string, work: (run: Run) => Promise<T>): Promise<T> {
     this.#assertQueue();

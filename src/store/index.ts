@@ -43,7 +43,14 @@ export {
 } from './circuits/versions.ts';
 export { DatabaseClock } from './clock.ts';
 export { MAINTENANCE_CONNECTION, PROBE_CONNECTION, withConnection } from './connection.ts';
-export { type DatabaseOptions, type Host, parseDatabaseOptions } from './connection-options.ts';
+export {
+  type DatabaseOptions,
+  EMBEDDED_ROLE,
+  EMBEDDED_WAIT_MS,
+  type Host,
+  isEmbedded,
+  parseDatabaseOptions,
+} from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
 export { migrate, readSchemaVersion } from './migrations/index.ts';
 export {

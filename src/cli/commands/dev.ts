@@ -1,11 +1,11 @@
-/** `zkraft dev`: runs all services in one foreground process, with a private PostgreSQL server. */
+/** `zkraft dev`: runs all services in one foreground process, with their own database. */
 import { resolve } from 'node:path';
 import { SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
 import { defineCommand } from '../command.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
-import { printConfig, printConfigFlag, settingsFlags, settingsOf } from '../options.ts';
+import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption, usageError } from '../options.ts';
 import { stopped } from '../run.ts';
 
 const SECTIONS = [
@@ -26,11 +26,28 @@ const SECTIONS = [
   'metrics',
 ];
 
+const DATABASE_NAMES = {
+  embedded: 'embedded (PGlite), for development: a power cut can destroy its data',
+  server: 'server (a private PostgreSQL)',
+  external: 'external (--database-url)',
+};
+
 export const dev = defineCommand(
   'dev',
   'Run a gateway, coordinator, worker and PostgreSQL locally',
   (yargs) =>
     printConfigFlag(settingsFlags(yargs, SECTIONS, ['data.dir', 'server.port', 'worker.concurrency', 'zkp.backend']))
+      .option('database', {
+        choices: ['auto', 'embedded', 'server'] as const,
+        requiresArg: true,
+        describe:
+          'Use PGlite (embedded) or a private PostgreSQL server. auto keeps the kind that the directory has, and otherwise uses a server if one is installed',
+        defaultDescription: 'auto',
+      })
+      .option('database-url', {
+        ...stringOption('Use this PostgreSQL database, which no other network may use. DATABASE_URL is ignored'),
+        conflicts: 'database',
+      })
       .option('depths', {
         type: 'string',
         default: '8,16,20',
@@ -47,6 +64,19 @@ export const dev = defineCommand(
   async (argv, { terminal, signal }) => {
     const given = settingsOf(argv);
     if (argv['print-config'] === true) return await printConfig('dev', given, terminal);
+    const url = argv['database-url'];
+    if (url !== undefined && !/^postgres(ql)?:\/\//.test(url)) {
+      throw usageError(
+        '--database-url must have the form postgresql://USER:PASSWORD@HOST:PORT/DATABASE',
+        'database-url',
+      );
+    }
+    if (url === undefined && given.get('database.url') !== '') {
+      terminal.warn(
+        `Ignoring the database URL from ${given.sourceOf('database.url')}, which may belong to your application. To use that database, pass --database-url.`,
+      );
+    }
+    const database = url === undefined ? (argv.database ?? 'auto') : { url };
     const { choosePorts, launchDev } = await import('../../dev/network.ts');
     const config = settingsOf({ ...argv, ...(await choosePorts(given)) });
     const { createLogger } = await import('../../common/logging/index.ts');
@@ -57,7 +87,7 @@ export const dev = defineCommand(
     });
     const { update: onProgress, stop } = terminal.stages('Starting');
     const depths = parseDepths(argv.depths, 'depths');
-    const network = await launchDev({ config, logger, depths, signal, onProgress }).finally(stop);
+    const network = await launchDev({ config, logger, database, depths, signal, onProgress }).finally(stop);
     terminal.event(
       {
         event: 'ready',
@@ -66,7 +96,8 @@ export const dev = defineCommand(
         coordinator_grpc: network.coordinatorGrpc,
         worker_url: network.workerUrl,
         data_dir: network.dataDir,
-        database_url: network.databaseUrl,
+        database_url: network.databaseUrl ?? null,
+        database: network.database.kind,
       },
       banner(network),
     );
@@ -90,8 +121,9 @@ function banner(network: DevNetwork): string[] {
     `  coordinator   ${network.coordinatorUrl}/health   workers connect to ${network.coordinatorGrpc}`,
     ...(network.workerUrl ? [`  worker        ${network.workerUrl}/health`] : []),
     `  data          ${network.dataDir}`,
-    `  database      psql '${network.databaseUrl}'`,
-    ...outsideDataNote(network.dataDir, network.databaseDir),
+    `  database      ${DATABASE_NAMES[network.database.kind]}`,
+    ...(network.databaseUrl ? [`                psql '${network.databaseUrl}'`] : []),
+    ...outsideDataNote(network.dataDir, network.database.serverDir),
     '',
     'Prove that the secret leaf at index 1 is in a tree:',
     '',

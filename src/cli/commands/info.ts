@@ -58,7 +58,7 @@ export const info = defineCommand(
         `zkraft ${VERSION} on Node ${process.version}, ${machine.platform}, ${plural(machine.processors, 'processor')}, ${Math.round(machine.memory_bytes / 2 ** 30)} GiB`,
         ...backends.map((b) => `backend ${b.name}: ${b.available ? 'available' : 'not available'}; ${b.detail}`),
         ...(gpu?.lines ?? []),
-        `postgres: ${postgres ? `${postgres.version}, from ${postgres.source}` : 'no binaries found'}`,
+        `postgres: ${postgres ? `${postgres.version}, from ${postgres.source}` : 'no server is installed, so zkraft dev uses the embedded database'}`,
         `circuits in ${dataDir}: ${circuits.length === 0 ? 'none yet (create one with zkraft setup --depth 8)' : ''}`,
         ...circuits.map(
           (c) => `  ${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}`,

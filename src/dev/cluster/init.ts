@@ -25,7 +25,7 @@ import {
 } from '../../common/index.ts';
 import { isDnsName } from '../../common/x509/index.ts';
 import { type Config, loadConfig, ROOT_CERT, resolveRootCert, SETTING_KEYS } from '../../config/index.ts';
-import { newApiKey, parseDatabaseOptions } from '../../store/index.ts';
+import { isEmbedded, newApiKey, parseDatabaseOptions } from '../../store/index.ts';
 import {
   type CertificateFiles,
   caFiles,
@@ -35,6 +35,7 @@ import {
   LOCAL_HOSTS,
   type Renewal,
 } from '../certs/index.ts';
+import { installServer } from '../postgres/binaries.ts';
 import { coordinatorPlan } from './plan.ts';
 
 /** The choices that a cluster remembers in `operator/cluster.yaml`. */
@@ -77,7 +78,12 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   const choices = choose(options.choices, previous);
   const keptUrl = options.databaseUrl === undefined ? tryReadFile(own('database-url'))?.trim() : undefined;
   const givenUrl = options.databaseUrl ?? keptUrl ?? options.defaultDatabaseUrl;
-  if (!givenUrl) throw usage('database-url', 'is required; give the URL of a PostgreSQL database that all hosts reach');
+  if (!givenUrl || isEmbedded({ connectionString: givenUrl })) {
+    throw usage(
+      'database-url',
+      `is required, and must name a PostgreSQL server that all hosts reach; if you have none, ${installServer()}`,
+    );
+  }
   const databaseUrl = resolveRootCert(givenUrl, keptUrl ? operatorDir : '.');
   const warnings = warningsFor(choices, previous, databaseUrl);
   // The hosts' folders may hold the last copies of the secrets, which new ones would overwrite.

@@ -14,6 +14,8 @@ import { settingVariables } from '../../config/index.ts';
 import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
 import { createDataDirectory, startDatabase } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
+import { chooseAccount } from '../postgres/account.ts';
+import { findBinaries } from '../postgres/binaries.ts';
 import { ensureCertificates } from './certificates.ts';
 import {
   isSupervisorRunning,
@@ -43,7 +45,7 @@ export interface RunningCluster {
   readonly gatewayUrl: string;
   readonly databaseUrl: string;
   /** Directory of PostgreSQL's files. It is outside `dir` if the server's account cannot reach `dir`. */
-  readonly databaseDir: string;
+  readonly databaseDir: string | undefined;
   readonly processes: readonly PlannedProcess[];
   /** Returns the PID of the named process, or undefined while the process is not running. */
   readonly pidOf: (name: string) => number | undefined;
@@ -65,7 +67,7 @@ const POLL_INTERVAL_MS = 100;
 
 /**
  * Starts the cluster and waits until all coordinators are voters and all workers are ready. Rejects with
- * `already_running`, `port_in_use`, `config_invalid`, `cluster_failed` or `postgres_failed`.
+ * `already_running`, `port_in_use`, `config_invalid`, `cluster_failed`, `postgres_missing` or `postgres_failed`.
  */
 export async function launchCluster(options: ClusterOptions): Promise<RunningCluster> {
   const { logger, signal, main } = options;
@@ -80,6 +82,8 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     signal?.throwIfAborted();
     options.onProgress?.(fraction, stage);
   };
+  // Fail before anything is written. The embedded database would make the processes wait for each other.
+  findBinaries({ account: chooseAccount(undefined), dataMajor: undefined });
   await clearPreviousRun(dir, logger);
   try {
     checkRaftPortsUnchanged(dir, plan);

@@ -11,7 +11,7 @@ import { dirname } from 'node:path';
 import { tryReadFile, ZkraftError } from '../../common/index.ts';
 
 /** Advice appended to error messages when the private PostgreSQL server cannot run. */
-export const USE_EXTERNAL_SERVER = 'run the services with your own PostgreSQL server (docs/guides/deploy.md)';
+export const USE_ANOTHER_DATABASE = 'use zkraft dev with --database embedded or --database-url URL';
 
 export interface Account {
   readonly name: string;
@@ -29,6 +29,12 @@ export function spawnIdentity(account: Account): { uid?: number; gid?: number } 
   return account.switchesUser ? { uid: account.uid, gid: account.gid } : {};
 }
 
+/** Returns the account of this process. */
+export function ownAccount(): Account {
+  const uid = process.getuid?.() ?? 0;
+  return { name: `uid ${uid}`, uid, gid: process.getgid?.() ?? 0, switchesUser: false };
+}
+
 /**
  * Returns the account under which the server runs. `ownerUid` is the owner of the existing data, if any. Throws
  * `postgres_failed` if no suitable account is available.
@@ -43,7 +49,7 @@ export function chooseAccount(ownerUid: number | undefined): Account {
         { field: 'data_dir' },
       );
     }
-    return { name: `uid ${uid}`, uid, gid: process.getgid?.() ?? 0, switchesUser: false };
+    return ownAccount();
   }
   const accounts = readAccounts();
   if (ownerUid !== undefined && ownerUid !== 0) {
@@ -56,7 +62,7 @@ export function chooseAccount(ownerUid: number | undefined): Account {
   }
   throw new ZkraftError(
     'postgres_failed',
-    `PostgreSQL does not run as root, and /etc/passwd has neither a postgres nor a nobody account: run zkraft as an ordinary user, add an account named postgres, or ${USE_EXTERNAL_SERVER}`,
+    `PostgreSQL does not run as root, and /etc/passwd has neither a postgres nor a nobody account: run zkraft as an ordinary user, add an account named postgres, or ${USE_ANOTHER_DATABASE}`,
   );
 }
 

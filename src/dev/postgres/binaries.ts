@@ -9,8 +9,8 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
-import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
-import { type Account, canEnter, chooseAccount, spawnIdentity, USE_EXTERNAL_SERVER } from './account.ts';
+import { PACKAGE_ROOT, tryReadFile, ZkraftError } from '../../common/index.ts';
+import { type Account, canEnter, chooseAccount, spawnIdentity, USE_ANOTHER_DATABASE } from './account.ts';
 import { openSystemRoot, SYSTEM_ROOT } from './layout.ts';
 
 /** Oldest supported major version of PostgreSQL. */
@@ -75,8 +75,24 @@ export function findBinaries(query: BinaryQuery): Binaries {
   }
   throw new ZkraftError(
     'postgres_missing',
-    `no usable PostgreSQL binaries were found: install PostgreSQL ${MAJOR_MIN} or newer (in a clone of zkraft: npm run postgres), or ${USE_EXTERNAL_SERVER}${tried.length === 0 ? '' : ` (${tried.join('; ')})`}`,
+    `this command needs a PostgreSQL server, and no usable binaries were found: ${installServer()}, or ${USE_ANOTHER_DATABASE}${tried.length === 0 ? '' : ` (${tried.join('; ')})`}`,
   );
+}
+
+/** The commands that install a server, by platform or by a distribution's ID in /etc/os-release. */
+const INSTALL_COMMANDS: readonly (readonly [RegExp, string])[] = [
+  [/^darwin$/, 'brew install postgresql@18'],
+  [/^ID.*\b(debian|ubuntu)\b/m, 'sudo apt-get install postgresql'],
+  [/^ID.*\b(fedora|rhel)\b/m, 'sudo dnf install postgresql-server'],
+  [/^ID.*\bsuse\b/m, 'sudo zypper install postgresql-server'],
+  [/^ID.*\barch\b/m, 'sudo pacman -S postgresql'],
+  [/^ID.*\balpine\b/m, 'sudo apk add postgresql'],
+];
+
+/** Returns the advice to install a server. `system` is the text of /etc/os-release, or else Node's name of the platform. */
+export function installServer(system = tryReadFile('/etc/os-release') ?? process.platform): string {
+  const command = INSTALL_COMMANDS.find(([pattern]) => pattern.test(system))?.[1];
+  return `install PostgreSQL ${MAJOR_MIN} or later (${command ?? 'see https://www.postgresql.org/download/'})`;
 }
 
 /** Lists the directories that contain all the given executables, in order of preference. */

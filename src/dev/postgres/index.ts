@@ -1,17 +1,18 @@
 /**
  * Runs a PostgreSQL server that is private to one zkraft data directory and needs no setup by the user. See README.md.
  */
-import { mkdirSync, realpathSync, rmSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { type DirLock, type Logger, lockDir, ZkraftError } from '../../common/index.ts';
 import { silentLogger } from '../../common/logging/index.ts';
-import { chooseAccount, USE_EXTERNAL_SERVER } from './account.ts';
+import { chooseAccount } from './account.ts';
 import { findBinaries } from './binaries.ts';
 import {
   chooseLayout,
   closeSocketDir,
   dataMajor,
-  LOCK_FILE,
+  LOCK,
+  openDir,
   openSocketDir,
   readLayoutRecord,
   writeLayoutRecord,
@@ -25,9 +26,8 @@ import {
   startSupervisedServer,
 } from './server-process.ts';
 
-export { binDirectories, downloadPath } from './binaries.ts';
-
-const LOCK = { file: LOCK_FILE, field: 'data_dir', code: 'postgres_failed' } as const;
+export { binDirectories, downloadPath, installServer } from './binaries.ts';
+export { startEmbeddedPostgres } from './embedded.ts';
 
 export interface PrivatePostgresOptions {
   /** Directory for the server's files, its log and the lock file. The directory is created if necessary. */
@@ -79,12 +79,6 @@ export interface PrivatePostgres {
  */
 export async function startPrivatePostgres(options: PrivatePostgresOptions): Promise<PrivatePostgres> {
   const { signal, logger = silentLogger, durable = true } = options;
-  if (process.platform === 'win32') {
-    throw new ZkraftError(
-      'postgres_missing',
-      `zkraft cannot run its private PostgreSQL server on Windows: use WSL, or ${USE_EXTERNAL_SERVER}`,
-    );
-  }
   const dir = openDir(options.dir);
   const locks: DirLock[] = [await lockDir(dir, LOCK)];
   const releaseAll = (): void => {
@@ -93,6 +87,8 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
   try {
     const record = readLayoutRecord(dir);
     const account = chooseAccount(record?.uid);
+    // Without binaries, fail before the record commits the directory to a server.
+    const forNewData = record ? undefined : findBinaries({ account, dataMajor: undefined, binDir: options.binDir });
     const layout = chooseLayout(dir, account, record);
     if (!record) writeLayoutRecord(layout, { uid: account.uid });
     if (!layout.insideDir) locks.push(await lockDir(layout.serverDir, LOCK));
@@ -100,8 +96,8 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
       logger.warn({ dir }, 'stopped a PostgreSQL server orphaned by an earlier run');
 
     const major = dataMajor(layout);
-    const binaries = findBinaries({ account, dataMajor: major, binDir: options.binDir });
-    const socketDir = openSocketDir(layout, account, record);
+    const binaries = forNewData ?? findBinaries({ account, dataMajor: major, binDir: options.binDir });
+    const socketDir = openSocketDir(layout.serverDir, account, record?.socket_dir);
     writeLayoutRecord(layout, {
       uid: account.uid,
       socket_dir: socketDir,
@@ -195,21 +191,5 @@ export async function describePostgresBinaries(
     return { version, source: bin };
   } catch {
     return undefined;
-  }
-}
-
-function openDir(dir: string): string {
-  try {
-    mkdirSync(dir, { recursive: true });
-    return realpathSync(resolve(dir));
-  } catch (error) {
-    throw new ZkraftError(
-      'postgres_failed',
-      `could not create the data directory ${dir}: ${(error as Error).message}`,
-      {
-        field: 'data_dir',
-        cause: error,
-      },
-    );
   }
 }

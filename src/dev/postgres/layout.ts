@@ -22,14 +22,18 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, isAbsolute, join } from 'node:path';
+import { basename, isAbsolute, join, resolve } from 'node:path';
 import { sha256Hex, tryReadFile, ZkraftError } from '../../common/index.ts';
-import { type Account, canEnter, USE_EXTERNAL_SERVER } from './account.ts';
+import { type Account, canEnter, USE_ANOTHER_DATABASE } from './account.ts';
 import { serverProcesses } from './orphans.ts';
 
 export const RECORD_FILE = 'postgres.json';
-/** Locked by the zkraft process that runs the server. */
+/** Locked by the zkraft process that uses the directory's database. */
 export const LOCK_FILE = 'postgres.lock';
+export const LOCK = { file: LOCK_FILE, field: 'data_dir', code: 'postgres_failed' } as const;
+/** For each kind of database, the entry of `<dir>` that exists once the network uses that kind. */
+export const KIND_ENTRIES = { server: RECORD_FILE, embedded: 'embedded/data', external: 'external' } as const;
+export type DatabaseKind = keyof typeof KIND_ENTRIES;
 /**
  * System-wide directory for the server's data or binaries, used if the server's account cannot reach their usual
  * location.
@@ -72,6 +76,30 @@ const INSIDE = 'server';
  */
 const ORIGIN_FILE = 'origin';
 const EXTERNAL_DIR_NAME = /^[0-9a-f]{12}-[0-9a-f]{12}$/;
+
+/** Returns the kind of database that `dir` has, if any. */
+export const storedKind = (dir: string): DatabaseKind | undefined =>
+  (Object.keys(KIND_ENTRIES) as DatabaseKind[]).find((kind) => existsSync(join(dir, KIND_ENTRIES[kind])));
+
+/** Creates `dir` if necessary, and returns its real path. */
+export function openDir(dir: string): string {
+  if (process.platform === 'win32') {
+    throw new ZkraftError('postgres_missing', 'a local network needs Unix sockets: on Windows, run zkraft in WSL');
+  }
+  try {
+    mkdirSync(dir, { recursive: true });
+    return realpathSync(resolve(dir));
+  } catch (error) {
+    throw new ZkraftError(
+      'postgres_failed',
+      `could not create the data directory ${dir}: ${(error as Error).message}`,
+      {
+        field: 'data_dir',
+        cause: error,
+      },
+    );
+  }
+}
 
 export function readLayoutRecord(dir: string): LayoutRecord | undefined {
   const path = join(dir, RECORD_FILE);
@@ -116,7 +144,7 @@ export function chooseLayout(dir: string, account: Account, record: LayoutRecord
   }
   throw new ZkraftError(
     'postgres_failed',
-    `found no directory in which account ${account.name} can store the database; grant that account access to one of the listed directories, or ${USE_EXTERNAL_SERVER} (${reasons.join('; ')})`,
+    `found no directory in which account ${account.name} can store the database; grant that account access to one of the listed directories, or ${USE_ANOTHER_DATABASE} (${reasons.join('; ')})`,
     { field: 'data_dir' },
   );
 }
@@ -185,7 +213,7 @@ function sweep(root: string): void {
 }
 
 /** Makes `account` the owner of a directory and sets the directory's mode to 0700. */
-function restrictTo(account: Account, directory: string): void {
+export function restrictTo(account: Account, directory: string): void {
   if (account.switchesUser) chownSync(directory, account.uid, account.gid);
   chmodSync(directory, 0o700);
 }
@@ -210,9 +238,9 @@ export function openSystemRoot(): void {
  * Creates a private directory whose path is short enough for a Unix socket. If the previous run used a temporary socket
  * directory, removes that directory first.
  */
-export function openSocketDir(layout: Layout, account: Account, record: LayoutRecord | undefined): string {
-  if (record?.socket_dir !== undefined) closeSocketDir(record.socket_dir);
-  const inPlace = join(layout.serverDir, 'socket');
+export function openSocketDir(serverDir: string, account: Account, previous: string | undefined): string {
+  if (previous !== undefined) closeSocketDir(previous);
+  const inPlace = join(serverDir, 'socket');
   if (Buffer.byteLength(inPlace) <= SOCKET_DIR_BYTES_MAX) {
     mkdirSync(inPlace, { recursive: true, mode: 0o700 });
     restrictTo(account, inPlace);
@@ -227,7 +255,7 @@ export function openSocketDir(layout: Layout, account: Account, record: LayoutRe
   }
   throw new ZkraftError(
     'postgres_failed',
-    `the path ${layout.serverDir} is too long for a Unix socket, and no temporary directory is usable: choose a data directory with a shorter path`,
+    `the path ${serverDir} is too long for a Unix socket, and no temporary directory is usable: choose a data directory with a shorter path`,
     { field: 'data_dir' },
   );
 }

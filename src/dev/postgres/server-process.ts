@@ -12,7 +12,7 @@ import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { backoffMs, type Logger, tryReadFile, withTimeout, ZkraftError } from '../../common/index.ts';
-import { type Account, spawnIdentity, USE_EXTERNAL_SERVER } from './account.ts';
+import { type Account, spawnIdentity, USE_ANOTHER_DATABASE } from './account.ts';
 import type { Binaries } from './binaries.ts';
 import { signalAll, stopOrphanedServer } from './orphans.ts';
 
@@ -75,8 +75,10 @@ export interface ServerOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export function connectionString(socketDir: string, database = DATABASE): string {
-  return `postgresql://${SUPERUSER}@/${database}?host=${encodeURIComponent(socketDir)}&port=${PORT}`;
+export const socketFile = (socketDir: string): string => join(socketDir, `.s.PGSQL.${PORT}`);
+
+export function connectionString(socketDir: string, database = DATABASE, role = SUPERUSER): string {
+  return `postgresql://${role}@/${database}?host=${encodeURIComponent(socketDir)}&port=${PORT}`;
 }
 
 /**
@@ -133,7 +135,7 @@ async function removeUnfinished(data: string): Promise<void> {
 export async function startServer(options: ServerOptions): Promise<ServerProcess> {
   // Remove the socket's lock file. It may name a killed server that is still a zombie, or a reused PID, and PostgreSQL
   // would mistake either for a running server. The caller has stopped any real one.
-  rmSync(join(options.socketDir, `.s.PGSQL.${PORT}.lock`), { force: true });
+  rmSync(`${socketFile(options.socketDir)}.lock`, { force: true });
   const log = openLog(options.logFile);
   const settings = {
     ...SETTINGS,
@@ -255,7 +257,7 @@ async function waitReady(options: ServerOptions, ended: () => string | undefined
     options.signal?.throwIfAborted();
     const reason = ended();
     if (reason !== undefined) throw failure(options, reason);
-    if (existsSync(join(options.socketDir, `.s.PGSQL.${PORT}`))) {
+    if (existsSync(socketFile(options.socketDir))) {
       try {
         await ensureDatabase(options.socketDir);
         return;
@@ -314,7 +316,7 @@ function openLog(path: string): number {
 function failure(options: ServerOptions, reason: string): ZkraftError {
   const tail = tryReadFile(options.logFile)?.slice(-LOG_TAIL_CHARS).trim() ?? '(no log)';
   const remedy = tail.includes('could not look up effective user ID')
-    ? `this process runs under a user ID that has no name: add an entry for that ID to /etc/passwd, or ${USE_EXTERNAL_SERVER}`
-    : `see ${options.logFile}, or ${USE_EXTERNAL_SERVER}`;
+    ? `this process runs under a user ID that has no name: add an entry for that ID to /etc/passwd, or ${USE_ANOTHER_DATABASE}`
+    : `see ${options.logFile}, or ${USE_ANOTHER_DATABASE}`;
   return new ZkraftError('postgres_failed', `${reason}; ${remedy}. The PostgreSQL log ends with:\n${tail}`);
 }
