@@ -197,13 +197,21 @@ describe('zkraft dev', () => {
     }
   });
 
-  it('zkraft dev rejects a data directory that another instance is using', async () => {
-    const second = await zkraft(['dev', '--json', '--data-dir', dataDir, '--server-port', '0']);
+  it('zkraft dev rejects a data directory that another instance is using, in one JSON line', async () => {
+    const second = await zkraft(['dev', '--json', '--data-dir', dataDir, '--server-port', '0'], {
+      DATABASE_URL: 'postgresql://app:hunter2@127.0.0.1:1/app',
+    });
     assert.equal(second.code, 4, second.stdout + second.stderr);
-    assert.match(second.stdout, /already_running/);
+    assert.equal(JSON.parse(second.stdout.split('\n')[0] ?? '').error.code, 'already_running');
+    assert.match(
+      second.stderr,
+      /^Warning: Ignoring the database URL from environment DATABASE_URL.*--database-url\.\n$/,
+    );
+    assert.doesNotMatch(second.stderr, /hunter2/);
   });
 
   it('zkraft dev restarts a killed PostgreSQL server', async () => {
+    assert.equal(network.ready.database, 'server');
     await killPostgres(network.ready.database_url as string);
     await eventually(async () => (await call('/ready')).status === 200);
   });

@@ -92,3 +92,9 @@ for (const target of TARGETS) {
     });
   });
 }
+
+it('the images omit the embedded database', () => {
+  const read = (name: string): string => readFileSync(join(PACKAGE_ROOT, name), 'utf8');
+  assert.equal(JSON.parse(read('package-lock.json')).packages['node_modules/@electric-sql/pglite'].optional, true);
+  assert.match(read('docker/Dockerfile'), /npm ci --omit=dev --omit=optional/);
+});

@@ -44,8 +44,13 @@ export class Application {
       const target = this.path(`node_modules/${name}`);
       mkdirSync(target, { recursive: true });
       await this.run('tar', ['-xzf', tarballOf(own), '-C', target, '--strip-components=1']);
-      const { dependencies, bin = {} } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
-      for (const dependency of Object.keys(dependencies)) if (!(dependency in this.#own)) names.add(dependency);
+      const {
+        dependencies,
+        optionalDependencies,
+        bin = {},
+      } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
+      for (const dependency of Object.keys({ ...dependencies, ...optionalDependencies }))
+        if (!(dependency in this.#own)) names.add(dependency);
       for (const [program, file] of Object.entries<string>(bin)) {
         chmodSync(join(target, file), 0o755);
         symlinkSync(join(target, file), this.path(`node_modules/.bin/${program}`));

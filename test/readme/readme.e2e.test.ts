@@ -1,6 +1,6 @@
 /**
- * Runs the shell blocks of the README in an application that has the `npm pack` tarball. At full size, npm installs the
- * application, and the test also runs the cluster and the benchmark.
+ * Runs the shell blocks of the README in an application that has the `npm pack` tarball, on the embedded database.
+ * At full size, npm installs the application, and the test also runs the cluster and the benchmark.
  */
 import assert from 'node:assert/strict';
 import { chmodSync, readFileSync } from 'node:fs';
@@ -10,6 +10,7 @@ import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { Application } from '../package/application.ts';
 import { FREE_PORTS } from '../support/cli.ts';
 import { TestProcess } from '../support/network/process.ts';
+import { putEmbeddedDatabase } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { blocksOf } from './blocks.ts';
@@ -44,7 +45,8 @@ describe('the README', () => {
     // PostgreSQL runs as another user when the tests run as root.
     chmodSync(app.directory, 0o755);
     if (!FULL_SIZE) await putMerkleKeys(app.path('.zkraft/artifacts'), [16]);
-    network = await start(dev, `${FREE_PORTS.join(' ')} ${FULL_SIZE ? '' : '--depths 16'}`);
+    if (!FULL_SIZE) await putEmbeddedDatabase(app.path('.zkraft/postgres'));
+    network = await start(dev, `--database embedded ${FREE_PORTS.join(' ')} ${FULL_SIZE ? '' : '--depths 16'}`);
   });
   after(async () => {
     for (const child of started) await child.stop();
@@ -69,6 +71,11 @@ describe('the README', () => {
     assert.equal(await shell(`grep -l ${signals[0]} proofs/*/*/public.json | wc -l`), '5');
     app.write('prove.mjs', localize(blocksOf(readme, 'js').join('')));
     assert.match(await app.node('prove.mjs'), new RegExp(`^groth16 \\[\\s+'${signals[0]}'`));
+  });
+
+  it('a backup of the embedded database fails, and says how to get a server', async () => {
+    assert.equal(network.ready.database, 'embedded');
+    await assert.rejects(shell('zkraft admin backup --to saved'), /need a PostgreSQL server.*install PostgreSQL 14/);
   });
 
   if (FULL_SIZE) {

@@ -1,6 +1,6 @@
 /** Runs the commands of the tutorials, and of the guide to sparse trees, in an application that installs the `npm pack` tarball. */
 import assert from 'node:assert/strict';
-import { chmodSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
@@ -38,10 +38,16 @@ describe('the tutorials', () => {
     const packages = [...installs].flatMap(([, names = '']) => names.split(' '));
     await app.install(packages);
     await shell(preparation.replaceAll(/^npm install .*$/gm, ''));
-    // PostgreSQL runs as another user when the tests run as root.
-    chmodSync(app.directory, 0o755);
     await putMerkleKeys(app.path('.zkraft/artifacts'), [4]);
-    const dev = [app.path('node_modules/.bin/zkraft'), 'dev', '--depths', '4', '--json', ...FREE_PORTS];
+    const dev = [
+      app.path('node_modules/.bin/zkraft'),
+      'dev',
+      '--database=embedded',
+      '--depths',
+      '4',
+      '--json',
+      ...FREE_PORTS,
+    ];
     network = await new TestProcess('zkraft dev', dev, { cwd: app.directory }).untilReady();
   });
   after(async () => {

@@ -40,7 +40,7 @@ describe('test runner', () => {
   it('the test runner exits with code 0 if no test fails, and prints the reason for a skipped test', () => {
     const { status, stdout } = run('passing');
     assert.equal(status, 0);
-    assert.match(stdout, /passing.test.ts: no GPU.*\n1 passed, 0 failed, 1 skipped\n$/s);
+    assert.match(stdout, /Skipped \(no GPU\):\n +test\/passing.test.ts: b\n.*\n1 passed, 0 failed, 1 skipped\n$/s);
   });
 
   it('the test runner counts a failed test, a failed hook and an unloadable file as failures, and exits with code 1', () => {

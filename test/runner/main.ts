@@ -1,8 +1,10 @@
 /** The test runner behind `npm test`, `npm run test:integration` and `npm run test:long`. See test/README.md. */
-import { readFileSync, writeFileSync } from 'node:fs';
-import { availableParallelism } from 'node:os';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
+import { join } from 'node:path';
 import yargs from 'yargs';
 import { ensurePostgres } from '../../scripts/setup/postgres.ts';
+import { describePostgresBinaries } from '../../src/dev/postgres/index.ts';
 import { startDedicatedPostgres } from '../support/postgres.ts';
 import { NO_REASON } from './reporter.ts';
 import { exitOnSignals, type FileResult, listTestFiles, runFile } from './run-file.ts';
@@ -24,6 +26,11 @@ const options = await yargs(process.argv.slice(2))
     defaultDescription: 'fast; with a WORD, all except long',
   })
   .option('grep', { type: 'string', describe: 'Run only the tests whose title matches this regular expression' })
+  .option('database', {
+    choices: ['embedded', 'server'] as const,
+    describe: 'The kind of database. A server is downloaded if necessary; without one, some tests are skipped',
+    defaultDescription: 'server, except for the fast tier where none is installed',
+  })
   .option('jobs', { type: 'number', describe: 'Number of files to run concurrently' })
   .option('list', {
     type: 'boolean',
@@ -110,16 +117,29 @@ function failSkipped(result: FileResult): FileResult {
 
 async function runAll(): Promise<FileResult[]> {
   exitOnSignals();
+  const prefersServer = files.some((path) => isLong || tierOf(path) !== 'fast') || (await describePostgresBinaries());
+  const isEmbedded = options.database === undefined ? !prefersServer : options.database === 'embedded';
+  const embeddedDir = isEmbedded ? mkdtempSync(join(tmpdir(), 'zkraft-test-')) : undefined;
+  if (embeddedDir !== undefined) {
+    console.log('Using the embedded database. The summary lists the tests that need a PostgreSQL server.');
+    process.on('exit', () => rmSync(embeddedDir, { recursive: true, force: true, maxRetries: 3 }));
+  }
   // Start one PostgreSQL server for all files to share. If only one file is selected, that file starts its own server
   // on demand. If PostgreSQL is unavailable, only the tests that need a database fail.
-  const postgres = await ensurePostgres()
-    .then(() => (files.length > 1 ? startDedicatedPostgres() : undefined))
-    .catch((error: Error) => void console.error(error.message));
+  const postgres = isEmbedded
+    ? undefined
+    : await ensurePostgres()
+        .then(() => (files.length > 1 ? startDedicatedPostgres() : undefined))
+        .catch((error: Error) => void console.error(error.message));
   const run = {
     root: process.cwd(),
     timeoutMs: isLong ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS,
     titlePattern: options.grep,
-    env: { ZKRAFT_TEST_POSTGRES: postgres?.connectionString(), ZKRAFT_FULL: isLong ? '1' : undefined },
+    env: {
+      ZKRAFT_TEST_EMBEDDED: embeddedDir,
+      ZKRAFT_TEST_POSTGRES: postgres?.connectionString(),
+      ZKRAFT_FULL: isLong ? '1' : undefined,
+    },
   };
   const queue = [...files];
   const results: FileResult[] = [];
@@ -171,10 +191,12 @@ function summarize(results: readonly FileResult[]): void {
       slowest.map(({ path, durationMs }) => `${seconds(durationMs)}  ${path}`),
     );
   }
-  section(
-    'Skipped',
-    skipped.map(({ path, detail }) => `${path}: ${detail}`),
-  );
+  for (const reason of new Set(skipped.map(({ detail }) => detail))) {
+    section(
+      `Skipped (${reason})`,
+      skipped.flatMap(({ path, title, detail }) => (detail === reason ? `${path}: ${title}` : [])),
+    );
+  }
   section(
     'Failed',
     failed.map(({ path, title }) => `${path}: ${title}`),

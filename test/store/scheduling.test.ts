@@ -8,6 +8,7 @@ import {
   readyFromStart,
   type Store,
 } from '../../src/store/index.ts';
+import { NEEDS_SERVER } from '../support/postgres.ts';
 import { assigned, completed, failed, pending, sampleTask } from '../support/store-samples.ts';
 import { databasePerTest, eventually, openTestStore } from './support.ts';
 
@@ -57,28 +58,32 @@ describe('SchedulingStore', () => {
     });
   });
 
-  test('claimCluster terminates the database connection in which the previous leader was writing, and other clients keep working', async () => {
-    await store.scheduling.claimCluster(CLUSTER.clusterId);
-    const task = await insert('held');
-    // Simulate a leader that was paused mid-statement while holding the lock on the cluster row.
-    const paused = new Client({ connectionString: url, application_name: PROJECTION_CONNECTION });
-    const ended = new Promise((resolve) => paused.once('end', resolve));
-    paused.on('error', () => {});
-    await paused.connect();
-    await paused.query('BEGIN');
-    await paused.query('UPDATE cluster SET cursor = 7');
-    const next = await openTestStore({ connectionString: url });
-    try {
-      const claim = await next.scheduling.claimCluster(CLUSTER.clusterId);
-      assert.equal(await next.scheduling.project(claim, 0, 1, [assigned(task, 1)]), true);
-      await ended;
-      assert.equal((await next.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 1);
-      await store.ping();
-    } finally {
-      await next.close();
-      await paused.end().catch(() => {});
-    }
-  });
+  test(
+    'claimCluster terminates the database connection in which the previous leader was writing, and other clients keep working',
+    NEEDS_SERVER,
+    async () => {
+      await store.scheduling.claimCluster(CLUSTER.clusterId);
+      const task = await insert('held');
+      // Simulate a leader that was paused mid-statement while holding the lock on the cluster row.
+      const paused = new Client({ connectionString: url, application_name: PROJECTION_CONNECTION });
+      const ended = new Promise((resolve) => paused.once('end', resolve));
+      paused.on('error', () => {});
+      await paused.connect();
+      await paused.query('BEGIN');
+      await paused.query('UPDATE cluster SET cursor = 7');
+      const next = await openTestStore({ connectionString: url });
+      try {
+        const claim = await next.scheduling.claimCluster(CLUSTER.clusterId);
+        assert.equal(await next.scheduling.project(claim, 0, 1, [assigned(task, 1)]), true);
+        await ended;
+        assert.equal((await next.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 1);
+        await store.ping();
+      } finally {
+        await next.close();
+        await paused.end().catch(() => {});
+      }
+    },
+  );
 
   const key = ({ priority, createdAt, id }: ReadyTask) =>
     `${9 - priority} ${String(createdAt.getTime()).padStart(20, '0')} ${id}`;

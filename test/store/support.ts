@@ -35,7 +35,10 @@ export function databasePerTest(setUp: (database: TestDatabase) => unknown, opti
     await database.client.connect();
     await setUp(database);
   });
-  afterEach(() => Promise.all([database?.client.end(), database?.store.close()]));
+  afterEach(async () => {
+    await Promise.all([database?.client.end(), database?.store.close()]);
+    if (database) postgres.release?.(database.url);
+  });
 }
 
 /** Retries `attempt` until it stops throwing. After one minute, gives up and rethrows the last error. */

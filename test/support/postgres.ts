@@ -1,18 +1,28 @@
 /**
  * PostgreSQL for tests: new databases on the test runner's shared server, or a dedicated server that a test may kill.
+ * Without a server, each new database is an embedded one.
  */
 import { randomBytes } from 'node:crypto';
-import { chmodSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { chmodSync, cpSync, existsSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { rename } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import { removePrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
+import {
+  installServer,
+  removePrivatePostgres,
+  startEmbeddedPostgres,
+  startPrivatePostgres,
+} from '../../src/dev/postgres/index.ts';
 import { migrate } from '../../src/store/migrations/index.ts';
+import { fixtureDirectory } from './fixture-cache.ts';
 
 export interface TestPostgres {
   /** Creates a database, migrated by default, and returns its connection string. */
   createDatabase(options?: { migrated?: boolean }): Promise<string>;
+  /** Lets `createDatabase` empty and reuse an embedded database, which is faster than starting another. */
+  release?(connectionString: string): void;
   /** Stops a dedicated server and deletes its data. The shared server keeps running. */
   stop(): Promise<void>;
 }
@@ -33,14 +43,55 @@ const DIRECTORY_PREFIX = 'zkraft-test-pg-';
 const TEMPLATE = 'migrated_template';
 const ABANDONED_AFTER_MS = 3_600_000;
 
+/** The directory for embedded databases, if the test runner has chosen them. The runner removes it. */
+const EMBEDDED_DIR = process.env.ZKRAFT_TEST_EMBEDDED;
+
+/** The options of a test that needs concurrent transactions, or another feature that the embedded database lacks. */
+export const NEEDS_SERVER = { skip: EMBEDDED_DIR !== undefined && `needs a server: ${installServer()}` };
+
 /**
  * Returns the shared server, or starts one if the test runner provides none. Other test files use the shared server at
  * the same time, so a test must not change server settings or affect connections of other databases.
  */
 export async function startTestPostgres(): Promise<TestPostgres> {
+  if (EMBEDDED_DIR !== undefined) return embeddedDatabases(EMBEDDED_DIR);
   const shared = process.env.ZKRAFT_TEST_POSTGRES;
   if (shared === undefined) return await startDedicatedPostgres();
   return { createDatabase: (options) => createDatabase(shared, options), stop: async () => {} };
+}
+
+function embeddedDatabases(root: string): TestPostgres {
+  const stops: (() => Promise<void>)[] = [];
+  const unused: string[] = [];
+  const start = async (): Promise<string> => {
+    const dir = mkdtempSync(join(root, 'database-'));
+    await putEmbeddedDatabase(dir);
+    const { connectionString, stop } = await startEmbeddedPostgres({ dir });
+    stops.push(stop);
+    return connectionString;
+  };
+  return {
+    createDatabase: async ({ migrated = true } = {}) => {
+      const connectionString = unused.pop() ?? (await start());
+      await execute(connectionString, 'DROP SCHEMA public CASCADE; CREATE SCHEMA public');
+      if (migrated) await migrate(connectionString, 'up');
+      return connectionString;
+    },
+    release: (connectionString) => unused.push(connectionString),
+    stop: async () => void (await Promise.all(stops.map((stop) => stop()))),
+  };
+}
+
+/** Copies a cached, empty embedded database to `dir`, which saves several seconds of initdb. */
+export async function putEmbeddedDatabase(dir: string): Promise<void> {
+  const template = join(fixtureDirectory(), 'embedded-database');
+  if (!existsSync(template)) {
+    const fresh = mkdtempSync(`${template}-`);
+    await (await startEmbeddedPostgres({ dir: fresh })).stop();
+    // Another test file may have been faster.
+    await rename(fresh, template).catch(() => rmSync(fresh, { recursive: true }));
+  }
+  cpSync(template, dir, { recursive: true });
 }
 
 /**
