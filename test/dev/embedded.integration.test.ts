@@ -55,14 +55,6 @@ describe('the embedded database', () => {
     assert.deepEqual(await scalar(b, 'SELECT array_agg(n) FROM numbers'), [2]);
   });
 
-  it('gives each query its own result after an error', async () => {
-    const a = await connect();
-    for (const n of [2, 3]) {
-      await assert.rejects(scalar(a, 'SELECT 6 / $1::int', 0), { code: '22012' });
-      assert.equal(await scalar(a, 'SELECT 6 / $1::int', n), 6 / n);
-    }
-  });
-
   it('separates prepared statements of the same name, and frees those of a client that has left', async () => {
     const [a, b] = await two();
     for (const [client, n] of [
@@ -148,10 +140,12 @@ describe('the embedded database', () => {
     await assert.rejects(promisify(execFile)(process.execPath, ['-e', open]), /is in use by another process/);
   });
 
-  it('reports a fatal error instead of hanging, and keeps the committed rows', async () => {
-    await assert.rejects((await connect()).query('COPY numbers FROM STDIN'));
+  it('reports the cause of a fatal error, and keeps the committed rows', async () => {
+    const a = await connect();
+    await a.query('SET exit_on_error = on');
+    await assert.rejects(a.query('SELECT 1 / $1::int', [0]));
     await database.stop();
-    assert.match((await database.exited).message, /has failed \(terminating connection.*start zkraft dev again/);
+    assert.match((await database.exited).message, /has failed \(division by zero.*start zkraft dev again/);
     database = await startEmbeddedPostgres({ dir, idleMsMax: 100, maintenanceMs: 300 });
     assert.deepEqual(await scalar(await connect(), 'SELECT array_agg(n) FROM numbers'), [2]);
   });

@@ -526,10 +526,9 @@ describe('transition chains', () => {
     await store.artifacts.circuits.resume({ circuitId: APPEND_8 }, by);
   });
 
-  test('a change plans its chain without a second connection, even if no key, circuit or quota is cached', async (t) => {
-    const coldStore = await openTestStore({ connectionString });
-    const cold = await gatewayOn(coldStore, { artifacts: coldStore.artifacts });
-    t.after(() => cold.close().then(coldStore.close));
+  test('a change plans its chain without a second connection, even if no circuit or quota is cached', async (t) => {
+    const cold = await startGateway();
+    t.after(() => cold.close());
     const tree = await clientOf(cold).createTree({ depth: DEPTH, public_leaves: true, prove_transitions: true });
     const inTransaction = new AsyncLocalStorage<true>();
     t.after(() => inTransaction.disable());

@@ -36,7 +36,7 @@ const report = (message: ThreadMessage): void => port.postMessage(message);
 const pglite = await PGlite.create(data, {
   initDbStartParams: ['--locale=C'],
   startParams: [...PGlite.defaultStartParams, ...SETTINGS.flatMap((setting) => ['-c', setting])],
-  // A fatal error ends PGlite's only session, after which PGlite would loop forever.
+  // A fatal error ends PGlite's only session, after which PGlite can loop forever.
   onStderr: (line) => {
     const failure = /\] (?:FATAL|PANIC): +(.*)/.exec(line)?.[1];
     if (failure === undefined) return false;

@@ -15,6 +15,9 @@ const ENCRYPTION_REQUESTS = [80_877_103, 80_877_104];
 /** Limit on the messages of one request, and on the output that a client has not read when a notification arrives. */
 const BUFFER_BYTES_MAX = 256 * 2 ** 20;
 
+/** ReadyForQuery outside a transaction. */
+const IDLE = message('Z', 'I');
+
 /** Matches SQL that may change the state of a session. Reading that state is too slow to do after every transaction. */
 const CHANGES_SESSION =
   /(^|;)\s*(SET(?! LOCAL| TRANSACTION)|RESET|DISCARD|(UN)?LISTEN)\b|set_config|advisory_(un)?lock/i;
@@ -60,7 +63,7 @@ export class Multiplexer {
       ...rows.map(({ name, value }) => message('S', `${name}\0${value}\0`)),
       // With any other process ID, the store would assume that it is behind a pooler.
       message('K', int32(rows[0]?.pid ?? 0), int32(0)),
-      message('Z', 'I'),
+      IDLE,
     ]);
     return new Multiplexer(pglite, greeting, idleMsMax);
   }
@@ -124,15 +127,11 @@ export class Multiplexer {
   /** Returns the response to a request, and ends the turn if the client no longer needs it. */
   async #execute(session: Session, request: readonly Buffer[]): Promise<Buffer> {
     const replies = await this.#send(request.map((each) => this.#translate(session, each)));
-    // After an error, PGlite sends an additional ReadyForQuery, which would end the client's next query.
-    const response = replies.filter((reply) => typeOf(reply) !== 'Z');
-    const ready = replies.findLast((reply) => typeOf(reply) === 'Z');
-    if (ready === undefined || typeOf(request.at(-1) as Buffer) === 'H') return Buffer.concat(response);
-    if (ready.toString('latin1', 5) === 'I') {
+    if (replies.at(-1)?.equals(IDLE)) {
       if (session.mayHaveChanged) await this.#save(session);
       if (!session.hasLock) session.endTurn?.();
     }
-    return Buffer.concat([...response, ready]);
+    return Buffer.concat(replies);
   }
 
   async #save(session: Session): Promise<void> {
