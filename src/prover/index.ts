@@ -7,7 +7,7 @@
 export { type Entry, type EntrySource, hashLeaf, SPARSE_ENTRIES_MAX } from '../common/index.ts';
 export * from './artifacts/index.ts';
 export { type ProverSettings, proveSequentially } from './backends/backend.ts';
-export { signalMismatch } from './backends/proof-steps.ts';
+export { signalLabel, signalMismatch } from './backends/proof-steps.ts';
 export {
   type BackendChoice,
   type BackendDescription,

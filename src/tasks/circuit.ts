@@ -138,7 +138,9 @@ export function circuitTask(
   const bound: BoundSignal[] = [];
   for (let position = 0; position < count; position++) {
     const [given, wanted] = [inputs.get(position), expected?.[position] ?? null];
-    if (given !== undefined && wanted !== null && fromBytesBE(given) !== wanted) throw signalMismatch(position);
+    if (given !== undefined && wanted !== null && fromBytesBE(given) !== wanted) {
+      throw signalMismatch(position, manifest.publicSignals);
+    }
     const value = given ?? (wanted === null ? undefined : toBytesBE(wanted));
     if (value !== undefined) bound.push({ position, isInput: given !== undefined, value });
   }

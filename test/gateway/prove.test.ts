@@ -85,7 +85,7 @@ describe('POST /tasks/prove', () => {
       [{ input: { a: 1, b: new Array(32_768).fill(0) } }, 'invalid_input', /body_limit_bytes/],
       [{ input: { b: new Array(200_000).fill(0) } }, 'invalid_request', /200000 values/],
       [{ input: { b: '0'.repeat(3 * 2 ** 20) } }, 'body_too_large', /3145728/],
-      [{ input, expected_public_signals: [null, '5'] }, 'public_signals_mismatch', /public signal 1 /],
+      [{ input, expected_public_signals: [null, '5'] }, 'public_signals_mismatch', /public signal a /],
       [{ input, expected_public_signals: ['1'] }, 'invalid_input', /has 2 public signals/],
       [{ input, expected_public_signals: [2 ** 53, null] }, 'invalid_input', /not a field element/],
       [{ inputs: [input], expected_public_signals: ['1', null] }, 'invalid_request', /one list per input/],

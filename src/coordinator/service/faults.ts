@@ -5,6 +5,7 @@
  * requires a second identity to confirm the fault, if another eligible identity exists.
  */
 import { ERROR_TABLE, type ErrorCode, FairCache, type Logger } from '../../common/index.ts';
+import { signalLabel } from '../../prover/index.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 import type { Failure, FaultLocation } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -58,6 +59,7 @@ const FIELD = /^[A-Za-z_$][\w$.[\]]{0,95}$/;
 export function describeClaim(
   code: ErrorCode,
   { template = '', line, field = '', expectedValues, signalPosition }: FaultLocation,
+  publicSignals?: readonly string[],
 ): string {
   if (code === 'invalid_input' && FIELD.test(field) && expectedValues !== undefined) {
     if (expectedValues === 0) return `${field} is not an input of this circuit; check the name of the signal`;
@@ -67,7 +69,7 @@ export function describeClaim(
   const places = [
     ...(TEMPLATE.test(template) && line !== undefined ? [`template ${template}, line ${line}`] : []),
     ...(FIELD.test(field) ? [`field ${field}`] : []),
-    ...(signalPosition === undefined ? [] : [`public signal ${signalPosition}`]),
+    ...(signalPosition === undefined ? [] : [signalLabel(signalPosition, publicSignals)]),
   ];
   return `${ERROR_TABLE[code].text}${places.length === 0 ? '' : ` Location: ${places.join('; ')}.`}`;
 }

@@ -111,7 +111,11 @@ export class Reports {
     const verdict = claimsUnprovable(failure) ? await this.#evaluate(task, failure) : 'retry';
     const isDisputed = task.failures?.recent.some((earlier) => earlier.fault === 'input') === true;
     const message = claimsUnprovable(failure)
-      ? describeClaim(code, request.location ?? {})
+      ? describeClaim(
+          code,
+          request.location ?? {},
+          this.#options.catalog.cached(task.spec.circuitDigest)?.manifest.publicSignals,
+        )
       : `${ERROR_TABLE[code].text} See the log of worker ${lease.workerId} for details.`;
     logger.warn({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');
     const decision = await replica.propose({

@@ -100,11 +100,17 @@ function checkBound(witness: Witness, input: ProofInput): Witness {
   throw new ZkraftError('public_inputs_changed', message);
 }
 
+/** Identifies a public signal in a message: by its name if `names`, from a manifest, has one, and else by its position. */
+export function signalLabel(position: number, names: readonly string[] = []): string {
+  const name = names[position];
+  return `public signal ${name === undefined || name === `public[${position}]` ? position : name}`;
+}
+
 /** Creates the error for a public signal that differs from its expected value. */
-export const signalMismatch = (position: number): ZkraftError =>
+export const signalMismatch = (position: number, names?: readonly string[]): ZkraftError =>
   new ZkraftError(
     'public_signals_mismatch',
-    `public signal ${position} differs from its value in expected_public_signals; correct the input or the expected value`,
+    `${signalLabel(position, names)} differs from its value in expected_public_signals; correct the input or the expected value`,
     { field: `expected_public_signals[${position}]` },
   );
 
