@@ -7,7 +7,7 @@
  */
 
 import { basename, dirname, join } from 'node:path';
-import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
+import { PACKAGE_ROOT, sha256Hex, ZkraftError } from '../../common/index.ts';
 import {
   type ArtifactStore,
   type CircuitManifest,
@@ -72,7 +72,8 @@ export interface SetUpResult extends PinnedCircuit {
 const STAGE_STARTS: Readonly<Record<SetUpStage, number>> = { compile: 0, key: 0.52, check: 0.76, store: 0.99, done: 1 };
 
 /**
- * Returns the pinned circuit, first generating its keys if the ID is not yet pinned.
+ * Returns the pinned circuit, first generating its keys if the ID is not yet pinned. Keys are never replaced: for a
+ * pinned ID, `ptauPath` is not used, and a `source` that compiles to other files rejects with `already_set_up`.
  *
  * Rejects with `invalid_request` if the circuit ID is malformed, is built in although `source` is given, or is not
  * built in although `source` is omitted. Also rejects with `invalid_input` for an invalid `threads`,
@@ -103,6 +104,14 @@ export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> 
   const existing = await artifacts.circuits.find(circuitId);
   if (existing) {
     await checkFilesExist(artifacts, existing);
+    if (options.source) {
+      const { r1cs, wasm } = await resolveSource(source, signal);
+      const { files } = existing.manifest;
+      if (files.wasm.digest !== sha256Hex(wasm) || (files.r1cs && files.r1cs.digest !== sha256Hex(r1cs))) {
+        const message = `${circuitId} already has keys for another source; choose another circuit ID or artifact store`;
+        throw new ZkraftError('already_set_up', message, { field: 'source' });
+      }
+    }
     report('done');
     return { ...existing, created: false };
   }

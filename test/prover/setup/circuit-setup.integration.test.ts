@@ -229,6 +229,10 @@ component main {public [b]} = Main();`,
       setUpCircuit({ circuitId: 'merkle-2', source, artifacts: other }),
       isCodedError('invalid_request', /choose another/),
     );
+    const repeat = (text: string) =>
+      setUpCircuit({ circuitId: 'mine', source: { circom: { text } }, artifacts: other });
+    assert.equal((await repeat(circom.text)).digest, digest);
+    await assert.rejects(repeat(circom.text.replace('a * a', 'b * b')), { code: 'already_set_up' });
     const broken = { ...source, r1cs: source.r1cs.subarray(0, 100) };
     await assert.rejects(
       setUpCircuit({ circuitId: 'b', source: broken, artifacts: other }),
