@@ -17,6 +17,7 @@ import { makeDirectory, plural, ZkraftError } from '../common/index.ts';
 import type { ProofVerifier } from '../prover/verifier/node.ts';
 import type { GatewayContext } from './gateway-calls.ts';
 import { writeJson, writeOut } from './inputs.ts';
+import { usageError } from './options.ts';
 
 /** Time without a result after which the collector reports why a task waits. Shorter waits are ordinary. */
 const WAITING_CHECK_MS = 5_000;
@@ -43,6 +44,9 @@ export class ProofCollector {
   #waitingReason: string | undefined;
 
   constructor(context: GatewayContext, options: CollectOptions) {
+    if (!options.wait && options.out !== undefined) {
+      throw usageError('--no-wait exits before there is a proof to write to --out, so omit one of them', 'out');
+    }
     this.#context = context;
     this.#options = options;
   }
@@ -56,9 +60,10 @@ export class ProofCollector {
         leaf_index: requested[i]?.leafIndex,
         task_id: s.task_id,
         status: s.status,
+        created: s.created,
       }));
       const lines = submitted.map((task, i) => statusLine(task, requested, i));
-      terminal.result({ success: true, tasks }, lines);
+      terminal.result({ success: true, tasks }, [...lines, ...reuseLines(submitted)]);
       return 0;
     }
     const progress = terminal.progress('Proving');
@@ -85,9 +90,17 @@ export class ProofCollector {
     const success = completed === tasks.length;
     const dir = tasks.length === 1 ? (tasks[0] as Task).task_id : '';
     const written = out === undefined || completed === 0 ? '' : ` Written to ${resolve(out, dir)}.`;
-    terminal.result({ success, tasks: tasks.map((task, i) => ({ leaf_index: requested[i]?.leafIndex, ...task })) }, [
+    const results = tasks.map((task, i) => ({
+      leaf_index: requested[i]?.leafIndex,
+      created: submitted[i]?.created,
+      ...task,
+    }));
+    const proved = tasks.find((task) => task.status === 'completed');
+    terminal.result({ success, tasks: results }, [
       ...tasks.flatMap((task, i) => [statusLine(task, requested, i), ...signalLines(task)]),
       `${completed} of ${tasks.length} proved and verified.${written}`,
+      ...reuseLines(submitted),
+      ...this.#unsavedLines(proved),
     ]);
     return success ? 0 : 1;
   }
@@ -98,9 +111,12 @@ export class ProofCollector {
     const { wait, out } = this.#options;
     const { task_id: taskId, status, tree_id: treeId, version } = submitted;
     const size = requested.length;
-    const identity = { task_id: taskId, tree_id: treeId, version, size };
+    const identity = { task_id: taskId, tree_id: treeId, version, size, created: submitted.created };
     if (!wait) {
-      terminal.result({ success: true, ...identity, status }, [`${plural(size, 'item')}  ${taskId}  ${status}`]);
+      terminal.result({ success: true, ...identity, status }, [
+        `${plural(size, 'item')}  ${taskId}  ${status}`,
+        ...reuseLines([submitted]),
+      ]);
       return 0;
     }
     const batch = await client.getTask<Batch>(taskId, { signal });
@@ -124,6 +140,8 @@ export class ProofCollector {
       [
         ...unproved.map((result) => statusLine(result, requested, result.position)),
         `${completed} of ${size} proved and verified, as task ${taskId}.${out === undefined ? '' : ` Written to ${resolve(out, taskId)}, in directories numbered by position in the request.`}`,
+        ...reuseLines([submitted]),
+        ...this.#unsavedLines(results.find((result) => result.status === 'completed')),
       ],
     );
     return completed === size ? 0 : 1;
@@ -166,6 +184,12 @@ export class ProofCollector {
     }
     terminal.result({ success: unproved.length === 0, ...identity, results }, lines);
     return unproved.length === 0 ? 0 : 1;
+  }
+
+  /** Says how to get the proofs if `--out` is not set. `proved` is one of the tasks that have a proof. */
+  #unsavedLines(proved: Outcome | undefined): string[] {
+    if (proved === undefined || this.#options.out !== undefined) return [];
+    return [`To save proofs, add --out DIR. To print one, run zkraft tasks show ${proved.task_id} --json`];
   }
 
   /** Passes each result of a batch to `onResult`, shows the progress and returns all results. */
@@ -240,6 +264,12 @@ export class ProofCollector {
 }
 
 type Outcome = Pick<Task, 'task_id' | 'status' | 'error' | 'fault'>;
+
+function reuseLines(submitted: readonly SubmittedTask[]): string[] {
+  const reused = submitted.filter(({ created }) => !created).length;
+  if (reused === 0) return [];
+  return [`The network reused ${plural(reused, 'identical earlier task')}. To prove again, add --fresh.`];
+}
 
 function statusLine(outcome: Outcome, requested: readonly RequestedProof[], position: number): string {
   const leafIndex = requested[position]?.leafIndex;

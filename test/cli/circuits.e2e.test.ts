@@ -79,6 +79,13 @@ describe('registered circuits', () => {
     assert.ok(await snarkjsVerify(key, ['42', '6'], readJson(`${taskId}/proof.json`)));
   });
 
+  it('submit says that it reused a task, and without --out names a command that prints the proof', async () => {
+    const { stdout } = await run(`submit --circuit product --circuit-version ${firstVersion} --input input.json`);
+    assert.match(stdout, /reused 1 identical earlier task/);
+    const shown = await run(/add --out DIR.* run zkraft (.*)/.exec(stdout)?.[1] ?? '');
+    assert.deepEqual(JSON.parse(shown.stdout).proof, readJson(`${taskId}/proof.json`));
+  });
+
   it('submit does not save a proof that is invalid or lacks the expected public signals', async () => {
     const task = await client.getTask(taskId);
     const out = join(dir, 'rejected');
