@@ -4,7 +4,7 @@ import { mkdtemp, rm as remove, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import type { Circuit, CircuitInput, NewCircuit, RegisterOptions, Registration } from '../../client/index.ts';
+import type { Circuit, CircuitInput, Client, NewCircuit, RegisterOptions, Registration } from '../../client/index.ts';
 import { formatDurationMs, parseDurationMs, sha256Hex, ZkraftError } from '../../common/index.ts';
 import { CircomBuild, DEVELOPMENT_KEYS, INCLUDE_OPTION } from '../circom-build.ts';
 import { commandGroup } from '../command.ts';
@@ -65,7 +65,7 @@ const add = gatewayCommand(
     const beside = `${wasm.replace(/\.wasm$/, '')}.sym`;
     const files = { zkey, wasm, sym: sym ?? (existsSync(beside) ? beside : undefined), r1cs, ptau };
     if (files.sym !== sym) context.terminal.note(`Reading the signal names from ${beside}`);
-    await register(context, (options) => context.client.addCircuit({ ...circuit, ...files }, options));
+    await register(context, circuitId, (options) => context.client.addCircuit({ ...circuit, ...files }, options));
   },
 );
 
@@ -122,7 +122,7 @@ async function addSource(
     } else {
       await build.generateKeys(compiled.r1cs);
     }
-    await register(context, (options) => client.addCircuit({ ...request, ...files }, options));
+    await register(context, id, (options) => client.addCircuit({ ...request, ...files }, options));
     if ((same?.trusted_setup ?? 'single-party') === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
     if (current && current !== same) {
       terminal.warn(
@@ -144,7 +144,9 @@ const setKey = gatewayCommand(
       .option('stage', STAGE_OPTION)
       .example('$0 circuits set-key merkle-20 --zkey final.zkey --ptau pot.ptau', 'Rotate the key'),
   ({ id: circuitId, zkey, ptau, stage }, context) =>
-    register(context, (options) => context.client.setCircuitKey({ circuit_id: circuitId, zkey, ptau, stage }, options)),
+    register(context, circuitId, (options) =>
+      context.client.setCircuitKey({ circuit_id: circuitId, zkey, ptau, stage }, options),
+    ),
 );
 
 const ls = gatewayCommand(
@@ -232,8 +234,12 @@ const activate = gatewayCommand(
   'activate <id> <digest>',
   'Make a version the default for new tasks',
   (yargs) => versionArguments(yargs).example('$0 circuits activate merkle-20 DIGEST', 'Switch to a staged key'),
-  async ({ id, digest }, { client, terminal, signal }) =>
-    printVersions(terminal, await client.activateCircuitVersion(id, digest, { signal })),
+  async ({ id, digest }, { client, terminal, signal }) => {
+    const before = await defaultVersion(client, id, signal);
+    const circuit = await client.activateCircuitVersion(id, digest, { signal });
+    printVersions(terminal, circuit);
+    warnOfNewKey(terminal, before, circuit);
+  },
 );
 
 const retire = gatewayCommand(
@@ -329,9 +335,11 @@ export const circuits = commandGroup(
 
 /** Runs an upload and its validation, with a note and a progress bar for each step, and prints the new version. */
 async function register(
-  { terminal, signal }: GatewayContext,
+  { client, terminal, signal }: GatewayContext,
+  id: string,
   start: (options: RegisterOptions) => Promise<Circuit>,
 ): Promise<void> {
+  const before = await defaultVersion(client, id, signal);
   let current: { title: string; progress: Progress; isValidating: boolean } | undefined;
   const circuit = await start({
     signal,
@@ -350,10 +358,24 @@ async function register(
     throw new ZkraftError('cancelled', 'the upload was interrupted; run the same command to resume it', { cause });
   });
   printCircuit(terminal, circuit);
+  warnOfNewKey(terminal, before, circuit);
   if (!circuit.is_default) {
     const command = `zkraft circuits activate ${circuit.circuit_id} ${circuit.circuit_version}`;
     terminal.note(`\nTo make this version the default, run: ${command}`);
   }
+}
+
+/** Reads the default version before a change. If the ID is wrong, the change itself reports that. */
+const defaultVersion = (client: Client, id: string, signal: AbortSignal): Promise<Circuit | undefined> =>
+  client
+    .getCircuit(id, undefined, { signal })
+    .catch((error: ZkraftError) => (error.code === 'gateway_unavailable' ? Promise.reject(error) : undefined));
+
+function warnOfNewKey(terminal: Terminal, before: Circuit | undefined, after: Circuit): void {
+  if (before === undefined || !after.is_default || before.verification_key_id === after.verification_key_id) return;
+  terminal.warn(
+    `new tasks use another key (setup: ${after.trusted_setup}, previously ${before.trusted_setup}). Export the verifier again: zkraft circuits verifier ${after.circuit_id} > Verifier.sol. That verifier rejects earlier proofs, so repeat their jobs with --restart`,
+  );
 }
 
 function registrationLine({ circuit_id, status, stage, progress, circuit_version, error }: Registration): string {
