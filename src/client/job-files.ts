@@ -5,15 +5,19 @@
  * order. Neither holds a row's values. A job runs in passes. The first pass covers all rows and appends to
  * `results.jsonl`. A later pass covers the failed rows and appends to a retry file, which is merged into
  * `results.jsonl` when the pass ends.
+ *
+ * A restart moves these files to `previous.partial`, and renames that directory to `previous-N`. The next run completes
+ * a move that a crash interrupted, so the files of two jobs never mix.
  */
 import { createHash } from 'node:crypto';
-import { appendFileSync, createReadStream } from 'node:fs';
-import { open, readFile, rm, stat, truncate } from 'node:fs/promises';
+import { appendFileSync, closeSync, createReadStream, fsyncSync, openSync } from 'node:fs';
+import { readdir, readFile, rename, rm, stat, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import {
   type DirLock,
   diskFailure,
   type Groth16Proof,
+  isRecord,
   lockDir,
   makeDirectory,
   replaceFile,
@@ -26,6 +30,30 @@ import {
 const RESULT_LINE_CHARS_MAX = 2 * 1024 * 1024;
 /** Results link each proof to its row, so only the owner of the files may read them. */
 const FILE_MODE = 0o600;
+const JOB_FILE = /^(results\.jsonl|retry-[0-9a-f]{16}\.jsonl|verification_key\.json|job\.json)$/;
+const MOVING_DIR = 'previous.partial';
+const REASONS_MAX = 10;
+const REASON_ROWS_MAX = 10;
+
+/** The remedy for a job that cannot continue, or whose proofs are out of date. */
+export const RESTART = 'run the command with --restart, which moves the old results aside and proves every row again';
+
+/** What it means that a pin has another value than in an earlier run. */
+const PIN_CHANGES: Readonly<Record<string, string>> = {
+  rows: 'the rows have changed. If a stored tree was imported from them, first repeat that import with --sync',
+  request: 'the template, the circuit or the tree is not the same',
+  metadata: 'the metadata has changed',
+  circuit_version: 'it uses another circuit version',
+};
+
+/** The rows that failed for one reason. */
+export interface JobFailure {
+  readonly code: string;
+  readonly error: string;
+  count: number;
+  /** Numbers of the first ten such rows. */
+  readonly rows: number[];
+}
 
 /** The outcome of one row. The row is proved if `proof` is present, and has failed otherwise. */
 export interface JobResult {
@@ -56,14 +84,25 @@ export class JobDirectory {
   readonly resultsPath: string;
   /** Number of rows that have a proof, including rows proved in earlier runs. */
   proved = 0;
+  /** Number of proofs that this run has recorded. */
+  provedNow = 0;
   /** Numbers of the rows that have no proof. `run` sets this field after its last pass. */
   failed: readonly number[] = [];
+  /** The first ten distinct reasons for which those rows failed. */
+  failures: readonly JobFailure[] = [];
+  /** The directory to which this run moved the files of an earlier job. */
+  previousDir: string | undefined;
+  /** The pins of the job that a restart replaces. */
+  previousPins: Pins = {};
   /** The values that `pin` has recorded in this run and earlier runs. */
   pins: Pins = {};
   readonly #dir: string;
   readonly #rows: readonly number[];
   readonly #lock: DirLock;
   #isResumed = false;
+  /** Whether the files still belong to the job that a restart replaces. */
+  #holdsPrevious = false;
+  #replacing: Promise<void> | undefined;
 
   private constructor(dir: string, count: number, lock: DirLock) {
     this.resultsPath = join(dir, 'results.jsonl');
@@ -75,18 +114,29 @@ export class JobDirectory {
   /**
    * Creates or resumes the job of `count` rows in `dir`. `pins` holds the values that must stay the same between runs,
    * such as the digest of the rows and the circuit version. Rejects with `file_exists` if `dir` holds another job, and
-   * with `already_running` if a process is using `dir`.
+   * with `already_running` if a process is using `dir`. With `restart`, creates a job in any case, but changes no file
+   * of the earlier job until `replacePrevious` is called.
    */
-  static async open(dir: string, count: number, pins: Pins): Promise<JobDirectory> {
+  static async open(dir: string, count: number, pins: Pins, { restart = false } = {}): Promise<JobDirectory> {
     let job: JobDirectory | undefined;
     try {
       await makeDirectory(dir);
       job = new JobDirectory(dir, count, await lockDir(dir, { file: 'job.lock', field: 'out', code: 'file_invalid' }));
-      job.#isResumed = await exists(join(dir, 'job.json'));
-      if (job.#isResumed) job.pins = JSON.parse(await readFile(join(dir, 'job.json'), 'utf8'));
-      else if (await exists(job.resultsPath)) throw anotherJob(dir, 'results.jsonl exists without job.json');
+      if (await exists(join(dir, MOVING_DIR))) await job.#moveAside();
+      const path = join(dir, 'job.json');
+      const hasPins = await exists(path);
+      const saved = hasPins ? parseObject<Pins>(await readFile(path, 'utf8')) : undefined;
+      const isUsed = hasPins || (await exists(job.resultsPath));
+      if (restart) {
+        job.#holdsPrevious = isUsed;
+        job.previousPins = saved ?? {};
+      } else if (isUsed) {
+        if (saved?.rows === undefined) throw anotherJob(dir, 'job.json is missing or damaged');
+        job.#isResumed = true;
+        job.pins = saved;
+      }
       await job.pin(pins);
-      job.proved = (await scanResults(job.resultsPath, job.#rows)).proved;
+      if (job.#isResumed) job.proved = (await scanResults(job.resultsPath, job.#rows)).proved;
       return job;
     } catch (error) {
       job?.close();
@@ -97,11 +147,40 @@ export class JobDirectory {
   /** Records `pins` durably. Rejects with `file_exists` if a name is already recorded with another value. */
   async pin(pins: Pins): Promise<void> {
     for (const [name, value] of Object.entries(pins)) {
-      if ((this.pins[name] ?? value) !== value) throw anotherJob(this.#dir, `"${name}" in job.json differs`);
+      if ((this.pins[name] ?? value) === value) continue;
+      throw anotherJob(this.#dir, PIN_CHANGES[name] ?? `${name} was created again, or is on another network`);
     }
     if (Object.keys(pins).every((name) => name in this.pins)) return;
     this.pins = { ...this.pins, ...pins };
-    await this.writeJson('job.json', this.pins);
+    if (!this.#holdsPrevious) await this.writeJson('job.json', this.pins);
+  }
+
+  /**
+   * Moves aside the files of the job that a restart replaces, if any. The caller must call this method once it knows
+   * that the new job is valid, and before it writes a file or appends a result. Idempotent.
+   */
+  async replacePrevious(): Promise<void> {
+    if (!this.#holdsPrevious) return;
+    this.#replacing ??= this.#moveAside().then(() => this.writeJson('job.json', this.pins));
+    await this.#replacing;
+    this.#holdsPrevious = false;
+  }
+
+  async #moveAside(): Promise<void> {
+    const [dir, moving] = [this.#dir, join(this.#dir, MOVING_DIR)];
+    try {
+      await makeDirectory(moving);
+      await syncDirectory(dir);
+      const names = await readdir(dir);
+      for (const name of names) if (JOB_FILE.test(name)) await rename(join(dir, name), join(moving, name));
+      await syncDirectory(moving);
+      const last = names.reduce((max, name) => Math.max(max, Number(/^previous-(\d+)$/.exec(name)?.[1] ?? 0)), 0);
+      this.previousDir = join(dir, `previous-${last + 1}`);
+      await rename(moving, this.previousDir);
+      await syncDirectory(dir);
+    } catch (error) {
+      throw diskFailure(error, moving, 'file_invalid');
+    }
   }
 
   /** Atomically writes a JSON file in the directory. */
@@ -126,22 +205,34 @@ export class JobDirectory {
       await rm(path);
     }
     this.failed = scan.failed;
+    this.failures = scan.failures;
   }
 
   async #runPass(name: string, path: string, rows: readonly number[], prove: (pass: JobPass) => Promise<void>) {
-    const scan = await scanResults(path, rows);
-    this.proved += scan.proved;
-    let done = scan.proved + scan.failed.length;
-    if (done === rows.length) return scan;
-    const fail = (error: unknown): never => {
-      throw diskFailure(error, path, 'file_invalid');
+    let done = 0;
+    if (this.#isResumed) {
+      const scan = await scanResults(path, rows);
+      this.proved += scan.proved;
+      done = scan.proved + scan.failed.length;
+      if (done === rows.length) return scan;
+    }
+    let file: number | undefined;
+    // The file is opened at the first result, because until then `path` can belong to the job that a restart replaces.
+    const write = (action: (file: number) => void): void => {
+      try {
+        file ??= openSync(path, 'a', FILE_MODE);
+        action(file);
+      } catch (error) {
+        throw diskFailure(error, path, 'file_invalid');
+      }
     };
-    const file = await open(path, 'a', FILE_MODE).catch(fail);
     const append = ({ proof, publicSignals, named_public_signals, taskId, code, error }: JobResult): void => {
       const line = JSON.stringify({
         row: rows[done++],
         status: proof === undefined ? 'failed' : 'completed',
         task_id: taskId,
+        circuit_version: proof && this.pins.circuit_version,
+        trusted_setup: proof && this.pins.trusted_setup,
         proof,
         public_signals: publicSignals,
         named_public_signals,
@@ -149,24 +240,23 @@ export class JobDirectory {
         code,
         error,
       });
-      try {
-        appendFileSync(file.fd, `${line}\n`);
-      } catch (thrown) {
-        fail(thrown);
-      }
-      if (proof !== undefined) this.proved += 1;
+      write((fd) => appendFileSync(fd, `${line}\n`));
+      if (proof === undefined) return;
+      this.proved += 1;
+      this.provedNow += 1;
     };
     try {
       await prove({ name, rows, done, append });
-      await file.sync().catch(fail);
+      write(fsyncSync);
     } finally {
-      await file.close();
+      if (file !== undefined) closeSync(file);
     }
     return await scanResults(path, rows);
   }
 
   /** Forgets a job that has no tasks, so that a corrected job can use the directory. */
   async discard(): Promise<void> {
+    if (this.#holdsPrevious) return;
     for (const path of [this.resultsPath, join(this.#dir, 'job.json')]) await rm(path, { force: true });
   }
 
@@ -178,7 +268,7 @@ export class JobDirectory {
 const anotherJob = (dir: string, reason: string): ZkraftError =>
   new ZkraftError(
     'file_exists',
-    `${dir} holds a different job (${reason}); resume with the original template, rows, trees and key, or choose another output directory`,
+    `${dir} holds a different job: ${reason}. To replace that job, ${RESTART}. To keep it in place, choose another output directory`,
     { field: 'out' },
   );
 
@@ -197,13 +287,14 @@ async function* readLines(path: string): AsyncGenerator<string, void> {
 /** Checks and counts the results in a file, and removes an incomplete last line that a crash left behind. */
 async function scanResults(path: string, rows: readonly number[]) {
   const failed: number[] = [];
-  const failures = createHash('sha256');
+  const failures: JobFailure[] = [];
+  const hash = createHash('sha256');
   let count = 0;
   if (await exists(path)) {
     let bytes = 0;
     for await (const line of readLines(path)) {
       const row = rows[count++];
-      const result = parseResult(line);
+      const result = parseObject<{ row?: number; status?: string } & JobResult>(line);
       if (row === undefined || result?.row !== row) {
         const message = `line ${count} of ${path} is damaged; delete that line and all later lines, then run the job again`;
         throw new ZkraftError('file_invalid', message, { field: 'out' });
@@ -211,18 +302,24 @@ async function scanResults(path: string, rows: readonly number[]) {
       bytes += line.length + 1;
       if (result.status === 'completed') continue;
       failed.push(row);
-      failures.update(line);
+      hash.update(line);
+      const [code, error] = [result.code ?? '', Buffer.from(result.error ?? '', 'latin1').toString()];
+      const same = failures.find((failure) => failure.code === code && failure.error === error);
+      if (same === undefined) {
+        if (failures.length < REASONS_MAX) failures.push({ code, error, count: 1, rows: [row] });
+      } else if (same.count++ < REASON_ROWS_MAX) same.rows.push(row);
     }
     await truncate(path, bytes);
   }
-  return { proved: count - failed.length, failed, failuresDigest: failures.digest('hex').slice(0, 16) };
+  return { proved: count - failed.length, failed, failures, failuresDigest: hash.digest('hex').slice(0, 16) };
 }
 
-function parseResult(line: string): { row?: unknown; status?: unknown } | null {
+function parseObject<T>(text: string): T | undefined {
   try {
-    return JSON.parse(line);
+    const value: unknown = JSON.parse(text);
+    return isRecord(value) ? (value as T) : undefined;
   } catch {
-    return null;
+    return undefined;
   }
 }
 

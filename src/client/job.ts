@@ -5,12 +5,13 @@
  * repeats the submissions whose results are incomplete, and the gateway responds with the existing batches.
  *
  * The first batch determines the circuit version. All later batches request that version, so one verification key
- * covers the whole job even if the circuit's key is rotated.
+ * covers the whole job even if the circuit's key is rotated. Each run compares the job's versions with the network's
+ * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
-import { sha256Hex, ZkraftError } from '../common/index.ts';
-import type { BatchItem, PathSelector, ProveBody, TaskOrBatch, Tree, UsedTree } from './api-types.ts';
-import { JobDirectory, type JobPass, type JobResult } from './job-files.ts';
+import { type ErrorCode, sha256Hex, ZkraftError } from '../common/index.ts';
+import type { BatchItem, Circuit, PathSelector, ProveBody, TaskOrBatch, Tree, UsedTree } from './api-types.ts';
+import { JobDirectory, type JobFailure, type JobPass, type JobResult, RESTART } from './job-files.ts';
 import {
   bindItems,
   bindTemplate,
@@ -21,7 +22,7 @@ import {
   type Template,
 } from './job-rows.ts';
 import { cancelled } from './transport.ts';
-import type { Client, SubmittedTask, TreeSource, WriteOptions } from './types.ts';
+import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from './types.ts';
 import { checkInteger, jsonOf, leafLines } from './values.ts';
 
 /**
@@ -51,6 +52,11 @@ type SharedFields = Pick<ProveBody, 'priority' | 'circuit_version' | 'metadata'>
 interface JobRequest extends SharedFields {
   /** The output directory. If the directory holds an earlier run of the same job, that job is resumed. */
   readonly out: string;
+  /**
+   * Whether to prove every row with the current versions, whatever `out` holds. Once the gateway has accepted the
+   * request, the files of the earlier job move to `out/previous-N`. Omit this field to resume the new job.
+   */
+  readonly restart?: boolean | undefined;
 }
 
 export interface RowsJobRequest extends JobRequest {
@@ -74,14 +80,31 @@ export interface JobOptions {
   /** Maximum number of submitted batches whose results are not yet written, 1 to 100. Default 8. */
   readonly batchesMax?: number;
   readonly onProgress?: (progress: { readonly proved: number; readonly total: number }) => void;
+  /** Receives each of `JobSummary.warnings` as soon as it is known. */
+  readonly onWarning?: (message: string) => void;
 }
+
+/** The circuit version of all proofs of a job, as recorded in `job.json`. */
+export type JobCircuit = Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup' | 'verification_key_id'>;
 
 export interface JobSummary {
   readonly total: number;
   /** Number of rows that have a proof, including rows proved in earlier runs. */
   readonly proved: number;
+  /** Number of proofs that this run added to the results. */
+  readonly provedNow: number;
+  /** Number of proofs that earlier runs had written. */
+  readonly kept: number;
   /** Numbers of the rows that failed, from 0. Running the job again retries them. */
   readonly failed: readonly number[];
+  /** The first ten distinct reasons for which rows failed. */
+  readonly failures: readonly JobFailure[];
+  /** Undefined if the gateway accepted no row. */
+  readonly circuit: JobCircuit | undefined;
+  /** Reasons for which a verifier may reject the proofs, such as a tree or key that changed after the job began. */
+  readonly warnings: readonly string[];
+  /** The directory to which a restart moved the files of the earlier job. */
+  readonly previousDir: string | undefined;
   /** The version that the job chose of each stored tree for which the request names no version or root. */
   readonly trees: readonly UsedTree[];
   /** Path of `results.jsonl`, which has one line per row in row order. */
@@ -109,6 +132,10 @@ interface JobKind<Item> {
  *
  * After the gateway has responded once, the job retries indefinitely if the gateway is unavailable or reports a rate
  * limit or the pending task limit. Failed rows do not reject the promise; see `JobSummary.failed`.
+ *
+ * Rejects with `file_exists` if `out` holds a different job, with `circuit_retired` if the job's circuit version is
+ * retired, and with `job_outdated` if the network lacks that version, or if every row was already proved and a circuit or
+ * tree that the request does not pin has changed. The results are kept in each case; `restart` replaces them.
  *
  * @example
  * const template = {
@@ -175,14 +202,18 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
   const current = new Map<string, Tree>();
   for (const name of kind.trees.keys()) current.set(name, await client.getTree(name, { signal }));
 
-  const job = await JobDirectory.open(request.out, total, {
+  const identity = {
     rows: digest,
     request: sha256Hex(jsonOf(kind.identity)),
     metadata: sha256Hex(jsonOf(Object.entries(request.metadata ?? {}).sort())),
     ...Object.fromEntries([...current].map(([name, { tree_id }]) => [`tree ${name}`, tree_id])),
-  });
+  };
+  const job = await JobDirectory.open(request.out, total, identity, { restart: request.restart ?? false });
   try {
-    if (job.pins.key !== undefined) await job.pin({ key: request.circuit_version ?? job.pins.key });
+    const started = circuitOf(job);
+    // The request may give only a prefix of the job's version.
+    const { circuit_version: prefix = '' } = request;
+    if (started?.circuit_version.startsWith(prefix) === false) await job.pin({ circuit_version: prefix });
     await job.pin({ job_id: randomUUID(), batch_rows: batchRows, ...job.pins });
     const trees = new Map<string, UsedTree>();
     for (const [name, { tree_id, version, root }] of current) {
@@ -199,23 +230,112 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
         version: at.version ?? (at.root === undefined ? trees.get(tree_id)?.version : undefined),
       };
     };
+    const warnings = new Set<string>();
+    const warn = (message: string): void => {
+      if (!warnings.has(message)) options.onWarning?.(message);
+      warnings.add(message);
+    };
+    const call = { signal, retriesMax: Number.POSITIVE_INFINITY };
+    const checkVersions = async (): Promise<void> => {
+      const changes = await describeChanges(client, job, request, [...trees.values()], call);
+      if (changes === undefined) return;
+      if (job.proved === total && job.provedNow === 0) throw stopped(job, 'job_outdated', changes);
+      warn(`the job keeps the versions with which it began, but ${changes}`);
+    };
+    if (started) {
+      await checkVersions();
+      // Another command may have replaced or deleted the file.
+      await saveKey(client, job, started, call);
+    }
     const report = (): void => onProgress?.({ proved: job.proved, total });
     report();
     await job
       .run((pass) => provePass({ client, job, kind, pin, request, batchesMax, signal, report }, pass))
       .catch(async (thrown: unknown) => {
-        const hasTasks = job.pins.key !== undefined;
+        const hasTasks = circuitOf(job) !== undefined;
         if (!hasTasks && !signal?.aborted) await job.discard();
         const { code, message, field = 'version' } = ZkraftError.from(thrown);
+        if (code === 'circuit_retired') await checkVersions();
         if (!hasTasks || code !== 'tree_version_not_found') throw thrown;
-        const remedy = `A job cannot change its tree version. The results so far are in ${job.resultsPath}; start a new job in another directory, and raise trees.version_retention if jobs take longer than that`;
-        throw new ZkraftError(code, `${message}. ${remedy}`, { field });
+        const remedy = `A job cannot change its tree version, so ${RESTART}. Raise trees.version_retention if jobs take longer than that`;
+        throw stopped(job, code, `${message}. ${remedy}`, field);
       });
-    const { proved, failed, resultsPath } = job;
-    return { total, proved, failed, trees: [...trees.values()], resultsPath };
+    await checkVersions();
+    const circuit = circuitOf(job);
+    const previousKey = job.previousPins.verification_key_id;
+    if (circuit && previousKey !== undefined && previousKey !== circuit.verification_key_id) {
+      warn(
+        `these proofs have another key than the previous results. ${exportAdvice(circuit, request.circuit_version)}`,
+      );
+    }
+    const { proved, provedNow, failed, failures, resultsPath, previousDir } = job;
+    const counts = { total, proved, provedNow, kept: proved - provedNow, failed, failures };
+    return { ...counts, circuit, trees: [...trees.values()], warnings: [...warnings], resultsPath, previousDir };
   } finally {
     job.close();
   }
+}
+
+function circuitOf({ pins }: JobDirectory): JobCircuit | undefined {
+  const { circuit_id, circuit_version, trusted_setup, verification_key_id } = pins;
+  if (circuit_version === undefined) return undefined;
+  return { circuit_id, circuit_version, trusted_setup, verification_key_id } as JobCircuit;
+}
+
+async function saveKey(client: Client, job: JobDirectory, circuit: JobCircuit, call: CallOptions): Promise<void> {
+  const key = await client.verificationKey(circuit.circuit_id, circuit.circuit_version, call);
+  await job.replacePrevious();
+  await job.writeJson('verification_key.json', key);
+}
+
+const exportAdvice = ({ circuit_id }: JobCircuit, version?: string): string =>
+  `A verifier of the old key rejects the new proofs, so export it again: zkraft circuits verifier ${circuit_id}${version ? ` --circuit-version ${version}` : ''} > Verifier.sol`;
+
+/** Creates the error of a job that has tasks but cannot succeed. */
+function stopped(job: JobDirectory, code: ErrorCode, reason: string, field = 'out'): ZkraftError {
+  const { proved, provedNow, pins, resultsPath } = job;
+  const version = `${String(pins.circuit_version).slice(0, 8)} (setup: ${pins.trusted_setup})`;
+  const counts = `${provedNow} proved now, ${proved - provedNow} kept from version ${version} in ${resultsPath}`;
+  return new ZkraftError(code, `${counts}, but ${reason}`, { field });
+}
+
+/**
+ * Says how the versions that the job chose differ from the current ones, and what to do. Returns undefined if they do
+ * not differ. Rejects if the job's circuit version is retired or unknown to the network.
+ */
+async function describeChanges(
+  client: Client,
+  job: JobDirectory,
+  request: JobRequest,
+  trees: readonly UsedTree[],
+  call: CallOptions,
+): Promise<string | undefined> {
+  const circuit = circuitOf(job);
+  if (circuit === undefined) return undefined;
+  const { circuit_id: id, circuit_version: version } = circuit;
+  const ifExists = (error: ZkraftError) =>
+    error.code === 'circuit_not_found' || error.code === 'tree_not_found' ? undefined : Promise.reject(error);
+  const own = await client.getCircuit(id, version, call).catch(ifExists);
+  const latest = own?.is_default ? own : await client.getCircuit(id, undefined, call).catch(ifExists);
+  const keyAdvice = latest?.verification_key_id === circuit.verification_key_id ? '' : `. ${exportAdvice(circuit)}`;
+  const isPinned = request.circuit_version !== undefined;
+  if (own === undefined || own.status === 'retired') {
+    const steps = `${latest ? '' : `add ${id} to the network, then `}${isPinned ? 'omit --circuit-version and ' : ''}`;
+    const reason = `that version of ${id} is ${own ? 'retired' : 'not on this network'}. To use the current versions, ${steps}${RESTART}${keyAdvice}`;
+    throw stopped(job, own ? 'circuit_retired' : 'job_outdated', reason);
+  }
+  const isReplaced = !isPinned && !own.is_default;
+  const changes = isReplaced ? [`the default version of ${id} is now ${latest?.circuit_version.slice(0, 8)}`] : [];
+  for (const used of trees) {
+    const tree = await client.getTree(used.tree_id, call).catch(ifExists);
+    if (tree === undefined) changes.push(`tree ${used.tree_id} was deleted`);
+    // A later version with the same root, as after a rollback, has the same paths.
+    else if (tree.root && used.root ? tree.root !== used.root : tree.version !== used.version) {
+      changes.push(`tree ${tree.name ?? tree.tree_id} has changed from version ${used.version} to ${tree.version}`);
+    }
+  }
+  if (changes.length === 0) return undefined;
+  return `${changes.join(', and ')}. To use the current versions, ${RESTART}${isReplaced ? keyAdvice : ''}`;
 }
 
 interface Pipeline<Item> {
@@ -284,7 +404,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
   /** The codes and fields of the errors that are known to affect only some rows. */
   const rowFaults = new Set<string>();
 
-  const circuitVersion = () => job.pins.key?.toString() ?? request.circuit_version;
+  const circuitVersion = () => circuitOf(job)?.circuit_version ?? request.circuit_version;
 
   function send(items: Item[], idempotencyKey: string): Promise<SubmittedTask> {
     if (signal?.aborted) throw cancelled(signal);
@@ -292,8 +412,9 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
       priority: request.priority,
       metadata: request.metadata,
       // A repeated submission must equal the original request. If the job's first batch was submitted without a
-      // circuit version, omit the version again for that batch.
-      circuit_version: idempotencyKey === job.pins.unversioned_batch ? undefined : circuitVersion(),
+      // circuit version, or with a prefix of one, submit that batch in the same way again.
+      circuit_version:
+        idempotencyKey === job.pins.unversioned_batch ? job.pins.version_prefix?.toString() : circuitVersion(),
       // Without `fresh`, two jobs could share a batch, and one job could then cancel the other's rows.
       fresh: true as const,
     };
@@ -308,9 +429,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
       const idempotencyKey = `${job.pins.job_id}-${pass.name}-${offset}-${members.length}`;
       const items = members.map(({ item }) => item);
       try {
-        const { task_id: taskId } = await send(items, idempotencyKey);
-        if (job.pins.key === undefined) await pinKey(taskId, idempotencyKey, first.row);
-        return { ...batch, taskId };
+        return { ...batch, taskId: await sendBatch(items, idempotencyKey, first.row) };
       } catch (thrown) {
         // One row that cannot be proved, such as an absent leaf, makes the gateway reject the whole batch. Record that
         // row as failed and submit the others. The tree versions are pinned, so a resumed job repeats the same steps.
@@ -320,7 +439,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
         // The gateway reports the first item that fails a check, so an error of every row is reported for item 0.
         if (index === 0 && !rowFaults.has(code + field) && (await rejectsOtherRows(member.item))) {
           const remedy =
-            job.pins.key === undefined
+            circuitOf(job) === undefined
               ? ' (the job proved nothing; check the template, the columns and the trees)'
               : '';
           throw new ZkraftError(
@@ -351,13 +470,28 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     return true;
   }
 
-  /** Saves the verification key of the job's first batch, and records that batch in `job.json`. */
-  async function pinKey(taskId: string, idempotencyKey: string, row: number): Promise<void> {
+  /** Submits a batch that begins with `row`, and returns its task ID. The first batch pins the circuit version. */
+  async function sendBatch(items: Item[], idempotencyKey: string, row: number): Promise<string> {
+    const { task_id: taskId } = await send(items, idempotencyKey);
+    const pinned = circuitOf(job);
+    if (pinned && idempotencyKey !== job.pins.unversioned_batch) return taskId;
     const call = { signal: submitting.signal, retriesMax };
     const { circuit_id, circuit_version } = await client.getTask<TaskOrBatch>(taskId, call);
-    await job.writeJson('verification_key.json', await client.verificationKey(circuit_id, circuit_version, call));
-    const unversioned = circuitVersion() === undefined && { unversioned_batch: idempotencyKey };
-    await job.pin({ key: circuit_version, accepted_row: row, ...unversioned });
+    if (pinned === undefined) {
+      const { trusted_setup, verification_key_id } = await client.getCircuit(circuit_id, circuit_version, call);
+      const circuit = { circuit_id, circuit_version, trusted_setup, verification_key_id };
+      await saveKey(client, job, circuit, call);
+      const unversioned = request.circuit_version !== circuit_version && {
+        unversioned_batch: idempotencyKey,
+        ...(request.circuit_version && { version_prefix: request.circuit_version }),
+      };
+      await job.pin({ ...circuit, accepted_row: row, ...unversioned });
+    } else if (circuit_version !== pinned.circuit_version) {
+      // The network no longer had the first batch, and created it again with a later default version.
+      await client.cancelTask(taskId, call).catch(() => {});
+      return await sendBatch(items, `${idempotencyKey}-pinned`, row);
+    }
+    return taskId;
   }
 
   /** Yields the results of a batch from position `first`. */
@@ -371,6 +505,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
   }
 
   async function collect({ offset, size, taskId, rejected }: Batch): Promise<void> {
+    await job.replacePrevious();
     const from = Math.max(offset, pass.done);
     const received = pass.rows.slice(offset, from).filter((row) => !rejected.has(row)).length;
     const results = taskId === undefined ? undefined : resultsOf(taskId, received);

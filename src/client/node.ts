@@ -9,13 +9,14 @@ export { type FollowOptions, type FollowProgress, followTree } from './follow.ts
 export * from './index.ts';
 export {
   type ItemsJobRequest,
+  type JobCircuit,
   type JobOptions,
   type JobSummary,
   proveItems,
   proveRows,
   type RowsJobRequest,
 } from './job.ts';
-export { JobDirectory, type JobPass, type JobResult } from './job-files.ts';
+export { JobDirectory, type JobFailure, type JobPass, type JobResult } from './job-files.ts';
 export { type RowSource, readItems, readTemplate, rowRef, type Template } from './job-rows.ts';
 
 /** Creates a client that also accepts paths as circuit files, and uploads files of any size in bounded memory. */

@@ -731,6 +731,13 @@ export const ERROR_TABLE = {
     2,
     'The output file already exists, or the output directory is not empty. Nothing was overwritten. Choose another output path.',
   ),
+  job_outdated: row(
+    409,
+    'FAILED_PRECONDITION',
+    false,
+    2,
+    "The proofs in a job's directory are for a circuit version or a tree that has since changed. They were kept. Add --restart to prove every row with the current versions.",
+  ),
   bench_failed: failure(
     'A benchmark could not be completed, for example because a process crashed, tasks failed or the compared implementations produced different results.',
   ),

@@ -13,6 +13,7 @@ import {
   type Template,
   toCalldata,
 } from '../../src/client/node.ts';
+import { singlePartySetup } from '../../src/prover/index.ts';
 import { type DevProcess, startDev, zkraft, zkraftThroughProxy } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { scaled } from '../support/scale.ts';
@@ -84,8 +85,13 @@ describe('templates and jobs', () => {
     network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [4]);
     client = createClient({ url: network.gatewayUrl });
     for (const [id, salts] of Object.entries({ tag: 2, wide: WIDE_SALTS })) {
-      const { r1cs, wasm } = await cachedCompile({ text: CIRCUIT(salts) });
-      await client.addCircuit({ circuit_id: id, wasm, zkey: (await cachedSetup(r1cs)).zkey });
+      const { r1cs, wasm, symbols } = await cachedCompile({ text: CIRCUIT(salts) });
+      await client.addCircuit({
+        circuit_id: id,
+        wasm,
+        sym: Buffer.from(symbols),
+        zkey: (await cachedSetup(r1cs)).zkey,
+      });
     }
     const leaves = rowsOf(ROWS).map(({ leaf }) => leaf);
     for (const name of ['members', 'changing']) {
@@ -109,7 +115,7 @@ describe('templates and jobs', () => {
     const files = `--template ${file('t.json', JSON.stringify(template))} --rows ${file('r.csv', `leaf,secret\n${lines.join('')}`)}`;
     const command = `submit --circuit tag ${files} --out killed --metadata job=killed`;
     const results = join(dir, 'killed/results.jsonl');
-    const bytes = () => statSync(results).size;
+    const bytes = () => statSync(results, { throwIfNoEntry: false })?.size ?? 0;
     async function killAt(isDue: (exchange: string) => boolean): Promise<void> {
       const running = zkraftThroughProxy(command, network.gatewayUrl, dir, (seen, kill) => isDue(seen) && kill());
       await assert.rejects(running, { signal: 'SIGKILL' });
@@ -124,10 +130,13 @@ describe('templates and jobs', () => {
       await killAt((exchange) => exchange.includes('/results') && bytes() > before);
       truncateSync(results, bytes() - 100);
     }
-    const { code, stdout } = await cli(command);
+    const { code, stdout, stderr } = await cli(command);
+    assert.match(stderr, /^Warning: .*tree changing has changed from version 1 to 2.*--restart/m);
     assert.match(
       stdout,
-      new RegExp(`^${ROWS - 1} of ${ROWS} proved.*\n.*version 1, root ${root}\n1 row failed, numbered from 0: 7\n`),
+      new RegExp(
+        `${ROWS - 1} of ${ROWS} rows.*\n.*\n.*version 1, root ${root}\n1 row failed.*\n  Row 7: paths.member.leaf`,
+      ),
     );
     assert.equal(code, 1);
 
@@ -208,9 +217,48 @@ describe('templates and jobs', () => {
     // The gateway treats a pruned version like one that does not exist.
     const prune = (body: unknown) => String(body).replaceAll('"version":1', '"version":9');
     const job = run('pruned', TEMPLATE, rows, {}, prune as never);
-    await assert.rejects(job, { code: 'tree_version_not_found', message: /start a new job in another directory/ });
+    await assert.rejects(job, { code: 'tree_version_not_found', message: /2 kept .*--restart/ });
     assert.equal(resultsOf('pruned').length, 2);
     assert.equal((await run('pruned', TEMPLATE, rows)).proved, 4);
+  });
+
+  it('after a key rotation, a finished job fails, and the printed advice gives proofs for the new key', async () => {
+    const { r1cs, wasm } = await cachedCompile({ text: CIRCUIT(2) });
+    const declared = { circuit_id: 'rotated', wasm };
+    const old = await client.addCircuit({ ...declared, zkey: (await cachedSetup(r1cs)).zkey });
+    const files = `--template ${file('t.json', JSON.stringify(TEMPLATE))} --rows ${file('r.csv', `leaf,secret\n${leafAt(0)},1\n${leafAt(1)},2\n`)}`;
+    const command = `submit --circuit rotated ${files} --out rotated`;
+    const first = await cli(command);
+    assert.match(first.stdout, new RegExp(`^2 proved now, 0 kept.*\n.*${old.circuit_version}, setup: single-party`));
+    assert.match(first.stderr, /for development only/);
+    const oldResults = resultsOf('rotated');
+
+    const { zkey, verificationKey } = await singlePartySetup(r1cs, { threads: 0 });
+    const { circuit_version: version } = await client.addCircuit({ ...declared, zkey, stage: true });
+    const kept = `0 proved now, 2 kept from version ${old.circuit_version.slice(0, 8)}`;
+    assert.ok((await cli(command)).stdout.startsWith(kept));
+    assert.match((await cli(`circuits activate rotated ${version}`)).stderr, /circuits verifier rotated .*--restart/);
+    const stale = await cli(command);
+    assert.match(stale.stderr, new RegExp(`${kept}.*--restart.*circuits verifier rotated`));
+    assert.equal(stale.code, 2);
+
+    const restarted = (await cli(`${command} --restart --json`)).json();
+    assert.deepEqual([restarted.proved_now, restarted.kept, restarted.circuit_version], [2, 0, version]);
+    assert.deepEqual(resultsOf('rotated/previous-1'), oldResults);
+    for (const { proof, public_signals, circuit_version, trusted_setup } of resultsOf('rotated')) {
+      assert.ok(await snarkjsVerify(verificationKey, public_signals, proof));
+      assert.deepEqual([circuit_version, trusted_setup], [version, 'single-party']);
+    }
+  });
+
+  it('the gateway and the leader name the public signal that differs from its expected value', async () => {
+    const template = { ...TEMPLATE, expected_public_signals: rowRef('expected') };
+    const rows = rowsOf(2).map((row, i) => ({ ...row, expected: i === 0 ? [null, 1, null] : [null, null, 1] }));
+    const { failures } = await run('named', template, rows);
+    assert.deepEqual(
+      failures.map(({ error }) => /public signal (neighbour|root)/.exec(error)?.[1]),
+      ['neighbour', 'root'],
+    );
   });
 
   it("a job divides large inputs into batches within the gateway's limit on values", async () => {

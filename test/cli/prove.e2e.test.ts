@@ -269,8 +269,8 @@ describe('zkraft prove --items', () => {
     truncateSync(results, kept.join('\n').length + 1);
     appendFileSync(results, '{"row":');
 
-    const otherTree = await zkraft(jobArgs('job', indices, files.file('other.txt', '1\n2\n3\n')));
-    assert.match(otherTree.stdout, /holds a different job/);
+    const otherTree = jobArgs('job', indices, files.file('other.txt', '1\n2\n3\n'));
+    assert.match((await zkraft(otherTree)).stdout, /holds a different job.*--restart/);
     const run = await zkraft(args);
     assert.equal(run.code, 0, run.stdout);
     assert.deepEqual([run.json().resumed, run.json().proved], [kept.length, indices.length]);
@@ -284,6 +284,13 @@ describe('zkraft prove --items', () => {
     for (const [i, { proof }] of lines.entries()) {
       assert.ok(await snarkjsVerify(key, [`${files.input.root}`, `${100 + i}`], proof), `item ${i}`);
     }
+
+    const before = readFileSync(results, 'utf8');
+    files.file('job/proof.json', '{}');
+    const restarted = await zkraft([...jobArgs('job', [1]), '--restart']);
+    assert.deepEqual([restarted.json().proved_now, restarted.json().trusted_setup], [1, 'single-party']);
+    assert.equal(readFileSync(files.pathOf('job/previous-1/results.jsonl'), 'utf8'), before);
+    assert.match(restarted.stderr, /still holds proof\.json from an earlier command/);
   });
 
   it('zkraft prove --items writes nothing if the last item is out of range or selects a removed leaf', async () => {

@@ -31,6 +31,9 @@ test('zkraft submit rejects conflicting or inapplicable flags with exit code 2',
     ['--tree t --items i --out o --external-hash 1', /omit --external-hash/],
     ['--circuit c --input i --rows r --out o', /--rows requires --circuit and --template/],
     ['--circuit c --template t --rows r', /require --out/],
+    ['--tree t --index 1 --restart', /--restart requires --rows or --items/],
+    ['--tree t --items i --out o --fresh', /--restart in place of --fresh/],
+    ['--tree t --index 1 --no-wait --out o --url http://127.0.0.1:1', /--no-wait exits before/],
   ] as const) {
     const { code, stderr } = await zkraft(['submit', ...flags.split(' ')]);
     assert.match(stderr, message);

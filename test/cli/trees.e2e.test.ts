@@ -488,7 +488,7 @@ describe('stored trees', () => {
     await client.removeLeaves('job', [9]);
     await assert.rejects(start(command), {
       code: 1,
-      stdout: /^3 of 4 proved.*\nTree .*, version 1, root \d+\n1 row failed, numbered from 0: 1\n/,
+      stdout: /^3 proved now, 0 kept.*\n.*\nTree .*, version 1, root \d+\n1 row failed, .*\n {2}Row 1: /,
     });
     const lines = readFileSync(join(dir, 'job/results.jsonl'), 'utf8').trimEnd().split('\n');
     const root = await referenceRoot(LEAVES.with(2, '0'));

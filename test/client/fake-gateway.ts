@@ -21,7 +21,12 @@ export async function startFakeGateway(t: TestContext) {
   const gateway = {
     url: '',
     version: 3,
+    root: undefined as string | undefined,
+    /** The ID of every tree, if it is not the tree's name. */
+    treeId: undefined as string | undefined,
     circuitVersion: 'a',
+    /** The circuit versions that are not ready. */
+    statuses: {} as Record<string, 'retired' | 'absent'>,
     /** The circuit version that becomes the default as soon as a batch has been submitted. */
     nextCircuitVersion: undefined as string | undefined,
     /** Leaf indices whose items fail. Replacing this list does not affect batches that were already submitted. */
@@ -44,9 +49,23 @@ export async function startFakeGateway(t: TestContext) {
     const [resource, id, action] = pathname.split('/').slice(3);
     const { batches, version, failing, circuitVersion } = gateway;
     if (resource === 'identity') return send(IDENTITY);
+    if (resource === 'circuits' && action === undefined) {
+      const digest = searchParams.get('version') ?? circuitVersion;
+      const status = gateway.statuses[digest] ?? 'ready';
+      if (status === 'absent') return send({ code: 'circuit_not_found', error: 'no such version' }, 404);
+      const key = { trusted_setup: 'ceremony', verification_key_id: `key-${digest}` };
+      return send({ circuit: { circuit_version: digest, status, is_default: digest === circuitVersion, ...key } });
+    }
     if (resource === 'circuits') return send({ protocol: 'groth16', IC: [], version: searchParams.get('version') });
     if (resource === 'trees') {
-      const tree = { tree_id: id, kind: 'fixed', depth: 20, size: 2 ** 20, version };
+      const tree = {
+        tree_id: gateway.treeId ?? id,
+        root: gateway.root,
+        kind: 'fixed',
+        depth: 20,
+        size: 2 ** 20,
+        version,
+      };
       return send({ ...tree, oldest_version: 0, sequence: 0, storage_bytes: 0, created_at: '' });
     }
     if (id === 'merkle' || id === 'prove') {
@@ -63,6 +82,7 @@ export async function startFakeGateway(t: TestContext) {
       const key = String(request.headers['idempotency-key']);
       let index = batches.findIndex((batch) => batch.key === key);
       const pinned = submission.circuit_version ?? circuitVersion;
+      if (gateway.statuses[pinned] === 'retired') return send({ code: 'circuit_retired', error: 'retired' }, 410);
       if (index < 0) index = batches.push({ ...submission, key, body, failing, circuitVersion: pinned }) - 1;
       if (batches[index]?.body !== body) return send({ code: 'idempotency_conflict', error: 'another request' }, 409);
       gateway.circuitVersion = gateway.nextCircuitVersion ?? circuitVersion;

@@ -1,6 +1,15 @@
 /** Tests the checks of rows and resumable proving jobs against a fake gateway. */
 import assert from 'node:assert/strict';
-import { appendFileSync, createReadStream, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  createReadStream,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
@@ -166,10 +175,8 @@ test('a resumed job discards an incomplete result line, keeps its tree version a
   await crashAt(7);
   appendFileSync(resultsPath, '{"row":7,"sta');
   gateway.version = 4;
-  for (let i = 0; i < 2; i++) {
-    const { trees, proved } = await run({ batchRows: 5 });
-    assert.deepEqual({ trees, proved }, { trees: [{ tree_id: 't', version: 3 }], proved: 20 });
-  }
+  const { trees, provedNow, kept } = await run({ batchRows: 5 });
+  assert.deepEqual({ trees, provedNow, kept }, { trees: [{ tree_id: 't', version: 3 }], provedNow: 13, kept: 7 });
   assert.deepEqual(signals(), signalsOf(20));
   assert.deepEqual(submitted(), [...Array(20).keys()]);
 });
@@ -226,14 +233,135 @@ test('a job does not resume if the items, tree, tree version, metadata or key di
     { version: 2 },
     { metadata: { a: 'b' } },
   ]) {
-    await assert.rejects(run({}, request), { code: 'file_exists' });
+    await assert.rejects(run({}, request), { code: 'file_exists', message: /--restart/ });
   }
-  await assert.rejects(run({}, { circuit_version: 'b' }), { code: 'file_exists', message: /"key"/ });
+  await assert.rejects(run({}, { circuit_version: 'b' }), { code: 'file_exists', message: /another circuit version/ });
   const holder = await JobDirectory.open(out, 20, {});
   await assert.rejects(run(), { code: 'already_running' });
   holder.close();
   writeFileSync(resultsPath, readFileSync(resultsPath, 'utf8').replace('"row":1,', '"row":2,'));
   await assert.rejects(run(), { code: 'file_invalid', message: /line 2 of/ });
+});
+
+test('a finished job fails and keeps its results if a circuit or tree has changed, and a restart proves every row', async (t) => {
+  for (const [change, code, message] of [
+    [{ circuitVersion: 'b' }, 'job_outdated', /^0 proved now, 20 kept from version a .* is now b.*--restart.*verifier/],
+    [{ circuitVersion: 'b', statuses: { a: 'retired' } }, 'circuit_retired', /is retired.*--restart.*verifier/],
+    [{ circuitVersion: 'b', statuses: { a: 'absent' } }, 'job_outdated', /not on this network.*--restart/],
+    [{ version: 4 }, 'job_outdated', /from version 3 to 4.*--restart(?!.*verifier)/],
+    [{ treeId: 'new' }, 'file_exists', /tree t was created again.*--restart/],
+  ] as const) {
+    const { out, gateway, run, resultsPath, submitted } = await setUp(t);
+    await run({ batchRows: 20 });
+    const before = readFileSync(resultsPath, 'utf8');
+    Object.assign(gateway, change);
+    await assert.rejects(run(), { code, message });
+    const { provedNow, circuit, trees, warnings } = await run({ batchRows: 20 }, { restart: true });
+    assert.deepEqual(
+      [provedNow, submitted().length, circuit?.circuit_version, trees[0]?.version],
+      [20, 40, gateway.circuitVersion, gateway.version],
+    );
+    assert.equal(/circuits verifier/.test(warnings.join()), 'circuitVersion' in change);
+    assert.equal(readFileSync(join(out, 'previous-1/results.jsonl'), 'utf8'), before);
+    assert.equal((await run()).kept, 20);
+  }
+});
+
+test('a finished job succeeds if the request pins what changed, or if the root is the same, and restores its key file', async (t) => {
+  for (const [request, change] of [
+    [
+      { circuit_version: 'a', version: 3 },
+      { circuitVersion: 'b', version: 4, root: '8' },
+    ],
+    [{}, { version: 4 }],
+  ]) {
+    const { out, gateway, run } = await setUp(t);
+    gateway.root = '7';
+    await run({}, request);
+    Object.assign(gateway, change);
+    writeFileSync(join(out, 'verification_key.json'), '{}');
+    const { provedNow, kept, warnings } = await run({}, request);
+    assert.deepEqual([provedNow, kept, warnings], [0, 20, []]);
+    assert.equal(JSON.parse(readFileSync(join(out, 'verification_key.json'), 'utf8')).version, 'a');
+  }
+});
+
+test('an unfinished job warns of a change before it continues, and stops when its circuit version is retired', async (t) => {
+  const { gateway, run, crashAt, results } = await setUp(t);
+  await crashAt(7);
+  gateway.circuitVersion = 'b';
+  const warnedAt: number[] = [];
+  const job = run({
+    onWarning: () => warnedAt.push(results().length),
+    onProgress({ proved }) {
+      if (proved === 8) gateway.statuses = { a: 'retired' };
+    },
+  });
+  await assert.rejects(job, { code: 'circuit_retired', message: /^[1-9] proved now, 7 kept.*--restart/ });
+  assert.deepEqual(warnedAt, [7]);
+  await assert.rejects(run({}, { circuit_version: 'a' }), { message: /omit --circuit-version and .*--restart/ });
+});
+
+test('a job warns of a change that happens while it runs', async (t) => {
+  const { gateway, run } = await setUp(t);
+  gateway.nextCircuitVersion = 'b';
+  assert.match((await run()).warnings.join(), /is now b.*--restart/);
+});
+
+test('a resumed job uses one key although the network has forgotten its first batch and has another default', async (t) => {
+  const { gateway, run, results } = await setUp(t);
+  await assert.rejects(run({ batchesMax: 1, onProgress: ({ proved }) => assert.ok(proved < 1, 'crash') }), /crash/);
+  Object.assign(gateway, { batches: [], circuitVersion: 'b' });
+  await run();
+  const versions = results().map(({ task_id: id }) => gateway.batches[Math.floor(id)]?.circuitVersion);
+  assert.deepEqual(versions.slice(1), Array(19).fill('a'));
+  assert.deepEqual(gateway.cancelled, [0]);
+});
+
+test('a restart changes no file if the gateway rejects the request, and never overwrites earlier results', async (t) => {
+  const { out, gateway, run } = await setUp(t);
+  const names = ['job.json', 'results.jsonl', 'verification_key.json'];
+  const contents = (dir = '') => names.map((name) => readFileSync(join(out, dir, name), 'utf8'));
+  assert.equal((await run({}, { restart: true })).previousDir, undefined);
+  const saved = [contents()];
+  gateway.removed = [...Array(20).keys()];
+  await assert.rejects(run({}, { restart: true }), { code: 'invalid_leaf' });
+  assert.deepEqual([readdirSync(out), contents()], [names, saved[0]]);
+
+  // The first results of this restart are those of a batch without a task.
+  gateway.removed = [0, 1, 2];
+  assert.equal((await run({ batchesMax: 1 }, { restart: true })).provedNow, 17);
+  gateway.removed = [];
+  // Reproduce a crash after each step of the move.
+  for (let moved = 0; moved <= names.length; moved++) {
+    saved.push(contents());
+    mkdirSync(join(out, 'previous.partial'));
+    for (const name of names.slice(0, moved)) renameSync(join(out, name), join(out, 'previous.partial', name));
+    assert.equal((await run({ batchRows: 20 }, { restart: moved % 2 === 0 })).provedNow, 20);
+  }
+  writeFileSync(join(out, 'job.json'), '{');
+  saved.push(contents());
+  await assert.rejects(run(), { message: /damaged.*--restart/ });
+  await run({}, { restart: true });
+  assert.deepEqual(
+    saved.map((_, i) => contents(`previous-${i + 1}`)),
+    saved,
+  );
+});
+
+test('a job groups its failed rows by reason, and lists at most ten reasons and ten rows of each', async (t) => {
+  const job = await JobDirectory.open(temporaryDirectory('job'), 40, {});
+  t.after(() => job.close());
+  await job.run(async ({ rows, append }) => {
+    for (const row of rows) append({ code: 'c', error: row % 2 === 0 ? 'arrêté' : `reason ${row}` });
+  });
+  assert.deepEqual(job.failures[0], {
+    code: 'c',
+    error: 'arrêté',
+    count: 20,
+    rows: [0, 2, 4, 6, 8, 10, 12, 14, 16, 18],
+  });
+  assert.deepEqual([job.failures.length, job.failed.length], [10, 40]);
 });
 
 if (FULL_SIZE) {

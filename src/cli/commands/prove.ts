@@ -1,6 +1,6 @@
 /** `zkraft prove`: generates proofs locally, for Merkle leaves or for any circom circuit. */
 
-import { createWriteStream } from 'node:fs';
+import { createWriteStream, existsSync } from 'node:fs';
 import { rename } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -14,6 +14,7 @@ import type {
   MerkleItem,
   MerklePath,
   MerkleTree,
+  PinnedCircuit,
   ProveOptions,
   ProveResult,
   Prover,
@@ -22,6 +23,7 @@ import type {
 } from '../../prover/index.ts';
 import { type ArgsOf, defineCommand } from '../command.ts';
 import { parseIndex, parseRanges, type Range, readJson, readKey, writeJson, writeOut } from '../inputs.ts';
+import { RESTART_OPTION, reportJob } from '../job-report.ts';
 import { entryFlags, leafFlags } from '../leaf-flags.ts';
 import { localArtifacts, proverConfig } from '../local-prover.ts';
 import { buildSparseTree, provableTree } from '../local-trees.ts';
@@ -51,6 +53,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('index', stringOption('Zero-based index of the leaf to prove'))
     .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
     .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
+    .option('restart', { ...RESTART_OPTION, implies: 'items' })
     .option('key', keyOption('Key to prove present or absent', 'leaves', 'index', 'path', 'zkey', 'input'))
     .option('path', stringOption('Output of "zkraft trees path --json" for a leaf or a key, instead of --leaves'))
     .option('bundle', {
@@ -73,6 +76,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .hide('backend')
     .hide('timeout')
     .hide('bundle')
+    .hide('restart')
     .hide('allow-insecure-key')
     .example(
       '$0 prove --leaves examples/leaves.json --index 3 --out ./proof',
@@ -121,6 +125,7 @@ export const prove = defineCommand(
       onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
     });
     const out = await writeProof(argv.out, result, circuit);
+    warnOfOtherProofs(out, 'proof.json', context);
     context.terminal.result(
       {
         success: true,
@@ -211,13 +216,13 @@ async function loadBuiltIn(
   argv: Args,
   circuitId: string,
   { terminal, signal }: CommandContext,
-): Promise<CircuitArtifacts> {
+): Promise<CircuitArtifacts & PinnedCircuit> {
   const { loadCircuit, setUpCircuit } = await import('../../prover/index.ts');
   const artifacts = await localArtifacts(argv);
   const progress = terminal.progress(`Keys for ${circuitId}`);
   const onProgress = (stage: string, fraction: number) => progress.update(fraction, stage);
   const pinned = await setUpCircuit({ circuitId, artifacts, signal, onProgress }).finally(progress.stop);
-  return await loadCircuit(artifacts, pinned);
+  return { manifest: pinned.manifest, ...(await loadCircuit(artifacts, pinned)) };
 }
 
 /** Prepares the proof of `--input` or `--wtns`, for a built-in circuit or for the circuit in `--zkey`. */
@@ -273,6 +278,16 @@ const writeProof = (out: string, result: ProveResult, circuit: CircuitArtifacts)
     await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
   });
 
+/** Warns of proofs that another form of the command left in `dir`. All forms write the same verification_key.json. */
+function warnOfOtherProofs(dir: string, written: string, { terminal }: CommandContext): void {
+  const names = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.jsonl'];
+  const others = names.filter((name) => name !== written && existsSync(join(dir, name)));
+  if (others.length === 0) return;
+  terminal.warn(
+    `${dir} still holds ${others.join(' and ')} from an earlier command, but verification_key.json is now the key for ${written}; give each command its own --out`,
+  );
+}
+
 /** Rounds timings to 0.1 ms. */
 const rounded = (timings: ProveTimings): Record<string, number> =>
   Object.fromEntries(Object.entries(timings).map(([stage, ms]) => [stage, Math.round(ms * 10) / 10]));
@@ -300,14 +315,23 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   const [out, root] = [resolve(argv.out), String(tree.root)];
-  const job = await JobDirectory.open(out, items.length, { rows: digest, root, key: circuit.digest });
+  const version = {
+    circuit_id: circuit.circuitId,
+    circuit_version: circuit.digest,
+    trusted_setup: circuit.manifest.trustedSetup,
+    verification_key_id: circuit.manifest.files.vkey.digest,
+  };
+  // A job on a network also pins `request`, so neither kind of job can resume the other.
+  const pins = { rows: digest, request: `${circuit.circuitId}, root ${root}`, ...version };
+  const job = await JobDirectory.open(out, items.length, pins, { restart: argv.restart ?? false });
   const resumed = job.proved;
   if (resumed > 0) terminal.note(`Resuming: an earlier run proved ${resumed} of ${plural(items.length, 'item')}.`);
   const startedMs = performance.now();
   const progress = terminal.progress('Proving');
   try {
-    await job.writeJson('verification_key.json', circuit.verificationKey);
     await using prover = await createProver(proverConfig(argv, context.terminal));
+    await job.replacePrevious();
+    await job.writeJson('verification_key.json', circuit.verificationKey);
     progress.count(resumed, items.length, 'proofs');
     await job.run(async ({ rows, done, append }) => {
       const batch = { tree, items: itemsAt(rows.slice(done)) };
@@ -319,27 +343,12 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   } finally {
     job.close();
   }
-  const seconds = (performance.now() - startedMs) / 1000;
-  const failed = job.failed.length;
-  terminal.result(
-    {
-      success: failed === 0,
-      out,
-      file: 'results.jsonl',
-      circuit_id: circuit.circuitId,
-      merkle_root: root,
-      proved: job.proved,
-      resumed,
-      failed,
-      seconds: Number(seconds.toFixed(3)),
-    },
-    [
-      `Proved and verified ${job.proved} of ${plural(items.length, 'item')} (${circuit.circuitId}). This run took ${seconds.toFixed(1)} s.`,
-      `Written to ${out}: results.jsonl, verification_key.json`,
-      ...(failed === 0 ? [] : ['Run the command again to retry the failed items.']),
-    ],
-  );
-  return failed === 0 ? 0 : 1;
+  const seconds = Math.round(performance.now() - startedMs) / 1000;
+  const kept = job.proved - job.provedNow;
+  const summary = { ...job, total: items.length, kept, circuit: version, trees: [], warnings: [] };
+  const fields = { out, file: 'results.jsonl', merkle_root: root, resumed, failed: job.failed.length, seconds };
+  warnOfOtherProofs(out, fields.file, context);
+  return reportJob(terminal, summary, fields, []);
 }
 
 interface Counts {
@@ -398,6 +407,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   });
   const seconds = (performance.now() - startedMs) / 1000;
   const file = argv.bundle ? 'proofs.json' : 'proofs.ndjson';
+  warnOfOtherProofs(written, file, context);
   terminal.result(
     {
       success: counts.failed === 0,

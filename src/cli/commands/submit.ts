@@ -1,5 +1,4 @@
 /** `zkraft submit`: submits Merkle tasks or circuit inputs to a gateway and downloads their proofs. */
-import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import type {
   CircuitInput,
@@ -9,17 +8,17 @@ import type {
   TreeSource,
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
-import { parseDurationMs, parseElement, plural, timerMs, ZkraftError } from '../../common/index.ts';
+import { parseDurationMs, parseElement, timerMs, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readJson, readKey } from '../inputs.ts';
+import { RESTART_OPTION, reportJob } from '../job-report.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
 import { METADATA_OPTION, metadataOf, stringOption, usageError } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
 const INLINE_LEAVES_MAX = 1000;
-const FAILURES_SHOWN_MAX = 20;
 
 const submitFlags = (yargs: Argv<object>) =>
   leafFlags(gatewayFlags(yargs), [])
@@ -58,6 +57,7 @@ const submitFlags = (yargs: Argv<object>) =>
     })
     .option('timeout', stringOption('Maximum time to wait [default: 10m, or no limit for a job]'))
     .option('out', stringOption('Directory for TASK_ID/, or for results.jsonl of a job'))
+    .option('restart', RESTART_OPTION)
     .showHidden('help-all', 'Show help including advanced options')
     .hide('metadata')
     .hide('depth')
@@ -88,8 +88,8 @@ export const submit = gatewayCommand(
     const timeoutMs = parseDurationMs(argv.timeout ?? '10m', 'timeout');
     if (out !== undefined && (rows ?? items) !== undefined) {
       const { proveItems, proveRows, readTemplate } = await import('../../client/node.ts');
-      const job = { ...sharedFields(argv), out };
-      return await submitJob(context, argv.timeout === undefined ? undefined : timeoutMs, async (options) =>
+      const job = { ...sharedFields(argv), out, restart: argv.restart };
+      return await submitJob(argv, context, argv.timeout === undefined ? undefined : timeoutMs, async (options) =>
         circuit !== undefined && template !== undefined && rows !== undefined
           ? proveRows(client, { ...job, circuit_id: circuit, template: await readTemplate(template), rows }, options)
           : proveItems(client, { ...job, ...(await sourceOf(argv, context)), items: items ?? '' }, options),
@@ -156,6 +156,8 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
     [given('items', 'rows') && !given('out'), '--items and --rows require --out, the directory for the results'],
     [given('items', 'external-hash') === 2, 'each item of --items has its own external hash, so omit --external-hash'],
     [given('items', 'rows') && !argv.wait, 'a job submits its rows gradually, so omit --no-wait'],
+    [argv.fresh && given('items', 'rows'), 'to prove the rows of a job again, use --restart in place of --fresh'],
+    [argv.restart && !given('items', 'rows'), '--restart requires --rows or --items; to repeat a task, use --fresh'],
   ];
   const broken = rules.find(([isBroken]) => isBroken);
   if (broken !== undefined) throw usageError(`${broken[1]} (see zkraft submit --help)`);
@@ -214,6 +216,7 @@ async function singleRequests(argv: Args, context: GatewayContext): Promise<Merk
 
 /** Runs or resumes the job for `--rows` or `--items`. Returns the exit code. */
 async function submitJob(
+  { restart }: Args,
   context: GatewayContext,
   timeoutMs: number | undefined,
   run: (options: JobOptions) => Promise<JobSummary>,
@@ -222,29 +225,21 @@ async function submitJob(
   const deadline = timeoutMs === undefined ? undefined : AbortSignal.timeout(timerMs(timeoutMs));
   const signal = deadline === undefined ? context.signal : AbortSignal.any([context.signal, deadline]);
   const progress = terminal.progress('Proving');
-  const { total, proved, failed, trees, resultsPath } = await run({
+  const summary = await run({
     signal,
+    onWarning: (message) => terminal.warn(message),
     onProgress: (job) => progress.count(job.proved, job.total, 'proofs'),
   }).catch((cause: unknown) => {
     if (!signal.aborted) throw cause;
-    const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}; run the same command to resume it`;
+    const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}; run the same command ${restart ? 'without --restart ' : ''}to resume it`;
     throw new ZkraftError(deadline?.aborted ? 'request_timeout' : 'cancelled', message, { cause });
   });
-  const success = failed.length === 0;
-  const results = resolve(resultsPath);
-  const lines = [
-    `${proved} of ${total} proved. Written to ${results}.`,
-    ...trees.map(({ tree_id: id, version, root }) => `Tree ${id}, version ${version}${root ? `, root ${root}` : ''}`),
-  ];
-  if (!success) {
-    lines.push(
-      `${plural(failed.length, 'row')} failed, numbered from 0: ${failed.slice(0, FAILURES_SHOWN_MAX).join(', ')}${failed.length > FAILURES_SHOWN_MAX ? ', ...' : ''}`,
-      'The results file gives the reasons. The same command retries these rows with the same values and tree versions.',
-      'After you correct a row or change a tree, prove those rows in a new job, with another --out.',
-    );
-  }
-  terminal.result({ success, total, proved, failed, trees, results }, lines);
-  return success ? 0 : 1;
+  return reportJob(terminal, summary, {}, [
+    'After you correct a row, the template, the circuit or a tree, run it with --restart.',
+    ...(summary.trees.length === 0
+      ? []
+      : ['If the rows have changed since a tree was imported from them, first repeat that import with --sync.']),
+  ]);
 }
 
 /** Submits `--input`, `--inputs` or `--template` and returns the exit code. The SDK and the gateway validate them. */
