@@ -35,12 +35,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
     .option('template', stringOption('File with paths, input and expected_public_signals as JSON'))
     .option('rows', stringOption('CSV or JSON Lines for $row.COLUMN: a resumable job'))
-    .option(
-      'expected-public-signals',
-      stringOption(
-        'File with a JSON array of the required public signals (null: any value); with --inputs, an array of such arrays',
-      ),
-    )
+    .option('expected-public-signals', stringOption('File with a JSON array of signals (null: any) for each input'))
     .option('priority', { type: 'number', describe: 'Priority among your tasks, 0 (lowest) to 9 (highest)' })
     .option('metadata', METADATA_OPTION)
     .option('external-hash', stringOption('Public input that binds the proof, such as a message hash'))
