@@ -22,6 +22,8 @@ import {
 const JSON_LEAVES_MAX = 2 ** 15;
 const NAME = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$';
 const EXPECTED_VERSION = 'a version number; the change is rejected with HTTP 409 unless the tree is at this version';
+const SYNCING =
+  'true for each change of a sync but the last, and false for the last; the versions in between have no paths, and accept only a rollback or a change with this field';
 const LEAF_INDEX = {
   'x-error-code': 'invalid_leaf_index',
   description: 'a zero-based leaf index, less than the size of the tree',
@@ -58,6 +60,7 @@ const changeOptions = {
       description: `an opaque string of at most ${CURSOR_BYTES_MAX} bytes to store with the new version, such as a position in the source of the leaves (default: the cursor of the previous or the restored version)`,
     }),
   ),
+  syncing: Type.Optional(Type.Boolean({ description: SYNCING })),
 };
 const SELECTED_VERSION = 'a retained version number (default: the current version)';
 const selectedVersion = optionalDigits(SELECTED_VERSION);
@@ -84,7 +87,11 @@ export const versionsQuery = Type.Object(
   closed,
 );
 export const appendQuery = Type.Object(
-  { ...changeOptions, expected_version: optionalDigits(EXPECTED_VERSION) },
+  {
+    ...changeOptions,
+    expected_version: optionalDigits(EXPECTED_VERSION),
+    syncing: Type.Optional(Type.Enum(['true', 'false'], { description: SYNCING })),
+  },
   closed,
 );
 export const pathQuery = Type.Object(
@@ -213,6 +220,18 @@ export const entriesBody = Type.Object(
   { title: 'ChangeEntriesBody', ...closed, examples: [{ set: [{ key: '2', value: '20' }], delete: ['3'] }] },
 );
 
+export const truncateBody = Type.Object(
+  {
+    count: Type.Integer({
+      minimum: 1,
+      maximum: 2 ** 24,
+      description: 'the number of leaves to drop, from 1 to the size of the tree',
+    }),
+    ...changeOptions,
+  },
+  { ...closed, examples: [{ count: 1 }] },
+);
+
 export const rollbackBody = Type.Object(
   { to_version: versionNumber('the number of the retained version to restore'), ...changeOptions },
   { title: 'RollbackBody', ...closed, examples: [{ to_version: 1 }] },
@@ -238,9 +257,12 @@ const state = {
   ),
   sequence: Type.Integer({
     description:
-      'number of leaves appended, updates applied and keys set or deleted since the empty tree; a rollback restores it',
+      'number of leaves appended or truncated, updates applied and keys set or deleted since the empty tree; a rollback restores it',
   }),
   cursor: nullable('the cursor that the changes up to this version have set, or null if none has'),
+  sync_base: Type.Optional(
+    Type.Integer({ description: 'only in an intermediate version of a sync: the last version before that sync' }),
+  ),
   transition_task_id: Type.Optional(
     Type.String({
       format: 'uuid',
@@ -273,12 +295,12 @@ const version = {
   created_at: time('time at which the version was created'),
   change: Type.Object(
     {
-      type: Type.Enum(['create', 'append', 'update', 'entries', 'rollback']),
+      type: Type.Enum(['create', 'append', 'update', 'truncate', 'entries', 'rollback']),
       start: Type.Optional(Type.Integer({ description: 'index of the first appended leaf' })),
       count: Type.Optional(
         Type.Integer({
           description:
-            'number of appended leaves, of updates, or of keys in set and delete; 0 if only the cursor changed',
+            'number of appended or truncated leaves, of updates, or of keys in set and delete; 0 if only the cursor changed',
         }),
       ),
       to_version: Type.Optional(Type.Integer({ description: 'the version that a rollback restored' })),
@@ -290,6 +312,7 @@ const version = {
         CreateChange: { description: 'the creation of the empty tree', when: { type: ['create'] } },
         AppendChange: { description: 'an append', when: { type: ['append'] }, has: ['start', 'count'] },
         UpdateChange: { description: 'a list of updates', when: { type: ['update'] }, has: ['count'] },
+        TruncateChange: { description: 'a truncation', when: { type: ['truncate'] }, has: ['count'] },
         EntriesChange: { description: 'a change of a sparse tree', when: { type: ['entries'] }, has: ['count'] },
         RollbackChange: { description: 'a rollback', when: { type: ['rollback'] }, has: ['to_version'] },
       }),

@@ -1456,6 +1456,11 @@ export interface ChangeEntriesBody {
    * the leaves (default: the cursor of the previous or the restored version).
    */
   cursor?: string;
+  /**
+   * True for each change of a sync but the last, and false for the last; the versions in between have no
+   * paths, and accept only a rollback or a change with this field.
+   */
+  syncing?: boolean;
 }
 
 export interface SparseEntry {
@@ -1551,6 +1556,11 @@ export interface RollbackBody {
    * the leaves (default: the cursor of the previous or the restored version).
    */
   cursor?: string;
+  /**
+   * True for each change of a sync but the last, and false for the last; the versions in between have no
+   * paths, and accept only a rollback or a change with this field.
+   */
+  syncing?: boolean;
 }
 
 export interface PageQuery {
@@ -1602,12 +1612,14 @@ export interface Tree {
    */
   root: string | null;
   /**
-   * Number of leaves appended, updates applied and keys set or deleted since the empty tree; a rollback
-   * restores it.
+   * Number of leaves appended or truncated, updates applied and keys set or deleted since the empty tree; a
+   * rollback restores it.
    */
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;
+  /** Only in an intermediate version of a sync: the last version before that sync. */
+  sync_base?: number;
   /**
    * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
    * has none.
@@ -1643,6 +1655,11 @@ export interface UpdateLeavesBody {
    * the leaves (default: the cursor of the previous or the restored version).
    */
   cursor?: string;
+  /**
+   * True for each change of a sync but the last, and false for the last; the versions in between have no
+   * paths, and accept only a rollback or a change with this field.
+   */
+  syncing?: boolean;
 }
 
 export interface LeafUpdate {
@@ -1667,12 +1684,14 @@ export interface TreeVersionDetails {
    */
   root: string | null;
   /**
-   * Number of leaves appended, updates applied and keys set or deleted since the empty tree; a rollback
-   * restores it.
+   * Number of leaves appended or truncated, updates applied and keys set or deleted since the empty tree; a
+   * rollback restores it.
    */
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;
+  /** Only in an intermediate version of a sync: the last version before that sync. */
+  sync_base?: number;
   /**
    * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
    * has none.
@@ -1701,7 +1720,7 @@ export interface TreeVersionDetails {
 }
 
 /** The change that created a version. */
-export type TreeChange = CreateChange | AppendChange | UpdateChange | EntriesChange | RollbackChange;
+export type TreeChange = CreateChange | AppendChange | UpdateChange | TruncateChange | EntriesChange | RollbackChange;
 
 /** The creation of the empty tree. */
 export interface CreateChange {
@@ -1716,7 +1735,10 @@ export interface AppendChange {
   type: 'append';
   /** Index of the first appended leaf. */
   start: number;
-  /** Number of appended leaves, of updates, or of keys in set and delete; 0 if only the cursor changed. */
+  /**
+   * Number of appended or truncated leaves, of updates, or of keys in set and delete; 0 if only the cursor
+   * changed.
+   */
   count: number;
   to_version?: undefined;
 }
@@ -1725,7 +1747,22 @@ export interface AppendChange {
 export interface UpdateChange {
   type: 'update';
   start?: undefined;
-  /** Number of appended leaves, of updates, or of keys in set and delete; 0 if only the cursor changed. */
+  /**
+   * Number of appended or truncated leaves, of updates, or of keys in set and delete; 0 if only the cursor
+   * changed.
+   */
+  count: number;
+  to_version?: undefined;
+}
+
+/** A truncation. */
+export interface TruncateChange {
+  type: 'truncate';
+  start?: undefined;
+  /**
+   * Number of appended or truncated leaves, of updates, or of keys in set and delete; 0 if only the cursor
+   * changed.
+   */
   count: number;
   to_version?: undefined;
 }
@@ -1734,7 +1771,10 @@ export interface UpdateChange {
 export interface EntriesChange {
   type: 'entries';
   start?: undefined;
-  /** Number of appended leaves, of updates, or of keys in set and delete; 0 if only the cursor changed. */
+  /**
+   * Number of appended or truncated leaves, of updates, or of keys in set and delete; 0 if only the cursor
+   * changed.
+   */
   count: number;
   to_version?: undefined;
 }
@@ -1768,12 +1808,14 @@ export interface TreeVersion {
    */
   root: string | null;
   /**
-   * Number of leaves appended, updates applied and keys set or deleted since the empty tree; a rollback
-   * restores it.
+   * Number of leaves appended or truncated, updates applied and keys set or deleted since the empty tree; a
+   * rollback restores it.
    */
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;
+  /** Only in an intermediate version of a sync: the last version before that sync. */
+  sync_base?: number;
   /**
    * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
    * has none.

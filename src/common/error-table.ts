@@ -175,7 +175,7 @@ export const ERROR_TABLE = {
     'ABORTED',
     false,
     2,
-    'The tree does not have the expected_version or the expected_root. Read the tree again before changing it.',
+    'The tree does not have the expected_version or the expected_root. Read the tree again before changing it. In an import, the tree differs from the file; --sync makes them equal.',
   ),
   tree_root_mismatch: row(
     422,
@@ -190,6 +190,9 @@ export const ERROR_TABLE = {
     false,
     3,
     'The tree cannot follow its contract: an event does not fit the tree, another client changed the tree, or a reorganization is older than the retained versions. The message says where.',
+  ),
+  tree_syncing: wrongState(
+    'The version is an intermediate state of zkraft trees import --sync, so it has no paths and accepts no other change. Wait for the sync, repeat it if it was interrupted, or roll the tree back to its sync_base.',
   ),
   tree_name_taken: row(409, 'ALREADY_EXISTS', false, 2, 'The owner already has a tree with this name.'),
   tree_full: wrongState(

@@ -49,6 +49,22 @@ export function checkTreeKind({ kind }: Shape, contents: 'entries' | 'leaves', f
   throw new ZkraftError('wrong_tree_kind', `${field}: ${text}`, { field });
 }
 
+/** Throws `tree_syncing` for an intermediate version of a sync. */
+export function checkSynced(tree: {
+  tree_id: string;
+  name: string | null;
+  version: number;
+  sync_base?: number | undefined;
+}): void {
+  if (tree.sync_base === undefined) return;
+  const name = tree.name ?? tree.tree_id;
+  throw new ZkraftError(
+    'tree_syncing',
+    `version ${tree.version} of the tree ${name} is only partly synced; use version ${tree.sync_base}, or the version that completes the sync. ` +
+      `If the sync was interrupted, repeat the import with --sync, or undo it with zkraft trees rollback ${name} --to-version ${tree.sync_base}`,
+  );
+}
+
 /** Whether two shapes differ in a property that both define. */
 export const shapesDiffer = (a: Shape, b: Shape): boolean =>
   (['kind', 'depth', 'zeroValue'] as const).some((key) => (a[key] ?? b[key]) !== (b[key] ?? a[key]));

@@ -39,13 +39,13 @@ export function createGatewayMetrics(registry: Registry, resources: Partial<Reso
     }),
     treeVersions: new Counter({
       name: 'gateway_tree_versions_total',
-      help: 'Tree versions created, by type of change: append, update, entries or rollback.',
+      help: 'Tree versions created, by type of change: append, update, truncate, entries or rollback.',
       labelNames: ['type'],
       registers,
     }),
     treeLeaves: new Counter({
       name: 'gateway_tree_leaves_written_total',
-      help: 'Leaves written to stored trees, and keys set or deleted in sparse trees, by type of change: append, update or entries.',
+      help: 'Leaves written to or dropped from stored trees, and keys set or deleted in sparse trees, by type of change: append, update, truncate or entries.',
       labelNames: ['type'],
       registers,
     }),

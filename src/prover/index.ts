@@ -97,6 +97,7 @@ export {
   readLeaves,
   readPaths,
   type TreeChange,
+  truncateLeaves,
   updateLeaves,
 } from './trees/paged-tree.ts';
 export { PAGE_LEAVES, type PageId } from './trees/pages.ts';

@@ -425,6 +425,7 @@ const ROUTES = [
   'post /api/v1/trees/{id}/leaves',
   'post /api/v1/trees/{id}/lookup',
   'post /api/v1/trees/{id}/rollback',
+  'post /api/v1/trees/{id}/truncate',
   'post /api/v1/uploads',
   'post /api/v1/webhooks',
   'post /api/v1/webhooks/{id}/deliveries/{delivery}/retry',

@@ -33,7 +33,7 @@ export function TreeView({ treeId }: { treeId: string }) {
                     Kind: `${tree.kind}, depth ${tree.depth}`,
                     [labelOf(contentsOf(tree.kind))]:
                       `${formatCount(tree.size)}${tree.public_leaves ? ' (public)' : ''}`,
-                    Version: tree.version,
+                    Version: tree.sync_base === undefined ? tree.version : `${tree.version} (partly synced)`,
                     Cursor: tree.cursor ? <Value value={tree.cursor} label="cursor" /> : undefined,
                     'Zero value':
                       tree.zero_value === '0' ? undefined : <Value value={tree.zero_value} label="zero value" />,
@@ -152,6 +152,7 @@ function describeChange({ change, transition_task_id: transitionTaskId }: TreeVe
   if (change.type === 'create') return 'Created';
   if (change.type === 'rollback') return `Rolled back to v${change.to_version}`;
   if (change.count === 0) return 'Moved the cursor';
+  if (change.type === 'truncate') return `Dropped the last ${formatCount(change.count)}`;
   if (change.type === 'entries') return `Set or deleted ${plural(change.count, 'key')}`;
   const text = `${change.type === 'append' ? 'Appended' : 'Updated'} ${formatCount(change.count)}`;
   return transitionTaskId ? <Link href={taskPath(transitionTaskId)}>{text}</Link> : text;

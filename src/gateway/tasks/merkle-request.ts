@@ -49,6 +49,7 @@ export const MERKLE_ERRORS: readonly ErrorCode[] = [
   'circuit_preparing',
   'tree_not_found',
   'tree_version_not_found',
+  'tree_syncing',
   'prover_crashed',
   'out_of_memory',
 ];

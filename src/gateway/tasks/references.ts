@@ -31,6 +31,7 @@ export const PATH_ERRORS: readonly ErrorCode[] = [
   'leaf_not_found',
   'tree_not_found',
   'tree_version_not_found',
+  'tree_syncing',
   'prover_crashed',
   'out_of_memory',
 ];
@@ -176,7 +177,7 @@ export class RequestPaths {
       const tree = opened.get(current.id) ?? current;
       opened.set(selector.tree, tree).set(tree.id, tree);
       const { version = tree.version, root } = selector.at;
-      const at = root === undefined || root === tree.root ? { version } : { root };
+      const at = root === undefined || (root === tree.root && tree.syncBase === undefined) ? { version } : { root };
       const source = sources.get(sourceKey(tree.id, at)) ?? { tree, at, selectors: [] };
       sources.set(sourceKey(tree.id, at), source);
       source.selectors.push(selector);

@@ -132,9 +132,9 @@ export class Transitions {
       const leaves = last.sequence - first.sequence;
       checkLimit(to - from, CHAIN_LINKS_MAX, 'versions', SHORTER_RANGE);
       const versions = await trees.versions(owner, current.id, to - from, to + 1);
-      const rollback = versions.find(({ change }) => change.type === 'rollback')?.version;
-      if (rollback !== undefined) {
-        const message = `version ${rollback} is a rollback, which a transition cannot span; prove the ranges before and after it separately`;
+      const gap = versions.find(({ change }) => change.type === 'rollback' || change.type === 'truncate');
+      if (gap !== undefined) {
+        const message = `version ${gap.version} is a ${gap.change.type === 'rollback' ? 'rollback' : 'truncation'}, which a transition cannot span; prove the ranges before and after it separately`;
         throw new ZkraftError('invalid_request', message, { field: 'from_version' });
       }
       if (leaves === 0) {

@@ -99,6 +99,7 @@ const CHANGE_ERRORS: readonly ErrorCode[] = [
   'tree_not_found',
   'invalid_leaf',
   'tree_busy',
+  'tree_syncing',
   'tree_version_conflict',
   'tree_root_mismatch',
   'chain_too_long',
@@ -156,7 +157,7 @@ function addWriteRoutes(
     const change = await read();
     const { type } = change;
     const count = changeCount(change);
-    if (type !== 'rollback' && count === 0 && change.cursor === undefined) {
+    if (type !== 'rollback' && type !== 'truncate' && count === 0 && (change.cursor ?? change.syncing) === undefined) {
       const [code, field, noun] = EMPTY_CHANGE[type];
       throw new ZkraftError(code, `${field} is empty; send at least one ${noun}, or a cursor`, { field });
     }
@@ -298,7 +299,11 @@ function addWriteRoutes(
           const body = request.body as Static<typeof schemas.appendJson> | '' | undefined;
           const { query } = request;
           const json = body || undefined;
-          const options = optionsOf(json, { ...query, expected_version: numberOf(query.expected_version) });
+          const options = optionsOf(json, {
+            ...query,
+            expected_version: numberOf(query.expected_version),
+            syncing: query.syncing && query.syncing === 'true',
+          });
           if (json) return { type: 'append', ...options, leaves: await readLeafArray(request, json.leaves) };
           extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs, uploadIdleMs);
           return { type: 'append', ...options, leaves: await readLeafLines(request) };
@@ -369,6 +374,32 @@ function addWriteRoutes(
           delete: keys.map((key, i) => parse(key, `delete[${i}]`)),
         };
       }),
+  );
+
+  api.post(
+    '/trees/:id/truncate',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'truncateTree',
+        summary: 'Drop the last leaves of a tree',
+        description:
+          'Creates a version with the size and root that the tree would have without those leaves. ' +
+          'A truncation may exceed your storage quota, within a reserve. It is rejected for a tree with prove_transitions. Requires the trees scope.',
+        tags,
+        params: schemas.params,
+        querystring: noQuery,
+        headers: schemas.writeHeaders,
+        body: schemas.truncateBody,
+        response: { 200: changed, ...errors(...CHANGE_ERRORS) },
+      },
+    },
+    (request, reply) =>
+      applyChange(request, reply, request.params.id, async () => ({
+        type: 'truncate',
+        ...optionsOf(request.body),
+        count: request.body.count,
+      })),
   );
 
   api.post(
@@ -559,7 +590,10 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         tags,
         params: schemas.params,
         querystring: schemas.pathQuery,
-        response: { 200: schemas.pathResponse, ...errors(...CONTENT_ERRORS, ...HASH_ERRORS, 'invalid_leaf_index') },
+        response: {
+          200: schemas.pathResponse,
+          ...errors(...CONTENT_ERRORS, ...HASH_ERRORS, 'invalid_leaf_index', 'tree_syncing'),
+        },
       },
     },
     async (request) => {
@@ -593,6 +627,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
             'invalid_entry',
             'invalid_leaf',
             'leaf_not_found',
+            'tree_syncing',
           ),
         },
       },
@@ -636,7 +671,8 @@ const numberOf = (digits: string | undefined): number | undefined =>
 const parseRoot = (root: string | undefined, field: string): bigint | undefined =>
   root === undefined ? undefined : parseElement(root, field, 'invalid_request');
 
-type OptionFields = Omit<Static<typeof schemas.rollbackBody>, 'to_version' | 'expected_version'> & {
+type OptionFields = Omit<Static<typeof schemas.rollbackBody>, 'to_version' | 'expected_version' | 'syncing'> & {
+  readonly syncing?: boolean | undefined;
   readonly expected_version?: number | undefined;
 };
 
@@ -661,13 +697,14 @@ function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOpt
     expectedRoot: root('expected_root'),
     resultingRoot: root('resulting_root'),
     cursor,
+    syncing: agreed('syncing', (fields) => fields.syncing),
   };
 }
 
 const describeShape = (shape: TreeShape) => ({ kind: shape.kind, zero_value: String(zeroValueOf(shape)) });
 
 function describeState(request: FastifyRequest, state: ListedTree | TreeVersion) {
-  const { shape, size, version, root, sequence, cursor, transition } = state;
+  const { shape, size, version, root, sequence, cursor, syncBase, transition } = state;
   const isLeaf = shape.kind === 'lean' && size === 1;
   return {
     size,
@@ -675,6 +712,7 @@ function describeState(request: FastifyRequest, state: ListedTree | TreeVersion)
     root: root === null || (isLeaf && !request.mayReadLeaves) ? null : String(root),
     sequence,
     cursor,
+    ...(syncBase !== undefined && { sync_base: syncBase }),
     ...(transition && { transition_task_id: transition.taskId, proved: transition.isProved }),
   };
 }

@@ -19,6 +19,7 @@ import {
   type Pages,
   pageBytes,
   pageOf,
+  pagesBeyond,
   pagesOfBlock,
   pagesOnPaths,
   rootOfBlock,
@@ -142,6 +143,34 @@ export async function updateLeaves(
     root = result.root;
   }
   return { state: { shape, size, root }, pages };
+}
+
+/** Drops the last `count` leaves, as if they had never been appended. Rejects with `invalid_request`. */
+export async function truncateLeaves(
+  state: TreeState,
+  count: number,
+  read: PageReader,
+  hasher: TreeHasher,
+): Promise<TreeChange> {
+  const { shape } = state;
+  const size = state.size - count;
+  if (size < 0) {
+    throw new ZkraftError('invalid_request', `count must be at most ${state.size}, the size of the tree`, {
+      field: 'count',
+    });
+  }
+  const none = new Uint8Array();
+  const pages = new Map<PageId, Uint8Array>();
+  for (const id of pagesBeyond(shape, size, state.size)) pages.set(id, none);
+  if (size === 0) return { state: await emptyTree(shape, hasher), pages };
+  // Of the remaining nodes, only the ancestors of the new last leaf change.
+  const ids = pagesOnPaths(shape, size, [size - 1]);
+  const oldPages = await load(state, ids, read);
+  const edge = copyPages(ids, (id) => oldPages.get(id)?.subarray(0, pageBytes(id, size)));
+  const last = { height: 0, start: size - 1, nodes: ownCopy(nodeAt(edge, 0, size - 1)) };
+  const rehashed = await rehash({ ...state, size }, edge, [last], hasher);
+  for (const [id, page] of rehashed.pages) pages.set(id, page);
+  return { state: { shape, size, root: rehashed.root }, pages };
 }
 
 /** Returns the paths of the given leaves, in the same order. Rejects with `invalid_leaf_index`. */

@@ -63,6 +63,15 @@ export function pagesOnPaths(shape: TreeShape, size: number, leafIndices: readon
   return [...ids].filter((id) => pageBytes(id, size) > 0);
 }
 
+/** Yields the IDs of the pages that a tree of `size` leaves has, and a tree of `smallerSize` leaves lacks. */
+export function* pagesBeyond(shape: TreeShape, smallerSize: number, size: number): Generator<PageId> {
+  for (let height = 0; height < storedLevels(shape); height += PAGE_HEIGHT) {
+    const top = height + PAGE_HEIGHT;
+    for (let page = widthAt(smallerSize, top); page < widthAt(size, top); page++)
+      yield pageOf(height, page * PAGE_LEAVES);
+  }
+}
+
 /** Returns a view of a stored node. */
 export function nodeAt(pages: Pages, height: number, index: number): Uint8Array {
   const offset = offsetOf(height, index);

@@ -14,10 +14,11 @@ const STEP_VERSIONS_MAX = 256;
 const STEP_ROWS_MAX = 2_048;
 
 /**
- * The oldest version of tree `t` that is among the newest $1 versions, is used by an unfinished task, or precedes a
- * version that still needs a transition proof.
+ * The oldest version of tree `t` that is among the newest $1 versions, is used by an unfinished task, or precedes an
+ * unfinished sync or a version that still needs a transition proof.
  */
 const OLDEST_MAX = `least(t.version - $1 + 1,
+  (SELECT sync_base FROM tree_versions WHERE tree_id = t.id AND version = t.version),
   (SELECT min(version) - 1 FROM tree_versions WHERE tree_id = t.id AND needs_proof),
   (SELECT min(retained_version) FROM task_trees WHERE tree_id = t.id AND retained_version >= t.oldest_version))`;
 /** Whether a version replaced its predecessor at an expired time. $2 has the `ExpiryBounds`. */

@@ -3,6 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import {
+  checkSynced,
   checkTreeKind,
   fromBytesBE,
   invariant,
@@ -31,6 +32,7 @@ import {
   type TreePath,
   type TreeShape,
   type TreeState,
+  truncateLeaves,
   updateLeaves,
   zeroValueOf,
 } from '../../prover/index.ts';
@@ -64,6 +66,7 @@ import {
   type TreeRetention,
   type TreeVersion,
   type TreeWrite,
+  type Truncation,
   type VersionSelector,
   type VersionState,
 } from './types.ts';
@@ -91,7 +94,7 @@ const ROOT_TAG_BYTES = 16;
 const CHANGE_READ_BYTES_MAX = 64 * 2 ** 20;
 
 const VERSION_COLUMNS = `version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
-  needs_proof, created_at AS changed_at`;
+  needs_proof, sync_base, created_at AS changed_at`;
 /**
  * Selects the trees of owner $1 at version $2, or at their current versions if $2 is null. The version columns are null
  * if the requested version is not retained.
@@ -112,8 +115,8 @@ const INSERT_VERSION = `
 WITH inserted AS (
   INSERT INTO tree_versions
     (tree_id, version, size, root, root_tag, cursor, sequence, change_type, change_count, to_version, updates, pages,
-     key_hash, request_hash, transition_id, needs_proof)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $15::uuid IS NOT NULL)
+     key_hash, request_hash, transition_id, needs_proof, sync_base)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $15::uuid IS NOT NULL, $17)
 )
 UPDATE trees SET version = $2, storage_bytes = $16 WHERE id = $1`;
 const SELECT_CHANGES = `
@@ -162,7 +165,7 @@ export class TreeStore {
         const tree = treeOf(earlier, await this.#keyring.get(earlier.id, owner, run));
         const requested = { name, shape, publicLeaves, provesTransitions, circuitVersions };
         if (!isDeepStrictEqual({ ...tree, ...requested }, tree)) throw idempotencyConflict();
-        const { transition: _ofCurrentVersion, ...settings } = tree;
+        const { transition: _ofCurrentVersion, syncBase: _base, ...settings } = tree;
         return { tree: { ...settings, ...state, version: 0, sequence: 0, cursor: null }, created: false };
       }
       const id = randomUUID();
@@ -194,9 +197,9 @@ export class TreeStore {
 
   /**
    * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can reject with
-   * `tree_version_conflict`, `tree_root_mismatch`, `tree_full`, `invalid_leaf_index`, `wrong_tree_kind`, an error of
+   * `tree_version_conflict`, `tree_syncing`, `tree_root_mismatch`, `tree_full`, `invalid_leaf_index`, `wrong_tree_kind`, an error of
    * `changeEntries`, `body_too_large`, `storage_quota_exceeded` or `idempotency_conflict`. If the tree proves its
-   * transitions, it accepts no rollback, `planChain` is required, and the store inserts that chain in the same transaction.
+   * transitions, it accepts no rollback, truncation or sync, `planChain` is required, and the store inserts that chain in the same transaction.
    * A rollback, or a change that only removes leaves or entries, may exceed the owner's quotas, within a reserve.
    */
   async change(
@@ -215,7 +218,7 @@ export class TreeStore {
       const { type, expectedVersion, expectedRoot, resultingRoot } = change;
       const content = contentOf(change);
       const keyHash = idempotencyKey === undefined ? null : key.mac('idempotency key', idempotencyKey);
-      const options = `${expectedVersion} ${expectedRoot} ${resultingRoot} ${JSON.stringify(change.cursor)}`;
+      const options = `${expectedVersion} ${expectedRoot} ${resultingRoot} ${change.syncing} ${JSON.stringify(change.cursor)}`;
       const requestHash = keyHash && key.mac('tree change', type, options, content);
       if (requestHash !== null) {
         const [earlier] = await run(`SELECT ${VERSION_COLUMNS}, request_hash FROM tree_versions WHERE key_hash = $1`, [
@@ -228,6 +231,7 @@ export class TreeStore {
       const count = changeCount(change);
       const isRemoval =
         type === 'rollback' ||
+        type === 'truncate' ||
         (type === 'entries' && count > 0 && change.set.length === 0) ||
         (type === 'update' && count > 0 && change.updates.every(({ leaf }) => leaf === zeroValueOf(tree.shape)));
       // Before the work, reject a change that cannot fit into the quota or the reserve. The exact size is checked below.
@@ -239,6 +243,7 @@ export class TreeStore {
       let state: StoredTree;
       if (type === 'rollback') {
         state = (await this.#open(run, owner, id, change.toVersion, 'to_version')).tree;
+        checkComplete(state);
         checkResult(state, change);
         await pages.restore(change.toVersion, admit);
       } else {
@@ -285,9 +290,10 @@ export class TreeStore {
         const removal = { storedBytes: totalBytes - removalBytes, bytes: isOverQuota ? removalBytes : 0, proofs };
         await drawReserve(run, owner, removal, quota.ownerBytesMax);
       }
-      const { transition: _ofEarlierVersion, ...rest } = state;
+      const { transition: _ofEarlierVersion, syncBase: _base, ...rest } = state;
+      const sync = change.syncing && { syncBase: tree.syncBase ?? tree.version };
       const transition = taskId && { transition: { taskId, isProved: false } };
-      const next = { ...rest, version, cursor, storageBytes: tree.storageBytes + addedBytes, ...transition };
+      const next = { ...rest, version, cursor, storageBytes: tree.storageBytes + addedBytes, ...transition, ...sync };
       await insertVersion(run, key, next, record);
       return { tree: next, created: true };
     };
@@ -402,7 +408,7 @@ export class TreeStore {
 
   /**
    * Reads the changes of leaves from a version that `get` returned up to `toVersion`. The caller must limit their size,
-   * and check that none is a rollback.
+   * and check that none is a rollback or a truncation.
    */
   async history(tree: StoredTree, toVersion: number): Promise<TreeHistory> {
     const key = await this.#keyring.get(tree.id);
@@ -412,7 +418,7 @@ export class TreeStore {
     let { size } = tree;
     for (const [i, row] of rows.entries()) {
       const version = Number(row.version);
-      invariant(row.change_type !== 'rollback', 'a history must not contain a rollback');
+      invariant(['append', 'update'].includes(row.change_type), 'a history must contain only appends and updates');
       if (row.change_type === 'update') {
         changes.push({
           type: 'update',
@@ -433,6 +439,7 @@ export class TreeStore {
   /**
    * Returns paths of one version, in the order of `selection`. Rejects with `wrong_tree_kind`, `invalid_leaf_index` or
    * `leaf_not_found` for the first request that selects no path. Errors about `at` name the field `version` or `root`.
+   * Rejects with `tree_syncing` for an intermediate version of a sync, so that no task can use one.
    * `meter` follows the memory of a lookup of keys, which depends on the lengths of their paths.
    */
   async paths<Request extends PathRequest | KeyRequest>(
@@ -446,6 +453,7 @@ export class TreeStore {
     const requests: readonly (PathRequest | KeyRequest)[] = selection;
     for (let attempt = 1; ; attempt++) {
       const { tree, key } = await this.#select(owner, reference, at);
+      checkComplete(tree);
       for (const request of requests) checkTreeKind(tree.shape, 'key' in request ? 'entries' : 'leaves', request.field);
       const open = () => new VersionPages(this.#read, key, tree);
       try {
@@ -480,7 +488,7 @@ export class TreeStore {
       });
     }
     const { tree, key, row } = await this.#open(this.#read, owner, reference, version);
-    if (root === undefined || root === tree.root) return { tree, key };
+    if (root === undefined || (root === tree.root && tree.syncBase === undefined)) return { tree, key };
     const [match] = await this.#read(SELECT_BY_ROOT, [rootTag(key, root)]);
     const past = match && treeOf({ ...row, ...match }, key);
     if (past?.root === root) return { tree: past, key };
@@ -529,7 +537,7 @@ async function applyChange(
   pages: VersionPages,
   key: DataKey,
   tree: StoredTree,
-  change: LeafChange | EntryChange,
+  change: LeafChange | Truncation | EntryChange,
   hasher: TreeHasher,
 ): Promise<TreeChange> {
   if (change.type === 'entries')
@@ -538,6 +546,11 @@ async function applyChange(
   if (change.type === 'update') {
     const changed = await updateLeaves(tree, change.updates, pages.read, hasher);
     await index.update(changed);
+    return changed;
+  }
+  if (change.type === 'truncate') {
+    const changed = await truncateLeaves(tree, change.count, pages.read, hasher);
+    await index.truncate(changed.state.size);
     return changed;
   }
   const work = [appendLeaves(tree, change.leaves, pages.read, hasher), index.append(change.leaves)] as const;
@@ -586,11 +599,13 @@ async function insertVersion(
   tree: Omit<VersionState, 'cursor'> & Pick<StoredTree, 'id' | 'storageBytes'>,
   { type, count, toVersion, updates, cursor, pages, keyHash, requestHash }: ChangeRecord,
 ): Promise<void> {
-  const { id, version, size, shape, root, sequence, transition, storageBytes } = tree;
+  const { id, version, size, shape, root, sequence, transition, storageBytes, syncBase } = tree;
   const encryptedRoot = key.encrypt(rootIdentity(id, version, size, shape), toBytesBE(root));
-  const state = [id, version, size, encryptedRoot, rootTag(key, root), cursor, sequence];
+  // An intermediate version must not hide a complete one with the same root.
+  const tag = syncBase === undefined ? rootTag(key, root) : null;
+  const state = [id, version, size, encryptedRoot, tag, cursor, sequence];
   const change = [type, count, toVersion, updates, pages, keyHash, requestHash, transition?.taskId];
-  await run(INSERT_VERSION, [...state, ...change, storageBytes]);
+  await run(INSERT_VERSION, [...state, ...change, storageBytes, syncBase]);
 }
 
 function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest): void {
@@ -602,6 +617,9 @@ function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest
   );
 }
 
+const checkComplete = ({ id, name, version, syncBase }: StoredTree): void =>
+  checkSynced({ tree_id: id, name, version, sync_base: syncBase });
+
 function checkChange(tree: StoredTree, change: ChangeRequest): void {
   if (change.type !== 'rollback') checkTreeKind(tree.shape, change.type === 'entries' ? 'entries' : 'leaves', 'tree');
   if (change.type === 'rollback' && tree.provesTransitions) {
@@ -611,6 +629,15 @@ function checkChange(tree: StoredTree, change: ChangeRequest): void {
       { field: 'to_version' },
     );
   }
+  if ((change.type === 'truncate' || change.syncing) && tree.provesTransitions) {
+    throw new ZkraftError(
+      'invalid_request',
+      'a tree with prove_transitions cannot be truncated or synced, because its verifier accepts only appends and updates; remove leaves with an update',
+      { field: change.syncing ? 'syncing' : 'count' },
+    );
+  }
+  // The rest of the sync would overwrite any other change.
+  if (change.type !== 'rollback' && change.syncing === undefined) checkComplete(tree);
   if (change.expectedVersion !== undefined && change.expectedVersion !== tree.version) {
     throw new ZkraftError(
       'tree_version_conflict',
@@ -682,6 +709,7 @@ const rootTag = (key: DataKey, root: bigint): Buffer =>
 function contentOf(change: ChangeRequest): Uint8Array {
   if (change.type === 'append') return change.leaves;
   if (change.type === 'rollback') return toBytesBE(BigInt(change.toVersion));
+  if (change.type === 'truncate') return toBytesBE(BigInt(change.count));
   if (change.type === 'entries') {
     const entries = change.set.flatMap(({ key, value }) => [key, value]);
     return packElements([BigInt(change.delete.length), ...change.delete, ...entries]);
@@ -712,7 +740,15 @@ function shapeOf({ depth, zero_value: zeroValue }: Row): TreeShape {
 function stateOf(row: Row): Omit<VersionState, 'root' | 'cursor'> {
   const shape = shapeOf(row);
   const transition = row.transition_id && { transition: { taskId: row.transition_id, isProved: !row.needs_proof } };
-  return { shape, version: Number(row.version), size: row.size, sequence: Number(row.sequence), ...transition };
+  const sync = row.sync_base !== null && { syncBase: Number(row.sync_base) };
+  return {
+    shape,
+    version: Number(row.version),
+    size: row.size,
+    sequence: Number(row.sequence),
+    ...transition,
+    ...sync,
+  };
 }
 
 function decryptState(row: Row, key: DataKey): Pick<VersionState, 'root' | 'cursor'> {

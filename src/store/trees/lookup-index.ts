@@ -72,7 +72,7 @@ export class LookupIndex {
       const segment = Math.floor(from / SEGMENT_LEAVES);
       const to = Math.min(end, (segment + 1) * SEGMENT_LEAVES);
       const part = leaves.subarray((from - start) * ELEMENT_BYTES, (to - start) * ELEMENT_BYTES);
-      await this.#rewrite(segment, this.#entries(part, from), new Set());
+      await this.#rewrite(segment, this.#entries(part, from), [], () => false);
       from = to;
     }
   }
@@ -93,7 +93,21 @@ export class LookupIndex {
       segments.set(segment, changes);
       if ((i + 1) % PAGES_PER_TURN === 0) await yieldToEventLoop();
     }
-    for (const [segment, { added, removed }] of segments) await this.#rewrite(segment, added, removed);
+    for (const [segment, { added, removed }] of segments) {
+      await this.#rewrite(segment, added, Array.from(removed, bucketOf), (entry) => removed.has(entry));
+    }
+  }
+
+  /** Removes the leaves from the index `size` on. It reads only the page of leaves in which the tree now ends. */
+  async truncate(size: number): Promise<void> {
+    const page = Math.floor(size / PAGE_LEAVES);
+    const start = page * PAGE_LEAVES;
+    const kept = this.#entries(await readLeaves(this.#tree, start, size, this.#pages.read), start);
+    const buckets = Array.from({ length: BUCKETS }, (_, bucket) => bucket);
+    for (let segment = Math.floor(page / SEGMENT_PAGES); segment * SEGMENT_LEAVES < this.#tree.size; segment++) {
+      const isRemoved = (entry: Entry): boolean => segment * SEGMENT_PAGES + (entry % SEGMENT_PAGES) >= page;
+      await this.#rewrite(segment, kept.splice(0), buckets, isRemoved);
+    }
   }
 
   /** Returns the lowest index of each value that the tree holds. Each statement searches for all values at once. */
@@ -137,11 +151,16 @@ export class LookupIndex {
     return readLeaves(this.#tree, page * PAGE_LEAVES, Math.min(this.#tree.size, (page + 1) * PAGE_LEAVES), read);
   }
 
-  /** Writes the next version of those rows of a segment that gain or lose an entry. */
-  async #rewrite(segment: number, added: readonly Entry[], removed: ReadonlySet<Entry>): Promise<void> {
+  /** Writes the next version of those rows of a segment that gain or lose an entry. Only `losing` buckets lose any. */
+  async #rewrite(
+    segment: number,
+    added: readonly Entry[],
+    losing: readonly number[],
+    isRemoved: (entry: Entry) => boolean,
+  ): Promise<void> {
     await yieldToEventLoop();
     const buckets = new Map<number, Entry[]>();
-    for (const entry of removed) buckets.set(bucketOf(entry), []);
+    for (const bucket of losing) buckets.set(bucket, []);
     for (const entry of added) {
       const entries = buckets.get(bucketOf(entry));
       if (entries) entries.push(entry);
@@ -152,7 +171,7 @@ export class LookupIndex {
       const old = rows.get(rowId(segment, bucket)) as Buffer;
       for (let at = 0; at < old.length; at += ENTRY_BYTES) {
         const entry = bucket * BUCKET_SPAN + old.readUInt32BE(at) * SEGMENT_PAGES + old.readUInt16BE(at + TAG_BYTES);
-        if (!removed.has(entry)) entries.push(entry);
+        if (!isRemoved(entry)) entries.push(entry);
       }
       const row = Buffer.alloc(entries.length * ENTRY_BYTES);
       let end = 0;
@@ -161,7 +180,8 @@ export class LookupIndex {
         if (entry !== previous) end = row.writeUInt16BE(entry % SEGMENT_PAGES, row.writeInt32BE(tagOf(entry), end));
         previous = entry;
       }
-      rows.set(rowId(segment, bucket), row.subarray(0, end));
+      if (old.equals(row.subarray(0, end))) rows.delete(rowId(segment, bucket));
+      else rows.set(rowId(segment, bucket), row.subarray(0, end));
     }
     await this.#pages.writePlain(rows);
   }

@@ -21,10 +21,12 @@ export const CURSOR_BYTES_MAX = 256;
 /** The state of a tree at one version. */
 export interface VersionState extends TreeState {
   readonly version: number;
-  /** Number of leaves appended plus the number of updates applied, since the empty tree. A rollback restores it. */
+  /** Number of leaves appended, updated or truncated since the empty tree. A rollback restores it. */
   readonly sequence: number;
   /** The owner's position in the source of the leaves, or null if no change has set one. */
   readonly cursor: string | null;
+  /** Set in an intermediate version of a sync: the last version before that sync. */
+  readonly syncBase?: number;
   /** The chain that was submitted with this version, and whether any chain that covers the version has completed. */
   readonly transition?: { readonly taskId: string; readonly isProved: boolean };
 }
@@ -52,7 +54,7 @@ export interface TreeVersion extends VersionState {
   readonly change:
     | { readonly type: 'create' }
     | { readonly type: 'append'; readonly start: number; readonly count: number }
-    | { readonly type: 'update' | 'entries'; readonly count: number }
+    | { readonly type: 'update' | 'truncate' | 'entries'; readonly count: number }
     | { readonly type: 'rollback'; readonly toVersion: number };
 }
 
@@ -121,16 +123,22 @@ export interface ChangeOptions {
   readonly resultingRoot?: bigint | undefined;
   /** Defaults to the cursor of the previous version or, for a rollback, of the restored version. */
   readonly cursor?: string | undefined;
+  /** True for each change of a sync but the last, and false for the last. */
+  readonly syncing?: boolean | undefined;
 }
 
 export type EntryChange = EntryChanges & { readonly type: 'entries' };
 
-export type ChangeRequest = ChangeOptions &
-  (LeafChange | EntryChange | { readonly type: 'rollback'; readonly toVersion: number });
+/** A change that drops the last `count` leaves. */
+export type Truncation = { readonly type: 'truncate'; readonly count: number };
 
-/** Returns the number of leaves that a change appends or updates, or of keys that it sets or deletes. */
+export type ChangeRequest = ChangeOptions &
+  (LeafChange | Truncation | EntryChange | { readonly type: 'rollback'; readonly toVersion: number });
+
+/** Returns the number of leaves that a change appends, updates or drops, or of keys that it sets or deletes. */
 export function changeCount(change: ChangeRequest): number {
   if (change.type === 'rollback') return 0;
+  if (change.type === 'truncate') return change.count;
   if (change.type === 'entries') return change.set.length + change.delete.length;
   return change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
 }

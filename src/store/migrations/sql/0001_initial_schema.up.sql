@@ -795,10 +795,12 @@ CREATE TABLE tree_versions (
   root_tag bytea,
   -- The owner's position in the source of the leaves, encrypted.
   cursor bytea,
-  change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update', 'entries', 'rollback')),
+  change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update', 'truncate', 'entries', 'rollback')),
   change_count integer NOT NULL,
   -- The version that a rollback restored.
   to_version bigint,
+  -- In an intermediate version of a sync, the last version before that sync.
+  sync_base bigint,
   -- The sum of change_count over this version and all earlier versions that no rollback has undone.
   sequence bigint NOT NULL,
   -- The chain that was submitted with the change. Not a foreign key: the chain can be deleted.
