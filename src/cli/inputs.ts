@@ -3,7 +3,14 @@
 import { createReadStream } from 'node:fs';
 import { constants, open, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { describeJsonError, parseElement, SPARSE_DEPTH_MAX, sha256Hex, ZkraftError } from '../common/index.ts';
+import {
+  describeJsonError,
+  hasWrongChecksum,
+  parseElement,
+  SPARSE_DEPTH_MAX,
+  sha256Hex,
+  ZkraftError,
+} from '../common/index.ts';
 import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 
@@ -55,7 +62,13 @@ export const readLeaf = async (flag: string | undefined, context: InputContext):
     : parseElement(flag, '--leaf', 'invalid_leaf');
 
 export const readKey = async (flag: string, context: InputContext): Promise<bigint> =>
-  parseElement(flag === '-' ? await readStdin('key', context) : flag, '--key', 'invalid_entry');
+  await parseKey(flag === '-' ? await readStdin('key', context) : flag, '--key', context);
+
+/** Parses the key of a sparse tree, and warns if it is an address with a wrong checksum. */
+export async function parseKey(text: string, name: string, { terminal }: InputContext): Promise<bigint> {
+  if (await hasWrongChecksum(text)) terminal.warn(`an address may be mistyped: ${name} has a wrong EIP-55 checksum.`);
+  return parseElement(text, name, 'invalid_entry');
+}
 
 /** Returns standard input, or one line of a terminal, without surrounding white space. */
 export async function readStdin(noun: string, { terminal, signal }: InputContext): Promise<string> {

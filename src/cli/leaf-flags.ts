@@ -113,6 +113,7 @@ export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead):
       fileOrder: argv['file-order'],
       leavesOnly: argv['leaves-only'],
       onRead,
+      onWarning: (message) => terminal.warn(message),
     }).open(start);
     if (leaves.warning !== undefined) terminal.warn(leaves.warning);
     return leaves;
@@ -125,7 +126,13 @@ export function entryFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead)
   const { entries: path = '', format, 'key-column': keyColumn, 'value-column': valueColumn } = argv;
   async function open() {
     const file = await openRowFile(resolve(path), 'entries', `--entries ${path}`);
-    const entries = await openEntries(file, { format, keyColumn, valueColumn, onRead });
+    const entries = await openEntries(file, {
+      format,
+      keyColumn,
+      valueColumn,
+      onRead,
+      onWarning: (message) => terminal.warn(message),
+    });
     if (entries.warning !== undefined) terminal.warn(entries.warning);
     return entries;
   }

@@ -11,12 +11,14 @@ import {
   describeJsonError,
   diskFailure,
   isRecord,
+  type OnWarning,
   openRowFile,
   parseElement,
   type Row,
   type RowFile,
   type RowTable,
   readRows,
+  withAddressCheck,
   ZkraftError,
 } from '../common/index.ts';
 import type { BatchItem, PathSelector } from './api-types.ts';
@@ -75,10 +77,10 @@ export async function checkRows<Item>(
   source: RowSource,
   field: string,
   bind: (table: RowTable) => (row: Row) => Item,
-  signal?: AbortSignal,
+  { signal, onWarning = process.emitWarning }: { readonly signal?: AbortSignal; readonly onWarning?: OnWarning } = {},
 ): Promise<Rows<Item>> {
   const file = typeof source === 'string' ? await openRowFile(source, field) : fileOf(source, field);
-  const table = await readRows(file, { hasColumns: true });
+  const table = withAddressCheck(await readRows(file, { hasColumns: true }), onWarning);
   const badFile = (problem: string) => new ZkraftError('file_invalid', `${file.name} ${problem}`, { field });
   if (table.first === undefined) throw badFile('has no rows');
   const convert = bind(table);

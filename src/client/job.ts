@@ -9,7 +9,7 @@
  * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
-import { type ErrorCode, sha256Hex, ZkraftError } from '../common/index.ts';
+import { checkSynced, type ErrorCode, sha256Hex, ZkraftError } from '../common/index.ts';
 import type { BatchItem, Circuit, PathSelector, ProveBody, TaskOrBatch, Tree, UsedTree } from './api-types.ts';
 import { JobDirectory, type JobFailure, type JobPass, type JobResult, RESTART } from './job-files.ts';
 import {
@@ -80,7 +80,7 @@ export interface JobOptions {
   /** Maximum number of submitted batches whose results are not yet written, 1 to 100. Default 8. */
   readonly batchesMax?: number;
   readonly onProgress?: (progress: { readonly proved: number; readonly total: number }) => void;
-  /** Receives each of `JobSummary.warnings` as soon as it is known. */
+  /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
   readonly onWarning?: (message: string) => void;
 }
 
@@ -152,7 +152,7 @@ export async function proveRows(
   const { circuit_id, template } = request;
   const trees = new Map<string, boolean>();
   const kind: JobKind<RowRequest> = {
-    rows: await checkRows(request.rows, 'rows', (table) => bindTemplate(template, table, trees), options.signal),
+    rows: await checkRows(request.rows, 'rows', (table) => bindTemplate(template, table, trees), options),
     identity: [circuit_id, template],
     trees,
     pathsPerRow: Object.keys(template.paths ?? {}).length,
@@ -180,7 +180,7 @@ export async function proveItems(
 ): Promise<JobSummary> {
   const { tree_id, version, leaves, depth } = request;
   const kind: JobKind<BatchItem> = {
-    rows: await checkRows(request.items, 'items', bindItems, options.signal),
+    rows: await checkRows(request.items, 'items', bindItems, options),
     identity: [tree_id, version, depth, leafLines(leaves ?? [], 0)],
     trees: new Map(tree_id === undefined ? [] : [[tree_id, version === undefined]]),
     pathsPerRow: 1,
@@ -218,6 +218,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     const trees = new Map<string, UsedTree>();
     for (const [name, { tree_id, version, root }] of current) {
       if (!kind.trees.get(name)) continue;
+      if (job.pins[tree_id] === undefined) checkSynced(current.get(name) as Tree);
       const chosen = JSON.stringify({ tree_id, version, root: root ?? undefined });
       await job.pin({ [tree_id]: chosen, ...job.pins });
       trees.set(tree_id, JSON.parse(String(job.pins[tree_id])));

@@ -1,5 +1,6 @@
 /** Code shared by all subsystems: errors, encodings, and file and network helpers. See README.md. */
 
+export * from './addresses.ts';
 export * from './admission.ts';
 export * from './cgroup.ts';
 export * from './core.ts';

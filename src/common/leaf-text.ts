@@ -2,6 +2,7 @@
  * Turns the rows of a file into leaves or entries, for the library, the command line and the console: recognizes the
  * exports of tree libraries, selects or hashes columns, and puts leaves in order. Errors quote no value.
  */
+import { type OnWarning, withAddressCheck } from './addresses.ts';
 import { ZkraftError } from './errors.ts';
 import { parseElement } from './field.ts';
 import type { OpenLeaves } from './leaf-checks.ts';
@@ -51,6 +52,11 @@ export interface LeafOptions {
   readonly leavesOnly?: boolean | undefined;
   /** Called after each chunk with the bytes read so far and the file size. */
   readonly onRead?: OnRead | undefined;
+  /**
+   * Called at the end of the first pass if a selected column seems to have a mistyped address. It can throw to stop an
+   * import before the first change. Default for a `LeafFile` or an `EntryFile`: `process.emitWarning`.
+   */
+  readonly onWarning?: OnWarning | undefined;
 }
 
 /** Reads the start of a file of leaves. Throws `usage`, `file_invalid` or an error of `RowFile.chunks`. */
@@ -72,15 +78,16 @@ export async function openLeaves(
     throw new ZkraftError('file_invalid', message, { field: 'column' });
   }
   const selectors = (hashColumns ?? [column ?? 1]).map(String);
+  const checked = withAddressCheck(table, options.onWarning);
   const cells = selectors.map((selector) =>
-    elementReader(table, selector, hashColumns ? '--hash-columns' : '--column'),
+    elementReader(checked, selector, hashColumns ? '--hash-columns' : '--column'),
   );
   const indexOf = indexColumn === undefined ? undefined : table.column(indexColumn, '--index-column');
 
   async function* read(): AsyncGenerator<bigint[], void> {
     const sorter = indexOf && new LeafSorter(table, indexOf, options.firstIndex, start);
     const guard = sorter || options.fileOrder ? undefined : new OrderGuard(table, selectors, start);
-    for await (const rows of table.batches(onRead)) {
+    for await (const rows of checked.batches(onRead)) {
       const values: bigint[] = [];
       for (const row of rows) for (const cell of cells) values.push(cell(row));
       const leaves = hashColumns ? await hashRows(values, cells.length) : values;
@@ -120,7 +127,7 @@ function checkOptions({ format, column, hashColumns, indexColumn, firstIndex, fi
   if (field !== undefined) throw new ZkraftError('usage', `--${field} ${problem}`, { field });
 }
 
-export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead'> {
+export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning'> {
   /**
    * The column that holds the keys. Optional for a single column, for columns named `key` and `value`, and for two
    * columns without a header, as in the export of a tree. In the last two cases, the values are read too.
@@ -136,7 +143,7 @@ const SELECT_COLUMNS = 'select the keys with --key-column, and the values with -
 export async function openEntries(file: RowFile, options: EntryOptions = {}): Promise<OpenEntries> {
   const { format, keyColumn, valueColumn } = options;
   const hasColumns = (keyColumn ?? valueColumn) !== undefined;
-  const table = await readRows(file, { format, hasColumns });
+  const table = withAddressCheck(await readRows(file, { format, hasColumns }), options.onWarning);
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
   const invalid = (problem: string) =>
     new ZkraftError('file_invalid', `${table.summary}; ${problem}`, { field: 'key-column' });

@@ -86,7 +86,7 @@ export class LeafFile implements LeafReader {
 
   async open(start = 0): Promise<OpenLeaves> {
     const file = await openRowFile(this.#path, 'leaves', this.#options.name);
-    return await openLeaves(file, this.#options, start, hashRows);
+    return await openLeaves(file, { onWarning: process.emitWarning, ...this.#options }, start, hashRows);
   }
 }
 
@@ -100,6 +100,10 @@ export class EntryFile implements EntryReader {
   readonly open: () => Promise<OpenEntries>;
 
   constructor(path: string, options: EntryFileOptions = {}) {
-    this.open = async () => await openEntries(await openRowFile(path, 'entries', options.name), options);
+    this.open = async () =>
+      await openEntries(await openRowFile(path, 'entries', options.name), {
+        onWarning: process.emitWarning,
+        ...options,
+      });
   }
 }

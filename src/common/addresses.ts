@@ -1,0 +1,94 @@
+/**
+ * Finds values that look like mistyped Ethereum addresses. Each is still a valid field element, and a column need not
+ * hold addresses, so the result is a warning. It quotes no value.
+ */
+import { columnLabel, type Row, type RowTable } from './rows.ts';
+
+const ADDRESS_DIGITS = 40;
+/** Hexadecimal numbers of about the length of an address. */
+const NEAR_ADDRESS = /^0x[0-9a-fA-F]{36,44}$/;
+const ROWS_LISTED_MAX = 5;
+
+export type OnWarning = (message: string) => void;
+
+let sha3: typeof import('@noble/hashes/sha3') | undefined;
+
+/** Whether text is an address in mixed case whose EIP-55 checksum is wrong. An address in one case has no checksum. */
+export async function hasWrongChecksum(text: string): Promise<boolean> {
+  if (!/^0x(?=.*[a-f])(?=.*[A-F])[0-9a-fA-F]{40}$/.test(text)) return false;
+  sha3 ??= await import('@noble/hashes/sha3');
+  const digits = text.slice(2);
+  const hash = sha3.keccak_256(digits.toLowerCase());
+  const isCapital = (i: number): boolean => ((hash[i >> 1] as number) & (i % 2 === 0 ? 0x80 : 0x08)) !== 0;
+  return [...digits].some((digit, i) => digit > '9' && digit < 'a' !== isCapital(i));
+}
+
+/** The values of one column that have the same fault. */
+class Suspects {
+  count = 0;
+  readonly #places: string[] = [];
+
+  add(table: RowTable, row: Row): void {
+    if (this.count++ < ROWS_LISTED_MAX) this.#places.push(`row ${row.number} (${table.locate(row)})`);
+  }
+
+  toString(): string {
+    const more = this.count - this.#places.length;
+    return `${this.#places.join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+  }
+}
+
+/**
+ * Returns a view of a table that checks the columns which are selected through it. At the end of its first complete
+ * pass, it calls `onWarning` at most once. A length is suspect if at least half of a column's values have 40 digits.
+ */
+export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefined): RowTable {
+  if (onWarning === undefined) return table;
+  const selected = new Map<string, (row: Row) => unknown>();
+  let isChecked = false;
+  return {
+    ...table,
+    column(selector, user) {
+      const read = table.column(selector, user);
+      selected.set(columnLabel(table, String(selector)), read);
+      return read;
+    },
+    async *batches(onRead) {
+      if (isChecked) return yield* table.batches(onRead);
+      const columns = [...selected].map(([name, read]) => ({
+        name,
+        read,
+        values: 0,
+        addresses: 0,
+        lengths: new Suspects(),
+        checksums: new Suspects(),
+      }));
+      for await (const rows of table.batches(onRead)) {
+        // The caller comes first, because it reports a malformed row in its own terms.
+        yield rows;
+        for (const column of columns) {
+          for (const row of rows) {
+            const cell = column.read(row);
+            for (const value of Array.isArray(cell) ? cell : [cell]) {
+              column.values += 1;
+              if (typeof value !== 'string' || !NEAR_ADDRESS.test(value)) continue;
+              if (value.length === 2 + ADDRESS_DIGITS) column.addresses += 1;
+              else column.lengths.add(table, row);
+              if (await hasWrongChecksum(value)) column.checksums.add(table, row);
+            }
+          }
+        }
+      }
+      isChecked = true;
+      const problems: string[] = [];
+      for (const { name, values, addresses, lengths, checksums } of columns) {
+        if (lengths.count > 0 && 2 * addresses >= values) {
+          problems.push(`column ${name} has ${ADDRESS_DIGITS} hexadecimal digits in other rows, but not in ${lengths}`);
+        }
+        if (checksums.count > 0) problems.push(`column ${name} has a wrong EIP-55 checksum in ${checksums}`);
+      }
+      if (problems.length === 0) return;
+      onWarning(`an address may be mistyped: ${problems.join('; ')}. Check it before you use the root or the proofs.`);
+    },
+  };
+}
