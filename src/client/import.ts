@@ -9,19 +9,22 @@
  * A source that can be read twice is checked completely before the first change.
  *
  * Entries are sorted in path order and merged with the tree's own, which shows the entries that remain to be sent.
+ *
+ * A sync also changes and removes what the tree has. See "Syncs" in docs/design/trees.md.
  */
 import {
   checkEntryCount,
   checkExportedShape,
   checkRoot,
+  checkSynced,
   checkTreeKind,
-  collision,
   type EntrySource,
   hashRowsInBigInt,
   isReader,
   type LeafReader,
   type OpenLeaves,
   parseElement,
+  plural,
   RootBuilder,
   type Shape,
   SortedEntries,
@@ -33,6 +36,7 @@ import {
 } from '../common/core.ts';
 import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
+import { CHANGE_ROWS, type CompareOptions, diffEntries, diffLeaves, duplicateFinder } from './tree-diff.ts';
 import type {
   CallOptions,
   ChangeOptions,
@@ -41,6 +45,8 @@ import type {
   ImportOptions,
   ImportResult,
   LeafSource,
+  SyncChanges,
+  SyncResult,
   TreeClient,
 } from './types.ts';
 import { checkInteger, hexOf, leafLines } from './values.ts';
@@ -50,7 +56,6 @@ const APPEND_LEAVES_MAX = 2 ** 18;
 const TREE_LEAVES_MAX = 2 ** 24;
 const DEPTH_DEFAULT = 20;
 const CHECKED_BATCH_LEAVES = 1024;
-const CHANGE_ENTRIES = 4096;
 /** Setting an entry costs about as much as downloading this many, so a larger tree is not compared with the source. */
 const DOWNLOADS_PER_ENTRY = 8;
 /** The errors of a change that a second run of the import would meet again. */
@@ -66,7 +71,7 @@ const CONFLICTS_MAX = 20;
  */
 const OUTAGE_RETRIES = 80;
 
-interface ImportTarget extends Pick<TreeClient, 'createTree' | 'getTree' | 'treeLeaves' | 'treePath'> {
+interface ImportTarget extends TreeClient {
   appendLines(tree: string, lines: readonly string[], options: ChangeOptions): Promise<Tree>;
 }
 
@@ -83,19 +88,31 @@ export async function importLeaves(
   const existing = await findTree(target, destination, options);
   const shape = shapeOf(existing ?? (destination as NewTree));
   checkTreeKind(shape, 'leaves');
+  checkMode(existing, destination, options);
   checkInteger(start, 'start', 0, existing?.size ?? 0);
   let { count } = options;
   checkCapacity(shape, start, count ?? 0);
   const leaves = isReader(source) ? await source.open(start) : Array.isArray(source) ? openArray(source) : undefined;
-  if (leaves) count = await checkLeaves(target, existing, shape, leaves, root, options);
+  if (options.sync && !leaves) {
+    const message = 'a sync reads the leaves more than once; pass an array or a LeafFile';
+    throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
+  }
+  const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
+  const comparing = { ...call, onCompare: options.onCompare };
+  const checkNew =
+    existing && start > 0 && !options.allowDuplicates
+      ? await duplicateCheck(target, existing, start, comparing)
+      : undefined;
+  if (leaves) count = await checkLeaves(target, existing, shape, leaves, root, checkNew, options);
   root ??= leaves?.exported.root;
   let tree = existing ?? (await target.createTree(destination as NewTree, callOptions(options)));
+  if (options.sync && leaves) return await syncLeaves(target, tree, leaves, count as number, root, options);
   onProgress?.({ imported: 0, count, tree });
-  const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
   let appended = 0;
   let skipped = 0;
 
   async function store(chunk: readonly string[], isLast: boolean): Promise<void> {
+    if (!leaves) await checkNew?.(chunk.map(BigInt), appended + skipped);
     let lines = chunk;
     for (let conflicts = 0; ; conflicts++) {
       const offset = appended + skipped;
@@ -103,7 +120,7 @@ export async function importLeaves(
       if (present < 0) {
         throw new ZkraftError(
           'tree_version_conflict',
-          'the tree lost leaves during the import, through a rollback or a database restore; run the import again',
+          'the tree lost leaves during the import, through a rollback, a sync or a database restore; run the import again',
         );
       }
       if (present > 0) await compare(target, tree, lines.slice(0, present), start, offset, call);
@@ -111,11 +128,8 @@ export async function importLeaves(
       lines = lines.slice(present);
       if (lines.length === 0) break;
       try {
-        // Keep the root of a single leaf out of the URL: in a lean tree, it is that leaf.
-        const before = tree.size === 1 || tree.root === null ? {} : { expected_root: tree.root };
         const after = isLast && !(leaves && tree.size + lines.length === 1) ? { resulting_root: root } : {};
-        const conditions = { expected_version: tree.version, ...before, ...after };
-        tree = await target.appendLines(tree.tree_id, lines, { ...call, ...conditions });
+        tree = await target.appendLines(tree.tree_id, lines, { ...call, ...unchanged(tree), ...after });
         appended += lines.length;
         break;
       } catch (error) {
@@ -125,6 +139,7 @@ export async function importLeaves(
         const current = await target.getTree(tree.tree_id, call);
         // The same version with another root means that the database lost changes, perhaps those of this import.
         if (current.version === tree.version) throw error;
+        checkSynced(current);
         tree = current;
       }
     }
@@ -142,14 +157,218 @@ export async function importLeaves(
   } finally {
     await storing;
   }
+  const later = tree.size - start - appended - skipped;
   // The gateway has not checked the root if the tree already held the last leaves.
   if (root !== undefined && tree.root !== null && BigInt(tree.root) !== root) {
-    const later = tree.size - start - appended - skipped;
     const cause = later > 0 ? `has ${later} more after the source's last leaf` : 'holds the leaves of the source';
     const message = `the tree already ${cause}, and its root is not the expected one`;
     throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root' });
   }
+  if (later > 0 && !options.merge) {
+    const problem = `the tree has ${plural(later, 'more leaf', 'more leaves')} after the source's last leaf`;
+    throw differs(tree, problem, 'To keep the tree as it is, pass --merge');
+  }
   return { tree, appended, skipped };
+}
+
+/** Returns the conditions of a change. The root of a single leaf stays out of the URL: in a lean tree, it is that leaf. */
+const unchanged = ({ version, size, root }: Tree): ChangeOptions => ({
+  expected_version: version,
+  expected_root: size === 1 || root === null ? undefined : root,
+});
+
+/** Says why a tree cannot be synced, or returns undefined if it can. */
+function syncObstacle(tree: Tree | NewTree): string | undefined {
+  if (tree.prove_transitions) return 'it proves its transitions; change it with zkraft trees update, remove and append';
+  const isFollowed = 'cursor' in tree && tree.cursor?.startsWith('follow:');
+  return isFollowed ? 'it follows a contract; import the list into a tree with another name' : undefined;
+}
+
+/** Throws unless the tree allows the kind of import that the options select. */
+function checkMode(tree: Tree | undefined, destination: string | NewTree, { sync, merge, start }: ImportOptions): void {
+  if (!sync) {
+    if (tree) checkSynced(tree);
+    return;
+  }
+  const obstacle =
+    merge || start
+      ? 'start or merge is set; pass the complete list instead'
+      : syncObstacle(tree ?? (destination as NewTree));
+  if (obstacle)
+    throw new ZkraftError('invalid_request', `the tree cannot be synced, because ${obstacle}`, { field: 'sync' });
+}
+
+/** Returns the error for a source that is not just an addition to the tree. */
+function differs(tree: Tree, problem: string, alternative: string): ZkraftError {
+  const obstacle = syncObstacle(tree);
+  const remedy = obstacle
+    ? `The tree cannot be synced, because ${obstacle}`
+    : 'If the source is the complete list, import it with --sync';
+  return new ZkraftError('tree_version_conflict', `${problem}. ${remedy}. ${alternative}`, { field: 'sync' });
+}
+
+/** Returns an error handler that names the flag with which an import needs no comparison. */
+const orWithout = (flag: string) => (thrown: unknown) => {
+  if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
+  throw new ZkraftError(
+    'forbidden',
+    `comparing the source with the tree requires the leaves scope; use an API key that has it, or pass ${flag}`,
+  );
+};
+
+/** Throws if the tree has one of some leaves before the source's start. `offset` is their position in the source. */
+type DuplicateCheck = (leaves: readonly bigint[], offset: number) => Promise<void>;
+
+async function duplicateCheck(
+  client: TreeClient,
+  tree: Tree,
+  start: number,
+  options: CompareOptions,
+): Promise<DuplicateCheck> {
+  const find = await duplicateFinder(client, tree, start, options).catch(orWithout('--allow-duplicates'));
+  return async (leaves, offset) => {
+    const found = await find(leaves);
+    if (found === undefined) return;
+    const problem = `leaves[${offset + found.position}] is already in the tree at index ${found.index}, so the import would duplicate it`;
+    throw differs(
+      tree,
+      problem,
+      'Otherwise remove the rows that the tree has or, to store them twice, pass --allow-duplicates',
+    );
+  };
+}
+
+/** One change of a sync. `imported` is the number of source rows that are in place afterwards. */
+interface SyncStep {
+  readonly imported: number;
+  apply(options: ChangeOptions): Promise<Tree>;
+}
+
+/** What distinguishes a sync of leaves from a sync of entries. */
+interface SyncSource<Diff> {
+  readonly count: number;
+  readonly root: bigint | undefined;
+  compare(version: Tree, options: CompareOptions): Promise<Diff>;
+  steps(diff: Diff): Iterator<SyncStep> | AsyncIterator<SyncStep>;
+}
+
+async function runSync<Diff extends { changes: SyncChanges }>(
+  client: TreeClient,
+  first: Tree,
+  source: SyncSource<Diff>,
+  options: EntryImportOptions,
+): Promise<{ tree: Tree; diff: Diff; sync: SyncResult }> {
+  const { count, root } = source;
+  const { tree_id: id, sync_base: baseVersion } = first;
+  const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
+  const compare = (version: Tree) => source.compare(version, { ...call, onCompare: options.onCompare });
+  // After an interruption, the user confirms the difference from the last complete list, not the remaining work.
+  const base = baseVersion === undefined ? first : { ...first, ...(await client.treeVersion(id, baseVersion, call)) };
+  const ofBase = base === first ? undefined : (await compare(base)).changes;
+  const diff = await compare(first);
+  const changes = ofBase ?? diff.changes;
+  if (changes.changed + changes.moved + changes.removed > 0 && options.confirm && !(await options.confirm(changes))) {
+    throw new ZkraftError('cancelled', 'the sync was not confirmed, so nothing was changed');
+  }
+  let tree = first;
+  const steps = source.steps(diff);
+  try {
+    for (let step = await steps.next(); !step.done; ) {
+      const { apply, imported } = step.value;
+      step = await steps.next();
+      // The client has checked the root of a single leaf, which must stay out of the URL.
+      const resulting = step.done && (count > 1 || tree.kind !== 'lean') ? root : undefined;
+      tree = await apply({ ...call, ...unchanged(tree), syncing: !step.done, resulting_root: resulting });
+      options.onProgress?.({ imported, count, tree });
+    }
+    if (tree.sync_base !== undefined) {
+      // An interrupted sync has left exactly the rows of this source.
+      const ending = { ...call, ...unchanged(tree), syncing: false, resulting_root: root };
+      tree = await (tree.kind === 'sparse'
+        ? client.changeEntries(id, {}, ending)
+        : client.updateLeaves(id, [], ending));
+    }
+  } catch (thrown) {
+    const { code, message, field } = ZkraftError.from(thrown);
+    if (code === 'tree_version_conflict') {
+      throw new ZkraftError(code, 'another client changed the tree during the sync; run the sync again');
+    }
+    if (tree.sync_base === undefined || code === 'tree_not_found') throw thrown;
+    if (REFUSALS.includes(code)) {
+      await client.rollbackTree(id, base.version, { ...call, ...unchanged(tree) });
+      throw thrown;
+    }
+    const remedy = `The sync is unfinished; run it again, or undo it with zkraft trees rollback ${tree.name ?? id} --to-version ${base.version}`;
+    throw new ZkraftError(code, `${message}. ${remedy}`, { field, cause: thrown });
+  } finally {
+    await steps.return?.();
+  }
+  if (root !== undefined && tree.root !== null && BigInt(tree.root) !== root) {
+    const message = 'the tree already equals the source, and its root is not the expected one';
+    throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root' });
+  }
+  return { tree, diff, sync: { ...changes, previous_version: base.version, previous_root: base.root } };
+}
+
+/** Updates as many leaves as one change can, drops the leaves from the next difference on, and appends the rest. */
+async function syncLeaves(
+  target: ImportTarget,
+  first: Tree,
+  leaves: OpenLeaves,
+  count: number,
+  root: bigint | undefined,
+  options: ImportOptions,
+): Promise<ImportResult> {
+  const { tree_id: id, size } = first;
+  const compare = (version: Tree, call: CompareOptions) => diffLeaves(target, version, leaves, count, call);
+  async function* leavesFrom(start: number): AsyncGenerator<bigint[]> {
+    let index = 0;
+    for await (const batch of leaves.batches()) {
+      options.signal?.throwIfAborted();
+      yield batch.slice(Math.max(0, start - index));
+      index += batch.length;
+    }
+  }
+  async function* steps({ updates, kept }: Awaited<ReturnType<typeof compare>>): AsyncGenerator<SyncStep> {
+    let imported = kept;
+    if (updates.length > 0) yield { imported, apply: (change) => target.updateLeaves(id, updates, change) };
+    if (kept < size) yield { imported, apply: (change) => target.truncateTree(id, size - kept, change) };
+    if (kept === count) return;
+    for await (const { lines } of chunksOf(leavesFrom(kept), options.appendLeavesMax ?? APPEND_LEAVES)) {
+      imported += lines.length;
+      yield { imported, apply: (change) => target.appendLines(id, lines, change) };
+    }
+  }
+  const { tree, diff, sync } = await runSync(target, first, { count, root, compare, steps }, options);
+  return { tree, appended: count - diff.kept, skipped: diff.kept - diff.updates.length, sync };
+}
+
+const entriesAt = (entries: SortedEntries, positions: Uint32Array) =>
+  Array.from(positions, (i) => ({ key: hexOf(entries.key(i)), value: hexOf(entries.value(i)) }));
+
+/** Deletes keys before it sets any, because a new key can collide with one that the source no longer has. */
+async function syncEntries(
+  client: TreeClient,
+  first: Tree,
+  entries: SortedEntries,
+  root: bigint | undefined,
+  options: EntryImportOptions,
+) {
+  const count = entries.size;
+  const compare = (version: Tree, call: CompareOptions) => diffEntries(client, version, entries, false, call);
+  function* steps({ missing, others }: Awaited<ReturnType<typeof compare>>): Generator<SyncStep> {
+    for (let at = 0, sent = 0; at < others.length + missing.length; at += CHANGE_ROWS) {
+      const keys = others.slice(at, at + CHANGE_ROWS);
+      const set = entriesAt(entries, missing.subarray(sent, sent + CHANGE_ROWS - keys.length));
+      sent += set.length;
+      yield {
+        imported: count - missing.length + sent,
+        apply: (change) => client.changeEntries(first.tree_id, { set, delete: keys }, change),
+      };
+    }
+  }
+  const { tree, diff, sync } = await runSync(client, first, { count, root, compare, steps }, options);
+  return { tree, written: diff.missing.length, skipped: count - diff.missing.length, sync };
 }
 
 export async function importEntries(
@@ -158,30 +377,52 @@ export async function importEntries(
   source: EntrySource,
   options: EntryImportOptions,
 ): Promise<EntryImportResult> {
-  const { resulting_root: wanted, onProgress } = options;
+  const { resulting_root: wanted } = options;
   const root = wanted === undefined ? undefined : parseElement(wanted, 'resulting_root', 'invalid_request');
   const destination = typeof given === 'string' ? given : { ...given, kind: given.kind ?? 'sparse' };
   const existing = await findTree(client, destination, options);
   const { kind, depth = SPARSE_DEPTH_DEFAULT } = existing ?? (destination as NewTree);
   checkTreeKind({ kind }, 'entries');
   checkInteger(depth, 'depth', 2, SPARSE_DEPTH_MAX);
+  checkMode(existing, destination, options);
   const entries = await SortedEntries.read(source, depth, options.signal);
-  let tree = existing ?? (await client.createTree(destination as NewTree, callOptions(options)));
+  const tree = existing ?? (await client.createTree(destination as NewTree, callOptions(options)));
+  const stored = await (options.sync ? syncEntries : addEntries)(client, tree, entries, root, options);
+  const result = { ...stored, repeated: entries.repeated };
+  const safeDepth = Math.min(SPARSE_DEPTH_MAX, entries.largestKey.toString(2).length + 1);
+  if (depth >= safeDepth) return result;
+  const warning =
+    `a tree of depth ${depth} separates keys only by their low ${depth - 1} bits, and these keys are longer. Whoever chooses keys can search for two ` +
+    'that the tree cannot hold together. Unless you choose all keys, use depth 161 for addresses and 254 for hashes';
+  return { ...result, warning };
+}
+
+async function addEntries(
+  client: TreeClient,
+  first: Tree,
+  entries: SortedEntries,
+  root: bigint | undefined,
+  options: EntryImportOptions,
+) {
+  const { merge, onCompare, onProgress } = options;
+  let tree = first;
   const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
-  const isCompared = tree.size <= DOWNLOADS_PER_ENTRY * Math.max(entries.size, CHANGE_ENTRIES);
-  const missing = await missingEntries(client, isCompared ? tree : { ...tree, size: 0 }, entries, call);
+  const isCompared = !merge || tree.size <= DOWNLOADS_PER_ENTRY * Math.max(entries.size, CHANGE_ROWS);
+  const missing = await (merge ? missingEntries : newEntries)(
+    client,
+    isCompared ? tree : { ...tree, size: 0 },
+    entries,
+    { ...call, onCompare },
+  );
   const skipped = entries.size - missing.length;
   onProgress?.({ imported: skipped, count: entries.size, tree });
   const comparedVersion = tree.version;
   let changes = 0;
   /** The version before the first change. It is `tree.version - changes` unless another client has interfered. */
   let base = tree.version;
-  for (let from = 0; from < missing.length; from += CHANGE_ENTRIES) {
-    const to = Math.min(missing.length, from + CHANGE_ENTRIES);
-    const set = Array.from(missing.subarray(from, to), (i) => ({
-      key: hexOf(entries.key(i)),
-      value: hexOf(entries.value(i)),
-    }));
+  for (let from = 0; from < missing.length; from += CHANGE_ROWS) {
+    const to = Math.min(missing.length, from + CHANGE_ROWS);
+    const set = entriesAt(entries, missing.subarray(from, to));
     try {
       const resulting = to === missing.length ? { resulting_root: root } : {};
       tree = await client.changeEntries(tree.tree_id, { set }, { ...call, ...resulting });
@@ -209,54 +450,30 @@ export async function importEntries(
       'another client or a database restore changed the tree during the import, and entries were replaced or lost, or cannot be checked without the leaves scope; run the import again';
     throw new ZkraftError('tree_version_conflict', message);
   }
-  const result = { tree, written: missing.length, skipped, repeated: entries.repeated };
-  const safeDepth = Math.min(SPARSE_DEPTH_MAX, entries.largestKey.toString(2).length + 1);
-  if (depth >= safeDepth) return result;
-  const warning =
-    `a tree of depth ${depth} separates keys only by their low ${depth - 1} bits, and these keys are longer. Whoever chooses keys can search for two ` +
-    'that the tree cannot hold together. Unless you choose all keys, use depth 161 for addresses and 254 for hashes';
-  return { ...result, warning };
+  return { tree, written: missing.length, skipped };
 }
 
 /**
  * Returns the positions of the entries that the tree lacks or has with another value: all of them, if the API key may
  * not read the tree's entries. Throws `key_collision` or `tree_full` if the tree cannot take them.
  */
-async function missingEntries(
-  client: TreeClient,
-  { tree_id, version, depth, size }: Tree,
-  entries: SortedEntries,
-  call: CallOptions,
-): Promise<Uint32Array> {
-  const missing = new Uint32Array(entries.size);
-  let [next, count, total] = [0, 0, entries.size];
-  async function* pages() {
-    try {
-      if (size > 0) yield* client.treeEntries(tree_id, { ...call, version });
-    } catch (error) {
-      if (ZkraftError.from(error).code !== 'forbidden') throw error;
-    }
-  }
-  for await (const page of pages()) {
-    total += page.length;
-    for (const stored of page) {
-      const key = BigInt(stored.key);
-      for (; next < entries.size; next++) {
-        const difference = key ^ entries.key(next);
-        const lowest = difference & -difference;
-        if (lowest >> BigInt(depth - 1) > 0n) {
-          throw collision(`${entries.locate(next)} and of a stored entry`, lowest.toString(2).length - 1, depth);
-        }
-        // The stored key comes first if it has a 0 in the lowest bit that differs.
-        if (difference !== 0n && (key & lowest) === 0n) break;
-        if (difference === 0n) total -= 1;
-        if (difference !== 0n || entries.value(next) !== BigInt(stored.value)) missing[count++] = next;
-      }
-    }
-  }
-  while (next < entries.size) missing[count++] = next++;
-  checkEntryCount(total);
-  return missing.subarray(0, count);
+async function missingEntries(client: TreeClient, tree: Tree, entries: SortedEntries, options: CompareOptions) {
+  const compare = (size: number) => diffEntries(client, { ...tree, size }, entries, true, options);
+  const { missing, changes } = await compare(tree.size).catch((error: unknown) => {
+    if (ZkraftError.from(error).code !== 'forbidden') throw error;
+    return compare(0);
+  });
+  checkEntryCount(entries.size + changes.removed);
+  return missing;
+}
+
+/** Returns the positions of the entries that the tree lacks. Throws if the tree has any entry that the source lacks. */
+async function newEntries(client: TreeClient, tree: Tree, entries: SortedEntries, options: CompareOptions) {
+  const { missing, changes } = await diffEntries(client, tree, entries, false, options).catch(orWithout('--merge'));
+  const { removed, changed } = changes;
+  if (removed + changed === 0) return missing;
+  const problem = `the tree has ${plural(removed, 'key')} that the source lacks and ${changed} with another value, so nothing was imported`;
+  throw differs(tree, problem, "To set the source's entries and keep all others, pass --merge");
 }
 
 function shapeOf({ kind = 'fixed', depth, zero_value = 0n }: NewTree | Tree): Shape {
@@ -272,7 +489,7 @@ async function findTree(target: Pick<TreeClient, 'getTree'>, destination: string
     if (ZkraftError.from(error).code !== 'tree_not_found') throw error;
   });
   if (!tree || !shapesDiffer(shapeOf(tree), shapeOf(destination))) return tree ?? undefined;
-  const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree))}); choose another name, or delete the tree`;
+  const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree))}); choose another name, or delete the tree with zkraft trees rm ${destination.name}`;
   throw new ZkraftError('invalid_request', message, { field: 'name' });
 }
 
@@ -290,6 +507,7 @@ async function checkLeaves(
   shape: Shape,
   leaves: OpenLeaves,
   resultingRoot: bigint | undefined,
+  checkNew: DuplicateCheck | undefined,
   { start = 0, ...options }: ImportOptions,
 ): Promise<number> {
   checkExportedShape(leaves, shape);
@@ -304,6 +522,7 @@ async function checkLeaves(
   let count = 0;
   for await (const batch of leaves.batches()) {
     options.signal?.throwIfAborted();
+    await checkNew?.(batch, count);
     count += batch.length;
     await builder?.add(batch);
   }
@@ -329,23 +548,22 @@ function checkCapacity({ depth = Number.POSITIVE_INFINITY }: Shape, start: numbe
 /** Throws unless the tree's leaves, starting at index `start + offset`, match `lines`. */
 async function compare(
   target: ImportTarget,
-  { tree_id, version, size }: Tree,
+  tree: Tree,
   lines: readonly string[],
   start: number,
   offset: number,
   call: CallOptions,
 ): Promise<void> {
+  const { tree_id, version, size } = tree;
   let i = 0;
   const range = { version, start: start + offset, count: lines.length };
   for await (const page of target.treeLeaves(tree_id, { ...call, ...range })) {
     for (const leaf of page) {
       if (BigInt(leaf) !== BigInt(lines[i] as string)) {
-        throw new ZkraftError(
-          'tree_version_conflict',
-          `leaves[${offset + i}] differs from the leaf that the tree already has at index ${start + offset + i}, so the import stopped. ` +
-            `If the source holds only new leaves, set start (--start) to ${size}, which appends the entire source. ` +
-            'If part of the source was imported earlier, then the source or the tree has changed; import only the missing leaves, from a separate source',
-          { field: 'start' },
+        throw differs(
+          tree,
+          `leaves[${offset + i}] differs from the leaf that the tree already has at index ${start + offset + i}, so the import stopped`,
+          `To add only new leaves, put them in a source of their own and pass --start ${size}`,
         );
       }
       i += 1;

@@ -30,11 +30,12 @@ const JSON_LEAVES_MAX = 1_024;
 const TREE: Shape<Tree> = { tree_id: 'string', size: 'number', version: 'number' };
 const PATH: Shape<Pick<LookupResult, 'root' | 'siblings'>> = { root: 'string', siblings: 'array' };
 
-const fieldsOf = ({ expected_version, expected_root, resulting_root, cursor }: ChangeOptions) => ({
+const fieldsOf = ({ expected_version, expected_root, resulting_root, cursor, syncing }: ChangeOptions) => ({
   expected_version,
   expected_root,
   resulting_root,
   cursor,
+  syncing,
 });
 const selectorOf = ({ version, root }: PathOptions = {}) => ({ version, root });
 
@@ -103,6 +104,8 @@ export function createTreeClient(transport: Transport): TreeClient {
       const body = { set: changes.set, delete: changes.delete, ...fieldsOf(options) };
       return await change({ method: 'PATCH', path: pathOf(tree, '/entries'), body }, options);
     },
+    truncateTree: async (tree, count, options = {}) =>
+      await change({ method: 'POST', path: pathOf(tree, '/truncate'), body: { count, ...fieldsOf(options) } }, options),
     rollbackTree: async (tree, toVersion, options = {}) => {
       const body = { to_version: toVersion, ...fieldsOf(options) };
       return await change({ method: 'POST', path: pathOf(tree, '/rollback'), body }, options);

@@ -460,7 +460,46 @@ export type LeafSource =
   | Iterable<FieldElement | readonly FieldElement[]>
   | AsyncIterable<FieldElement | readonly FieldElement[]>;
 
+/** How a source differs from a tree, in rows. */
+export interface SyncChanges {
+  readonly added: number;
+  /** Leaves that take the place of a leaf which the source lacks, or keys with another value. */
+  readonly changed: number;
+  /** Leaves that the tree has at another index. Always 0 for a sparse tree. */
+  readonly moved: number;
+  readonly removed: number;
+  /**
+   * The places of up to five rows of each kind, as text: the index of a leaf (in the old tree, if it is removed), or the
+   * place of an entry in the source. A removed entry has no place, and its key is private.
+   */
+  readonly places: Readonly<Record<'added' | 'changed' | 'moved' | 'removed', readonly string[]>>;
+}
+
+/** What a sync has changed since the last complete version, including the work of interrupted runs. */
+export interface SyncResult extends SyncChanges {
+  readonly previous_version: number;
+  readonly previous_root: string | null;
+}
+
 export interface ImportOptions extends CallOptions {
+  /**
+   * Make the tree equal to the source, with the root and the size of a new import. Leaves must be an array or a
+   * `LeafFile`. Until the last change, the tree's new versions reject tasks and other changes with `tree_syncing`; after a
+   * failure, sync again, from any source. Requires the `leaves` scope. Rejects with `invalid_request` for a tree that
+   * follows a contract or proves its transitions, and with `tree_version_conflict` if another client changes the tree.
+   */
+  readonly sync?: boolean | undefined;
+  /**
+   * Called before a sync changes, moves or removes any row. If it returns false, the call rejects with `cancelled` and
+   * changes nothing. By default, the sync proceeds.
+   */
+  readonly confirm?: ((changes: SyncChanges) => boolean | Promise<boolean>) | undefined;
+  /** Accept a tree that has leaves after the source's last leaf, or other entries. A stored key gets the source's value. */
+  readonly merge?: boolean | undefined;
+  /** Skip the check that no leaf of the source occurs before `start`, which downloads those leaves. */
+  readonly allowDuplicates?: boolean | undefined;
+  /** Called while stored leaves or entries are downloaded before the first change, with their number so far and in all. */
+  readonly onCompare?: ((compared: number, total: number) => void) | undefined;
   /** Index at which the source's first leaf is stored. The index must not exceed the tree's size. Default 0. */
   readonly start?: number | undefined;
   /**
@@ -494,9 +533,13 @@ export interface ImportResult {
   readonly appended: number;
   /** Number of source leaves that the tree already held. */
   readonly skipped: number;
+  /** Set with the option `sync`. */
+  readonly sync?: SyncResult;
 }
 
-export interface EntryImportOptions extends CallOptions, Pick<ImportOptions, 'mustCreate' | 'onProgress'> {
+export interface EntryImportOptions
+  extends CallOptions,
+    Pick<ImportOptions, 'mustCreate' | 'sync' | 'confirm' | 'merge' | 'onCompare' | 'onProgress'> {
   /** The root that the tree must have after the import. The gateway checks it at the last change. */
   readonly resulting_root?: FieldElement | undefined;
 }
@@ -509,6 +552,8 @@ export interface EntryImportResult {
   readonly skipped: number;
   /** Number of rows of the source that repeat both the key and the value of another row. */
   readonly repeated: number;
+  /** Set with the option `sync`. */
+  readonly sync?: SyncResult;
   /** Set if some keys are longer than the bits that the tree's depth separates, so that later keys could collide. */
   readonly warning?: string;
 }
@@ -536,6 +581,11 @@ export interface TreeClient {
   /** Sets 1 to 4096 leaves to the tree's zero value. All other leaves keep their indices. */
   removeLeaves(tree: string, leafIndices: readonly number[], options?: ChangeOptions): Promise<Tree>;
   /**
+   * Drops the last `count` leaves, which reduces the size. Rejects with `invalid_request` if the tree has fewer leaves or
+   * has `prove_transitions`.
+   */
+  truncateTree(tree: string, count: number, options?: ChangeOptions): Promise<Tree>;
+  /**
    * Inserts or replaces the entries of `set` and deletes the keys of `delete`: up to 4096 keys in all, or none to change only
    * `options.cursor`. Rejects with `invalid_entry` if a key occurs twice, and with `key_collision` if two keys of the
    * tree would have the same low `depth - 1` bits.
@@ -554,7 +604,8 @@ export interface TreeClient {
    * Stores the leaves from index `options.start` onwards as a series of appends, and retries each append for long
    * enough to tolerate a gateway restart. If the tree already has leaves at those indices, the client compares them
    * with the source and skips them, so repeating the call resumes the import. The comparison requires the `leaves`
-   * scope. Rejects with `tree_version_conflict` at the first leaf that differs.
+   * scope. Rejects with `tree_version_conflict` if a leaf differs, if the tree has more leaves, or if a leaf of the
+   * source occurs before `start`; see the options `sync`, `merge` and `allowDuplicates`.
    *
    * An array, or a `LeafFile` of `zkraft/prover` (which selects, hashes and orders columns), is validated before the
    * first change. Any other source is validated as it is read, and the earlier appends remain after an error.
@@ -564,8 +615,9 @@ export interface TreeClient {
    */
   importLeaves(tree: string | NewTree, leaves: LeafSource | LeafReader, options?: ImportOptions): Promise<ImportResult>;
   /**
-   * Sets up to 2^22 entries of a sparse tree, as a series of changes with the retries of `importLeaves`. The tree keeps
-   * its other entries. Repeating the call resumes the import. `tree` can describe a new tree, as in `importLeaves`.
+   * Sets up to 2^22 entries of a sparse tree, as a series of changes with the retries of `importLeaves`. If the tree has
+   * other keys or values, the call rejects with `tree_version_conflict`, unless `options.sync` or `options.merge` is set.
+   * Repeating the call resumes the import. `tree` can describe a new tree, as in `importLeaves`.
    *
    * The source, such as an array or an `EntryFile` of `zkraft/prover`, is sorted in memory and validated before the first
    * change. Rejects with `invalid_entry` (also for a key with two values), `key_collision`, `tree_full`,

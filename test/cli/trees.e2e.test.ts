@@ -124,7 +124,8 @@ describe('stored trees', () => {
     await cli('trees update map --key 7');
     // The lines of an export are not lists of keys.
     assert.equal((await cli('trees remove map --key -', { stdin: '5,2\n' })).error?.code, 'invalid_entry');
-    await cli('trees remove map --key -', { stdin: '5\r\n7\n\n 9\n' });
+    const removal = await start('trees remove map --key -', { stdin: '5\r\n7\n\n 9\n' });
+    assert.match(removal.stderr, /did not have 1 of the 3 keys/);
     const { root } = await cli('trees update map --cursor c');
     assert.equal(root, '11606692050559608095702647258508531758259986718515225490151807408482732812453');
     const [shown, history, version, absent, past, exported, ...wrong] = await Promise.all([
@@ -309,6 +310,36 @@ describe('stored trees', () => {
     assert.deepEqual(await leavesOf('killed'), [...LEAVES, '5', '6']);
   });
 
+  it('the command that a refused import prints corrects the list, and a mistyped address gives a warning', async () => {
+    const [a, b, c] = ['a', 'b', 'c'].map((digit) => `0x${digit.repeat(40)}`) as [string, string, string];
+    const command = `trees import fix --depth 4 --leaves ${file("it's.txt", `${a}\n${b.slice(0, -1)}\n${c}`)}`;
+    assert.match((await start(command)).stderr, /mistyped: column 1 .* not in row 1 \(--leaves it's.txt, line 2\)/);
+    file("it's.txt", `${a}\n${b}`);
+    const [doubled, unconfirmed] = await Promise.all([cli(`${command} --start 3`), cli(`${command} --sync`)]);
+    const [printed, confirmed] = [doubled, unconfirmed].map(
+      ({ error }) => /^ {2}zkraft (.*)$/m.exec(error.message)?.[1],
+    );
+    assert.equal(printed, confirmed);
+    const script = `"$0" "$1" ${printed?.replace(' --json', '')}`;
+    const args = ['-c', script, process.execPath, join(PACKAGE_ROOT, 'dist/src/cli/main.js')];
+    const { stdout } = await promisify(execFile)('sh', args, { cwd: dir });
+    assert.match(
+      stdout,
+      /^Rows: 0 added, 1 changed, 0 moved, 1 removed.\n {2}changed: index 1\n {2}removed: index 2\n/,
+    );
+    assert.match(stdout, new RegExp(`Root +${await referenceRoot([a, b])}\n\nThe root has changed.*\n.*--restart`));
+  });
+
+  it('a change that is repeated with its idempotency key warns if the tree has changed since', async () => {
+    await client.importLeaves({ name: 'replayed' }, LEAVES);
+    await client.truncateTree('replayed', 2, { idempotencyKey: 'k' });
+    await client.rollbackTree('replayed', 1);
+    const { stderr } = await start('trees truncate replayed --count 2 --idempotency-key k');
+    assert.match(stderr, /created version 2, but the tree is now at version 3/);
+    await assert.rejects(client.truncateTree('replayed', 3, { idempotencyKey: 'k' }), { code: 'idempotency_conflict' });
+    await assert.rejects(client.truncateTree('replayed', 11), { code: 'invalid_request', field: 'count' });
+  });
+
   it('entries give the root of js-merkletree in an import, in the import of its export and in the local commands', async () => {
     const keys = [0xabn << 152n, 0n, 1n << 159n, 5n];
     const reference = new Merkletree(new InMemoryDB(new Uint8Array()), true, 161);
@@ -352,19 +383,21 @@ describe('stored trees', () => {
     const command = `trees import many --kind sparse --entries ${file('many.txt', ENTRIES.map(({ key }) => key).join('\n'))}`;
     await killAtSecond(/^PATCH/, command);
     await client.changeEntries('many', { set: [{ key: 0n, value: 2n }, OTHER_ENTRY], delete: [4096n] });
-    const { written, skipped, root } = await cli(command);
+    const { written, skipped, root } = await cli(`${command} --merge`);
     const expected = await SparseMerkleTree.build({ entries: [...ENTRIES, OTHER_ENTRY] });
     assert.deepEqual([written, skipped, root], [10, 8190, String(expected.root)]);
     const again = await client.importEntries('many', client.treeEntries('many'), { resulting_root: root });
     assert.deepEqual([again.written, again.tree.version], [0, 4]);
-    await assert.rejects(client.importEntries('many', ENTRIES, { resulting_root: 7n }), /and 1 others/);
-    const colliding = client.importEntries('many', [{ key: 9000n }, { key: OTHER_ENTRY.key + 2n ** 63n }]);
+    await assert.rejects(client.importEntries('many', ENTRIES, { merge: true, resulting_root: 7n }), /and 1 others/);
+    const colliding = client.importEntries('many', [{ key: 9000n }, { key: OTHER_ENTRY.key + 2n ** 63n }], {
+      merge: true,
+    });
     await assert.rejects(colliding, { code: 'key_collision', message: /entries\[1\] and of a stored.* at least 65 / });
   });
 
   it("an import of entries with a wrong root restores the entries, but undoes no other client's change [mutant:import-undoes-others]", async () => {
     const { tree: before } = await client.importEntries({ name: 'undone' }, [{ key: 0n, value: 5n }]);
-    await assert.rejects(client.importEntries('undone', ENTRIES, { resulting_root: 7n }), {
+    await assert.rejects(client.importEntries('undone', ENTRIES, { merge: true, resulting_root: 7n }), {
       code: 'tree_root_mismatch',
       message: /same entries as before/,
     });
@@ -373,7 +406,10 @@ describe('stored trees', () => {
       if (count === 2) await client.changeEntries('undone', { set: [OTHER_ENTRY] });
       return await send();
     });
-    await assert.rejects(racing.importEntries('undone', ENTRIES, { resulting_root: 7n }), /after version 4 remain/);
+    await assert.rejects(
+      racing.importEntries('undone', ENTRIES, { merge: true, resulting_root: 7n }),
+      /after version 4 remain/,
+    );
     assert.equal((await client.lookupKey('undone', OTHER_ENTRY.key)).exists, true);
   });
 
@@ -430,6 +466,19 @@ describe('stored trees', () => {
   });
 
   if (FULL_SIZE) {
+    it('a sync that is killed blocks new jobs until it is run again', async () => {
+      await client.importLeaves({ name: 'half', depth: 4 }, LEAVES.slice(1, 4));
+      const sync = 'trees import half --leaves leaves.txt --append-size 2 --sync --yes';
+      const job = `submit --tree half --items ${file('half.csv', 'leaf_index,external_hash\n0,1\n')} --out half`;
+      await killAtSecond(/^POST/, sync);
+      for (const command of [job, 'trees root half', 'trees export half --out half.txt'])
+        assert.equal((await cli(command)).error?.code, 'tree_syncing', command);
+      assert.equal((await cli(`${job}-old --tree-version 1`)).proved, 1);
+      const { added, moved, root } = await cli(sync);
+      assert.deepEqual([added, moved, root], [7, 3, await referenceRoot(LEAVES)]);
+      assert.equal((await cli(job)).trees[0].root, root);
+    });
+
     it('a tree that needs more than one append and more than one download page is returned unchanged', async () => {
       const leaves = Array.from({ length: 2 ** 16 + 1 }, (_, i) => String(i));
       const { tree_id: treeId } = await client.createTree();

@@ -116,6 +116,13 @@ describe('followTree', () => {
   }
 
   describe('events', () => {
+    it('a followed tree cannot be synced with a list', async () => {
+      await deposit([1]);
+      await follow();
+      await assert.rejects(client.importLeaves(tree, [1n, 2n], { sync: true }), /follows a contract/);
+      assert.deepEqual(await leavesOf(), [1]);
+    });
+
     it('applies only confirmed events, makes one version for each root, and resumes from the cursor', async () => {
       await pool.send('deposit', [11, 22]);
       const root = String(await pool.call('root'));

@@ -471,8 +471,17 @@ const resumeImport: Step = async (tab, { client }) => {
   await tab.click('Resume import');
 
   await tab.click('Add leaves');
+  await tab.drop('Drop or choose a file of leaves', 'typo.txt', `0x${'aB'.repeat(20)}`);
+  await tab.click('Add leaves');
+  await tab.see(/wrong EIP-55 checksum in row 0 .* submit the form again/);
+  await tab.page.keyboard.press('Escape');
+  await tab.page.getByRole('dialog').waitFor({ state: 'detached' });
+  await tab.click('Add leaves');
   await tab.drop('Drop or choose a file of leaves', 'more.json', '["7", "0x08"]');
   await tab.inspect('add-leaves');
+  await tab.click('Add leaves');
+  await tab.see(/already in the tree at index 6.* zkraft trees import .* choose "Add them again"/);
+  await tab.choose('Duplicates of earlier leaves', 'Add them again');
   await tab.click('Add leaves');
   const expected = new IMT(poseidon2, DEPTH, 0n, 2, [...leaves, 7n, 8n]);
   await tab.card('Root history').getByTitle(String(expected.root)).waitFor();

@@ -127,26 +127,29 @@ describe('keys of sparse trees', () => {
     const keys = Array.from({ length: 4097 }, (_, i) => ({ key: BigInt(i) }));
     const last = 2n ** 20n - 1n;
     const { tree } = await writer.importEntries({ name: 'blind' }, [{ key: 0n }, { key: last }]);
-    await assert.rejects(writer.importEntries('blind', [...keys, { key: last + 2n ** 63n }]), {
+    await assert.rejects(writer.importEntries('blind', [...keys, { key: last + 2n ** 63n }], { merge: true }), {
       code: 'key_collision',
       message: /^the key of entries\[4097\] and a key in the tree.* same entries as before/,
     });
     const undone = await writer.getTree('blind');
     assert.deepEqual([undone.root, undone.version], [tree.root, 3]);
-    const { written, skipped } = await writer.importEntries('blind', [{ key: 0n }, { key: 1n }]);
+    await assert.rejects(writer.importEntries('blind', [{ key: 0n }]), { code: 'forbidden', message: /--merge/ });
+    const { written, skipped } = await writer.importEntries('blind', [{ key: 0n }, { key: 1n }], { merge: true });
     assert.deepEqual([written, skipped], [2, 0]);
     let changes = 0;
     const disturbed = await clientWith(['read', 'trees'], async (url, init) => {
       if (init?.method === 'PATCH' && ++changes === 2) await writer.changeEntries('blind', { delete: [0n] });
       return await fetch(url, init);
     });
-    await assert.rejects(disturbed.importEntries('blind', keys), { code: 'tree_version_conflict' });
+    await assert.rejects(disturbed.importEntries('blind', keys, { merge: true }), { code: 'tree_version_conflict' });
   });
 
   test('an import of a few entries does not download a large tree', async () => {
     const keys = Array.from({ length: 2 ** 15 + 1 }, (_, i) => ({ key: BigInt(i) }));
     await client.importEntries({ name: 'large' }, keys);
-    const { tree, written, skipped } = await client.importEntries('large', [{ key: 0n }, { key: KEY }]);
+    const { tree, written, skipped } = await client.importEntries('large', [{ key: 0n }, { key: KEY }], {
+      merge: true,
+    });
     assert.deepEqual([tree.size, written, skipped], [keys.length + 1, 2, 0]);
   });
 });

@@ -311,14 +311,19 @@ describe('transition chains', () => {
       await assert.rejects(prove(treeId, from, to), { code: 'invalid_request', message: /version 6 is a rollback/ });
     }
     await assert.rejects(prove(treeId, 1, 2), { code: 'invalid_request', message: /nothing to prove/ });
+    await client.truncateTree(treeId, 1);
+    await assert.rejects(prove(treeId, 6, 8), { code: 'invalid_request', message: /version 8 is a truncation/ });
   });
 
-  test('a tree with prove_transitions accepts a new cursor without a chain, and no rollback', async () => {
+  test('a tree with prove_transitions accepts a new cursor without a chain, and no rollback, truncation or sync', async () => {
     const treeId = await createTree({ prove_transitions: true });
     await finish((await client.appendLeaves(treeId, [1n])).transition_task_id);
     const moved = await client.updateLeaves(treeId, [], { cursor: 'a' });
     assert.deepEqual([moved.version, moved.transition_task_id], [2, undefined]);
     await assert.rejects(client.rollbackTree(treeId, 1), { code: 'invalid_request', message: /prove_transitions/ });
+    await assert.rejects(client.truncateTree(treeId, 1), /prove_transitions/);
+    await assert.rejects(client.appendLeaves(treeId, [2n], { syncing: true }), /prove_transitions/);
+    await assert.rejects(client.importLeaves(treeId, [3n], { sync: true }), /proves its transitions/);
     const [result] = await finish((await client.appendLeaves(treeId, [2n])).transition_task_id);
     assert.deepEqual([result?.link?.sequence, result?.link?.old_root], [1, rootOf([1n])]);
     assert.equal(await oldestAfterPruning(treeId), 3);

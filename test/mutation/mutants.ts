@@ -685,6 +685,11 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/client/import.ts', find: 'skipped > 0 ? comparedVersion : base', replace: 'base' }],
   },
   {
+    id: 'sync-half-usable',
+    description: 'A task can use an intermediate version of a sync.',
+    edits: [{ file: 'src/store/trees/index.ts', find: 'at);\n      checkComplete(tree);', replace: 'at);' }],
+  },
+  {
     id: 'expected-root-ignored',
     description: 'A tree change applies whatever its expected_root is.',
     edits: [

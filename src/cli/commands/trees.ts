@@ -1,12 +1,31 @@
 /** `zkraft trees`: manages the Merkle trees that a network stores. Without a tree name, some commands work on files. */
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
-import type { Batch, ImportOptions, LeafUpdate, SparseEntry, Tree, TreeVersion } from '../../client/index.ts';
-import { parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import type {
+  Batch,
+  ImportOptions,
+  LeafUpdate,
+  SparseEntry,
+  SyncChanges,
+  SyncResult,
+  Tree,
+  TreeVersion,
+} from '../../client/index.ts';
+import { checkSynced, parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { parseDepth, parseIndex, parseIndices, readJson, readKey, readLeaf, readStdin, writeLines } from '../inputs.ts';
+import {
+  parseDepth,
+  parseIndex,
+  parseIndices,
+  parseKey,
+  readJson,
+  readKey,
+  readLeaf,
+  readStdin,
+  writeLines,
+} from '../inputs.ts';
 import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
 import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
@@ -141,7 +160,7 @@ const show = gatewayCommand(
 
 const importFile = gatewayCommand(
   'import <tree>',
-  'Add the leaves or entries of a file; run it again to resume',
+  'Import a file, resume an import, or sync a corrected file',
   (yargs) =>
     entryFlags(
       leafFlags(treeArgument(yargs), ['column', 'hash-columns', 'index-column', 'resulting-root']),
@@ -149,18 +168,31 @@ const importFile = gatewayCommand(
     )
       .option('depth', stringOption('Create a tree of this depth, unless it exists'))
       .option('zero-value', { ...stringOption('Value of the empty leaves [default: 0]'), implies: 'depth' })
+      .option('sync', {
+        type: 'boolean',
+        describe: 'Make the tree equal to the file: also change, move and remove rows',
+        conflicts: ['start', 'merge'],
+      })
+      .option('yes', { type: 'boolean', describe: 'Sync without asking for confirmation', implies: 'sync' })
+      .option('merge', { type: 'boolean', describe: 'Keep the entries, or the later leaves, that the file lacks' })
+      .option('allow-duplicates', {
+        type: 'boolean',
+        describe: 'Append leaves that the tree already has before --start',
+        implies: 'start',
+      })
       .option('start', stringOption("Index in the tree of the file's first leaf [default: 0]"))
       .option('append-size', stringOption('Maximum leaves per request, up to 262144 [default: 65536]'))
       .showHidden('help-all', 'Show help including advanced options')
       .hide('append-size')
+      .hide('merge')
+      .hide('allow-duplicates')
       .conflicts('entries', ['start', 'append-size'])
       .check(({ leaves, entries }) => {
         if ((leaves ?? entries) !== undefined) return true;
         const message = 'specify a file with --leaves or, for a sparse tree, with --entries';
         throw usageError(message, 'leaves');
       })
-      .example('$0 trees import members --leaves all.txt', 'Append the leaves that the tree still lacks')
-      .example('$0 trees import members --leaves new.txt --start 5000', 'Add a file to a tree that has 5000 leaves')
+      .example('$0 trees import members --leaves all.txt --sync', 'Apply the corrections in a file')
       .example(
         '$0 trees import drop --depth 16 --leaves list.csv --hash-columns address,amount',
         'Create a tree whose leaves commit to two columns',
@@ -174,30 +206,44 @@ const importFile = gatewayCommand(
     const { kind, depth, zeroValue } = shapeOf(argv);
     const target = kind === undefined ? argv.tree : { name: argv.tree, kind, depth, zero_value: zeroValue };
     const unit = argv.entries === undefined ? 'leaves' : 'entries';
-    let progress = terminal.progress('Validating');
-    let isValidated = false;
-    const onRead = (bytes: number, total: number) => isValidated || progress.update(bytes / total, '');
+    let stage = 'Validating';
+    let progress = terminal.progress(stage);
+    function report(title: string, done: number, total: number): void {
+      if (title !== stage) {
+        progress.stop();
+        stage = title;
+        progress = terminal.progress(stage);
+      }
+      progress.count(done, total, unit);
+    }
+    const onRead = (bytes: number, total: number) => stage === 'Validating' && progress.update(bytes / total, '');
     const options: ImportOptions = {
       resulting_root: resultingRootOf(argv),
+      sync: argv.sync,
+      merge: argv.merge,
+      confirm: argv.yes ? undefined : (changes) => confirmSync(changes, context),
       signal,
-      onProgress({ imported, count = 0 }) {
-        if (!isValidated) {
-          progress.stop();
-          progress = terminal.progress('Importing');
-          isValidated = true;
-        }
-        progress.count(imported, count, unit);
-      },
+      onCompare: (compared, total) => report('Comparing', compared, total),
+      onProgress: ({ imported, count = 0 }) => report('Importing', imported, count),
     };
     const start = integerFlag(argv, 'start') ?? 0;
     const appendLeavesMax = integerFlag(argv, 'append-size');
     const importing =
       unit === 'entries'
         ? client.importEntries(target, entryFileOf(argv, terminal, onRead), options)
-        : client.importLeaves(target, leafFileOf(argv, terminal, onRead), { ...options, start, appendLeavesMax });
+        : client.importLeaves(target, leafFileOf(argv, terminal, onRead), {
+            ...options,
+            start,
+            appendLeavesMax,
+            allowDuplicates: argv['allow-duplicates'],
+          });
     const { tree, ...counts } = await importing.catch((error) => {
       if (signal.aborted) throw new ZkraftError('cancelled', 'interrupted; run the same command to resume the import');
-      if (error?.code !== 'tree_not_found' || isValidated) throw error;
+      if (error?.field === 'sync') {
+        const message = error.message.replace('import it with --sync. ', () => `run:\n  ${syncCommand()}\n`);
+        throw new ZkraftError(error.code, message, { field: error.field });
+      }
+      if (error?.code !== 'tree_not_found' || stage !== 'Validating') throw error;
       const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
       throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add ${flags}`);
     });
@@ -205,15 +251,63 @@ const importFile = gatewayCommand(
     const repeated = 'repeated' in counts && counts.repeated > 0 ? ` Repeated rows: ${counts.repeated}.` : '';
     const others = tree.size - start - sent - counts.skipped;
     const where = unit === 'entries' ? ', which the file does not have' : " after the file's last leaf";
-    terminal.result({ ...tree, ...counts }, [
+    const { sync, ...totals } = counts;
+    const summary = [
       `${action}: ${sent}. Already in the tree: ${counts.skipped}.${repeated}`,
       ...(others > 0 ? [`The tree has ${others} more${where}.`] : []),
+    ];
+    terminal.result({ ...tree, ...totals, ...sync }, [
+      ...(sync ? changeLines(sync) : summary),
       ...treeLines(tree),
+      ...(sync ? syncAdvice(tree, sync) : []),
     ]);
     if ('warning' in counts && counts.warning) terminal.warn(counts.warning);
     await warnOfMissingKeys(tree, context);
   },
 );
+
+/** Returns the running import command as a sync, for a POSIX shell. Without a terminal, a sync needs `--yes`. */
+function syncCommand(): string {
+  const words = process.argv
+    .slice(2)
+    .filter((word, i, all) => !/^--(start|merge|allow-duplicates|sync)(=|$)/.test(word) && all[i - 1] !== '--start')
+    .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`));
+  return `zkraft ${words.join(' ')} --sync${process.stdin.isTTY ? '' : ' --yes'}`;
+}
+
+function changeLines(changes: SyncChanges): string[] {
+  const kinds = ['added', 'changed', 'moved', 'removed'] as const;
+  const places = kinds.flatMap((kind) => {
+    const listed = changes.places[kind];
+    return listed.length === 0 ? [] : `  ${kind}: ${listed.join('; ')}${changes[kind] > listed.length ? '; ...' : ''}`;
+  });
+  return [`Rows: ${kinds.map((kind) => `${changes[kind]} ${kind}`).join(', ')}.`, ...places];
+}
+
+async function confirmSync(changes: SyncChanges, context: GatewayContext): Promise<boolean> {
+  const { terminal } = context;
+  const text = ['the sync does more than add rows.', ...changeLines(changes)].join('\n');
+  if (!process.stdin.isTTY)
+    throw usageError(`${text}\nTo confirm it, run:\n  ${syncCommand()}\nNothing was changed`, 'yes');
+  terminal.stopProgress();
+  terminal.warn(`${text}\nApply these changes?`);
+  return /^y(es)?$/i.test(await readStdin('answer (yes or no)', context));
+}
+
+function syncAdvice(tree: Tree, sync: SyncResult): string[] {
+  if (sync.previous_root === tree.root) return ['This run did not change the root.'];
+  if (sync.previous_version === 0) return [];
+  const mayRepeat = tree.kind !== 'sparse' && sync.changed + sync.moved > 0;
+  return [
+    '',
+    'The root has changed. Earlier proofs are valid only for their old root.',
+    'Give your verifier the new root, and repeat each zkraft submit job with --restart.',
+    ...(mayRepeat
+      ? ['A changed or moved row can get a new nullifier, so leave out rows that were already claimed.']
+      : []),
+    `To undo the sync: zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${sync.previous_version}`,
+  ];
+}
 
 const append = gatewayCommand(
   'append <tree>',
@@ -223,9 +317,13 @@ const append = gatewayCommand(
       .option('leaf', LEAF_OPTION)
       .options(CHANGE_OPTIONS)
       .example('$0 trees append members < leaf.txt', 'Add a member'),
-  async (argv, { client, terminal, signal }) => {
-    const leaf = await readLeaf(argv.leaf, { terminal, signal });
-    printTree(terminal, await client.appendLeaves(argv.tree, [leaf], changeOptions(argv, signal)));
+  async (argv, context) => {
+    const leaf = await readLeaf(argv.leaf, context);
+    await printChange(
+      context.client.appendLeaves(argv.tree, [leaf], changeOptions(argv, context.signal)),
+      argv,
+      context,
+    );
   },
 );
 
@@ -248,7 +346,7 @@ const update = gatewayCommand(
       .example('$0 trees update denied --key 0xab --value 2', 'Set one entry')
       .example('$0 trees update members --cursor 1200', 'Change only the cursor'),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
+    const { client, signal } = context;
     const { tree, index, key, value = '1' } = argv;
     const options = changeOptions(argv, signal);
     const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates);
@@ -265,7 +363,7 @@ const update = gatewayCommand(
           if (rows.length === 0 && error?.code === 'wrong_tree_kind') return changeEntries([]);
           throw error;
         });
-    printTree(terminal, await changed);
+    await printChange(changed, argv, context);
   },
 );
 
@@ -280,17 +378,45 @@ const remove = gatewayCommand(
       .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version')
       .example('$0 trees remove denied --key - < keys.txt', 'Delete the entries of a file with one key per line'),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
+    const { client, signal } = context;
     const { tree, index, key } = argv;
     const options = changeOptions(argv, signal);
     if (index !== undefined) {
-      return printTree(terminal, await client.removeLeaves(tree, parseIndices(index, 'index', UPDATES_MAX), options));
+      return await printChange(
+        client.removeLeaves(tree, parseIndices(index, 'index', UPDATES_MAX), options),
+        argv,
+        context,
+      );
     }
     if (key === undefined) throw usageError('specify --index or --key (see zkraft trees remove --help)');
     // Standard input has one key per line. If commas separated keys, the values of an export would be deleted as keys.
     const texts = key === '-' ? (await readStdin('keys', context)).split(/\n\s*/) : key.split(',');
-    const keys = texts.map((text, i) => parseElement(text.trim(), `key ${i + 1} of --key`, 'invalid_entry'));
-    printTree(terminal, await client.changeEntries(tree, { delete: keys }, options));
+    const keys = await Promise.all(texts.map((text, i) => parseKey(text.trim(), `key ${i + 1} of --key`, context)));
+    // The gateway ignores an absent key, which may be a mistyped one. Noticing that needs the read scope.
+    const before = await client.getTree(tree, { signal, retriesMax: 0 }).catch(() => undefined);
+    const change = client.changeEntries(tree, { delete: keys }, options);
+    await printChange(change, argv, context);
+    const { version, size } = await change;
+    const absent = before?.version === version - 1 ? keys.length - (before.size - size) : 0;
+    if (absent > 0) context.terminal.warn(`the tree did not have ${absent} of the ${plural(keys.length, 'key')}.`);
+  },
+);
+
+const truncate = gatewayCommand(
+  'truncate <tree>',
+  'Drop the last leaves, which reduces the size',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('count', requiredOption('Number of leaves to drop'))
+      .options(CHANGE_OPTIONS)
+      .example('$0 trees truncate members --count 2', 'Drop the last two leaves'),
+  async (argv, context) => {
+    const count = integerFlag(argv, 'count') as number;
+    await printChange(
+      context.client.truncateTree(argv.tree, count, changeOptions(argv, context.signal)),
+      argv,
+      context,
+    );
   },
 );
 
@@ -302,9 +428,13 @@ const rollback = gatewayCommand(
       .option('to-version', requiredOption('The version to restore'))
       .options(CHANGE_OPTIONS)
       .example('$0 trees rollback members --to-version 4', 'Undo all changes after version 4'),
-  async (argv, { client, terminal, signal }) => {
+  async (argv, context) => {
     const version = integerFlag(argv, 'to-version') as number;
-    printTree(terminal, await client.rollbackTree(argv.tree, version, changeOptions(argv, signal)));
+    await printChange(
+      context.client.rollbackTree(argv.tree, version, changeOptions(argv, context.signal)),
+      argv,
+      context,
+    );
   },
 );
 
@@ -441,6 +571,7 @@ const root = defineCommand(
       version === undefined
         ? await client.getTree(tree, { signal })
         : await client.treeVersion(tree, version, { signal });
+    checkSynced({ tree_id: tree, name: null, ...found });
     await printRoot(found, argv.out, context);
   },
 );
@@ -507,7 +638,9 @@ const exportTree = gatewayCommand(
     const number = integerFlag(argv, 'tree-version');
     const tree = await client.getTree(argv.tree, { signal });
     const id = tree.tree_id;
-    const { version, size, root } = number === undefined ? tree : await client.treeVersion(id, number, { signal });
+    const { version, size, root, sync_base } =
+      number === undefined ? tree : await client.treeVersion(id, number, { signal });
+    checkSynced({ ...tree, version, sync_base });
     const [one, many] = tree.kind === 'sparse' ? ['entry', 'entries'] : ['leaf', 'leaves'];
     const progress = argv.out === undefined && process.stdout.isTTY ? undefined : terminal.progress('Exporting');
     let done = 0;
@@ -559,6 +692,7 @@ export const trees = commandGroup(
     append,
     update,
     remove,
+    truncate,
     rollback,
     versions,
     prove,
@@ -639,12 +773,30 @@ const treeLines = (tree: Tree): string[] =>
     [tree.kind === 'sparse' ? 'Entries' : 'Leaves', `${tree.size} (${tree.storage_bytes} bytes stored)`],
     ['Version', `${tree.version} (oldest retained: ${tree.oldest_version})`],
     ['Root', rootText(tree.root)],
+    ...(tree.sync_base === undefined ? [] : [['Sync', `unfinished; the last complete version is ${tree.sync_base}`]]),
     ...(tree.cursor === null ? [] : [['Cursor', cursorText(tree)]]),
     ...(tree.prove_transitions ? [['Transition', transitionText(tree) || 'none for this version']] : []),
     ...(tree.circuit_versions ?? []).map((digest) => ['Circuit', digest]),
   ]);
 
 const printTree = (terminal: Terminal, tree: Tree): void => terminal.result(tree, treeLines(tree));
+
+/** Prints the version that a change created. With a repeated idempotency key, that can be a past version. */
+async function printChange(
+  change: Promise<Tree>,
+  argv: { readonly 'idempotency-key': string | undefined },
+  { client, terminal, signal }: GatewayContext,
+): Promise<void> {
+  const tree = await change;
+  printTree(terminal, tree);
+  if (argv['idempotency-key'] === undefined) return;
+  // The change has succeeded, so skip the check if the tree cannot be read, as without the read scope.
+  const { version } = await client.getTree(tree.tree_id, { signal, retriesMax: 0 }).catch(() => tree);
+  if (version === tree.version) return;
+  terminal.warn(
+    `the change with this --idempotency-key created version ${tree.version}, but the tree is now at version ${version}. If the change has been undone, repeat it with a new key.`,
+  );
+}
 
 function changeText({ change }: TreeVersion): string {
   if (change.type === 'create') return change.type;
@@ -662,7 +814,7 @@ function versionLines(list: readonly TreeVersion[]): string[] {
     list.map((row) => [
       row.version,
       row.created_at,
-      changeText(row),
+      `${changeText(row)}${row.sync_base === undefined ? '' : ' (partly synced)'}`,
       row.size,
       rootText(row.root),
       ...optional.map(([, text]) => text(row)),

@@ -1,5 +1,5 @@
 /** The fields that choose a file, preview its columns and say how its rows become leaves or entries. */
-import { useEffect, useState } from 'react';
+import { useEffect, useRef, useState } from 'react';
 import { hashRowsInBigInt, POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core.ts';
 import {
   type EntryOptions,
@@ -41,11 +41,16 @@ const LABELS: Readonly<Record<string, string>> = {
   '--depth': 'depth',
   '--zero-value': 'zero value',
   '--start': `"Index of the file's first leaf"`,
+  '--allow-duplicates': '"Add them again"',
+  '--sync': 'the command zkraft trees import and its flag --sync',
 };
 
 export function withLabels(thrown: unknown): never {
   if (!(thrown instanceof ZkraftError)) throw thrown;
-  const message = thrown.message.replaceAll(/--[a-z-]+/g, (flag) => LABELS[flag] ?? flag);
+  // No field corresponds to --merge, so its sentence is left out.
+  const message = thrown.message
+    .replace(/\. [^.]*--merge$|, or pass --merge$/, '')
+    .replaceAll(/--[a-z-]+/g, (flag) => LABELS[flag] ?? flag);
   throw message === thrown.message ? thrown : new ZkraftError(thrown.code, message.replace(/\bpass /g, 'choose '));
 }
 
@@ -80,9 +85,11 @@ export function useFilePicker(kind: string | undefined, dropped?: File) {
   const [file, setFile] = useState(dropped);
   const [read, setRead] = useState<{ file: File; preview?: Preview; error?: ZkraftError }>();
   const [chosen, setChosen] = useState<Options>({});
+  const shownWarning = useRef('');
   useEffect(() => {
     let isCurrent = true;
     setChosen({});
+    shownWarning.current = '';
     if (file) {
       previewOf(file).then(
         (preview) => isCurrent && setRead({ file, preview }),
@@ -102,9 +109,17 @@ export function useFilePicker(kind: string | undefined, dropped?: File) {
   const columns = Object.fromEntries(samples.map(({ column }) => [listValue(column), `Column ${column}`]));
   const Columns = isSparse ? EntryColumns : LeafColumns;
 
+  // A form closes when it succeeds, so a warning stops the first submission.
+  function onWarning(message: string): void {
+    if (shownWarning.current === message) return;
+    shownWarning.current = message;
+    throw new ZkraftError('file_invalid', `${message} To use the file as it is, submit the form again.`);
+  }
   const readersOf = (source: File, onRead: Options['onRead']) => ({
-    leaves: { open: (start = 0) => openLeaves(rowFileOf(source), { ...options, onRead }, start, hashRowsInBigInt) },
-    entries: { open: () => openEntries(rowFileOf(source), { ...options, onRead }) },
+    leaves: {
+      open: (start = 0) => openLeaves(rowFileOf(source), { ...options, onRead, onWarning }, start, hashRowsInBigInt),
+    },
+    entries: { open: () => openEntries(rowFileOf(source), { ...options, onRead, onWarning }) },
   });
   const fields = (
     <>

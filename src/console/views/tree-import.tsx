@@ -34,7 +34,7 @@ async function importFile(
   kind: string,
   field: FieldValue,
   destination: string | NewTree,
-  onTree?: (tree: Tree) => void,
+  { onTree, ...mode }: Pick<ImportOptions, 'merge' | 'allowDuplicates'> & { onTree?: (tree: Tree) => void },
 ): Promise<Tree> {
   const contents = contentsOf(kind);
   if (file === undefined) throw new ZkraftError('invalid_request', `choose a file of ${contents}`);
@@ -47,6 +47,8 @@ async function importFile(
   const options = {
     resulting_root: field('root'),
     mustCreate: true,
+    ...mode,
+    onCompare: (compared, total) => report({ text: 'Comparing with the tree', fraction: compared / total }),
     signal,
     onProgress({ imported, count = 0, tree }) {
       isChecked = true;
@@ -97,7 +99,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
     try {
       const destination = created?.tree_id ?? { name, ...shape };
       return treePath(
-        (await importFile(context, picker, kind, field, destination, (tree) => (started = tree))).tree_id,
+        (await importFile(context, picker, kind, field, destination, { onTree: (tree) => (started = tree) })).tree_id,
       );
     } catch (error) {
       setCreated(started ?? created);
@@ -157,26 +159,43 @@ export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
   const picker = useFilePicker(tree.kind);
   // Keep the initial size while the tree grows, so that submitting the form again resumes the import.
   const [start] = useState(tree.size);
+  const [duplicates, setDuplicates] = useState('stop');
   async function add(context: ActionContext, field: FieldValue): Promise<void> {
-    await importFile(context, picker, tree.kind, field, tree.tree_id);
+    await importFile(context, picker, tree.kind, field, tree.tree_id, {
+      merge: tree.kind === 'sparse',
+      allowDuplicates: duplicates === 'allow',
+    });
     onDone();
   }
   return (
     <Form submitLabel={`Add ${contentsOf(tree.kind)}`} onSubmit={add}>
       {picker.fields}
       {tree.kind === 'sparse' ? (
-        <p className="muted">A key that is already in the tree gets the value in the file.</p>
+        <p className="muted">
+          A key that is already in the tree gets the value in the file. Keys that the file lacks stay in the tree.
+        </p>
       ) : (
-        <Field
-          label="Index of the file's first leaf"
-          name="start"
-          type="number"
-          min={0}
-          required
-          defaultValue={start}
-          hint="To resume an earlier import, enter the index at which it started. Stored leaves are compared and skipped."
-        />
+        <>
+          <Field
+            label="Index of the file's first leaf"
+            name="start"
+            type="number"
+            min={0}
+            required
+            defaultValue={start}
+            hint="To resume an earlier import, enter the index at which it started. Stored leaves are compared and skipped."
+          />
+          <Select
+            label="Duplicates of earlier leaves"
+            value={duplicates}
+            options={{ stop: 'Stop the import', allow: 'Add them again' }}
+            onChange={setDuplicates}
+          />
+        </>
       )}
+      <p className="muted">
+        To make the tree equal to a corrected list, run <code>zkraft trees import</code> with <code>--sync</code>.
+      </p>
     </Form>
   );
 }

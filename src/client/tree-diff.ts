@@ -1,0 +1,191 @@
+/**
+ * Compares a stored tree with a source of leaves or entries, for an import.
+ *
+ * Leaves at the same index are compared exactly. To find a leaf at another index without holding all leaves, each is
+ * reduced to a fingerprint of 53 bits. Equal fingerprints of different leaves can make a row count as moved, but never
+ * affect what is stored.
+ */
+import { collision, type OpenLeaves, type SortedEntries, ZkraftError } from '../common/core.ts';
+import type { LeafUpdate, Tree } from './api-types.ts';
+import type { CallOptions, ImportOptions, SyncChanges, TreeClient } from './types.ts';
+
+/** Maximum number of updates or keys in one change. */
+export const CHANGE_ROWS = 4096;
+const PLACES_MAX = 5;
+/** The largest prime below 2^53. */
+const FINGERPRINT_MODULUS = 2n ** 53n - 111n;
+/** Stands for the fingerprint of a leaf that the tree and the source have at the same index. */
+const UNCHANGED = -1;
+
+export type CompareOptions = CallOptions & Pick<ImportOptions, 'onCompare'>;
+type RowChange = keyof SyncChanges['places'];
+
+const fingerprintOf = (leaf: bigint): number => Number(leaf % FINGERPRINT_MODULUS);
+
+function changeCounter() {
+  const places: Record<RowChange, string[]> = { added: [], changed: [], moved: [], removed: [] };
+  const changes = { added: 0, changed: 0, moved: 0, removed: 0, places };
+  function count(change: RowChange, place?: () => string): void {
+    if (changes[change]++ < PLACES_MAX && place) places[change].push(place());
+  }
+  return { changes, count };
+}
+
+/** Yields the first `size` leaves or entries of a version, and reports the progress. */
+async function* download<Row>(
+  read: (tree: string, options: object) => AsyncIterable<Row[]>,
+  { tree_id, version, size }: Tree,
+  { onCompare, ...call }: CompareOptions,
+): AsyncGenerator<Row[], undefined> {
+  if (size === 0) return;
+  let done = 0;
+  for await (const page of read(tree_id, { ...call, version, count: size })) {
+    done += page.length;
+    onCompare?.(done, size);
+    yield page;
+  }
+}
+
+/**
+ * Compares a version with a source of `size` leaves, in about 30 bytes per leaf. With `updates`, which fit in one change,
+ * the first `kept` leaves of the tree become those of the source.
+ */
+export async function diffLeaves(
+  client: TreeClient,
+  tree: Tree,
+  leaves: OpenLeaves,
+  size: number,
+  options: CompareOptions,
+) {
+  const [before, after] = [new Float64Array(tree.size), new Float64Array(size)];
+  const updates: LeafUpdate[] = [];
+  let kept = Math.min(tree.size, size);
+  const pages = download(client.treeLeaves, tree, options);
+  let page: bigint[] = [];
+  let end = 0;
+  async function nextPage(): Promise<void> {
+    page = ((await pages.next()).value as string[]).map(BigInt);
+    before.set(page.map(fingerprintOf), end);
+    end += page.length;
+  }
+  let index = 0;
+  for await (const batch of leaves.batches()) {
+    options.signal?.throwIfAborted();
+    for (const leaf of batch) {
+      if (index === end && end < tree.size) await nextPage();
+      const isSame = leaf === page[index - end + page.length];
+      after[index] = isSame ? UNCHANGED : fingerprintOf(leaf);
+      if (isSame) before[index] = UNCHANGED;
+      else if (index < kept && updates.length < CHANGE_ROWS) updates.push({ leaf_index: index, leaf });
+      else kept = Math.min(kept, index);
+      index += 1;
+    }
+  }
+  while (end < tree.size) await nextPage();
+  return { changes: classify(before, after), updates, kept };
+}
+
+/** Counts the changes. An old and a new leaf without a match are one changed row if equally many matches precede them. */
+function classify(before: Float64Array, after: Float64Array): SyncChanges {
+  const { changes, count } = changeCounter();
+  const [isGone, isNew] = [unmatched(before, after), unmatched(after, before)];
+  for (let i = 0, j = 0; i < before.length || j < after.length; ) {
+    const change = isGone[i] ? (isNew[j] ? 'changed' : 'removed') : isNew[j] ? 'added' : 'moved';
+    if (change !== 'moved' || after[j] !== UNCHANGED) count(change, () => `index ${change === 'removed' ? i : j}`);
+    if (change !== 'added') i += 1;
+    if (change !== 'removed') j += 1;
+  }
+  return changes;
+}
+
+/** Returns 1 for each of `values` that has no partner in `others`. Each of those is the partner of at most one value. */
+function unmatched(values: Float64Array, others: Float64Array): Uint8Array {
+  const sorted = others.slice().sort();
+  const used = new Uint32Array(sorted.length + 1);
+  return new Uint8Array(values.length).map((_, i) => {
+    const first = lowerBound(sorted, values[i] as number);
+    if (sorted[first + (used[first] as number)] !== values[i]) return 1;
+    (used[first] as number) += 1;
+    return 0;
+  });
+}
+
+function lowerBound(sorted: Float64Array, value: number): number {
+  let low = 0;
+  for (let high = sorted.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if ((sorted[middle] as number) < value) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/**
+ * Downloads the leaves before the index `start`, and keeps 8 bytes of each. Returns a function that finds the first of
+ * some leaves, other than the zero value, that is among them.
+ */
+export async function duplicateFinder(client: TreeClient, tree: Tree, start: number, options: CompareOptions) {
+  const stored = new Float64Array(start);
+  let end = 0;
+  for await (const page of download(client.treeLeaves, { ...tree, size: start }, options)) {
+    for (const leaf of page) stored[end++] = fingerprintOf(BigInt(leaf));
+  }
+  stored.sort();
+  const zero = BigInt(tree.zero_value);
+  return async (leaves: readonly bigint[]) => {
+    for (const [position, leaf] of leaves.entries()) {
+      const fingerprint = fingerprintOf(leaf);
+      if (leaf === zero || stored[lowerBound(stored, fingerprint)] !== fingerprint) continue;
+      const path = await client.lookupLeaf(tree.tree_id, leaf, { ...options, version: tree.version }).catch((error) => {
+        if (ZkraftError.from(error).code !== 'leaf_not_found') throw error;
+      });
+      if (path && path.leaf_index < start) return { position, index: path.leaf_index };
+    }
+    return undefined;
+  };
+}
+
+/**
+ * Compares a version of a sparse tree with entries. `missing` has the positions of those that the tree lacks or has with
+ * another value. If the tree `keepsOthers`, throws `key_collision` unless its keys and the new ones fit together.
+ * Otherwise, `others` has the keys that only the tree has.
+ */
+export async function diffEntries(
+  client: TreeClient,
+  tree: Tree,
+  entries: SortedEntries,
+  keepsOthers: boolean,
+  options: CompareOptions,
+) {
+  const { changes, count } = changeCounter();
+  const missing = new Uint32Array(entries.size);
+  const others: bigint[] = [];
+  let next = 0;
+  function lacks(change: RowChange): void {
+    missing[changes.added + changes.changed] = next;
+    count(change, () => entries.locate(next));
+  }
+  for await (const page of download(client.treeEntries, tree, options)) {
+    for (const stored of page) {
+      const key = BigInt(stored.key);
+      let isInSource = false;
+      for (; next < entries.size; next++) {
+        const difference = key ^ entries.key(next);
+        const lowest = difference & -difference;
+        if (keepsOthers && lowest >> BigInt(tree.depth - 1) > 0n) {
+          throw collision(`${entries.locate(next)} and of a stored entry`, lowest.toString(2).length - 1, tree.depth);
+        }
+        // The stored key comes first if it has a 0 in the lowest bit that differs.
+        if (difference !== 0n && (key & lowest) === 0n) break;
+        isInSource = difference === 0n;
+        if (!isInSource) lacks('added');
+        else if (entries.value(next) !== BigInt(stored.value)) lacks('changed');
+      }
+      if (isInSource) continue;
+      count('removed');
+      if (!keepsOthers) others.push(key);
+    }
+  }
+  for (; next < entries.size; next++) lacks('added');
+  return { changes, missing: missing.subarray(0, changes.added + changes.changed), others };
+}

@@ -1,0 +1,249 @@
+/** Tests imports of changed lists, with and without `sync`, against a real gateway and the trees of other libraries. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { InMemoryDB, Merkletree } from '@iden3/js-merkletree';
+import {
+  type Client,
+  createClient,
+  type ImportOptions,
+  type NewTree,
+  proveItems,
+  type SyncChanges,
+} from '../../src/client/node.ts';
+import { type TestGateway, testGateway } from '../gateway/support.ts';
+import { fc } from '../support/fast-check.ts';
+import { ReferenceTree } from '../support/reference-trees.ts';
+import { scaled } from '../support/scale.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+const SHAPES = {
+  fixed: { kind: 'fixed', depth: 8, zero_value: 9n },
+  lean: { kind: 'lean' },
+  sparse: { kind: 'sparse', depth: 20 },
+} as const;
+type Kind = keyof typeof SHAPES;
+
+const dir = temporaryDirectory('sync');
+const range = (count: number, first = 1): bigint[] => Array.from({ length: count }, (_, i) => BigInt(first + i));
+const countsOf = (changes?: SyncChanges) => [changes?.added, changes?.changed, changes?.moved, changes?.removed];
+/** Of four consecutive rows, two have the same key with different values, and the other two a key that collides with it. */
+const entriesOf = (rows: readonly bigint[]) => [
+  ...new Map(rows.map((row) => [row >> 2n, { key: (row >> 2n) + ((row & 2n) << 40n), value: row & 1n }])).values(),
+];
+
+const store = (via: Client, kind: Kind, tree: string | NewTree, rows: readonly bigint[], options?: ImportOptions) =>
+  kind === 'sparse' ? via.importEntries(tree, entriesOf(rows), options) : via.importLeaves(tree, rows, options);
+
+async function referenceRoot(kind: Kind, rows: readonly bigint[]): Promise<string> {
+  if (kind !== 'sparse') {
+    return String(
+      (await ReferenceTree.create(kind === 'lean' ? { kind } : { kind, depth: 8, zeroValue: 9n }, rows)).root,
+    );
+  }
+  const tree = new Merkletree(new InMemoryDB(new Uint8Array()), true, SHAPES.sparse.depth);
+  for (const { key, value } of entriesOf(rows)) await tree.add(key, value);
+  return String((await tree.root()).bigInt());
+}
+
+describe('importing a changed list', () => {
+  let fixture: TestGateway;
+  let client: Client;
+  before(async () => {
+    fixture = await testGateway();
+    client = createClient({ url: fixture.gateway.url });
+  });
+  after(() => fixture.gateway.close());
+
+  const create = async (kind: Kind, rows: readonly bigint[]) => (await store(client, kind, SHAPES[kind], rows)).tree;
+
+  /** Runs a sync that stops for good once the gateway has committed `changes` changes, without seeing the last response. */
+  async function interrupt(kind: Kind, id: string, rows: readonly bigint[], changes: number, appendLeavesMax = 2) {
+    const stop = new AbortController();
+    let left = changes;
+    const dying = createClient({
+      url: fixture.gateway.url,
+      async fetch(url, init) {
+        const response = await fetch(url, init);
+        if (init?.method !== 'GET' && --left === 0) stop.abort();
+        stop.signal.throwIfAborted();
+        return response;
+      },
+    });
+    await store(dying, kind, id, rows, { sync: true, appendLeavesMax, signal: stop.signal }).catch((error) => {
+      if (!stop.signal.aborted) throw error;
+    });
+    return await client.getTree(id);
+  }
+
+  async function prune(): Promise<void> {
+    while (await fixture.store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
+  }
+
+  async function assertLookups(id: string, rows: readonly bigint[], leaves: Iterable<bigint>): Promise<void> {
+    for (const leaf of leaves) {
+      const found = await client.lookupLeaf(id, leaf).then(
+        (path) => path.leaf_index,
+        (error) => error.code,
+      );
+      assert.equal(found, rows.includes(leaf) ? rows.indexOf(leaf) : 'leaf_not_found');
+    }
+  }
+
+  for (const kind of ['fixed', 'lean', 'sparse'] as const) {
+    it(`a sync gives a ${kind} tree the root and size of a new import, also after interrupted syncs of any list`, async () => {
+      const row = fc.bigInt(0n, 40n);
+      const edit = fc.record({
+        type: fc.constantFrom('change', 'add', 'remove', 'move', 'cut'),
+        at: fc.nat(),
+        to: fc.nat(),
+        rows: fc.array(row, { minLength: 1, maxLength: 5 }),
+      });
+      // Without edits, a run repeats the list of the run before it.
+      const run = fc.record({ edits: fc.array(edit, { maxLength: 3 }), stopAfter: fc.integer({ min: 1, max: 4 }) });
+      const sizes = fc.constantFrom(0, 1, 2, 7, ...(kind === 'sparse' ? [30] : [63, 64, 65, 129]));
+      const property = fc.asyncProperty(
+        sizes,
+        fc.array(run, { minLength: 1, maxLength: 3 }),
+        fc.boolean(),
+        async (size, runs, isLastStopped) => {
+          const rows = range(size);
+          const { tree_id: id, root, version } = await create(kind, rows);
+          let completeRoot = root;
+          for (const [i, { edits, stopAfter }] of runs.entries()) {
+            for (const { type, at, to, rows: fresh } of edits) {
+              const gone = rows.splice(
+                at % (rows.length + 1),
+                { add: 0, cut: Infinity, change: 1, remove: 1, move: 1 }[type],
+                ...fresh.slice(0, { add: 5, change: 1, cut: 0, remove: 0, move: 0 }[type]),
+              );
+              if (type === 'move') rows.splice(to % (rows.length + 1), 0, ...gone);
+            }
+            if (i === runs.length - 1 && !isLastStopped) break;
+            const left = await interrupt(kind, id, rows, stopAfter);
+            if (left.sync_base !== undefined) continue;
+            completeRoot = left.root;
+            assert.equal(left.root, await referenceRoot(kind, rows), 'a usable version is complete');
+          }
+          const { tree, sync } = await store(client, kind, id, rows, { sync: true });
+          const fresh = await create(kind, rows);
+          assert.deepEqual(
+            [tree.root, tree.size, tree.depth, tree.sync_base],
+            [fresh.root, fresh.size, fresh.depth, undefined],
+          );
+          assert.equal(tree.root, await referenceRoot(kind, rows));
+          assert.equal(sync?.previous_root, completeRoot);
+          if (kind === 'sparse' || size === 0) return;
+          await assertLookups(
+            id,
+            rows,
+            [1n, BigInt(size), ...rows.slice(-2)].filter((leaf) => leaf !== BigInt(tree.zero_value)),
+          );
+          assert.equal((await client.lookupLeaf(id, BigInt(size), { version })).root, root);
+        },
+      );
+      await fc.assert(property, { numRuns: scaled(6, 120) });
+    });
+  }
+
+  for (const kind of ['lean', 'sparse'] as const) {
+    it(`a sync of a ${kind} tree that exceeds one change can be interrupted after each change`, async () => {
+      const size = kind === 'lean' ? scaled(4300, 2 ** 18 + 70) : scaled(2100, 20_000);
+      const old = range(size).map((row) => 4n * row);
+      const rows = old.slice(1).map((row) => (kind === 'sparse' ? row + 2n : row));
+      let tree = await create(kind, old);
+      const { tree_id: id, version } = tree;
+      tree = await interrupt(kind, id, rows, 1);
+      assert.equal(tree.sync_base, version);
+      if (kind === 'sparse') {
+        await assert.rejects(client.lookupKey(id, 1n), { code: 'tree_syncing' });
+        await assert.rejects(store(client, kind, id, rows, { sync: true, resulting_root: 7n }), {
+          code: 'tree_root_mismatch',
+        });
+        assert.equal((await client.lookupKey(id, 1n)).exists, true);
+      } else await client.rollbackTree(id, version);
+      do tree = await interrupt(kind, id, rows, kind === 'lean' ? 2 : 1, 2 ** 16);
+      while (tree.sync_base !== undefined);
+      const fresh = await create(kind, rows);
+      assert.deepEqual([tree.root, tree.size], [fresh.root, fresh.size]);
+      if (kind === 'sparse') return;
+      await assertLookups(id, rows, [4n, 8n, ...rows.slice(4095, 4097), ...rows.slice(-1)]);
+      // After pruning, nothing remains of the dropped pages and of their index.
+      await client.truncateTree(id, rows.length - 70);
+      const short = await create(kind, rows.slice(0, 70));
+      await prune();
+      const [shrunk, expected] = [await client.getTree(id), await client.getTree(short.tree_id)];
+      assert.deepEqual([shrunk.root, shrunk.storage_bytes], [expected.root, expected.storage_bytes]);
+    });
+  }
+
+  it('a sync counts added, changed, moved and removed rows, and asks only about more than additions', async () => {
+    for (const [kind, old, rows, counts] of [
+      ['lean', [1, 2, 3], [1, 2, 3, 4], [1, 0, 0, 0]],
+      ['lean', [1, 2, 3], [1, 7, 3], [0, 1, 0, 0]],
+      ['lean', [1, 2, 3], [7, 1, 2, 3], [1, 0, 3, 0]],
+      ['lean', [1, 2, 3], [2, 3, 7], [1, 0, 2, 1]],
+      ['lean', [1, 2, 3, 4], [2, 7, 4], [0, 1, 2, 1]],
+      ['lean', [1, 2, 1, 1], [2, 1, 1], [0, 0, 2, 1]],
+      ['sparse', [4, 8, 12, 16], [20, 9, 4], [1, 1, 0, 2]],
+    ] as const) {
+      const { tree_id: id, version } = await create(kind, old.map(BigInt));
+      const sync = (answer: boolean) =>
+        store(client, kind, id, rows.map(BigInt), { sync: true, confirm: () => answer });
+      const asks = counts.slice(1).some(Boolean);
+      if (asks) await assert.rejects(sync(false), { code: 'cancelled' });
+      const result = await sync(asks);
+      assert.deepEqual([countsOf(result.sync), result.sync?.previous_version], [counts, version]);
+    }
+  });
+
+  it('a partly synced version serves no task, job or other change, and its base stays usable [mutant:sync-half-usable]', async () => {
+    const { tree_id: id, root } = (await client.importLeaves({ name: 'half', depth: 8 }, range(3))).tree;
+    await interrupt('fixed', id, range(9, 2), 2);
+    await prune();
+    const items = [{ leaf_index: 0, external_hash: 1n }];
+    for (const refused of [
+      () => client.submitMerkleTask({ tree_id: id, leaf_index: 0 }),
+      () => client.treePath(id, 0, { version: 2 }),
+      () => proveItems(client, { tree_id: id, items, out: join(dir, 'job') }),
+      () => client.appendLeaves(id, [50n]),
+      () => client.importLeaves(id, range(5, 2)),
+      () => client.rollbackTree(id, 2),
+    ]) {
+      await assert.rejects(refused, { code: 'tree_syncing', message: /zkraft trees rollback half --to-version 1$/ });
+    }
+    await client.submitMerkleBatch({ tree_id: id, version: 1, items });
+    assert.equal((await client.treePath(id, 0, { root: root as string })).version, 1);
+    // The tree already holds this list, but the list differs from the last complete one.
+    const { tree, sync } = await client.importLeaves(id, range(5, 2), { sync: true });
+    assert.deepEqual([countsOf(sync), tree.sync_base], [[3, 0, 2, 1], undefined]);
+  });
+
+  it('a sync overwrites no change that another client makes after the comparison', async () => {
+    for (const kind of ['lean', 'sparse'] as const) {
+      const { tree_id: id } = await create(kind, [4n, 8n]);
+      const confirm = () => store(client, kind, id, [4n, 8n, 12n]).then(() => true);
+      await assert.rejects(store(client, kind, id, [4n], { sync: true, confirm }), /another client changed/);
+      assert.equal((await client.getTree(id)).size, 3);
+    }
+  });
+
+  it('an import without sync rejects a changed or shorter list, and a start that would duplicate rows', async () => {
+    const refusal = { code: 'tree_version_conflict', message: /with --sync/ };
+    for (const kind of ['lean', 'sparse'] as const) {
+      const { tree_id: id } = await create(kind, [4n, 8n]);
+      for (const rows of [[], [4n], [4n, 9n], [12n]]) await assert.rejects(store(client, kind, id, rows), refusal);
+      assert.equal((await store(client, kind, id, [4n], { merge: true })).tree.version, 1);
+    }
+    const { tree_id: id } = await create('lean', [0n, 8n]);
+    for (const rows of [[5n, 8n], new Set([5n, 8n])]) {
+      await assert.rejects(
+        client.importLeaves(id, rows, { start: 2 }),
+        /leaves\[1\] is already in the tree at index 1/,
+      );
+    }
+    // Neither the zero value nor another leaf with the same fingerprint is a duplicate.
+    await client.importLeaves(id, [0n, 8n + 2n ** 53n - 111n], { start: 2 });
+    assert.equal((await client.importLeaves(id, [8n], { start: 4, allowDuplicates: true })).tree.size, 5);
+  });
+});
