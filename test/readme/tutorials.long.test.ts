@@ -57,6 +57,7 @@ describe('the tutorials', () => {
 
   it('four commands lead from a CSV file to calldata, and the contract pays each row once', async (t) => {
     const blocks = codeBlocks('allocation', 'sh');
+    const correction = blocks.pop() ?? '';
     const toCalldataCommands = blocks.slice(0, -1).join('');
     assert.match(toCalldataCommands, /^(zkraft .*\n){4}$/);
     await shell(toCalldataCommands);
@@ -93,6 +94,12 @@ describe('the tutorials', () => {
       const aliased = signals.map((signal, i) => BigInt(signal) + (i === 1 ? R : 0n));
       await assert.rejects(allocation.send('claim', a, b, c, aliased), /invalid proof/);
     });
+
+    await t.test('a new contract pays the corrected list, without the row that was left out', async () => {
+      assert.match(await shell(correction), /0 added, 1 changed, 3 moved, 1 removed/);
+      assert.match(await shell(blocks.at(-1) ?? ''), /Paid 4 rows; 0 wei remain/);
+      assert.equal(BigInt(await chain.rpc('eth_getBalance', rows[2]?.[0], 'latest')), (70n + 75n) * 10n ** 16n);
+    });
   });
 
   it("Semaphore's contract accepts the votes of a followed group, once each", async () => {
@@ -104,6 +111,7 @@ describe('the tutorials', () => {
   it('the deny list admits an absent address, and rejects a listed address and a stale root', async (t) => {
     const url = network.ready.gateway_url ?? '';
     const blocks = codeBlocks('deny-list', 'sh');
+    const removal = blocks.pop() ?? '';
     assert.match(await shell(blocks.slice(0, -1).join('')), /exists = 0\n/);
     assert.equal(`${await shell(`export ZKRAFT_URL=${url}\n${blocks.at(-1)}`)}\n`, codeBlocks('deny-list', 'text')[0]);
 
@@ -132,6 +140,11 @@ describe('the tutorials', () => {
     await t.test('only the owner can set the root', async () => {
       const data = gate.encode('setRoot', 0);
       await assert.rejects(chain.transact({ from: mallory, to: gate.address, data }), /not the owner/);
+    });
+
+    await t.test('a sync removes the addresses that the file lacks', async () => {
+      assert.match(await shell(removal), / 2 removed/);
+      for (const key of [mallory, bob]) assert.equal((await client.lookupKey('denied', key)).exists, false);
     });
   });
 
