@@ -178,7 +178,8 @@ export class PooledProver implements Prover {
   }
 
   async warmVerifier(verificationKey: VerificationKey): Promise<void> {
-    await warmThreads(this.#threads, { verificationKey: admitVerificationKey(verificationKey) });
+    const admitted = admitVerificationKey(verificationKey);
+    await this.#onThreads((threads) => warmThreads(threads, { verificationKey: admitted }));
   }
 
   async prove(circuit: CircuitArtifacts, input: CircuitInput, options: ProveOptions = {}): Promise<ProveResult> {
@@ -264,7 +265,10 @@ export class PooledProver implements Prover {
     };
   }
 
-  /** Makes a circuit available to the threads, and reserves memory for its calculator until `release` is called. */
+  /**
+   * Makes a circuit available to the threads, and reserves memory for its calculator until `release` is called. This can
+   * replace the backend and the threads, so read those fields afterwards.
+   */
   async #admit(
     circuit: CircuitArtifacts,
     { witnessLimits, signal }: BatchOptions,
@@ -278,8 +282,18 @@ export class PooledProver implements Prover {
     throwIfAborted(options.signal);
     const { timeoutMs = PROVE_TIMEOUT_MS } = options;
     const { shared, release } = await this.#admit(circuit, options);
-    const result = await this.#backend.prove(shared, input, { ...options, timeoutMs }).finally(release);
-    return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
+    try {
+      const result = await this.#backend.prove(shared, input, { ...options, timeoutMs });
+      return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
+    } finally {
+      release?.();
+    }
+  }
+
+  /** Runs work that needs no circuit, and keeps the threads from being replaced until it settles. */
+  async #onThreads<T>(work: (threads: ProvingThreads) => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const release = this.#budget && (await this.#budget.admit(0, signal));
+    return await work(this.#threads).finally(release);
   }
 
   /** Runs a batch on a backend that has `proveBatch`, and closes `inputs` afterwards. */
@@ -289,10 +303,10 @@ export class PooledProver implements Prover {
     options: BatchOptions,
   ): AsyncGenerator<BatchItem, void> {
     throwIfAborted(options.signal);
-    const backend = this.#backend;
-    invariant(backend.proveBatch !== undefined, 'the backend must support batches');
     const { shared, release } = await this.#admit(circuit, options);
     try {
+      const backend = this.#backend;
+      invariant(backend.proveBatch !== undefined, 'the backend must support batches');
       for await (const item of backend.proveBatch(shared, inputs, options)) {
         if (backend.verifiesProofs || 'error' in item) {
           yield item;
@@ -333,7 +347,8 @@ export class PooledProver implements Prover {
   ): Promise<boolean> {
     const verificationKey = admitVerificationKey(key, options);
     const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS };
-    return await this.#threads.run({ kind: 'verify', verificationKey, proof, publicSignals }, limits);
+    const call = { kind: 'verify', verificationKey, proof, publicSignals } as const;
+    return await this.#onThreads((threads) => threads.run(call, limits), options.signal);
   }
 
   async verifyBatch(
@@ -352,7 +367,8 @@ export class PooledProver implements Prover {
         const slice = items.slice(from, from + BATCH_SLICE);
         // Only the batch's first call is subject to the queue limit.
         const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS, accepted: from > 0 };
-        const response = await this.#threads.run({ kind: 'verify-batch', verificationKey, items: slice }, limits);
+        const call = { kind: 'verify-batch', verificationKey, items: slice } as const;
+        const response = await this.#onThreads((threads) => threads.run(call, limits), options.signal);
         for (const { index, error, confirmed } of response) {
           const item = { index: from + index, confirmed };
           bad.push(error === undefined ? item : { ...item, error: ZkraftError.fromJSON(error) });

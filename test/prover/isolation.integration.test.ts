@@ -69,3 +69,19 @@ it("the kernels' memory is replaced if idle keys have taken a calculator's room 
   await proveHonestly(prover, 96);
   assert.deepEqual(prover.loadedCircuits, [honest.digest]);
 });
+
+it("a batch that makes the prover replace the kernels' memory succeeds, and so does a verification that has begun", async () => {
+  const merkle = await loadCircuit(await putMerkleKeys(join(dir, 'keys'), [4]), 'merkle-4');
+  await using prover = await createProver({ threads: 1, memoryBytesMax: 100 * MIB });
+  const { proof, publicSignals } = await prover.prove(honest, BENIGN_INPUT);
+  await prover.warm(merkle);
+  const verifying = Promise.allSettled(
+    Array.from({ length: 3 }, () => prover.verify(honest.verificationKey, proof, publicSignals)),
+  );
+  const proved = [];
+  for await (const item of prover.proveBatch(honest, [BENIGN_INPUT, BENIGN_INPUT], limitedTo(96)))
+    proved.push('error' in item ? item.error : item.result.publicSignals);
+  assert.deepEqual(proved, [publicSignals, publicSignals]);
+  assert.deepEqual(prover.loadedCircuits, [honest.digest]);
+  assert.deepEqual(await verifying, Array(3).fill({ status: 'fulfilled', value: true }));
+});
