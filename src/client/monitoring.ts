@@ -1,5 +1,5 @@
 /** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
-import { ZkraftError } from '../common/core.ts';
+import { certificateFault, ZkraftError } from '../common/core.ts';
 import type { Health, Problem } from './api-types.ts';
 import { callOptions, checkShape, pathSegment, type Transport } from './transport.ts';
 import type { MonitoringClient } from './types.ts';
@@ -10,15 +10,16 @@ const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 const HEALTH_TIMEOUT_MS = 6_000;
 
 /** The only problem that the gateway cannot diagnose itself. */
-function gatewayProblem({ message }: ZkraftError): Problem {
-  const [detail] = message.split('; ');
+function gatewayProblem(error: ZkraftError): Problem {
+  const fault = certificateFault(error);
+  const [detail] = error.message.split('; ');
   const base = { code: 'gateway_unavailable', severity: 'error', detail: `${detail}.` } as const;
-  if (/UNABLE_TO_(GET|VERIFY)|SELF_SIGNED/.test(message)) {
+  if (fault === 'untrusted') {
     const remedy = "Log in to this URL with the CA's certificate. A Node.js program reads it from NODE_EXTRA_CA_CERTS.";
     const command = 'zkraft login URL --ca-file FILE';
     return { ...base, summary: "The gateway's certificate is not from a trusted CA", remedy, command };
   }
-  if (!message.includes('CERT_HAS_EXPIRED')) {
+  if (fault === undefined) {
     const remedy = 'Check the URL and the network, and start the gateway or use another one.';
     return { ...base, summary: 'The gateway is unreachable', remedy };
   }

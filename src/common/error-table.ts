@@ -552,6 +552,7 @@ export const ERROR_TABLE = {
     'Proving the circuit needs more memory than the prover can use. Add memory or, above the 4 GiB that WebAssembly can address, prove with the command backend (zkp.backend and zkp.command).',
   ),
   zkey_invalid: badInput('The file is not a valid BN254 Groth16 proving key.'),
+  zkey_curve_unsupported: badInput('The proving key is for BLS12-381. zkraft supports only BN254.'),
   r1cs_invalid: badInput(
     'The file is not a valid BN254 R1CS file, or its circuit is too large for key generation without a powers-of-tau file.',
   ),
@@ -561,6 +562,9 @@ export const ERROR_TABLE = {
   wtns_invalid: badInput('The witness is invalid, or it belongs to a different circuit than the proving key.'),
   circuit_wasm_invalid: badInput(
     'The file is not a valid circom 2 witness calculator, or it belongs to a different circuit than the proving key.',
+  ),
+  circuit_wasm_outdated: badInput(
+    'The witness calculator was compiled by circom 1. Compile the circuit with circom 2, or prove from a witness file.',
   ),
   vkey_invalid: badInput('The verification key is not a valid BN254 Groth16 key.'),
   key_refused: row(

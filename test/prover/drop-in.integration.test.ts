@@ -112,6 +112,10 @@ it('fullProve accepts a witness calculator of circom 1', async () => {
   assert.equal(await snarkjs.groth16.verify(keys.verificationKey, ['7776', '1'], proof), true);
 });
 
+it('an error is not mistaken for another because of the text that it quotes', async () => {
+  await assert.rejects(groth16.fullProve({ a: 6 }, wasm, 'is for the BLS12-381 curve'), { code: 'file_not_found' });
+});
+
 it('curve_bn128 can be terminated after a proof, and snarkjs still gets a real curve while it is defined', async () => {
   const curve = () => Reflect.get(globalThis, 'curve_bn128');
   await closeSnarkjs();

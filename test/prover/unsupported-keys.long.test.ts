@@ -31,12 +31,13 @@ for (const { name, setup, power, curve, prime } of [
       await setup(inMemory(r1cs), inMemory(await smallPtau(power, curve)), file);
       return { zkey: file.data as Uint8Array, verificationKey: await zKey.exportVerificationKey(file) };
     });
-    await assert.rejects(circuitFromFiles({ zkey }), isCodedError('zkey_invalid', new RegExp(name)));
+    const code = curve === 'bn128' ? 'zkey_invalid' : 'zkey_curve_unsupported';
+    await assert.rejects(circuitFromFiles({ zkey }), isCodedError(code, new RegExp(name)));
     assert.throws(() => parseVerificationKey(verificationKey), isCodedError('vkey_invalid', new RegExp(name)));
     const path = join(directory, 'circuit.zkey');
     writeFileSync(path, zkey);
     const run = await zkraft(['prove', '--zkey', path, '--wtns', 'unused', '--out', directory, '--threads', '0']);
     assert.equal(run.code, 2);
-    assert.match(run.stderr, new RegExp(`${name}.*\\[zkey_invalid\\]`));
+    assert.match(run.stderr, new RegExp(`${name}.*\\[${code}\\]`));
   });
 }

@@ -1,7 +1,7 @@
 /** `zkraft login`: saves a gateway's URL and API key for the commands that use a network. */
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
-import { isLoopback, messageOf, tryReadFile, ZkraftError } from '../../common/index.ts';
+import { certificateFault, isLoopback, tryReadFile, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { clientOf } from '../gateway-calls.ts';
 import { JSON_OPTION, stringOption, usageError } from '../options.ts';
@@ -40,7 +40,7 @@ export const login = defineCommand(
     const identify = async (apiKey?: string) => (await clientOf({ url, apiKey, ca })).identity({ signal });
     let apiKey = process.env.ZKRAFT_API_KEY || undefined;
     const { authentication, owner, scopes } = await identify(apiKey).catch(async (error: unknown) => {
-      if (/\((UNABLE_TO_(GET|VERIFY)|\w*SELF_SIGNED)\w+\)/.test(messageOf(error))) {
+      if (certificateFault(ZkraftError.from(error)) === 'untrusted') {
         const message = `the certificate of ${url} is not from a trusted CA; name the CA's certificate with --ca-file`;
         throw new ZkraftError('usage', message, { field: 'ca-file', cause: error });
       }

@@ -148,8 +148,8 @@ export interface CircuitFromFilesOptions extends KeyPolicy {
 
 /**
  * Opens any circom circuit and validates the header of its key. Rejects with `file_not_found`, `file_invalid`,
- * `zkey_invalid` or `key_refused`. The witness calculator and the rest of the key are validated when a prover first
- * uses the circuit.
+ * `zkey_invalid`, `zkey_curve_unsupported` or `key_refused`. The witness calculator and the rest of the key are
+ * validated when a prover first uses the circuit.
  */
 export async function circuitFromFiles(options: CircuitFromFilesOptions): Promise<CircuitArtifacts> {
   const { circuitId = 'custom', allowInsecureKey = false } = options;

@@ -92,7 +92,7 @@ async function prepare(zkeyFile: ZKArtifact, wasmFile?: ZKArtifact) {
     applyKeyPolicy(circuit.verificationKey);
     return { circuit, prover };
   } catch (error) {
-    if (error instanceof ZkraftError && error.message.includes('is for the BLS12-381 curve')) return undefined;
+    if (error instanceof ZkraftError && error.code === 'zkey_curve_unsupported') return undefined;
     throw error;
   } finally {
     defineCurve();
@@ -145,7 +145,7 @@ export async function fullProve(
   try {
     return copyResult(await ready.prover.prove(ready.circuit, signals, proveOptions(logger)));
   } catch (error) {
-    if (!(error instanceof ZkraftError && error.message.includes('compiled by circom 1'))) throw error;
+    if (!(error instanceof ZkraftError && error.code === 'circuit_wasm_outdated')) throw error;
   }
   const witness: { type: string; data?: Uint8Array } = { type: 'mem' };
   try {

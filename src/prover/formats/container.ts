@@ -156,14 +156,10 @@ export class SectionReader {
     if (this.remaining !== 0) this.fail('has unexpected trailing bytes');
   }
 
-  fail(reason: string): never {
-    throw new ZkraftError(
-      this.#format.code,
-      `the "${this.#name}" section of the .${this.#format.magic} file ${reason}`,
-      {
-        field: this.#name,
-      },
-    );
+  fail(reason: string, code: ErrorCode = this.#format.code): never {
+    throw new ZkraftError(code, `the "${this.#name}" section of the .${this.#format.magic} file ${reason}`, {
+      field: this.#name,
+    });
   }
 
   #advance(count: number): number {

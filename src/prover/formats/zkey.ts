@@ -136,7 +136,8 @@ function readHeader(reader: SectionReader): ZkeyHeader {
     ['r', R],
   ] as const) {
     const size = reader.u32();
-    if (size === BLS12_381_BYTES) reader.fail('is for the BLS12-381 curve; zkraft supports only BN254 (bn128)');
+    if (size === BLS12_381_BYTES)
+      reader.fail('is for the BLS12-381 curve; zkraft supports only BN254 (bn128)', 'zkey_curve_unsupported');
     if (size !== SCALAR_BYTES) reader.fail(`has a modulus ${name} of ${size} bytes; BN254 requires 32`);
     if (readInteger(viewOf(reader.take(SCALAR_BYTES)), 0) !== modulus) {
       reader.fail(`has a modulus ${name} that does not match BN254`);

@@ -135,7 +135,7 @@ export class WitnessCalculator {
 
   /**
    * Compiles and validates the WebAssembly module synchronously. Unless `rewrite` is false, first replaces the field
-   * routines that it recognizes. Throws `circuit_wasm_invalid` or `out_of_memory`. With
+   * routines that it recognizes. Throws `circuit_wasm_invalid`, `circuit_wasm_outdated` or `out_of_memory`. With
    * `limits`, the constructor and every method can also throw `witness_timeout` or `witness_memory_exceeded`.
    */
   constructor(wasm: Uint8Array, limits?: WitnessLimits, { rewrite = true } = {}) {
@@ -292,8 +292,10 @@ class CalculatorInstance {
     };
     const exported = new Map(WebAssembly.Module.exports(module).map(({ name, kind }) => [name, kind]));
     if (exported.has('getPWitness')) {
-      throw invalidCalculator(
-        'it was compiled by circom 1; compute a .wtns file with snarkjs wtns calculate and pass that file with --wtns (library: proveWitness)',
+      throw new ZkraftError(
+        'circuit_wasm_outdated',
+        'the wasm file was compiled by circom 1; compute a .wtns file with snarkjs wtns calculate and pass that file with --wtns (library: proveWitness)',
+        { field: 'wasm' },
       );
     }
     for (const { module: from, name } of WebAssembly.Module.imports(module)) {

@@ -351,7 +351,7 @@ describe('parseZkey', () => {
   it('parseZkey rejects an unsupported protocol, modulus, domain size or public signal count', () => {
     const u32 = (offset: number, value: number) => changed(zkey, (_, view) => view.setUint32(offset, value, true));
     assert.throws(() => parseZkey(u32(at(zkey, 1), 2)), isCodedError('zkey_invalid', /Groth16/));
-    assert.throws(() => parseZkey(u32(at(zkey, 2), 48)), isCodedError('zkey_invalid', /BLS12-381/));
+    assert.throws(() => parseZkey(u32(at(zkey, 2), 48)), isCodedError('zkey_curve_unsupported', /BLS12-381/));
     assert.throws(() => parseZkey(u32(at(zkey, 2), 40)), isCodedError('zkey_invalid', /40 bytes/));
     assert.throws(() => parseZkey(u32(at(zkey, 2, 4), 1)), isCodedError('zkey_invalid', /modulus q/));
     assert.throws(() => parseZkey(u32(at(zkey, 2, 40), 1)), isCodedError('zkey_invalid', /modulus r/));

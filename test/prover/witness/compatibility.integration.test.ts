@@ -236,7 +236,7 @@ describe('unsupported witness calculators', () => {
     const module = binaryen.parseText('(module (import "env" "memory" (memory 1)) (func (export "getPWitness")))');
     assert.throws(
       () => new WitnessCalculator(module.emitBinary()),
-      isCodedError('circuit_wasm_invalid', /circom 1.*--wtns/),
+      isCodedError('circuit_wasm_outdated', /circom 1.*--wtns/),
     );
   });
 });
