@@ -29,7 +29,7 @@ const PACKAGES = {
       './kernels/*.wasm': './kernels/*.wasm',
     },
     copies: { 'dist/bundles/int2-unshared.wasm': 'dist/bundles/int2-unshared.wasm' },
-    vendored: ['@noble/hashes/sha3', 'csv-parse', 'micro-eth-signer/abi.js'],
+    vendored: ['@noble/hashes/sha2', '@noble/hashes/sha3', 'csv-parse', 'micro-eth-signer/abi.js'],
     manifest: {
       description: 'The client SDK of the zkraft proving network, and a Groth16 verifier for Node.js and browsers.',
       dependencies: dependencies('eventsource-parser'),
@@ -113,7 +113,8 @@ async function assemble(name, stage) {
       outfile: join(stage, redirects[specifier]),
       bundle: true,
       format: 'esm',
-      platform: 'node',
+      // Browsers load the hashes too, and their build for Node.js imports node:crypto.
+      platform: specifier.startsWith('@noble/') ? 'browser' : 'node',
       metafile: true,
     });
     included.push(...Object.keys(metafile.inputs));

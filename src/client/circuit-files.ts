@@ -5,21 +5,13 @@ import { join } from 'node:path';
 import { diskFailure, makeDirectory, ZkraftError } from '../common/index.ts';
 import type { Circuit } from './api-types.ts';
 import type { CallOptions, CircuitClient, CircuitFileName } from './types.ts';
-import { type FileAccess, type UploadSource, WEB_FILES } from './upload.ts';
+import { digestWith, type FileAccess, type UploadSource, WEB_FILES } from './upload.ts';
 
-const HASH_CHUNK_BYTES = 1024 * 1024;
 const VKEY_BYTES_MAX = 8 * 1024 * 1024;
 
 export const NODE_FILES: FileAccess = {
   open: (file, field) => (typeof file === 'string' ? openPath(file, field) : WEB_FILES.open(file, field)),
-  async digest(source, onProgress) {
-    const hash = createHash('sha256');
-    for (let start = 0; start < source.bytes; start += HASH_CHUNK_BYTES) {
-      onProgress(start / source.bytes);
-      hash.update(await source.read(start, Math.min(source.bytes, start + HASH_CHUNK_BYTES)));
-    }
-    return hash.digest('hex');
-  },
+  digest: (source, onProgress) => digestWith(createHash('sha256'), source, onProgress),
 };
 
 async function openPath(path: string, field: string): Promise<UploadSource> {

@@ -69,9 +69,13 @@ export const callOptions = ({ signal, retriesMax }: CallOptions): Pick<Request, 
   ...(retriesMax === undefined ? {} : { retriesMax }),
 });
 
+export const hexOf = (bytes: Uint8Array): string =>
+  Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+
 /** Returns the header with the caller's idempotency key, or with a random key that covers the retries of one call. */
 export const idempotencyHeader = (options: WriteOptions | undefined) => ({
-  'idempotency-key': options?.idempotencyKey ?? globalThis.crypto.randomUUID(),
+  // A plain HTTP page has no `randomUUID`.
+  'idempotency-key': options?.idempotencyKey ?? hexOf(globalThis.crypto.getRandomValues(new Uint8Array(16))),
 });
 
 /** Encodes an ID or name for use in a path. */

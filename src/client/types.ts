@@ -299,8 +299,7 @@ export interface CircuitClient {
   /**
    * Uploads the files, waits for their validation and returns the ready version, or rejects with the reason for which
    * validation failed. Repeating the call sends only the parts that the gateway lacks. Aborting cancels the validation
-   * and keeps the uploaded parts. The client of `zkraft/client` reads each file into memory to hash it; use
-   * `zkraft/client/node` for large files.
+   * and keeps the uploaded parts.
    */
   addCircuit(circuit: NewCircuit, options?: RegisterOptions): Promise<Circuit>;
   /**

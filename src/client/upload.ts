@@ -4,13 +4,14 @@
  */
 import { ZkraftError } from '../common/core.ts';
 import type { Upload } from './api-types.ts';
-import { callOptions, eitherSignal, type Transport } from './transport.ts';
+import { callOptions, eitherSignal, hexOf, type Transport } from './transport.ts';
 import type { CallOptions, CircuitFile } from './types.ts';
 
 /** Maximum concurrent part uploads. With two, the client sends one part while the gateway stores the other. */
 const PARTS_MAX = 2;
 /** The slowest transfer rate that the timeout of a part allows for. */
 const BYTES_PER_MS_MIN = 32;
+const HASH_CHUNK_BYTES = 1024 * 1024;
 
 export interface UploadSource {
   readonly bytes: number;
@@ -40,13 +41,23 @@ export const WEB_FILES: FileAccess = {
       read: async (start, end) => new Uint8Array(await file.slice(start, end).arrayBuffer().catch(fail)),
     };
   },
-  // Web Crypto has no incremental digest, so this implementation reads the whole file into memory.
-  async digest(source) {
-    const bytes = (await source.read(0, source.bytes)) as Uint8Array<ArrayBuffer>;
-    const digest = await globalThis.crypto.subtle.digest('SHA-256', bytes);
-    return Array.from(new Uint8Array(digest), (byte) => byte.toString(16).padStart(2, '0')).join('');
-  },
+  // Web Crypto's digest is not incremental, and a plain HTTP page does not have it.
+  digest: async (source, onProgress) =>
+    digestWith((await import('@noble/hashes/sha2')).sha256.create(), source, onProgress),
 };
+
+/** Implements `FileAccess.digest` with an incremental hash. */
+export async function digestWith(
+  hash: { update(bytes: Uint8Array): unknown; digest(): Uint8Array },
+  source: UploadSource,
+  onProgress: (fraction: number) => void,
+): Promise<string> {
+  for (let start = 0; start < source.bytes; start += HASH_CHUNK_BYTES) {
+    onProgress(start / source.bytes);
+    hash.update(await source.read(start, Math.min(source.bytes, start + HASH_CHUNK_BYTES)));
+  }
+  return hexOf(hash.digest());
+}
 
 /** Starts an upload on the gateway, or returns the existing upload of the same file. */
 export async function beginUpload(transport: Transport, digest: string, bytes: number, options: CallOptions) {

@@ -74,6 +74,16 @@ test('the web client uploads Blobs and byte arrays, and rejects a file path', as
   for (const text of [KEY, 'wasm']) assert.equal(uploads.get(sha256Hex(text))?.join(''), text);
 });
 
+test('the web client submits and uploads with only the Web Crypto functions of a plain HTTP page', async (t) => {
+  const getRandomValues = crypto.getRandomValues.bind(crypto);
+  t.mock.getter(globalThis, 'crypto', () => ({ getRandomValues }));
+  const { options, circuit, uploads } = setUp();
+  const client = createWebClient(options);
+  await assert.rejects(client.addCircuit({ ...circuit, zkey: new Blob([KEY]) }), REJECTION);
+  assert.equal(uploads.get(sha256Hex(KEY))?.join(''), KEY);
+  assert.equal((await client.submitProof({ circuit_id: 'c', input: {}, fresh: true })).task_id, 't');
+});
+
 test('aborting addCircuit during validation cancels the registration', async () => {
   const { client, circuit, requests } = setUp();
   const options = abortWhen(({ phase }) => phase === 'validating');

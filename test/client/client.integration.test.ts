@@ -162,7 +162,7 @@ describe('submitMerkleTask', () => {
     replies = [errorReply(503, 'database_unavailable'), json(202, submitted)];
     await client().submitMerkleTask({ leaves: ['1'], leaf_index: 0, fresh: true });
     const [first, second] = received.map(({ headers }) => headers['idempotency-key']);
-    assert.match(String(first), /^[0-9a-f-]{36}$/);
+    assert.match(String(first), /^[0-9a-f]{32}$/);
     assert.equal(first, second);
   });
 
