@@ -178,6 +178,7 @@ const filterTasks: Step = async (tab, { client }) => {
   await tab.see(`${ITEMS} / ${ITEMS}`);
   assert.equal(await rows.count(), 3);
   await tab.inspect('tasks');
+  await tab.assertTextFits();
   await tab.click('Cancelled 1');
   await rows.nth(1).waitFor({ state: 'detached' });
   await tab.see('Cancelled', rows);
@@ -228,6 +229,13 @@ const killLeader: Step = async (tab, { network }) => {
   assert.notEqual(await agreedLeader(), killed);
   await tab.see('Unreachable', members.filter({ hasText: killed }));
   await tab.inspect('overview');
+  await tab.rewriteResponses((body) =>
+    body.replace(/"queue":\{[^}]*\}/, '"queue":null').replaceAll(/"completed":\d+/g, '"completed":12345678'),
+  );
+  await tab.see('12,345,678', tab.page.locator('.figures'));
+  await tab.see('Unknown', tab.page.locator('.figures'));
+  await tab.assertTextFits();
+  await tab.page.unrouteAll({ behavior: 'wait' });
   assert.equal(tab.loads, 1);
 };
 
@@ -561,6 +569,8 @@ const showMarkup: Step = async (tab, { client }) => {
     for (const element of elements) await element.filter({ hasText: MARKUP }).first().waitFor();
     assert.equal(await tab.page.locator('main img').count(), 0);
   }
+  const { circuit_version: version } = await client.getCircuit(CIRCUIT);
+  assert.match(await tab.card('Details').innerText(), new RegExp(`Circuit version\\s+${version.slice(0, 8)}`));
   await tab.inspect('failed-task');
   await tab.page.unrouteAll({ behavior: 'wait' });
 };

@@ -16,6 +16,17 @@ const INSPECT = `axe.run({ resultTypes: ['violations'], preload: false }).then((
   overflow: document.documentElement.scrollWidth - document.documentElement.clientWidth,
 }))`;
 
+/** Returns the placeholders that are wider than their fields, and the figures that wrap or leave their tiles. */
+const CUT_TEXTS = `[...document.querySelectorAll('input[placeholder], .figures dd')].flatMap((element) => {
+  const { fontWeight, fontSize, fontFamily, letterSpacing, paddingLeft, paddingRight } = getComputedStyle(element);
+  const font = [fontWeight, fontSize, fontFamily].join(' ');
+  const context = Object.assign(document.createElement('canvas').getContext('2d'), { font, letterSpacing });
+  const text = element.placeholder ?? element.textContent;
+  // A search field reserves room for its clear button.
+  const reserved = parseFloat(paddingLeft) + parseFloat(paddingRight) + (element.type === 'search' ? 16 : 0);
+  return context.measureText(text).width > element.clientWidth - reserved + 1 ? [text] : [];
+})`;
+
 const VIEWPORTS = { desktop: { width: 1360, height: 800 }, phone: { width: 375, height: 740 } };
 type Display = readonly [keyof typeof VIEWPORTS, 'light' | 'dark'];
 const ALL_DISPLAYS: readonly Display[] = [
@@ -106,6 +117,14 @@ export class Tab {
   /** Returns the text of the element that has the keyboard focus. */
   focused(): Promise<string> {
     return this.page.evaluate('document.activeElement.textContent.slice(0, 100)');
+  }
+
+  /** Asserts that placeholders and figures fit on one line, from a phone to a desktop. */
+  async assertTextFits(): Promise<void> {
+    for (const width of [390, 700, 1030, VIEWPORTS.desktop.width]) {
+      await this.page.setViewportSize({ ...VIEWPORTS.desktop, width });
+      assert.deepEqual({ width, cut: await this.page.evaluate(CUT_TEXTS) }, { width, cut: [] });
+    }
   }
 
   /** Drops a file on the element that contains `text`. */

@@ -162,6 +162,7 @@ const TaskFacts = (task: TaskOrBatch) => (
     facts={{
       ID: <Value value={task.task_id} label="ID" />,
       Circuit: <Link href={circuitPath(task.circuit_id, task.circuit_version)}>{task.circuit_id}</Link>,
+      'Circuit version': <Value value={task.circuit_version} label="circuit version" />,
       Tree: (task.tree_id ? [{ tree_id: task.tree_id, version: task.version }] : task.trees)?.map((tree) => (
         <div key={`${tree.tree_id} ${tree.version}`}>
           <Link href={treePath(tree.tree_id)}>

@@ -123,7 +123,8 @@ function Search({ metadata, onMetadata }: { metadata: string; onMetadata(pair: s
         label="Search"
         type="search"
         size={28}
-        placeholder="Task ID, or metadata KEY=VALUE"
+        placeholder="Task ID or KEY=VALUE"
+        title="The start of a task ID, or KEY=VALUE of the metadata"
         defaultValue={metadata}
         onChange={({ target }) => target.value === '' && search('')}
         onKeyDown={({ key, currentTarget }) => key === 'Enter' && search(currentTarget.value)}
