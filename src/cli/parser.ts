@@ -129,12 +129,34 @@ function usage(message: string, commands: readonly CommandModule[], argv: readon
   const [name] = argv;
   if (name === undefined || name.startsWith('-')) return usageError(message);
   const path = commandPath(commands, argv);
+  const meant = findElsewhere(commands, path, argv.slice(path.length)).map((words) => `zkraft ${words.join(' ')}`);
+  if (meant.length > 0) {
+    return usageError(
+      `unknown command ${argv.slice(0, path.length + 1).join(' ')}; did you mean ${meant.join(' or ')}?`,
+    );
+  }
   if (path.length === 0) return usageError(`unknown command ${name}; see zkraft --help`);
   // A misplaced URL can contain a key.
   const text = message
     .replace(/:\/\/\S+/g, '://***')
     .replace(/^Not enough arguments following: (.*)/, '--$1 needs a value');
   return usageError(`${text} (see zkraft ${path.join(' ')} --help)`);
+}
+
+/** Returns the commands that `rest` names in another group than `path`, such as `admin workers ls` for `worker ls`. */
+function findElsewhere(
+  commands: readonly Partial<CommandGroup>[],
+  path: readonly string[],
+  rest: readonly string[],
+  group: readonly string[] = [],
+): string[][] {
+  // Compare only groups with a similar name, so that `trees cancel` does not suggest cancelling a task.
+  const isSimilar = (group.at(-1) ?? '').startsWith(path.findLast((name) => name !== 'admin') ?? '');
+  const found = isSimilar ? commandPath(commands, rest) : [];
+  if (found.length > 0) return [[...group, ...found]];
+  return commands.flatMap((command) =>
+    findElsewhere(command.subcommands ?? [], path, rest, [...group, commandName(command)]),
+  );
 }
 
 /** Returns the leading arguments that name a command and its subcommands. */

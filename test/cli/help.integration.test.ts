@@ -74,6 +74,24 @@ test('in bash, the completion script offers commands, flags and choices, and run
   assert.deepEqual(output.split('\n').slice(0, -1), ['tasks trees', 'revoke', '--kind', 'sparse', '', '']);
 });
 
+test('a command in the wrong group suggests its full name', async () => {
+  const cases = {
+    'workers ls': 'zkraft admin workers ls',
+    'keys list --url https://secret@host': 'zkraft admin keys ls',
+    'worker invite': 'zkraft admin workers invite',
+    'tasks prune': 'zkraft admin tasks prune',
+    'admin trees ls': 'zkraft trees ls',
+    init: 'zkraft cluster init or zkraft admin certs init',
+    'tasks ls --bad': undefined,
+    nothing: undefined,
+  };
+  const checks = Object.entries(cases).map(async ([line, expected]) => {
+    const { code, stderr } = await zkraft(line.split(' '));
+    assert.deepEqual([code, /did you mean (.*)\?/.exec(stderr)?.[1]], [2, expected], line);
+  });
+  await Promise.all(checks);
+});
+
 test('every example can be pasted into a shell from a terminal of 80 columns', async () => {
   for (const words of (await commandPaths()).slice(1)) {
     const block = (await helpText(words, 80)).split('\n\n').find((text) => text.startsWith('Examples:')) ?? '';

@@ -164,6 +164,7 @@ function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[
       .join(', '),
     'Item of': task.batch_id && `${task.batch_id}, position ${task.position}`,
     Circuit: task.circuit_id,
+    'Circuit version': task.circuit_version,
     Tree: (task.tree_id ? [task] : task.trees)?.map((tree) => `${tree.tree_id}, version ${tree.version}`).join('; '),
     Metadata: metadataText(task),
     Submitted: task.created_at,

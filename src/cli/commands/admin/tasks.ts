@@ -239,6 +239,7 @@ function historyLines({ task, cancelRequestId, events, resubmittedAs }: TaskHist
         : [['batch', `${task.batchItem.batchId}, position ${task.batchItem.position}`]]),
       ['status', statusOf(task)],
       ['circuit', task.circuitId],
+      ['version', task.circuitDigest],
       ['payload', JSON.stringify(task.payload)],
       ...(task.trees ?? []).map(({ id, version }) => ['tree', `${id}, version ${version}`]),
       ['owner', task.owner],
