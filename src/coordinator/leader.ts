@@ -403,7 +403,7 @@ export class Leader {
       case 'retry_scheduled': {
         metrics.add('coordinator_retries_total', { code: isErrorCode(event.code) ? event.code : 'internal' });
         const delayMs = event.notBeforeMs - replica.state.nowMs;
-        logger.warn(
+        logger[this.#isInputFault(event) ? 'info' : 'warn'](
           { ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code, delay_ms: delayMs },
           'task retry scheduled',
         );
@@ -417,7 +417,10 @@ export class Leader {
         break;
       case 'failed':
         metrics.add('coordinator_tasks_total', { outcome: 'failed' });
-        logger.error({ ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code }, 'task failed');
+        logger[this.#isInputFault(event) ? 'info' : 'error'](
+          { ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code },
+          'task failed',
+        );
         this.#checkForCrashes(event.taskId);
         break;
       case 'cancelled':
@@ -525,6 +528,12 @@ export class Leader {
       this.scheduler.wake();
     }
     this.scheduler.slotFreed();
+  }
+
+  /** Returns whether an attempt failed because of its input, which needs no action from the operator. */
+  #isInputFault({ taskId, code }: { readonly taskId: string; readonly code: string }): boolean {
+    const failures = this.#options.replica.state.tasks.get(taskId)?.failures?.recent ?? [];
+    return failures.some((failure) => failure.code === code && failure.fault === 'input');
   }
 
   #logFields(taskId: string): Record<string, unknown> {

@@ -1,8 +1,10 @@
 /** Turns task progress and results into reports to the coordinator, log records and metrics. */
+
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../common/index.ts';
 import { builtInCircuit } from '../prover/index.ts';
 import type { ProveResult, Prover } from '../prover/types.ts';
+import { kindOf } from '../tasks/index.ts';
 import type { Connection } from './connection.ts';
 import { isPermanentRejection } from './connection.ts';
 import type { Outcome, WorkerMetrics } from './metrics.ts';
@@ -106,7 +108,7 @@ export class Reporter {
     const fields = { ...taskLogFields(task), circuit: circuitId, code };
     if (code === 'internal')
       logger.error({ ...fields, ...originOf(error) }, 'the task failed with an unexpected exception');
-    else logger.error(fields, error.message);
+    else logger[kindOf(task.payload).faultOf(code) === 'input' ? 'warn' : 'error'](fields, error.message);
     this.reportFailure({ kind: 'failure', lease, requestId, circuitId, code, location: locationOf(error) }, outcome);
   }
 

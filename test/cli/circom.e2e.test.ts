@@ -112,6 +112,24 @@ describe('a circuit that is registered from its source', () => {
     assert.match((await run(`tasks show ${task.task_id}`)).stdout, /tag = 2962962964, limit = 1/);
   });
 
+  it('a bad input logs one warning, and tasks show names the version that rejected it', async () => {
+    const [outAt, errAt] = [network.stdout.length, network.stderr.length];
+    const { task_id } = await client.submitProof({
+      circuit_id: 'tag',
+      input: INPUT,
+      expected_public_signals: ['1', '1'],
+    });
+    const { fault, circuit_version } = await client.waitForTask(task_id);
+    assert.equal(fault, 'input');
+    const { stdout } = await run(`tasks show ${task_id}`);
+    const lines = `${network.stdout.slice(outAt)}${network.stderr.slice(errAt)}`.split('\n');
+    assert.deepEqual(
+      lines.filter((line) => line.includes(task_id)).map((line) => /warn|error/.exec(line.toLowerCase())?.[0]),
+      ['warn'],
+    );
+    assert.match(stdout, new RegExp(`^Circuit version +${circuit_version}$`, 'm'));
+  });
+
   it('the key changes only if the constraints change [mutant:source-rotates-key]', async () => {
     // The mutation runner runs this test alone.
     first ??= await run(ADD).then(() => client.getCircuit('tag'));

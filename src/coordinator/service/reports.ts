@@ -117,7 +117,8 @@ export class Reports {
           this.#options.catalog.cached(task.spec.circuitDigest)?.manifest.publicSignals,
         )
       : `${ERROR_TABLE[code].text} See the log of worker ${lease.workerId} for details.`;
-    logger.warn({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');
+    const level = fault === 'input' ? 'info' : 'warn';
+    logger[level]({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');
     const decision = await replica.propose({
       kind: 'task_failed',
       lease,
