@@ -3,7 +3,7 @@
  * At full size, npm installs the application, and the test also runs the cluster and the benchmark.
  */
 import assert from 'node:assert/strict';
-import { chmodSync, readFileSync } from 'node:fs';
+import { chmodSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
@@ -51,6 +51,13 @@ describe('the README', () => {
   after(async () => {
     for (const child of started) await child.stop();
     app.remove();
+  });
+
+  it("the preparation copies no program, which would lack the tutorials' modules", () => {
+    assert.deepEqual(
+      readdirSync(app.directory).filter((name) => name.endsWith('.ts')),
+      [],
+    );
   });
 
   it('the first example writes calldata for every row, and a verifier', async () => {
