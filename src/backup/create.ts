@@ -8,7 +8,15 @@
  */
 import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { diskFailure, makeDirectory, VERSION, ZkraftError } from '../common/index.ts';
+import {
+  diskFailure,
+  GIT_IGNORE,
+  hideFromGit,
+  makeDirectory,
+  makePrivateDirectory,
+  VERSION,
+  ZkraftError,
+} from '../common/index.ts';
 import {
   type DirectoryReport,
   inspectDirectory,
@@ -63,6 +71,7 @@ export async function createBackup(options: BackupOptions): Promise<Backup> {
   const dir = resolve(options.to);
   const isNew = await prepare(dir);
   try {
+    for (const name of [DUMP_FILE, RAFT_DIRECTORY]) await hideFromGit(join(dir, name));
     const manifest = await writeBackup(dir, options);
     return { dir, manifest, bytes: manifest.files.reduce((sum, { bytes }) => sum + bytes, 0) };
   } catch (error) {
@@ -83,7 +92,7 @@ async function prepare(dir: string): Promise<boolean> {
     });
   });
   if (names === undefined) {
-    await makeDirectory(dir, 0o700).catch((error: unknown) => {
+    await makePrivateDirectory(dir).catch((error: unknown) => {
       throw diskFailure(error, dir, 'file_invalid');
     });
     return true;
@@ -113,7 +122,9 @@ async function writeBackup(dir: string, options: BackupOptions): Promise<Manifes
   }
   options.onProgress?.(0.9, 'computing checksums');
   const files: BackupFile[] = [];
-  for (const path of await listFiles(dir)) files.push(await syncAndDigest(dir, path, { signal }));
+  for (const path of await listFiles(dir)) {
+    if (path !== GIT_IGNORE) files.push(await syncAndDigest(dir, path, { signal }));
+  }
   const manifest: Manifest = {
     format: FORMAT,
     zkraft_version: VERSION,

@@ -14,7 +14,7 @@
 import { existsSync } from 'node:fs';
 import { copyFile, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { diskFailure, makeDirectory, ZkraftError } from '../common/index.ts';
+import { diskFailure, GIT_IGNORE, makePrivateDirectory, ZkraftError } from '../common/index.ts';
 import {
   inspectDirectory,
   lockDirectory,
@@ -87,7 +87,7 @@ export interface RestoredBackup {
 
 const STAGING = 'restore-new';
 /** Directory entries that are ignored when checking whether the target directory is empty. */
-const IGNORED_ENTRIES = new Set([STAGING, 'lost+found']);
+const IGNORED_ENTRIES = new Set([STAGING, GIT_IGNORE, 'lost+found']);
 const REJOIN_REMEDY =
   'If a majority of the cluster is available, remove this node and add it again with an empty directory. If all nodes are lost, retry with --force-new-cluster';
 
@@ -345,7 +345,7 @@ async function stage(
   const stagingDir = join(target.dir, STAGING);
   onProgress?.(0.3, 'copying the Raft directory');
   try {
-    await makeDirectory(target.dir, 0o700);
+    await makePrivateDirectory(target.dir);
     await rm(stagingDir, { recursive: true, force: true });
     for (const { path } of files) {
       if (!path.startsWith(`${RAFT_DIRECTORY}/`)) continue;
@@ -370,6 +370,7 @@ async function stage(
 
 async function unstage({ dir, isNew }: RaftTarget): Promise<void> {
   await rm(join(dir, STAGING), { recursive: true, force: true });
+  if (isNew) await rm(join(dir, GIT_IGNORE), { force: true });
   // Remove the directory if the restore created it. If another process has added files, rmdir fails and the directory
   // remains.
   if (isNew) await rmdir(dir).catch(() => {});

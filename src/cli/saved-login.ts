@@ -2,7 +2,14 @@
 import { rm } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { diskFailure, makeDirectory, replaceFile, tryReadFile, ZkraftError } from '../common/index.ts';
+import {
+  diskFailure,
+  hideFromGit,
+  makePrivateDirectory,
+  replaceFile,
+  tryReadFile,
+  ZkraftError,
+} from '../common/index.ts';
 
 export interface Login {
   readonly url: string;
@@ -31,7 +38,8 @@ export function readLogin(): Login | undefined {
 export async function saveLogin(login: Login): Promise<void> {
   const file = loginFile();
   try {
-    await makeDirectory(dirname(file), 0o700);
+    await makePrivateDirectory(dirname(file));
+    await hideFromGit(file);
     await replaceFile(file, `${JSON.stringify(login, null, 2)}\n`);
   } catch (error) {
     throw diskFailure(error, file, 'file_invalid');

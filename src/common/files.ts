@@ -31,6 +31,10 @@ async function makeSingleDirectory(path: string, mode: number): Promise<void> {
   }
 }
 
+/** Returns the absolute path `dir`, followed by each of its parents up to the root. */
+export const directoryAndParents = (dir: string): string[] =>
+  dirname(dir) === dir ? [dir] : [dir, ...directoryAndParents(dirname(dir))];
+
 /**
  * Fsyncs a directory so that its entries survive a power failure. Ignores errors, because some file systems cannot
  * fsync a directory.

@@ -9,6 +9,7 @@ export * from './dir-lock.ts';
 export * from './element-bytes.ts';
 export * from './fair-cache.ts';
 export * from './files.ts';
+export * from './git-ignore.ts';
 export * from './join-token.ts';
 export * from './leaf-text.ts';
 // Export only the type, so that threads that do not log avoid loading pino.

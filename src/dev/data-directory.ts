@@ -2,13 +2,13 @@
 
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Logger, makeDirectory, ZkraftError } from '../common/index.ts';
+import { hideFromGit, type Logger, makePrivateDirectory, ZkraftError } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import type { ServiceGroup } from '../launch/lifecycle.ts';
 import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
 import { generateMasterKey, migrate, openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { type DatabaseChoice, type LocalDatabase, startLocalDatabase } from './database.ts';
-import { encryptionKeyFile } from './local-network.ts';
+import { encryptionKeyFile, privatePaths } from './local-network.ts';
 
 export interface DatabaseOptions {
   /** The network's directory, which must exist. */
@@ -31,11 +31,14 @@ export interface PreparedDatabase {
   readonly failed: Promise<never>;
 }
 
-/** Creates a private directory. Errors name the setting or flag `field`. */
-export async function createDataDirectory(dir: string, field: string): Promise<void> {
-  await makeDirectory(dir, 0o700).catch((cause: Error) => {
-    throw new ZkraftError('config_invalid', `cannot create ${field} ${dir}: ${cause.message}`, { field, cause });
-  });
+/** Creates a network's directory, and hides its private data from Git. Errors name the setting or flag `field`. */
+export async function createDataDirectory(dir: string, field: string, subdirectories: string[] = []): Promise<void> {
+  for (const name of ['.', ...subdirectories]) {
+    await makePrivateDirectory(join(dir, name)).catch((cause: Error) => {
+      throw new ZkraftError('config_invalid', `cannot create ${field} ${dir}: ${cause.message}`, { field, cause });
+    });
+  }
+  for (const path of privatePaths(dir)) await hideFromGit(path);
 }
 
 /**

@@ -5,7 +5,7 @@
  */
 import { existsSync, lstatSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { isLoopback, lockHolder, tryReadFile, ZkraftError } from '../common/index.ts';
+import { isLoopback, lockHolder, systemCodeOf, tryReadFile, ZkraftError } from '../common/index.ts';
 import { type Config, loadConfig } from '../config/index.ts';
 import { LOCK_FILE, storedKind } from './postgres/layout.ts';
 
@@ -35,6 +35,13 @@ export const postgresDir = (dir: string): string => join(dir, 'postgres');
 
 export const settingsFile = (dir: string, name: string): string => join(dir, 'config', `${name}.yaml`);
 
+/** Returns the database, the master key and the records of a network. */
+export const privatePaths = (dir: string): string[] => [
+  postgresDir(dir),
+  encryptionKeyFile(dir),
+  ...Object.values(RECORD_FILES).map((name) => join(dir, name)),
+];
+
 /** Reads the settings of the first coordinator: its Raft directory, port and certificates. */
 export function coordinatorSettings({ kind, dir }: LocalNetwork): Config {
   if (kind === 'cluster') return loadConfig({ file: settingsFile(dir, 'coordinator-1') });
@@ -45,10 +52,11 @@ export function coordinatorSettings({ kind, dir }: LocalNetwork): Config {
  * Returns the network whose data is in `path`, or undefined if there is none.
  *
  * The files in the directory decide where commands send private inputs and keys, and which database they start. This
- * function therefore throws `config_invalid` if another user may have written them, or if the record names an address
- * that is not on this machine.
+ * function therefore throws `config_invalid` if they cannot be read, if another user may have written them, or if the
+ * record names an address that is not on this machine.
  */
 export function readLocalNetwork(path: string): LocalNetwork | undefined {
+  if (isForbidden(path)) throw untrusted(resolve(path), 'you have no permission to read it');
   const dir = resolve(path);
   if (storedKind(postgresDir(dir)) === undefined) return undefined;
   const kind = existsSync(settingsFile(dir, 'gateway')) ? 'cluster' : 'dev';
@@ -65,6 +73,16 @@ export function readLocalNetwork(path: string): LocalNetwork | undefined {
     (record.databaseUrl === undefined || /^postgresql:\/\/\w+@\/\w+\?host=%2F[^&]*&port=\d+$/.test(record.databaseUrl));
   if (!isLocal) throw untrusted(dir, `${RECORD_FILES[kind]} names an address that is not a loopback address`);
   return { kind, dir, running: record };
+}
+
+/** Returns whether the user lacks the permission to look up files in `dir`. */
+export function isForbidden(dir: string): boolean {
+  try {
+    statSync(`${dir}/.`);
+    return false;
+  } catch (error) {
+    return systemCodeOf(error) === 'EACCES';
+  }
 }
 
 /** Throws `config_invalid` if `dir` is world-writable, or if another user owns `dir` or one of `entries`. */

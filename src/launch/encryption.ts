@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { link, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { diskFailure, type Logger, syncDirectory, systemCodeOf, ZkraftError } from '../common/index.ts';
+import { diskFailure, hideFromGit, type Logger, syncDirectory, systemCodeOf, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { noMasterKey, type StoreHealth } from '../store/index.ts';
 
@@ -36,6 +36,7 @@ export async function createKeyFile(path: string, key: string): Promise<void> {
   } finally {
     await rm(temporary, { force: true }).catch(() => {});
   }
+  await hideFromGit(path);
   await syncDirectory(dirname(path));
 }
 

@@ -7,6 +7,7 @@ import {
   isJoinToken,
   isPortFree,
   type Logger,
+  makePrivateDirectory,
   messageOf,
   parseJoinToken,
   VERSION,
@@ -74,7 +75,7 @@ export async function launchWorker(
     defaultWorkerId((identity && commonNameOf(identity.cert)) ?? hostname(), dependencies.idSuffix);
   checkListener(config, joined !== undefined);
   const access = joined === undefined ? accessLoader(config) : () => joined.access();
-  const dir = join(config.get('data.dir'), 'worker');
+  const dir = await workerDirectory(config);
   const worker = await startWorker({
     ...config.settings,
     id,
@@ -117,13 +118,20 @@ export async function openJoinedIdentity(
   if (config.get('tls.cert_file') !== '') return undefined;
   const hasAddresses = config.sourceOf('worker.coordinator_address') !== 'default';
   return await JoinedIdentity.open({
-    dir: join(config.get('data.dir'), 'worker'),
+    dir: await workerDirectory(config),
     token,
     name: config.get('worker.id') || hostname(),
     addresses: hasAddresses ? config.get('worker.coordinator_address') : undefined,
     logger,
     signal,
   });
+}
+
+/** Creates the directory of the worker's keys and circuits. The code that uses it reports if that has failed. */
+async function workerDirectory(config: Config): Promise<string> {
+  const dir = join(config.get('data.dir'), 'worker');
+  for (const path of [config.get('data.dir'), dir]) await makePrivateDirectory(path).catch(() => {});
+  return dir;
 }
 
 /** Returns `worker.token` if it is a join token, and otherwise the empty string. */

@@ -16,11 +16,12 @@ import {
   backoffMs,
   type DirLock,
   diskFailure,
+  hideFromGit,
   hostOf,
   type JoinToken,
   type Logger,
   lockDir,
-  makeDirectory,
+  makePrivateDirectory,
   parseJoinToken,
   replaceFile,
   sha256Hex,
@@ -95,7 +96,7 @@ export class JoinedIdentity {
     const file = join(dir, IDENTITY_FILE);
     const token = options.token === '' ? undefined : parseJoinToken(options.token);
     if (token === undefined && !existsSync(file)) return undefined;
-    await makeDirectory(dir, 0o700).catch((error) => {
+    await makePrivateDirectory(dir).catch((error) => {
       throw diskFailure(error, dir, 'config_invalid');
     });
     const lock = await lockDir(dir, { file: 'identity.lock', field: 'data.dir', code: 'config_invalid' });
@@ -372,6 +373,7 @@ async function readIdentity(file: string): Promise<Stored | undefined> {
 /** Replaces a file atomically and durably. Only the owner can read the file. */
 async function writePrivate(file: string, text: string): Promise<void> {
   try {
+    await hideFromGit(file);
     await replaceFile(file, text);
   } catch (error) {
     throw diskFailure(error, file, 'config_invalid');

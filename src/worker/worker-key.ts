@@ -7,7 +7,7 @@
 import { randomBytes } from 'node:crypto';
 import { link, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Logger, syncDirectory } from '../common/index.ts';
+import { hideFromGit, type Logger, syncDirectory } from '../common/index.ts';
 import { WORKER_KEY } from '../common/rpc/index.ts';
 
 const FILE = 'worker.key';
@@ -45,6 +45,7 @@ async function loadOrStore(dir: string, fresh: string): Promise<string> {
   const existing = await readFile(path, 'utf8').catch(() => undefined);
   if (existing !== undefined) return existing.trim();
   await mkdir(dir, { recursive: true, mode: 0o700 });
+  await hideFromGit(path);
   const tempPath = `${path}.${fresh.slice(0, 8)}.tmp`;
   await writeFile(tempPath, fresh, { mode: 0o600, flush: true });
   try {

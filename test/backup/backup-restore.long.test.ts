@@ -339,7 +339,7 @@ describe('backup and restore of a network', () => {
     it('both restore and backup reject the partial directory left by a backup that was killed with SIGKILL', async () => {
       const backup = await startBackup(at('killed'));
       await backup.kill();
-      assert.deepEqual(readdirSync(at('killed')), ['database.dump']);
+      assert.deepEqual(readdirSync(at('killed')), ['.gitignore', 'database.dump']);
       const empty = await postgres.createDatabase({ migrated: false });
       const rejected = await zkraft(['admin', 'restore', '--from', at('killed'), '--json'], env(empty));
       assert.equal(rejected.code, 1, rejected.stdout);

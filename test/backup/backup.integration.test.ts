@@ -128,7 +128,10 @@ describe('Raft directory backup and restore', () => {
     assert.ok(!existsSync(at('restored')));
     const { raft } = await restore({ forceNewCluster: true });
     assert.equal(raft?.recovered?.oldClusterId, clusterId);
-    assert.deepEqual(readdirSync(at('restored')).sort(), ['end.mark', 'identity.json', 'log', 'snapshots'].sort());
+    assert.deepEqual(
+      readdirSync(at('restored')).sort(),
+      ['.gitignore', 'end.mark', 'identity.json', 'log', 'snapshots'].sort(),
+    );
     const report = await inspectDirectory(at('restored'));
     assert.notEqual(report.identity.clusterId, clusterId);
     assert.deepEqual([report.generation, report.predecessors], [2, [clusterId]]);

@@ -40,7 +40,7 @@ describe('zkraft admin certs', () => {
     assert.ok(read('node-1.crt').checkHost('n1.example') && read('node-1.crt').checkIP('10.0.0.5'));
     assert.deepEqual(
       readdirSync(dir).sort(),
-      ['ca.crt', 'ca.key', 'node-1.crt', 'node-1.key'],
+      ['.gitignore', 'ca.crt', 'ca.key', 'node-1.crt', 'node-1.key'],
       'no temporary files remain',
     );
     for (const name of ['ca.key', 'node-1.key']) assert.equal(statSync(pathOf(name)).mode & 0o777, 0o600, name);

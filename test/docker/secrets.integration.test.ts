@@ -26,7 +26,7 @@ before(() => makeSecrets(secretsDir));
 
 const files = (at = secretsDir): string[] =>
   readdirSync(at, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
+    .filter((entry) => entry.isFile() && entry.name !== '.gitignore')
     .map((entry) => join(entry.parentPath, entry.name).slice(at.length + 1))
     .sort();
 const modeOf = (path: string): string => (statSync(path).mode & 0o777).toString(8);
@@ -197,6 +197,6 @@ describe('generated certificates', () => {
 const contents = (caName: string): Record<string, string> =>
   Object.fromEntries(
     readdirSync(join(secretsDir, caName))
-      .filter((name) => name !== 'ca.key')
+      .filter((name) => name !== 'ca.key' && !name.startsWith('.'))
       .map((name) => [name, `${caName}/${name}`]),
   );

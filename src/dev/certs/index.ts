@@ -10,7 +10,7 @@ import { existsSync } from 'node:fs';
 import { chmod, readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
-import { diskFailure, makeDirectory, replaceFile, ZkraftError } from '../../common/index.ts';
+import { diskFailure, hideFromGit, makePrivateDirectory, replaceFile, ZkraftError } from '../../common/index.ts';
 import {
   type CertificatePair,
   checkNodeName,
@@ -139,9 +139,10 @@ async function writePair(
   force: boolean,
 ): Promise<void> {
   try {
-    await makeDirectory(dirname(keyFile), 0o700);
+    await makePrivateDirectory(dirname(keyFile));
     // Without `force`, fail if another process has created the key in the meantime.
     await (force ? replaceFile(keyFile, key) : createKeyFile(keyFile, key.trimEnd()));
+    await hideFromGit(keyFile);
     await replaceFile(certFile, cert);
     await chmod(certFile, 0o644);
   } catch (error) {

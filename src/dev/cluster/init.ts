@@ -13,8 +13,9 @@ import { unescape as decode } from 'node:querystring';
 import { Document, parse, stringify } from 'yaml';
 import {
   diskFailure,
+  hideFromGit,
   isLoopback,
-  makeDirectory,
+  makePrivateDirectory,
   messageOf,
   PACKAGE_ROOT,
   replaceFile,
@@ -272,7 +273,8 @@ class Output {
   async put(file: string, text: string): Promise<void> {
     try {
       if (tryReadFile(file) === text) return await chmod(file, 0o600);
-      await makeDirectory(dirname(file), 0o700);
+      for (const dir of [this.#options.out, dirname(file)]) await makePrivateDirectory(dir);
+      await hideFromGit(file);
       await replaceFile(file, text);
       await syncDirectory(dirname(file));
     } catch (error) {

@@ -9,7 +9,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
-import { isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
+import { hideFromGit, isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
 import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
 import { createDataDirectory, startDatabase } from '../data-directory.ts';
@@ -88,10 +88,13 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
   try {
     checkRaftPortsUnchanged(dir, plan);
     await checkPortsFree(plan);
-    for (const name of ['config', 'logs']) await createDataDirectory(join(dir, name), 'dir');
+    await createDataDirectory(dir, 'dir', ['config', 'logs']);
     step(0, 'issuing certificates');
     await ensureCertificates(dir, plan, new Date());
-    for (const { name, settings } of plan) await replaceFile(settingsFile(dir, name), stringify(settings));
+    for (const { name, settings } of plan) {
+      await hideFromGit(settingsFile(dir, name));
+      await replaceFile(settingsFile(dir, name), stringify(settings));
+    }
     const onProgress = (fraction: number, stage: string): void => step(0.02 + 0.78 * fraction, stage);
     const { postgres, store, failed } = await startDatabase(group, { ...options, dir, onProgress });
     await store.close();

@@ -7,7 +7,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { invariant, makeDirectory, ZkraftError } from '../../common/index.ts';
+import { invariant, makePrivateDirectory, ZkraftError } from '../../common/index.ts';
 import { writeFileDurably } from '../storage/durable-files.ts';
 import {
   createLevelLog,
@@ -71,7 +71,7 @@ export class DirectoryStorage implements NodeStorage {
     const { dir } = this.#options;
     const nodeName = this.#nodeName();
     const path = join(dir, INCARNATION_FILE);
-    await makeDirectory(dir, 0o700);
+    await makePrivateDirectory(dir);
     const stored = await readFile(path, 'utf8').catch(() => undefined);
     if (stored !== undefined) return parse(stored, path, nodeName);
     const generated = { nodeName, nodeId: generateNodeId(), incarnationId: randomUUID() };

@@ -9,7 +9,7 @@ import { existsSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
-import { makeDirectory, ZkraftError } from '../../common/index.ts';
+import { makePrivateDirectory, ZkraftError } from '../../common/index.ts';
 import type { Disk, DiskPut, KeyRange } from './disk.ts';
 import { syncDir, writeFileDurably } from './durable-files.ts';
 import { MARK_BYTES, MARK_SLOT_BYTES } from './end-mark.ts';
@@ -36,7 +36,7 @@ export class LevelDisk implements Disk {
   }
 
   async open(mayCreate: boolean): Promise<void> {
-    await makeDirectory(this.location, 0o700);
+    await makePrivateDirectory(this.location);
     const directory = join(this.location, LEVELDB_DIRECTORY);
     if (!mayCreate && !existsSync(directory)) {
       throw new ZkraftError('log_corrupt', `the subdirectory ${LEVELDB_DIRECTORY}/ is missing`);

@@ -2,7 +2,7 @@
 import { writeFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
-import { diskFailure, plural, systemCodeOf } from '../../../common/index.ts';
+import { diskFailure, hideFromGit, plural, systemCodeOf } from '../../../common/index.ts';
 import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { argument, stringOption } from '../../options.ts';
@@ -63,6 +63,7 @@ const invite = gatewayCommand(
         await client.cancelInvitation(invitation.id).catch(() => {});
         throw diskFailure(error, `--out ${out}`, systemCodeOf(error) === 'EEXIST' ? 'file_exists' : 'usage');
       });
+      await hideFromGit(out);
     }
     const { id, uses_left: uses, expires_at } = invitation;
     const limits = limitsText(invitation.owners, invitation.slots);
