@@ -3,19 +3,22 @@
  *
  * 1. `--url` or `--dir`.
  * 2. ZKRAFT_URL.
- * 3. The `zkraft dev` or `zkraft cluster up` network of the working directory, even if it is stopped.
+ * 3. The `zkraft dev` or `zkraft cluster up` network of the working directory or its nearest parent that has one. If
+ *    that network is stopped or untrusted, the search still ends there.
  * 4. The login that `zkraft login` saved.
  *
  * Most commands need only the gateway. The few that use the database or a coordinator directly take their settings from
  * a local network, unless the user gives database settings. No command uses both a gateway and a database.
  */
+import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { tryReadFile, ZkraftError } from '../common/index.ts';
+import { directoryAndParents, tryReadFile, ZkraftError } from '../common/index.ts';
 import { type Config, flagOf, SETTINGS, type SettingKey } from '../config/index.ts';
 import {
   coordinatorSettings,
   encryptionKeyFile,
+  isForbidden,
   type LocalNetwork,
   postgresDir,
   readLocalNetwork,
@@ -195,17 +198,26 @@ const candidatesIn = (dir: string, dataDir: string = SETTINGS['data.dir'].defaul
   ...new Set(['.', dataDir, CLUSTER_DIR].map((path) => resolve(dir, path))),
 ];
 
-/** Returns the networks of the working directory. Warns about any that cannot be trusted, and omits them. */
+/**
+ * Returns the networks of the working directory, or else of the nearest parent that has any. Throws `config_invalid` if
+ * one of them cannot be trusted.
+ */
 function discoverNetworks(): LocalNetwork[] {
-  return candidatesIn('.', process.env.ZKRAFT_DATA_DIR || undefined).flatMap((dir) => {
-    try {
-      return readLocalNetwork(dir) ?? [];
-    } catch (error) {
-      process.stderr.write(`Warning: ${(error as Error).message}\n`);
-      return [];
-    }
-  });
+  for (const [level, dir] of directoryAndParents(process.cwd()).entries()) {
+    // A directory such as /tmp is not part of the project, and any user could block commands by adding a network to it.
+    if (level > 0 && (isForbidden(dir) || (statSync(dir).mode & SHARED_MODE) === SHARED_MODE)) break;
+    const candidates = candidatesIn(dir, process.env.ZKRAFT_DATA_DIR || undefined);
+    // After sudo -u, the working directory itself may be forbidden, which is no sign of a network.
+    const networks = candidates
+      .filter((path) => !(isForbidden(dir) && path.startsWith(dir)))
+      .flatMap((candidate) => readLocalNetwork(candidate) ?? []);
+    if (networks.length > 0) return networks;
+  }
+  return [];
 }
+
+/** The mode bits of a directory that all users share: sticky and world-writable. */
+const SHARED_MODE = 0o1002;
 
 /** Returns the network that `--dir` names. */
 function networkAt(dir: string): LocalNetwork {

@@ -6,12 +6,15 @@ import { chmodSync, chownSync, copyFileSync, mkdirSync, readFileSync, rmSync, st
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { after, before, describe, it, type TestContext } from 'node:test';
+import { findGateway } from '../../src/cli/network.ts';
+import { saveLogin } from '../../src/cli/saved-login.ts';
 import { freePortBlock } from '../../src/common/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { choosePorts } from '../../src/dev/network.ts';
 import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { startDev, startService, zkraft } from '../support/cli.ts';
+import { initRepository, skipWithoutGit } from '../support/git.ts';
 import { scaled } from '../support/scale.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -65,14 +68,18 @@ for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster']
     });
     after(() => network?.stop());
 
-    it('commands find the network, and name it on standard error', async () => {
+    it('commands find the network, also from a subdirectory, and name it on standard error', async () => {
       await json('submit --leaves leaves.json --index 1 --depth 4');
       const [id] = await taskIds();
-      const shown = await run(`tasks show ${id} --json`);
+      mkdirSync(join(cwd, 'a/b'), { recursive: true });
+      const shown = await zkraft(['tasks', 'show', `${id}`, '--json'], {}, join(cwd, 'a/b'));
       assert.match(shown.stdout, /"completed"/);
       assert.match(shown.stderr, new RegExp(`^Using the .* in ${dir} \\(http://127.0.0.1:\\d+\\)\n$`));
       assert.deepEqual(await taskIds('admin tasks'), [id]);
-      assert.match((await run(`admin tasks show ${id?.slice(0, 8)}`)).stdout, new RegExp(`^task +${id}`));
+      assert.match(
+        (await run(`admin tasks show ${id?.slice(0, 8)}`)).stdout,
+        new RegExp(`^task +${id}.*${shown.json().circuit_version}`, 's'),
+      );
       const keys = await run('admin encryption status', { ZKRAFT_ENCRYPTION_KEY: 'a'.repeat(64) });
       assert.match(keys.stderr, /Ignoring environment ZKRAFT_ENCRYPTION_KEY: .* must be in .*encryption\.key/);
       const raft = await run('admin raft list-peers');
@@ -112,6 +119,19 @@ for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster']
       network = await definition.start(dir);
       assert.deepEqual(await taskIds(), saved);
       await json('submit --leaves leaves.json --index 2 --depth 4');
+    });
+
+    it('Git sees neither the network, nor its backup, nor a join token, nor a worker', {
+      skip: skipWithoutGit,
+    }, async () => {
+      const visible = initRepository(cwd);
+      assert.deepEqual(visible(), ['leaves.json']);
+      if (kind === 'dev') return;
+      await json('admin workers invite --out join-token');
+      await (
+        await startService('worker', ['--join-file', join(cwd, 'join-token'), '--data-dir', join(cwd, 'data')])
+      ).stop();
+      assert.deepEqual(visible(), ['.gitignore', 'leaves.json']);
     });
   });
 }
@@ -192,33 +212,33 @@ describe('a network with API keys', () => {
     assert.match((await operator.run('admin tasks ls --dir . --database-host h')).stderr, /each name a network/);
   });
 
-  it('a record is ignored if it is stale or names another machine', async (t) => {
+  it('a record is refused if it is stale or names another machine', async (t) => {
     const file = join(dir, 'dev.json');
     const text = readFileSync(file, 'utf8');
     t.after(() => writeFileSync(file, text));
     for (const [change, message] of [
       [{ pid: process.pid }, /is not running/],
-      [{ gatewayUrl: 'http://zk.example' }, /not a loopback address.*no network was found/s],
-      [{ databaseUrl: 'postgresql://u@db.example/zkraft' }, /not a loopback address.*no network was found/s],
+      [{ gatewayUrl: 'http://zk.example' }, /not a loopback address.*config_invalid/],
+      [{ databaseUrl: 'postgresql://u@db.example/zkraft' }, /not a loopback address.*config_invalid/],
     ] as const) {
       writeFileSync(file, JSON.stringify({ ...JSON.parse(text), ...change }));
       assert.match((await operator.run('tasks ls')).stderr, message);
     }
   });
 
-  it("another user's network is ignored", { skip: process.getuid?.() !== 0 }, async () => {
+  it("another user's network is refused", { skip: process.getuid?.() !== 0 }, async () => {
     for (const path of [dir, join(dir, 'postgres'), join(dir, 'dev.json')]) {
       chownSync(path, 12_345, 0);
       const { stderr } = await operator.run('tasks ls').finally(() => chownSync(path, 0, 0));
-      assert.match(stderr, /belongs to another user.*no network was found/s, path);
+      assert.match(stderr, /belongs to another user.*config_invalid/, path);
     }
   });
 
-  it('a network in a world-writable directory is ignored', async (t) => {
+  it('a network in a world-writable directory is refused', async (t) => {
     const { mode } = statSync(dir);
     chmodSync(dir, 0o1777);
     t.after(() => chmodSync(dir, mode));
-    assert.match((await operator.run('tasks ls')).stderr, /every user may write to it.*no network was found/s);
+    assert.match((await operator.run('tasks ls')).stderr, /every user may write to it.*config_invalid/);
   });
 
   it('a stopped network in the working directory is not replaced by the login', async (t) => {
@@ -234,6 +254,64 @@ describe('a network with API keys', () => {
   it('zkraft login --forget deletes the login', async () => {
     await user.json('login --forget');
     assert.match((await user.run('tasks ls')).stderr, /network_not_found/);
+  });
+});
+
+describe('with a saved login', () => {
+  const url = 'https://login.example';
+  let count = 0;
+
+  /** Creates a project with a stopped network. `find` returns the gateway's URL for one of its directories. */
+  async function project(t: TestContext) {
+    const { cwd } = workingDirectory(`project-${count++}`);
+    const [env, previous] = [process.env, process.cwd()];
+    t.after(() => {
+      process.env = env;
+      process.chdir(previous);
+    });
+    process.env = { XDG_CONFIG_HOME: cwd };
+    await saveLogin({ url });
+    const addNetwork = (path: string): string => {
+      mkdirSync(join(cwd, path, '.zkraft/postgres'), { recursive: true });
+      writeFileSync(join(cwd, path, '.zkraft/postgres/postgres.json'), '{}');
+      return join(cwd, path, '.zkraft');
+    };
+    const find = (path: string): string => {
+      process.chdir(join(cwd, path));
+      return findGateway({}).url;
+    };
+    mkdirSync(join(cwd, 'a/b'), { recursive: true });
+    return { cwd, dir: addNetwork('.'), addNetwork, find };
+  }
+
+  it('the nearest stopped network is an error in a subdirectory', async (t) => {
+    const { dir, addNetwork, find } = await project(t);
+    assert.throws(() => find('a/b'), new RegExp(`${dir} is not running`));
+    assert.throws(() => find('a/b'), new RegExp(`${addNetwork('a')} is not running`));
+  });
+
+  it('an untrusted network is an error, except above the working directory in a directory like /tmp', async (t) => {
+    const { cwd, dir, find } = await project(t);
+    chmodSync(dir, 0o777);
+    for (const path of ['.', 'a/b']) assert.throws(() => find(path), { code: 'config_invalid' });
+    chmodSync(cwd, 0o1777);
+    assert.throws(() => find('.'), { code: 'config_invalid' });
+    assert.equal(find('a/b'), url);
+  });
+
+  it('a network that the user cannot read is an error', async (t) => {
+    const { dir, find } = await project(t);
+    const isRoot = process.getuid?.() === 0;
+    chmodSync(root, 0o755);
+    chmodSync(dir, 0);
+    // Root can read everything.
+    if (isRoot) process.seteuid?.(12_345);
+    try {
+      assert.throws(() => find('a'), { code: 'config_invalid', message: /permission/ });
+    } finally {
+      if (isRoot) process.seteuid?.(0);
+      chmodSync(dir, 0o700);
+    }
   });
 });
 
