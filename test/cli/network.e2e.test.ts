@@ -124,6 +124,8 @@ for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster']
     it('Git sees neither the network, nor its backup, nor a join token, nor a worker', {
       skip: skipWithoutGit,
     }, async () => {
+      // Remove the public circuit files that zkraft setup wrote beside the cluster.
+      if (kind === 'cluster') rmSync(join(cwd, '.zkraft'), { recursive: true });
       const visible = initRepository(cwd);
       assert.deepEqual(visible(), ['leaves.json']);
       if (kind === 'dev') return;

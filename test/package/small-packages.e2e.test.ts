@@ -115,7 +115,7 @@ it('a browser bundle gets the browser build of the original snarkjs, from import
 });
 
 it('the client contains the packages that it imports on first use, with their licences', () => {
-  assert.equal(bundledFiles("export * from '@zkraft/client/node';", 'node').match(/dist\/vendor\//g)?.length, 3);
+  assert.equal(bundledFiles("export * from '@zkraft/client/node';", 'node').match(/dist\/vendor\//g)?.length, 4);
   const notices = readFileSync(app.path('node_modules/@zkraft/client/licences.txt'), 'utf8');
   for (const name of ['@noble/hashes', 'csv-parse', 'micro-eth-signer']) assert.ok(notices.includes(`\n${name} `));
   assert.doesNotMatch(notices, /GPL/);
