@@ -130,6 +130,8 @@ export {
 export type { MemoryMeter } from './trees/sparse-pages.ts';
 export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
 export * from './types.ts';
+export { type CircuitLogOptions, readCircuitLog } from './validation/circuit-log.ts';
 export * from './validation/index.ts';
+export { describeCallers, parseChain, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
 export { requireDeadlines } from './witness/limits.ts';

@@ -1,4 +1,5 @@
 /** The classes of fault that can end a proving attempt, and the record of a task's failed attempts. */
+import type { TemplateLine } from '../prover/index.ts';
 
 export const FAULTS = ['input', 'circuit', 'worker', 'infrastructure'] as const;
 export type Fault = (typeof FAULTS)[number];
@@ -28,6 +29,8 @@ export interface FailureHistory {
 export interface FaultLocation {
   readonly template?: string | undefined;
   readonly line?: number | undefined;
+  /** The callers of `template`, innermost first. */
+  readonly callers?: TemplateLine[];
   /** Name of an input signal. */
   readonly field?: string | undefined;
   /** Number of values that the circuit expects for `field`, or 0 if the circuit has no such input. */

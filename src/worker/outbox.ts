@@ -146,5 +146,5 @@ function sendCompletion(connection: Connection, report: CompletionReport): Promi
 
 function sendFailure(connection: Connection, report: Report & { kind: 'failure' }): Promise<void> {
   const { lease, code, location } = report;
-  return connection.reportFailure({ lease, code, location });
+  return connection.reportFailure({ lease, code, location: location && { callers: [], ...location } });
 }

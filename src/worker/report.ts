@@ -1,7 +1,7 @@
 /** Task reports (a proof or a failure), and the lease keys that identify them. */
 import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
-import { proofToBytes } from '../prover/index.ts';
+import { parseChain, proofToBytes } from '../prover/index.ts';
 import type { ProveResult } from '../prover/types.ts';
 import type { FaultLocation } from '../tasks/index.ts';
 
@@ -39,8 +39,8 @@ export function locationOf({ code, message, field }: ZkraftError): FaultLocation
     return count === undefined ? { field } : { field, expectedValues: Number(count) };
   }
   if (code === 'unsatisfied_constraint') {
-    const [, template, line] = /template ([\w$]+), line (\d{1,7})/.exec(message) ?? [];
-    return template === undefined ? {} : { template, line: Number(line) };
+    const [failed, ...callers] = parseChain(message);
+    return failed === undefined ? {} : { callers, ...failed };
   }
   if (code !== 'public_signals_mismatch' && code !== 'public_inputs_changed') return {};
   const [, position] = /public signal (\d{1,4})/.exec(message) ?? [];

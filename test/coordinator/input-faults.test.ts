@@ -24,3 +24,36 @@ test("a task's error distinguishes a short array, an unknown signal and a missin
     );
   }
 });
+
+test('a deep chain of templates keeps the constraint and the outermost callers, locally and in a task', async () => {
+  const { wasm } = await cachedCompile({
+    text: `pragma circom 2.1.6;
+    template Nest(n) { signal input x; if (n == 0) { x === 1; } else {
+      Nest(n - 1)(x); } }
+    template Top() { signal input x; Nest(40)(x); }
+    component main = Top();`,
+  });
+  assert.throws(
+    () => new WitnessCalculator(wasm).run({ x: 987654321 }),
+    (error: ZkraftError) => {
+      assert.match(
+        error.message,
+        /template Nest, line 2, fails \(called from \.{3}; (Nest, line 3; ){30}Top, line 4\)$/,
+      );
+      assert.match(
+        describeClaim(error.code, locationOf(error)),
+        /template Nest, line 2 \(called from \.{3}; (Nest, line 3; )+Top, line 4\)\.$/,
+      );
+      return true;
+    },
+  );
+});
+
+test("a worker's list of callers cannot put free text or more than 500 characters into a task's error", () => {
+  const longest = { template: 'T'.repeat(64), line: 2 ** 32 - 1 };
+  const describe = (callers: (typeof longest)[]) => describeClaim('unsatisfied_constraint', { ...longest, callers });
+  for (const template of ['987654321', 'x = 5', '\u001b[31m', 'T\n', 'T'.repeat(65)]) {
+    assert.match(describe([{ template, line: 1 }]), /\(called from \.{3}\)\.$/);
+  }
+  assert.ok(describe(Array(100_000).fill(longest)).length <= 500);
+});

@@ -513,8 +513,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/prover/witness/index.ts',
-        find: 'writeBufferMessage: () => { this.#takeMessage(); },',
-        replace: 'writeBufferMessage: () => { console.log(this.#takeMessage()); },',
+        find: 'this.#onLog = options.onLog;',
+        replace: 'this.#onLog = options.onLog ?? console.log;',
       },
     ],
   },

@@ -55,7 +55,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
     .option('restart', { ...RESTART_OPTION, implies: 'items' })
     .option('key', keyOption('Key to prove present or absent', 'leaves', 'index', 'path', 'zkey', 'input'))
-    .option('path', stringOption('Output of "zkraft trees path --json" for a leaf or a key, instead of --leaves'))
+    .option('path', stringOption('Output of "zkraft trees path --json" for a leaf or a key'))
     .option('bundle', {
       type: 'boolean',
       default: false,
@@ -68,6 +68,11 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('wasm', stringOption('Witness calculator of the custom circuit (circom 2)'))
     .option('input', stringOption("JSON file of the circuit's inputs, by signal name"))
     .option('wtns', stringOption('Witness file of the custom circuit, instead of --wasm and --input'))
+    .option('debug', {
+      type: 'boolean',
+      describe: "Print the circuit's log() output, which can be private",
+      implies: 'wasm',
+    })
     .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
     .option('threads', { type: 'number', requiresArg: true, describe: 'Proving threads [default: one per CPU]' })
     .option('json', JSON_OPTION)
@@ -111,7 +116,7 @@ export const prove = defineCommand(
     if (indices !== undefined) return await withTimeout(argv, context, (timed) => proveIndices(argv, indices, timed));
     if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
     const hasInput = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
-    const timeoutMs = argv.timeout === undefined ? undefined : parseDurationMs(argv.timeout, 'timeout');
+    const timeoutMs = timeoutOf(argv);
     const { createProver } = await import('../../prover/index.ts');
     // Create the prover first, so that its threads start while the main thread opens the circuit.
     await using prover = await createProver(proverConfig(argv, context.terminal));
@@ -145,6 +150,9 @@ export const prove = defineCommand(
     return 0;
   },
 );
+
+const timeoutOf = ({ timeout }: Args): number | undefined =>
+  timeout === undefined ? undefined : parseDurationMs(timeout, 'timeout');
 
 /** Runs `body` with a signal that also aborts when `--timeout` expires. */
 async function withTimeout(
@@ -239,6 +247,14 @@ async function circuitProof(argv: Args, context: CommandContext): Promise<Prepar
   const circuit = await openCustomCircuit(argv, context);
   if (wtns !== undefined) return { circuit, start: (prover, options) => prover.proveWitness(circuit, wtns, options) };
   const input = await readInput(argv.input as string);
+  if (argv.debug) {
+    const { readCircuitLog } = await import('../../prover/index.ts');
+    await readCircuitLog(circuit.wasm as Uint8Array, input, {
+      onLine: (line) => process.stderr.write(`${line}\n`),
+      signal: context.signal,
+      timeoutMs: timeoutOf(argv),
+    });
+  }
   return { circuit, start: (prover, options) => prover.prove(circuit, input, options) };
 }
 

@@ -5,7 +5,7 @@
  * requires a second identity to confirm the fault, if another eligible identity exists.
  */
 import { ERROR_TABLE, type ErrorCode, FairCache, type Logger } from '../../common/index.ts';
-import { signalLabel } from '../../prover/index.ts';
+import { describeCallers, signalLabel, TEMPLATE_NAME } from '../../prover/index.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 import type { Failure, FaultLocation } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -49,7 +49,8 @@ export const mayBeCircuitCrash = (
   circuit: Pick<ScheduledVersion, 'owner'> | undefined,
 ): boolean => circuit?.owner !== undefined && fault === 'worker' && CRASH_CODES.has(code ?? '');
 
-const TEMPLATE = /^[A-Za-z_$][\w$]{0,63}$/;
+/** Keeps a message within the 500 characters that the replicated state stores. */
+const CALLERS_CHARS_MAX = 280;
 const FIELD = /^[A-Za-z_$][\w$.[\]]{0,95}$/;
 
 /**
@@ -58,7 +59,7 @@ const FIELD = /^[A-Za-z_$][\w$.[\]]{0,95}$/;
  */
 export function describeClaim(
   code: ErrorCode,
-  { template = '', line, field = '', expectedValues, signalPosition }: FaultLocation,
+  { template = '', line, callers = [], field = '', expectedValues, signalPosition }: FaultLocation,
   publicSignals?: readonly string[],
 ): string {
   if (code === 'invalid_input' && FIELD.test(field) && expectedValues !== undefined) {
@@ -67,7 +68,9 @@ export function describeClaim(
     return `${field} has the wrong number of values: the circuit expects ${expectedValues}${hint}`;
   }
   const places = [
-    ...(TEMPLATE.test(template) && line !== undefined ? [`template ${template}, line ${line}`] : []),
+    ...(TEMPLATE_NAME.test(template) && line !== undefined
+      ? [`template ${template}, line ${line}${describeCallers(callers, CALLERS_CHARS_MAX)}`]
+      : []),
     ...(FIELD.test(field) ? [`field ${field}`] : []),
     ...(signalPosition === undefined ? [] : [signalLabel(signalPosition, publicSignals)]),
   ];

@@ -9,12 +9,13 @@
  * Each run uses a new instance of the module. A calculator does not clear its signals, so in a reused instance a signal
  * that one run leaves unassigned would keep a private value from the previous run.
  *
- * The calculator's log output is discarded, because it may contain private values. A calculator can loop forever, so
- * the caller must either pass limits or run the calculator in a thread with a timeout.
+ * The calculator's log output is discarded by default, because it may contain private values. A calculator can loop
+ * forever, so the caller must either pass limits or run the calculator in a thread with a timeout.
  */
 import { allocationError, messageOf, R, ZkraftError } from '../../common/index.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES, viewOf, type Witness, witnessValue } from '../formats/index.ts';
 import type { CircuitInput, InputSignal, WitnessLimits } from '../types.ts';
+import { describeCallers, extendChain, type TemplateLine } from './call-chain.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, collectGarbage, memoryExceeded, withDeadline } from './limits.ts';
@@ -22,16 +23,11 @@ import { readSections, writeSections } from './module.ts';
 import { rewriteCalculator, WIRE_BUFFER } from './rewrite.ts';
 import { importMemory, keepMemory, type MemoryPages, SPARE_BYTES_MAX, takeMemory } from './spare-memory.ts';
 
-/** Source location of a constraint that the inputs do not satisfy. */
-export interface FailedConstraint {
-  /** Template name, without circom's instance number. */
-  readonly template: string;
-  readonly line: number;
-}
-
 export interface RunOptions {
   /** Optionally translates a failed constraint to a more specific error than `unsatisfied_constraint`. */
-  readonly explain?: (failed: FailedConstraint) => ZkraftError | undefined;
+  readonly explain?: (failed: TemplateLine) => ZkraftError | undefined;
+  /** Receives the output of the circuit's `log()` calls in pieces. The output can contain private values. */
+  readonly onLog?: (text: string) => void;
 }
 
 const ELEMENT_WORDS = 8;
@@ -39,7 +35,6 @@ const ELEMENT_WORDS = 8;
 const WASM_BYTES_MAX = 1024 * 1024 * 1024;
 /** Maximum number of wires in a circuit. At 32 bytes per wire, the largest witness is 1 GiB. */
 const WIRES_MAX = 1 << 25;
-const TEMPLATE_CHARS_MAX = 64;
 const MESSAGE_CHARS_MAX = 2_000;
 /** The value with which `locateInput` marks an input. Unset signals are zero. */
 const MARKER = 0x5bd1e995n;
@@ -99,6 +94,8 @@ const REQUIRED_EXPORTS: readonly (keyof CalculatorExports)[] = [
 
 /** Shortens text that may quote names from the module, and replaces control and non-ASCII characters. */
 const printable = (text: string): string => text.slice(0, 300).replace(/[^ -~]/g, '?');
+
+const integerOf = (words: Uint32Array): bigint => words.reduceRight((high, word) => (high << 32n) | BigInt(word), 0n);
 
 const invalidCalculator = (reason: string, cause?: unknown): ZkraftError =>
   new ZkraftError(
@@ -266,15 +263,18 @@ class CalculatorInstance {
   readonly memory: WebAssembly.Memory | undefined;
   readonly #exports: CalculatorExports;
   readonly #limits: WitnessLimits | undefined;
-  /** The first error message, which describes the innermost template. */
-  #message = '';
+  /** The failed constraint, followed by its callers. */
+  readonly #chain: TemplateLine[] = [];
+  #onLog: RunOptions['onLog'];
+  #isInLogLine = false;
 
   constructor(module: WebAssembly.Module, limits: WitnessLimits | undefined, memory: WebAssembly.Memory | undefined) {
     this.memory = memory;
     this.#limits = limits;
-    const recordMessage = (): void => {
-      this.#message ||= this.#takeMessage();
-    };
+    const recordMessage = (): void => extendChain(this.#chain, this.#takeMessage());
+    const imports = WebAssembly.Module.imports(module);
+    // In early releases of circom 2.0, `log()` takes one value, and the calculator does not end the line.
+    const endsLines = imports.some(({ name }) => name === 'writeBufferMessage');
     const runtime = {
       exceptionHandler: (code: number) => {
         // Early releases of circom 2.0 leave the message in the buffer without calling `printErrorMessage`.
@@ -282,11 +282,12 @@ class CalculatorInstance {
         throw new CalculatorException(code);
       },
       printErrorMessage: recordMessage,
-      // Drain and discard log messages, which may contain private values.
-      writeBufferMessage: () => {
-        this.#takeMessage();
+      writeBufferMessage: () => this.#log(this.#takeMessage()),
+      showSharedRWMemory: () => {
+        if (this.#onLog === undefined) return;
+        this.#log(String(integerOf(this.#sharedWords())));
+        if (!endsLines) this.#log('\n');
       },
-      showSharedRWMemory: () => {},
       printDebug: () => {},
       ...(memory && { memory }),
     };
@@ -298,7 +299,7 @@ class CalculatorInstance {
         { field: 'wasm' },
       );
     }
-    for (const { module: from, name } of WebAssembly.Module.imports(module)) {
+    for (const { module: from, name } of imports) {
       if (from !== 'runtime' || !Object.hasOwn(runtime, name)) throw invalidCalculator(`it imports ${from}.${name}`);
     }
     const missing = REQUIRED_EXPORTS.find((name) => exported.get(name) !== (name === 'memory' ? name : 'function'));
@@ -336,8 +337,7 @@ class CalculatorInstance {
     const { getVersion, getFieldNumLen32, getRawPrime, getWitnessSize } = this.#exports;
     if (getVersion() !== 2) throw invalidCalculator(`it was compiled by circom ${getVersion()}`);
     getRawPrime();
-    const words = this.#sharedWords().subarray(0, getFieldNumLen32());
-    const prime = words.reduceRight((high, word) => (high << 32n) | BigInt(word), 0n);
+    const prime = integerOf(this.#sharedWords().subarray(0, getFieldNumLen32()));
     if (prime !== R || getFieldNumLen32() !== ELEMENT_WORDS) {
       const name = PRIME_NAMES[`${BigInt.asUintN(64, prime).toString(16)}/${prime.toString(2).length}`];
       const field = name === undefined ? 'a different prime field' : `the prime field ${name}`;
@@ -351,6 +351,7 @@ class CalculatorInstance {
   /** Sets every input. The last input makes the calculator evaluate the circuit. */
   compute(signals: ReadonlyMap<string, readonly bigint[]>, options: RunOptions): void {
     this.#checkLengths(signals);
+    this.#onLog = options.onLog;
     let current = 'input';
     try {
       this.#exports.init(1);
@@ -434,12 +435,19 @@ class CalculatorInstance {
     }
   }
 
+  /** Passes on one argument of a `log()` call, or the line feed that ends the call. */
+  #log(item: string): void {
+    const isEnd = item === '\n';
+    this.#onLog?.(isEnd ? item : `${this.#isInLogLine ? ' ' : ''}${printable(item)}`);
+    this.#isInLogLine = !isEnd;
+  }
+
   #takeMessage(): string {
     let text = '';
     for (let taken = 0; taken < MESSAGE_CHARS_MAX; taken++) {
       const char = this.#exports.getMessageChar();
       if (char === 0) break;
-      text += String.fromCharCode(char & 0x7f);
+      text += String.fromCharCode(char & 0xff);
     }
     return text;
   }
@@ -469,13 +477,13 @@ class CalculatorInstance {
             "compute a .wtns file with circom's C++ witness generator and pass that file with --wtns",
         );
       case ASSERT_FAILED: {
-        // The message has the form "Error in template TopIsRoot_74 line: 75".
-        const match = /template ([\w$]+?)(?:_\d+)? line: (\d{1,7})\b/.exec(this.#message);
-        if (match === null) return unsatisfied('');
-        const failed = { template: (match[1] ?? '').slice(0, TEMPLATE_CHARS_MAX), line: Number(match[2]) };
+        const [failed, ...callers] = this.#chain;
+        if (failed === undefined) return unsatisfied('');
         return (
           options.explain?.(failed) ??
-          unsatisfied(`: the constraint in template ${failed.template}, line ${failed.line}, fails`)
+          unsatisfied(
+            `: the constraint in template ${failed.template}, line ${failed.line}, fails${describeCallers(callers)}`,
+          )
         );
       }
       default:
@@ -494,7 +502,7 @@ export function requireSameCircuit(calculator: WitnessCalculator, key: { readonl
   if (calculator.wires === key.wires) return;
   throw new ZkraftError(
     'circuit_wasm_invalid',
-    `the witness calculator and the zkey belong to different circuits: they have ${calculator.wires} and ${key.wires} wires; use the two files from the same compilation`,
+    `the witness calculator and the zkey belong to different circuits: they have ${calculator.wires} and ${key.wires} wires; use the two files from the same compilation, because --O0, --O1 and --O2 give different wires`,
     { field: 'wasm' },
   );
 }

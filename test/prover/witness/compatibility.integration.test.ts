@@ -15,11 +15,14 @@ import { scaled } from '../../support/scale.ts';
 import { snarkjsWtns } from '../../support/snarkjs-oracle.ts';
 import { assertPublicInputs, COMPILERS, type Compiled, compile } from './compilers.ts';
 
-/** A circuit that fails an assertion for a = 987654321 and divides by zero for a = 987654322. */
+/** A circuit that fails an assertion for a = 987654321, a nested one for 987654323, and divides by zero for a = 987654322. */
 const ARRAYS = `pragma circom 2.0.0;
 template Main() { signal input a; signal input m[2][2]; signal output out; signal output quotient; log(a);
   assert(a != 987654321);
-  out <== a * m[0][1]; quotient <-- 1 \\ (a - 987654322); }
+  out <== a * m[0][1]; quotient <-- 1 \\ (a - 987654322);
+  component outer = Outer(); outer.x <== a; }
+template Outer() { signal input x; component inner = Inner_2(); inner.x <== x; }
+template Inner_2() { signal input x; log(-x); assert(x != 987654323); }
 component main {public [a, m]} = Main();`;
 
 const BUSES = `pragma circom 2.2.0;
@@ -161,6 +164,27 @@ for (const [release, compiler] of Object.entries(COMPILERS)) {
           (error) => isCodedError(code, message)(error) && !inspect(error).includes('98765432'),
         );
       }
+    });
+
+    it('a failed constraint has the chain of templates and the log() output that snarkjs reports', async (t) => {
+      t.mock.method(console, 'error', () => {});
+      const printed = t.mock.method(console, 'log', () => {});
+      const input = { ...GOOD, a: 987654323 };
+      const reference = await snarkjsWtns(compiled.wasm, input).then(() => assert.fail(), String);
+      const chain = Array.from(reference.matchAll(/template (\w+)_\d+ line: (\d+)/g), (m) => `${m[1]}, line ${m[2]}`);
+      // A calculator of circom 2.0.3 stops in the innermost template, and snarkjs reports no location for it.
+      const hasCallers = release !== '2.0.3';
+      assert.deepEqual(chain, hasCallers ? ['Inner_2, line 7', 'Outer, line 6', 'Main, line 5'] : []);
+      const callers = hasCallers ? ` (called from ${chain[1]}; ${chain[2]})` : '';
+      let log = '';
+      const onLog = (text: string): void => {
+        log += text;
+      };
+      assert.throws(() => new WitnessCalculator(compiled.wasm).run(input, { onLog }), {
+        message: `the inputs do not satisfy the circuit: the constraint in template Inner_2, line 7, fails${callers}`,
+      });
+      assert.equal(log, `987654323\n${R - 987654323n}\n`);
+      assert.equal(log, printed.mock.calls.map((call) => `${call.arguments[0]}\n`).join(''));
     });
 
     it('WitnessCalculator detects a missing or extra input value without getInputSize, which circom 2.0.1 does not export', () => {

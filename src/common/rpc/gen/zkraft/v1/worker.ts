@@ -249,7 +249,18 @@ export interface FaultLocation {
     | number
     | undefined;
   /** number of values that the circuit expects for `field`; 0 if it is no input */
-  expectedValues?: number | undefined;
+  expectedValues?:
+    | number
+    | undefined;
+  /** callers of `template`, innermost first; the leader reads the last 32 */
+  callers: TemplateLine[];
+}
+
+/** A line of circom source. */
+export interface TemplateLine {
+  /** empty if the entry stands for omitted callers */
+  template: string;
+  line: number;
 }
 
 export interface SendReportsRequest {
@@ -1867,6 +1878,7 @@ function createBaseFaultLocation(): FaultLocation {
     field: undefined,
     signalPosition: undefined,
     expectedValues: undefined,
+    callers: [],
   };
 }
 
@@ -1886,6 +1898,9 @@ export const FaultLocation: MessageFns<FaultLocation> = {
     }
     if (message.expectedValues !== undefined) {
       writer.uint32(40).uint32(message.expectedValues);
+    }
+    for (const v of message.callers) {
+      TemplateLine.encode(v!, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1941,6 +1956,71 @@ export const FaultLocation: MessageFns<FaultLocation> = {
             }
 
             message.expectedValues = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.callers.push(TemplateLine.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTemplateLine(): TemplateLine {
+  return { template: "", line: 0 };
+}
+
+export const TemplateLine: MessageFns<TemplateLine> = {
+  encode(message: TemplateLine, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.template !== "") {
+      writer.uint32(10).string(message.template);
+    }
+    if (message.line !== 0) {
+      writer.uint32(16).uint32(message.line);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TemplateLine {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTemplateLine();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.template = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.line = reader.uint32();
             continue;
           }
         }

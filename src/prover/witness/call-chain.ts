@@ -1,0 +1,47 @@
+/**
+ * The chain of templates that leads to a failed constraint. A chain comes from a witness calculator or a worker, and
+ * neither is trusted, so only short identifiers and line numbers are ever shown.
+ */
+
+/** A line of circom source. */
+export interface TemplateLine {
+  /** Template name, without circom's instance number. Empty if the entry stands for omitted callers. */
+  readonly template: string;
+  readonly line: number;
+}
+
+export const TEMPLATE_NAME = /^[A-Za-z_$][\w$]{0,63}$/;
+const TEMPLATE_CHARS_MAX = 64;
+const CALLERS_MAX = 32;
+const OMITTED = '...';
+
+/**
+ * Adds the location in a calculator's message, such as "Error in template TopIsRoot_74 line: 75", to `chain`. A
+ * calculator reports the constraint first, and then each caller. A long chain loses its innermost callers, because the
+ * outermost ones are the author's own templates.
+ */
+export function extendChain(chain: TemplateLine[], message: string): void {
+  const [, name, line] = /template ([A-Za-z_$][\w$]*?)(?:_\d+)? line: (\d{1,7})\b/.exec(message) ?? [];
+  if (name === undefined) return;
+  chain.push({ template: name.slice(0, TEMPLATE_CHARS_MAX), line: Number(line) });
+  if (chain.length > 1 + CALLERS_MAX) chain.splice(1, 2, { template: '', line: 0 });
+}
+
+/**
+ * Formats callers, innermost first, as " (called from Age, line 10; Main, line 4)", or as "" if there are none. Writes
+ * "..." for a name that is not a short identifier, and for the innermost callers of a list longer than `charsMax`.
+ */
+export function describeCallers(callers: readonly TemplateLine[], charsMax = Number.POSITIVE_INFINITY): string {
+  const parts = callers
+    .slice(-CALLERS_MAX)
+    .map(({ template, line }) => (TEMPLATE_NAME.test(template) ? `${template}, line ${line}` : OMITTED));
+  while (parts.length > 1 && parts.join('; ').length > charsMax) parts.splice(0, 2, OMITTED);
+  return parts.length === 0 ? '' : ` (called from ${parts.join('; ')})`;
+}
+
+/** Reads the chain, starting with the constraint, from the message of an `unsatisfied_constraint` error. */
+export const parseChain = (message: string): TemplateLine[] =>
+  Array.from(message.matchAll(/([\w$]+), line (\d{1,7})|\.{3}/g), ([, template = '', line = 0]) => ({
+    template,
+    line: Number(line),
+  }));
