@@ -24,7 +24,7 @@ import { parseR1cs, type VerificationKey } from '../formats/index.ts';
 import { type KernelModule, selectKernels } from '../kernels/index.ts';
 import { runInChild } from '../threads/child.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
-import { type CircomSource, compileCircuit } from './compile.ts';
+import { type CircomSource, compileCircuit, mainFileText } from './compile.ts';
 import { type Phase2Stage, phase2Setup } from './phase2.ts';
 import { singlePartySetup } from './single-party.ts';
 
@@ -270,9 +270,8 @@ async function checkFilesExist({ blobs }: ArtifactStore, { circuitId, manifest }
 export function builtInSource(circuitId: string): CircomSource {
   const { file, main, poseidonInputs, publicInputs = [] } = requireBuiltInCircuit(circuitId, 'circuitId');
   const names = [...signalLengths(publicInputs).keys()];
-  const visibility = names.length > 0 ? ` {public [${names.join(', ')}]}` : '';
   return {
-    text: `pragma circom 2.1.6;\ninclude "${basename(file)}";\ncomponent main${visibility} = ${main};\n`,
+    text: mainFileText(basename(file), { template: main, publicInputs: names }),
     includePaths: [join(PACKAGE_ROOT, 'circuits', dirname(file))],
     ...(poseidonInputs === undefined ? {} : { poseidonInputs }),
     simplification: 2,

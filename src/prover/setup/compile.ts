@@ -17,11 +17,14 @@ import { dirname, join, resolve } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { invariant, ZkraftError } from '../../common/index.ts';
 import { runInChild } from '../threads/child.ts';
+import { type CompilerWarning, ownFiles, selectWarnings, WARNING } from './compiler-warnings.ts';
 
 export interface CircomSource {
-  /** Path of a .circom file with a `main` component. Specify exactly one of `file` and `text`. */
+  /** Path of a .circom file. Specify exactly one of `file` and `text`. */
   readonly file?: string;
   readonly text?: string;
+  /** The main component, if the source declares none: a call such as `Sum(3)`, and the names of its public inputs. */
+  readonly main?: { readonly template: string; readonly publicInputs?: readonly string[] | undefined } | undefined;
   /** Additional include directories. After them, `x.circom` and `circomlib/circuits/x.circom` refer to circomlib. */
   readonly includePaths?: readonly string[];
   /**
@@ -33,7 +36,7 @@ export interface CircomSource {
    * Constraint simplification level (circom's --O0, --O1 or --O2). The default, 2, gives the fewest constraints but
    * compiles slowest.
    */
-  readonly simplification?: 0 | 1 | 2;
+  readonly simplification?: 0 | 1 | 2 | undefined;
 }
 
 export interface CompiledCircuit {
@@ -41,6 +44,8 @@ export interface CompiledCircuit {
   readonly wasm: Uint8Array;
   /** Contents of the .sym file: lines of `signal,wire,component,name`. Wire -1 marks an eliminated signal. */
   readonly symbols: string;
+  /** With the option `inspect`, the warnings about unconstrained signals, except those in libraries. */
+  readonly warnings?: readonly CompilerWarning[];
 }
 
 export interface CompileOptions {
@@ -48,6 +53,8 @@ export interface CompileOptions {
   readonly timeoutMs?: number;
   /** If set, the .sym file, which can have hundreds of megabytes, is copied to this path, and `symbols` is empty. */
   readonly symPath?: string;
+  /** Whether the compiler looks for unconstrained signals (circom's --inspect). The compiled files are the same. */
+  readonly inspect?: boolean;
 }
 
 /** Default time limit for compiling one circuit. The largest built-in circuits take many minutes on a busy machine. */
@@ -68,12 +75,12 @@ export async function compileCircuit(source: CircomSource, options: CompileOptio
       field: 'source',
     });
   }
-  const { signal, symPath, timeoutMs = COMPILE_TIMEOUT_MS } = options;
+  const { signal, symPath, inspect = false, timeoutMs = COMPILE_TIMEOUT_MS } = options;
   // This thread owns the directory, because a cancelled thread cannot remove it.
   const workDir = await fs.promises.mkdtemp(join(tmpdir(), 'zkraft-circom-'));
   try {
     return await runInChild<typeof runCompilation>(
-      { moduleUrl: import.meta.url, exportName: 'runCompilation', args: { source, workDir, symPath } },
+      { moduleUrl: import.meta.url, exportName: 'runCompilation', args: { source, workDir, symPath, inspect } },
       { child: 'thread', activity: 'the compilation', signal, timeoutMs },
     );
   } finally {
@@ -85,13 +92,16 @@ interface CompileRequest {
   readonly source: CircomSource;
   readonly workDir: string;
   readonly symPath: string | undefined;
+  readonly inspect: boolean;
 }
 
 /** Implements `compileCircuit` inside its thread, which is blocked while the compiler runs. */
-export async function runCompilation({ source, workDir, symPath }: CompileRequest): Promise<CompiledCircuit> {
+export async function runCompilation({ source, workDir, symPath, inspect }: CompileRequest): Promise<CompiledCircuit> {
   const require = createRequire(import.meta.url);
-  const input = source.file === undefined ? join(workDir, 'main.circom') : resolve(source.file);
-  if (source.text !== undefined) fs.writeFileSync(input, source.text);
+  const file = source.file === undefined ? join(workDir, 'main.circom') : resolve(source.file);
+  if (source.text !== undefined) fs.writeFileSync(file, source.text);
+  const input = source.main === undefined ? file : join(workDir, 'main-component.circom');
+  if (source.main !== undefined) fs.writeFileSync(input, mainFileText(file, source.main));
   const outDir = join(workDir, 'out');
   fs.mkdirSync(outDir);
   const library = circomlibDir(require);
@@ -108,25 +118,34 @@ export async function runCompilation({ source, workDir, symPath }: CompileReques
     '--wasm',
     '--sym',
     `--O${source.simplification ?? 2}`,
+    ...(inspect ? ['--inspect'] : []),
     ...includes.flatMap((path) => ['-l', resolve(path)]),
     '-o',
     outDir,
   ];
-  const output = await runCompiler(args, fs.readFileSync(require.resolve('circom2/circom.wasm')));
+  const { output, opened } = await runCompiler(args, fs.readFileSync(require.resolve('circom2/circom.wasm')));
   const name = input.replace(/^.*[\\/]/, '').replace(/\.[^.]*$/, '');
   const wasmFile = join(outDir, `${name}_js`, `${name}.wasm`);
   if (!fs.existsSync(wasmFile))
     throw new ZkraftError(
       'compile_failed',
-      output || 'the circom compiler produced neither a witness calculator nor an error message',
+      diagnostic(output) || 'the circom compiler produced neither a witness calculator nor an error message',
     );
   const symFile = join(outDir, `${name}.sym`);
   if (symPath !== undefined) fs.copyFileSync(symFile, symPath);
+  const sources = [...opened].filter((path) => !path.startsWith(fs.realpathSync(outDir)));
   return {
     r1cs: readTransferable(join(outDir, `${name}.r1cs`)),
     wasm: readTransferable(wasmFile),
     symbols: symPath === undefined ? fs.readFileSync(symFile, 'utf8') : '',
+    ...(inspect && { warnings: selectWarnings(output, ownFiles(sources, file, includes)) }),
   };
+}
+
+/** Returns the source of a file that includes `file` and declares the main component. */
+export function mainFileText(file: string, { template, publicInputs = [] }: NonNullable<CircomSource['main']>): string {
+  const visibility = publicInputs.length > 0 ? ` {public [${publicInputs.join(', ')}]}` : '';
+  return `pragma circom 2.1.6;\ninclude "${file}";\ncomponent main${visibility} = ${template};\n`;
 }
 
 function circomlibDir(require: NodeJS.Require): string {
@@ -138,8 +157,8 @@ function readTransferable(file: string): Uint8Array {
   return Uint8Array.from(fs.readFileSync(file));
 }
 
-/** Runs the compiler and returns its diagnostics. Throws `compile_failed` if compilation fails. */
-async function runCompiler(args: readonly string[], compiler: Uint8Array): Promise<string> {
+/** Runs the compiler and returns its output and the paths of the files that it opened. Throws `compile_failed`. */
+async function runCompiler(args: readonly string[], compiler: Uint8Array) {
   const { CircomRunner, bindings } = (await import('circom2')).default;
   const output: Buffer[] = [];
   const writeSync = (
@@ -153,24 +172,32 @@ async function runCompiler(args: readonly string[], compiler: Uint8Array): Promi
     output.push(Buffer.from(bytes.subarray(offset, offset + length)));
     return length;
   };
+  const opened = new Set<string>();
+  const openSync = (path: string, flags: number): number => {
+    const fd = fs.openSync(path, flags);
+    if (fs.fstatSync(fd).isFile()) opened.add(fs.realpathSync(path));
+    return fd;
+  };
+  const printed = (): string => stripVTControlCharacters(Buffer.concat(output).toString('utf8'));
   const runner = new CircomRunner({
     args,
     env: {},
     preopens: { '/': '/' },
-    bindings: { ...bindings, isTTY: () => false, fs: { ...fs, writeSync } },
+    bindings: { ...bindings, isTTY: () => false, fs: { ...fs, openSync, writeSync } },
   });
   try {
     await runner.execute(compiler);
   } catch (error) {
-    const text = diagnostic(output);
+    const text = diagnostic(printed());
     invariant(error instanceof Error, 'a value thrown by the circom compiler must be an Error');
     throw new ZkraftError('compile_failed', text || `the circom compiler failed: ${error.message}`, { cause: error });
   }
-  return diagnostic(output);
+  return { output: printed(), opened };
 }
 
-function diagnostic(output: readonly Buffer[]): string {
-  const text = stripVTControlCharacters(Buffer.concat(output).toString('utf8')).trim();
+/** Shortens the output of a failed compilation. Omits the warnings, which could displace the error. */
+function diagnostic(output: string): string {
+  const text = output.replace(WARNING, '').trim();
   return text.length > DIAGNOSTIC_CHARS_MAX ? `${text.slice(0, DIAGNOSTIC_CHARS_MAX)}...` : text;
 }
 

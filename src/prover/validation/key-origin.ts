@@ -23,9 +23,13 @@ const CONTRIBUTION_BYTES = 3 * G1_BYTES + G2_BYTES + HASH_BYTES;
 const BEACON_TYPE = 1;
 
 const otherCircuit = (reason: string): ZkraftError =>
-  new ZkraftError('zkey_invalid', `the zkey is a key for another circuit: ${reason}; use files from one compilation`, {
-    field: 'zkey',
-  });
+  new ZkraftError(
+    'zkey_invalid',
+    `the zkey is a key for another circuit: ${reason}; use files from one compilation, or compile the key's source with the same circom version and the same one of --O0, --O1 and --O2 (circom 2.2 defaults to --O1, and zkraft's --circom to --O2)`,
+    {
+      field: 'zkey',
+    },
+  );
 
 /**
  * Calls `visit` with the byte offset of each coefficient entry in `view`. An entry consists of a matrix (u32), a row

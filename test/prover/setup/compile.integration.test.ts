@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
-import { mkdir, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { mkdir, realpath, writeFile } from 'node:fs/promises';
+import { dirname, join, relative } from 'node:path';
 import { before, describe, it } from 'node:test';
+import { PACKAGE_ROOT } from '../../../src/common/index.ts';
 import { narrowPoseidon } from '../../../src/prover/setup/compile.ts';
 import { compileCircuit } from '../../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
@@ -91,6 +92,44 @@ component main = Mine();`,
     );
     await assert.rejects(compileCircuit({}), isCodedError('invalid_request'));
   });
+
+  it("compileCircuit reports unconstrained signals in the author's files, but not in libraries", async () => {
+    const loose = (name: string) =>
+      `template ${name}(n) { signal input x; signal output y; x * x === n;\n y <-- x * x; }`;
+    const sources = {
+      'parts/own.circom': `\n${loose('parallel Own')}`,
+      'vendor/a.circom': loose('A'),
+      'node_modules/b/b.circom': loose('B'),
+      'src/top.circom': `include "parts/own.circom"; include "a.circom"; include "../node_modules/b/b.circom";
+        include "comparators.circom"; // template A is in a library, /* as is template B */
+        template Top() { signal input x, unused;
+          signal output y[5] <== [Own(1)(x), Own(2)(x), A(1)(x), B(1)(x), LessThan(8)([x, 1])]; }`,
+    };
+    const root = join(await realpath(dir), 'project');
+    for (const [name, text] of Object.entries(sources)) {
+      await mkdir(dirname(join(root, name)), { recursive: true });
+      await writeFile(join(root, name), text);
+    }
+    const { warnings = [] } = await compileCircuit(
+      { file: join(root, 'src/top.circom'), main: { template: 'Top()' }, includePaths: [root, join(root, 'vendor')] },
+      { inspect: true },
+    );
+    assert.deepEqual(
+      warnings
+        .map(({ file, line, message }) => `${relative(root, file)}:${line} ${/signal \w+|<--/.exec(message)}`)
+        .sort(),
+      ['parts/own.circom:2 signal y', 'parts/own.circom:3 <--', 'src/top.circom:3 signal unused'],
+    );
+  });
+
+  if (FULL_SIZE) {
+    it('the example circuits compile without warnings', async () => {
+      for (const example of ['allocation/claim.circom', 'range/range.circom']) {
+        const { warnings } = await compileCircuit({ file: join(PACKAGE_ROOT, 'examples', example) }, { inspect: true });
+        assert.deepEqual(warnings, []);
+      }
+    });
+  }
 
   it('compileCircuit can be cancelled before and during compilation', async () => {
     const stop = new AbortController();
