@@ -15,10 +15,16 @@ import {
   successResponse,
   time,
   trustedSetup,
+  VERSION_PREFIX,
   variants,
 } from './common.ts';
 
 const digest = (description: string) => Type.String({ pattern: DIGEST, description });
+const version = (more = '') =>
+  Type.String({
+    pattern: VERSION_PREFIX,
+    description: `a circuit_version, or at least its first 4 lower-case hexadecimal digits${more}`,
+  });
 const upload = (file: string) => digest(`the SHA-256 of the uploaded ${file}, as 64 lower-case hexadecimal digits`);
 
 export const circuitParams = Type.Object({
@@ -30,13 +36,13 @@ export const circuitParams = Type.Object({
 });
 
 export const versionQuery = Type.Object(
-  { version: Type.Optional(digest('a circuit_version of 64 hexadecimal digits; if omitted, the default version')) },
+  { version: Type.Optional(version('; if omitted, the default version')) },
   closed,
 );
 
 export const versionParams = Type.Object({
   ...circuitParams.properties,
-  digest: digest('a circuit_version of 64 hexadecimal digits'),
+  digest: version(),
 });
 
 export const fileParams = Type.Object({

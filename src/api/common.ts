@@ -21,6 +21,9 @@ export const UUID = '^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4
 
 export const DIGEST = '^[0-9a-f]{64}$';
 
+/** A circuit version in a request: its digest, or a prefix that no other version shares. */
+export const VERSION_PREFIX = '^[0-9a-f]{4,64}$';
+
 export const closed = { additionalProperties: false };
 
 /** One of the forms that an object can have. */

@@ -48,6 +48,9 @@ export const createResponse = successResponse(
   'The new key.',
   {
     key: text('the secret to send as Authorization: Bearer KEY, which cannot be retrieved again'),
+    new_owner: Type.Boolean({
+      description: 'whether the owner had no stored key, circuit or tree before this request',
+    }),
     ...keyFields,
   },
   { title: 'CreatedApiKey' },

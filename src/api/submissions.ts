@@ -3,16 +3,16 @@ import Type, { type Static } from 'typebox';
 import { CIRCUIT_ID } from '../prover/index.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import { BATCH_SIZE_MAX } from '../store/index.ts';
-import { closed, DIGEST, ELEMENT, metadata } from './common.ts';
+import { closed, ELEMENT, metadata, VERSION_PREFIX } from './common.ts';
 import { key, leaf, params as treeParams } from './trees.ts';
 
 /** Body fields that a submission of any task kind accepts. */
 const submitFields = {
   circuit_version: Type.Optional(
     Type.String({
-      pattern: DIGEST,
+      pattern: VERSION_PREFIX,
       description:
-        'the required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits; if omitted, the default version',
+        'the required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits, or at least its first 4 digits; if omitted, the default version',
     }),
   ),
   priority: Type.Optional(
@@ -258,9 +258,9 @@ export const transitionBody = Type.Object(
     ...submitFields,
     circuit_version: Type.Optional(
       Type.String({
-        pattern: DIGEST,
+        pattern: VERSION_PREFIX,
         description:
-          'a version of a merkle-append or merkle-update circuit to use for all links of that type; by default, each link uses the cheapest circuit that the tree allows',
+          'a version of a merkle-append or merkle-update circuit, or at least its first 4 digits, to use for all links of that type; by default, each link uses the cheapest circuit that the tree allows',
       }),
     ),
   },

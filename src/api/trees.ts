@@ -3,7 +3,6 @@ import Type from 'typebox';
 import { APPEND_LEAVES_MAX, CURSOR_BYTES_MAX, UPDATES_MAX } from '../store/index.ts';
 import {
   closed,
-  DIGEST,
   decimal,
   ELEMENT,
   idempotencyHeaders,
@@ -12,6 +11,7 @@ import {
   pageLimit,
   successResponse,
   time,
+  VERSION_PREFIX,
   variants,
 } from './common.ts';
 
@@ -110,7 +110,10 @@ export const downloadQuery = Type.Object(
 const CIRCUIT_VERSIONS_MAX = 32;
 const circuitVersions = Type.Unsafe<readonly string[] | null>({
   type: ['array', 'null'],
-  items: Type.String({ pattern: DIGEST, description: 'a circuit_version from GET /api/v1/circuits' }),
+  items: Type.String({
+    pattern: VERSION_PREFIX,
+    description: 'a circuit_version from GET /api/v1/circuits, or at least its first 4 digits',
+  }),
   minItems: 1,
   maxItems: CIRCUIT_VERSIONS_MAX,
   description: `1 to ${CIRCUIT_VERSIONS_MAX} versions of merkle-append and merkle-update circuits that transition proofs may use, or null for the default versions of all such circuits`,

@@ -386,6 +386,8 @@ export interface CreatedApiKey {
   success: true;
   /** The secret to send as Authorization: Bearer KEY, which cannot be retrieved again. */
   key: string;
+  /** Whether the owner had no stored key, circuit or tree before this request. */
+  new_owner: boolean;
   id: string;
   /** The owner that the key authenticates. */
   name: string;
@@ -953,8 +955,8 @@ export interface ProveBody {
    */
   expected_public_signals?: readonly unknown[] | string;
   /**
-   * The required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits; if
-   * omitted, the default version.
+   * The required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits, or at
+   * least its first 4 digits; if omitted, the default version.
    */
   circuit_version?: string;
   /** An integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first. */
@@ -1003,8 +1005,8 @@ export interface TransitionRequest {
   /** A later version, at whose root the chain ends. */
   to_version: number;
   /**
-   * A version of a merkle-append or merkle-update circuit to use for all links of that type; by default,
-   * each link uses the cheapest circuit that the tree allows.
+   * A version of a merkle-append or merkle-update circuit, or at least its first 4 digits, to use for all
+   * links of that type; by default, each link uses the cheapest circuit that the tree allows.
    */
   circuit_version?: string;
   /** An integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first. */
@@ -2164,8 +2166,8 @@ export interface MerkleBody {
    */
   external_hash?: FieldElement;
   /**
-   * The required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits; if
-   * omitted, the default version.
+   * The required version of the circuit and its keys: a circuit_version from GET /api/v1/circuits, or at
+   * least its first 4 digits; if omitted, the default version.
    */
   circuit_version?: string;
   /** An integer from 0 (default) to 9; among your own tasks, higher priorities are scheduled first. */

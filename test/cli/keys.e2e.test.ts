@@ -1,6 +1,7 @@
 /** Tests `zkraft admin keys` against a real database, and uses a created API key to call a gateway. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { createClient } from '../../src/client/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { launchGateway } from '../../src/launch/gateway.ts';
@@ -42,6 +43,8 @@ describe('zkraft admin keys', () => {
         fetch(`${gateway.addresses.http}/api/v1/circuits`, { headers: { authorization: `Bearer ${sent}` } });
       assert.equal((await request(key as string)).status, 200);
       assert.equal((await request(`${key}x`)).status, 401);
+      const client = createClient({ url: gateway.addresses.http as string, apiKey: key as string });
+      await assert.rejects(client.getCircuit('claim'), /belongs to the owner acme.*circuits add claim --from/);
       const revoked = await zkraft(['admin', 'keys', 'revoke', (id as string).slice(0, 18), '--json'], env);
       assert.equal(revoked.code, 0, revoked.stdout);
       assert.equal(revoked.json().id, id);
@@ -63,7 +66,12 @@ describe('zkraft admin keys', () => {
   });
 
   it('zkraft admin keys create prints the new key on its own line, and zkraft admin keys ls does not reveal the key', async () => {
-    const created = await zkraft(['admin', 'keys', 'create', '--name', 'people'], env);
+    const created = await zkraft(['admin', 'keys', 'create', '--owner', 'people'], env);
+    assert.match(created.stderr, /people is a new owner, and cannot use the circuits/);
+    assert.equal(
+      (await zkraft(['admin', 'keys', 'create', '--owner', 'people', '--json'], env)).json().new_owner,
+      false,
+    );
     assert.equal(created.code, 0, created.stderr);
     const key = created.stdout.split('\n')[0] as string;
     assert.match(key, /^zkr_/);
@@ -81,7 +89,7 @@ describe('zkraft admin keys', () => {
 
   it('zkraft admin keys rejects invalid arguments, and detects usage errors without a database connection', async () => {
     for (const [args, code, pattern] of [
-      [['create'], 'usage', /name \(see zkraft admin keys create --help\)/],
+      [['create'], 'usage', /owner \(see zkraft admin keys create --help\)/],
       [['revoke'], 'usage', /Not enough non-option arguments/],
       [['ls', 'abc'], 'usage', /abc/],
     ] as const) {

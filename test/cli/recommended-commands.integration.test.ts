@@ -132,7 +132,7 @@ test('the check finds unknown commands, subcommands, choices and flags, and miss
     'zkraft tasks mine: unknown mine',
     'zkraft admin migrate sideways: unknown sideways',
     'zkraft submit --no-wait --tree members --leaf 3: unknown --leaf',
-    'zkraft admin keys create --scopes admin: missing --name',
+    'zkraft admin keys create --scopes admin: missing --owner',
     'zkraft tasks show: missing argument',
   ]);
 });

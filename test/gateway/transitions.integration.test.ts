@@ -509,7 +509,9 @@ describe('transition chains', () => {
 
   test('a chain uses only the circuit versions that the tree lists and that accept tasks', async (t) => {
     const [small, large] = [digests[APPEND_2], digests[APPEND_8]] as [string, string];
-    const treeId = await createTree({ prove_transitions: true, circuit_versions: [small] });
+    const treeId = await createTree({ prove_transitions: true, circuit_versions: [small.slice(0, 8)] });
+    assert.deepEqual((await client.getTree(treeId)).circuit_versions, [small]);
+    assert.deepEqual((await client.setTreeCircuits(treeId, [small.slice(0, 9)])).circuit_versions, [small]);
     const append = async (count: number) =>
       circuitsOf(await finish((await client.appendLeaves(treeId, leavesOf(count))).transition_task_id));
     assert.deepEqual(await append(4), [APPEND_2, APPEND_2]);
@@ -517,7 +519,10 @@ describe('transition chains', () => {
     await assert.rejects(prove(treeId, 0, 1, large), { code: 'invalid_request', field: 'circuit_version' });
     assert.equal((await client.setTreeCircuits(treeId, null)).circuit_versions, null);
     assert.deepEqual(await append(4), [APPEND_8]);
-    assert.deepEqual(circuitsOf(await finish((await prove(treeId, 1, 2, small)).task_id)), [APPEND_2, APPEND_2]);
+    assert.deepEqual(circuitsOf(await finish((await prove(treeId, 1, 2, small.slice(0, 8))).task_id)), [
+      APPEND_2,
+      APPEND_2,
+    ]);
 
     const by = { actor: 'test', requestId: 'test' };
     await store.artifacts.circuits.suspend({ circuitId: APPEND_8 }, 'test', by);

@@ -59,3 +59,31 @@ test('a circuit cannot be pinned if a file listed in its manifest is missing', a
   await assert.rejects(artifacts.circuits.pin('square', digest), { code: 'artifact_not_found' });
   assert.equal(await artifacts.circuits.find('square'), undefined);
 });
+
+test("a prefix selects one version, an ambiguous prefix is an error, and other owners' versions do not count", async () => {
+  const { url, artifacts } = await open();
+  const byPrefix = new Map<string, string>();
+  let text = '0';
+  for (; !byPrefix.has(sha256Hex(text).slice(0, 4)); text = `${byPrefix.size}`) {
+    byPrefix.set(sha256Hex(text).slice(0, 4), text);
+  }
+  const prefix = sha256Hex(text).slice(0, 4);
+  const digests = await Promise.all([text, `${byPrefix.get(prefix)}`].map((t) => artifacts.blobs.put(Buffer.from(t))));
+  const client = new Client({ connectionString: url });
+  await client.connect();
+  await client.query(
+    `INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, cost)
+     SELECT decode(unnest($1::text[]), 'hex'), 'alice', 'c', '{"circuitId": "c", "owner": "alice"}', '{}'`,
+    [digests],
+  );
+  await client.end();
+  const { circuits } = artifacts;
+  for (const digest of digests)
+    assert.equal((await circuits.findVersion('alice', 'c', digest.slice(0, 7)))?.digest, digest);
+  await assert.rejects(circuits.findVersion('alice', 'c', prefix), {
+    code: 'invalid_request',
+    message: `circuit_version ${prefix} is ambiguous: it matches ${digests.sort().join(' and ')}; give more digits`,
+  });
+  assert.equal(await circuits.findVersion('bob', 'c', prefix), undefined);
+  assert.equal(await circuits.findBuiltInVersion(prefix, 'version'), undefined);
+});

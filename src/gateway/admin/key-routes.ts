@@ -32,10 +32,11 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
       }
       const { key, hash } = newApiKey();
       const expiry = lifetime === undefined ? {} : { expiresInMs: parseDurationMs(lifetime, 'expires_in') };
+      const isNewOwner = await keys.isNewOwner(name);
       const row = await keys.create({ name, hash, scopes, ...expiry }, actorOf(request));
       request.log.info({ key_id: row.id, owner: name, scopes }, 'API key created');
       reply.code(201);
-      return successBody(request, { key, ...apiKeyJson(row) });
+      return successBody(request, { key, new_owner: isNewOwner, ...apiKeyJson(row) });
     },
   );
 

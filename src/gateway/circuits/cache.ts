@@ -7,8 +7,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FairCache, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { merkleCircuitId, sparseCircuitId } from '../../prover/index.ts';
-import { type CircuitVersion, type NetworkArtifacts, statusError, type TaskRow } from '../../store/index.ts';
+import { merkleCircuitId, reservingFamily, sparseCircuitId } from '../../prover/index.ts';
+import {
+  ANONYMOUS_OWNER,
+  type CircuitVersion,
+  type NetworkArtifacts,
+  statusError,
+  type TaskRow,
+} from '../../store/index.ts';
 import type { GatewayOptions } from '../options.ts';
 
 const CACHE_TTL_MS = 1_000;
@@ -119,11 +125,16 @@ export class Circuits {
       this.#manifests.set(circuit.digest, circuit, circuit.owner, sizeOf(circuit));
       return circuit;
     }
+    // The message is the same whether or not another owner has such a circuit.
+    const ownership =
+      owner === undefined || owner === ANONYMOUS_OWNER || reservingFamily(circuitId) !== undefined
+        ? ''
+        : `. This API key belongs to the owner ${owner}, and cannot use the circuits of other owners: use a key of the circuit's owner, or register an export with zkraft circuits add ${circuitId} --from DIRECTORY`;
     throw new ZkraftError(
       'circuit_not_found',
       version === undefined
-        ? 'circuit not found; zkraft circuits ls or GET /api/v1/circuits lists the available circuits'
-        : `circuit_version is not a version of ${circuitId}; GET /api/v1/circuits lists the available circuits and their versions`,
+        ? `circuit not found; zkraft circuits ls or GET /api/v1/circuits lists the available circuits${ownership}`
+        : `circuit_version is not a version of ${circuitId}; zkraft circuits show ${circuitId} or GET /api/v1/circuits lists the available versions${ownership}`,
       { field: version === undefined ? 'circuit_id' : 'circuit_version' },
     );
   }

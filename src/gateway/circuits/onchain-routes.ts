@@ -8,7 +8,7 @@ import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common
 import type { BatchStore, TaskStore } from '../../store/index.ts';
 import { resultOf } from '../tasks/response.ts';
 import type { Circuits } from './cache.ts';
-import { solidityVerifier } from './solidity-verifier.ts';
+import { solidityVerifier, withVersionHeader } from './solidity-verifier.ts';
 
 export function addOnChainRoutes(
   api: HttpServer,
@@ -22,7 +22,7 @@ export function addOnChainRoutes(
         operationId: 'getSolidityVerifier',
         summary: 'Download the Solidity verifier of a circuit',
         description:
-          "The contract is generated from snarkjs's template and is licensed under GPL-3.0. With version, it remains " +
+          "The contract is generated from snarkjs's template and is licensed under GPL-3.0. Its header names the circuit, the version and the setup status. With version, it remains " +
           'available after the version is retired or the circuit is removed. The circuit must have 1 to 243 public signals. Requires the read scope.',
         tags: ['circuits'],
         params: circuitParams,
@@ -36,7 +36,7 @@ export function addOnChainRoutes(
     async (request, reply) => {
       const circuit = await circuits.get(request.owner, request.params.id, request.query.version);
       const key = JSON.parse(new TextDecoder().decode(await circuits.verificationKey(circuit)));
-      const source = await solidityVerifier(key);
+      const source = withVersionHeader(await solidityVerifier(key), circuit);
       reply.type('text/plain; charset=utf-8').header('x-trusted-setup', circuit.manifest.trustedSetup);
       return reply.send(source as never);
     },

@@ -282,7 +282,7 @@ export function checkMayChange(request: FastifyRequest, { owner, circuitId }: Ci
   if (owner !== undefined || request.isAdmin) return;
   throw new ZkraftError(
     'forbidden',
-    `changing the built-in circuit ${circuitId} requires an API key with the scope admin; create one with zkraft admin keys create --name NAME --scopes admin`,
+    `changing the built-in circuit ${circuitId} requires an API key with the scope admin; create one with zkraft admin keys create --owner OWNER --scopes admin`,
   );
 }
 

@@ -10,6 +10,7 @@ import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { type VerificationKey, ZkraftError } from '../../common/index.ts';
+import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 
 /**
  * The most public signals with which the contract fits the 24,576 bytes of EIP-170, with or without solc's optimizer.
@@ -44,4 +45,26 @@ export async function solidityVerifier(key: VerificationKey): Promise<string> {
       : `the circuit has ${key.nPublic} public signals, and a verifier with more than ${SIGNALS_MAX} can exceed the EVM's limit of 24,576 bytes of code; ` +
           'make the signals private and publish their hash, or use snarkjs zkey export solidityverifier for a chain with a higher limit',
   );
+}
+
+const SETUP_NOTES: Readonly<Record<PinnedCircuit['manifest']['trustedSetup'], string>> = {
+  'single-party': 'WARNING: For development only. The party that generated the key can forge proofs.',
+  unknown: 'WARNING: zkraft has not verified that the key comes from a ceremony.',
+  ceremony: 'zkraft verified the contributions to the key, but not who made them or the powers-of-tau file.',
+};
+
+/**
+ * Inserts a comment that identifies the key after the first line of a verifier, which is the licence identifier. The
+ * comment depends only on the version, because solc puts a hash of the source into the bytecode.
+ */
+export function withVersionHeader(source: string, { circuitId, digest, manifest }: PinnedCircuit): string {
+  const lines = [
+    `Circuit: ${circuitId}`,
+    `Version: ${digest}`,
+    `Setup status: ${manifest.trustedSetup}`,
+    SETUP_NOTES[manifest.trustedSetup],
+    `Verification key SHA-256: ${manifest.files.vkey.digest}`,
+    ...(manifest.ptauDigest === undefined ? [] : [`Powers-of-tau SHA-256: ${manifest.ptauDigest}`]),
+  ];
+  return source.replace('\n', () => `\n${lines.map((line) => `// ${line}\n`).join('')}`);
 }

@@ -86,17 +86,24 @@ export class Transitions {
     this.#deps = deps;
   }
 
-  /** Rejects the settings of a tree if they ask for transition proofs that the network cannot make. */
-  async checkSettings(tree: NewTree): Promise<void> {
-    if (!tree.provesTransitions && tree.circuitVersions === null) return;
-    const depth = provableDepth(tree, tree.provesTransitions ? 'prove_transitions' : 'circuit_versions');
-    for (const [i, digest] of tree.circuitVersions?.entries() ?? []) {
-      await this.#requested(digest, depth, `circuit_versions[${i}]`);
+  /**
+   * Returns the settings of a tree with the full digest of each circuit version. Rejects if they ask for transition
+   * proofs that the network cannot make.
+   */
+  async checkSettings(given: NewTree): Promise<NewTree> {
+    if (!given.provesTransitions && given.circuitVersions === null) return given;
+    const depth = provableDepth(given, given.provesTransitions ? 'prove_transitions' : 'circuit_versions');
+    const digests: string[] = [];
+    for (const [i, prefix] of given.circuitVersions?.entries() ?? []) {
+      digests.push((await this.#requested(prefix, depth, `circuit_versions[${i}]`)).digest);
     }
+    const tree = { ...given, circuitVersions: given.circuitVersions && digests };
     // A tree may be append-only, so the keys for updates are not required until the first update.
-    if (!tree.provesTransitions) return;
-    await this.#ensureKeys(tree, 'append');
-    await this.#usable(tree, depth, 'append');
+    if (tree.provesTransitions) {
+      await this.#ensureKeys(tree, 'append');
+      await this.#usable(tree, depth, 'append');
+    }
+    return tree;
   }
 
   /** Waits for the development keys that a change needs. Call this method before the change locks its tree. */
@@ -255,9 +262,9 @@ export class Transitions {
 
   /** Returns the version that a request field names. Rejects unless the version fits the tree and accepts tasks. */
   async #requested(digest: string, depth: number, field: string): Promise<PinnedCircuit> {
-    const circuit = (await this.#deps.artifacts.circuits.byDigests([digest])).get(digest);
+    const circuit = await this.#deps.artifacts.circuits.findBuiltInVersion(digest, field);
     if (circuit && (fits(circuit, 'append', depth) || fits(circuit, 'update', depth))) {
-      return await this.#deps.circuits.forTask(undefined, circuit.circuitId, digest);
+      return await this.#deps.circuits.forTask(undefined, circuit.circuitId, circuit.digest);
     }
     throw new ZkraftError(
       'circuit_not_found',

@@ -227,8 +227,13 @@ function addWriteRoutes(
         depth: request.body.depth,
         ...(zero !== undefined && { zeroValue: parseElement(zero, 'zero_value', 'invalid_request') }),
       });
-      const settings = { name, shape, publicLeaves, provesTransitions, circuitVersions };
-      await transitions.checkSettings(settings);
+      const settings = await transitions.checkSettings({
+        name,
+        shape,
+        publicLeaves,
+        provesTransitions,
+        circuitVersions,
+      });
       const { tree, created } = await trees.create(callerOf(request), settings, treeLimits, hasher);
       if (created) request.log.info({ tree_id: tree.id, owner: request.owner }, 'tree created');
       reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/trees/${tree.id}`);
@@ -264,8 +269,10 @@ function addWriteRoutes(
     },
     async (request) => {
       const tree = await trees.get(request.owner, request.params.id);
-      const { circuit_versions: circuitVersions } = request.body;
-      await transitions.checkSettings({ ...tree, circuitVersions });
+      const { circuitVersions } = await transitions.checkSettings({
+        ...tree,
+        circuitVersions: request.body.circuit_versions,
+      });
       const changed = await write(request, 'tree_writes', tree.id, () =>
         trees.setCircuitVersions(callerOf(request), tree.id, circuitVersions),
       );

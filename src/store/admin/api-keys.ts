@@ -111,6 +111,13 @@ export class ApiKeyStore {
     return apiKeyRowOf(row);
   }
 
+  /** Returns whether an owner has no stored key, circuit or tree. The owner of a static key can have the last two. */
+  async isNewOwner(name: string): Promise<boolean> {
+    const text = `SELECT FROM api_keys WHERE name = $1 UNION ALL SELECT FROM circuit_versions WHERE owner = $1
+      UNION ALL SELECT FROM trees WHERE owner = $1 AND deleted_at IS NULL LIMIT 1`;
+    return (await this.#database.query('finding an owner', text, [name])).length === 0;
+  }
+
   /** Lists the keys that follow the key with the UUID `afterId`, oldest first, including revoked keys. */
   async list(afterId: string | undefined, limit: number): Promise<readonly ApiKeyRow[]> {
     const rows = await this.#database.query(

@@ -143,14 +143,27 @@ export class CircuitStore implements CircuitRegistry {
 
   /**
    * Returns a version of a built-in circuit or of one of the owner's circuits. If `digest` is omitted, returns the
-   * default version.
+   * default version. `digest` may be a prefix; rejects with `invalid_request` if several versions have that prefix.
    */
   async findVersion(owner: string | undefined, circuitId: string, digest?: string) {
-    const [version] = await this.#select(
-      `owner IN ($1, '') AND circuit_id = $2 AND ${digest === undefined ? 'is_default' : 'digest = $3'} ORDER BY owner DESC`,
-      [owner ?? BUILT_IN, circuitId, ...(digest === undefined ? [] : [fromHex(digest)])],
+    const [condition, values] = [`owner IN ($1, '') AND circuit_id = $2`, [owner ?? BUILT_IN, circuitId]];
+    if (digest !== undefined) return await this.#byPrefix(digest, 'circuit_version', condition, values);
+    return (await this.#select(`${condition} AND is_default ORDER BY owner DESC`, values))[0];
+  }
+
+  /** Like `findVersion`, but searches all built-in circuits. An error names `field`. */
+  findBuiltInVersion(digest: string, field: string): Promise<CircuitVersion | undefined> {
+    return this.#byPrefix(digest, field, `owner = ''`, []);
+  }
+
+  async #byPrefix(prefix: string, field: string, condition: string, values: readonly string[]) {
+    const [version, other] = await this.#select(
+      `${condition} AND digest BETWEEN $${values.length + 1} AND $${values.length + 2} ORDER BY digest LIMIT 2`,
+      [...values, ...['0', 'f'].map((digit) => fromHex(prefix.padEnd(64, digit)))],
     );
-    return version;
+    if (version === undefined || other === undefined) return version;
+    const message = `${field} ${prefix} is ambiguous: it matches ${version.digest} and ${other.digest}; give more digits`;
+    throw new ZkraftError('invalid_request', message, { field });
   }
 
   /** Lists the default versions of the built-in circuits and the owner's circuits, in ID order. */

@@ -16,5 +16,5 @@ export const admin = commandGroup(
   'admin',
   'Administer keys, owners, workers, coordinators and backups',
   [keys, owners, workers, tasks, raft, migrate, encryption, certs, backup, restore],
-  ['$0 admin keys create --name acme', 'Create an API key'],
+  ['$0 admin keys create --owner acme', 'Create an API key'],
 );

@@ -17,7 +17,7 @@ const PAGE_KEYS = 1_000;
 
 /** The methods of the SDK that these commands use. */
 interface Keys {
-  createKey(key: NewApiKey): Promise<ApiKey & { readonly key: string }>;
+  createKey(key: NewApiKey): Promise<ApiKey & { readonly key: string; readonly new_owner: boolean }>;
   keys(query: { limit: number; cursor: string | undefined }): Promise<{ readonly keys: readonly ApiKey[] }>;
   revokeKey(id: string): Promise<ApiKey>;
 }
@@ -28,7 +28,11 @@ async function databaseKeys({ keys }: Store): Promise<Keys> {
     async createKey({ name, scopes = DEFAULT_SCOPES, expires_in: lifetime }) {
       const { key, hash } = newApiKey();
       const expiresInMs = lifetime === undefined ? undefined : parseDurationMs(lifetime);
-      return { key, ...apiKeyJson(await keys.create({ name, hash, scopes, expiresInMs }, auditIdentity())) };
+      return {
+        key,
+        new_owner: await keys.isNewOwner(name),
+        ...apiKeyJson(await keys.create({ name, hash, scopes, expiresInMs }, auditIdentity())),
+      };
     },
     keys: async ({ limit, cursor }) => ({ keys: (await keys.list(cursor, limit)).map(apiKeyJson) }),
     revokeKey: async (id) => apiKeyJson(await keys.revoke(id, auditIdentity())),
@@ -55,7 +59,10 @@ const create = keysCommand(
   'Create a key, whose secret is shown only once',
   (yargs) =>
     yargs
-      .option('name', requiredOption('Owner of the tasks submitted with the key. An owner can have several keys'))
+      .option('owner', {
+        ...requiredOption('Owner whose circuits, trees and tasks the key uses. An owner can have several keys'),
+        alias: 'name',
+      })
       .option(
         'scopes',
         stringOption(
@@ -63,12 +70,12 @@ const create = keysCommand(
         ),
       )
       .option('expires', stringOption('Lifetime of the key, such as 90d or 12h [default: no expiry]'))
-      .example('$0 admin keys create --name acme --expires 90d', 'Create a key for a team')
+      .example('$0 admin keys create --owner acme --expires 90d', 'Create a key for a team')
       .example(
-        'DATABASE_URL=postgres://... $0 admin keys create --name operator --scopes admin,access',
+        'DATABASE_URL=postgres://... $0 admin keys create --owner operator --scopes admin,access',
         'Create the first key of a network',
       ),
-  async ({ name, scopes, expires }, keys, terminal) => {
+  async ({ owner: name, scopes, expires }, keys, terminal) => {
     // Check the flag here, so that an error names it.
     if (expires !== undefined) parseDurationMs(expires, 'expires');
     const requested = scopes?.split(',').map((scope) => scope.trim() as Scope);
@@ -79,6 +86,11 @@ const create = keysCommand(
       `Created a key for ${name} (ID ${created.id}; ${created.scopes.join(', ')}; ${expiry}).`,
       'Save the key now: it cannot be shown again. Send it in the header Authorization: Bearer KEY.',
     ]);
+    if (created.new_owner) {
+      terminal.note(
+        `${name} is a new owner, and cannot use the circuits, trees or tasks of other owners. For a key that can, pass their owner with --owner; zkraft admin keys ls lists the owners.`,
+      );
+    }
   },
 );
 
@@ -104,7 +116,7 @@ const ls = keysCommand(
       { success: true, keys: all },
       all.length > 0
         ? table(['ID', 'OWNER', 'STATE', 'LAST USED', 'SCOPES'], rows)
-        : ['There are no keys. Create one with: zkraft admin keys create --name NAME'],
+        : ['There are no keys. Create one with: zkraft admin keys create --owner OWNER'],
     );
   },
 );
@@ -128,7 +140,7 @@ export const keys = commandGroup(
   'keys',
   'Create, list and revoke gateway API keys',
   [create, ls, revoke],
-  ['$0 admin keys create --name acme', 'Create a key'],
+  ['$0 admin keys create --owner acme', 'Create a key'],
 );
 
 const formatTime = (time: string): string => time.slice(0, 16).replace('T', ' ');
