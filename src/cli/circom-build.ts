@@ -1,17 +1,52 @@
 /** Compiles a circom file and generates development keys, for `setup --circom` and `circuits add --circom`. */
-import { mkdir, writeFile } from 'node:fs/promises';
-import { resolve } from 'node:path';
+import { mkdir, open, writeFile } from 'node:fs/promises';
+import { relative, resolve } from 'node:path';
+import { plural, ZkraftError } from '../common/index.ts';
 import { writeJson, writeOut } from './inputs.ts';
-import { stringOption } from './options.ts';
+import { stringOption, usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 
-export const INCLUDE_OPTION = {
-  ...stringOption('Directory in which --circom looks for included files (repeatable)'),
-  alias: 'l',
-  array: true,
-  nargs: 1,
-  implies: 'circom',
+const levelOption = (describe: string, ...conflicts: string[]) =>
+  ({ type: 'boolean', describe, conflicts, implies: 'circom' }) as const;
+
+/** The options that accompany `--circom`. Each command defines `--public-inputs` itself. */
+export const CIRCOM_OPTIONS = {
+  include: {
+    ...stringOption('Directory in which --circom looks for included files (repeatable)'),
+    alias: 'l',
+    array: true,
+    nargs: 1,
+    implies: 'circom',
+  },
+  O0: levelOption('Do not simplify the constraints', 'O1', 'O2'),
+  O1: levelOption('Simplify as circom 2.2 does by default', 'O2'),
+  O2: levelOption('Simplify fully [default]'),
+  main: { ...stringOption("Main component, such as 'Sum(3)', if the source has none"), implies: 'circom' },
 } as const;
+
+export interface CircomArgs {
+  readonly include?: readonly string[] | undefined;
+  readonly O0?: boolean | undefined;
+  readonly O1?: boolean | undefined;
+  readonly O2?: boolean | undefined;
+  readonly main?: string | undefined;
+  readonly 'public-inputs'?: string | undefined;
+}
+
+export const publicInputNames = (args: CircomArgs): string[] | undefined =>
+  args['public-inputs']?.split(/[\s,]+/).filter((name) => name !== '');
+
+const WARNINGS_SHOWN_MAX = 50;
+
+/** Remedies for the compiler errors that an option causes or corrects. */
+const REMEDIES: readonly (readonly [RegExp, string])[] = [
+  [
+    /No main specified/,
+    "Name the template with --main 'Template(arguments)', and its public inputs with --public-inputs A,B.",
+  ],
+  [/Multiple main components/, 'A circuit has one main component. Omit --main if the source declares one.'],
+  [/main-component\.circom/, 'That file is generated from --main and --public-inputs; check those options.'],
+];
 
 export const DEVELOPMENT_KEYS =
   'these keys are for development only, because the machine that generated them could forge proofs; for production, use a key from a ceremony';
@@ -34,17 +69,57 @@ export class CircomBuild {
     };
   }
 
-  /** Writes the r1cs, wasm and sym files, and returns the contents of the first two. */
-  async compile(file: string, include: readonly string[] = []): Promise<{ r1cs: Uint8Array; wasm: Uint8Array }> {
+  /** Writes the r1cs, wasm and sym files, prints the compiler's warnings, and returns the first two files. */
+  async compile(file: string, args: CircomArgs): Promise<{ r1cs: Uint8Array; wasm: Uint8Array }> {
+    const { include = [], main: template } = args;
+    if (template !== undefined && !/^\s*[\w$]+\s*\([^;]*\)\s*$/.test(template)) {
+      throw usageError(
+        "--main must be a template with its arguments, such as --main 'Sum(3)' or --main 'Sum()'",
+        'main',
+      );
+    }
     const { terminal, signal } = this.#context;
     const { compileCircuit } = await import('../prover/index.ts');
     await writeOut(this.#directory, (directory) => mkdir(directory, { recursive: true }).then(() => {}));
-    terminal.note(`Compiling ${file}`);
-    const source = { file, includePaths: [...include, 'node_modules'] };
-    const { r1cs, wasm } = await compileCircuit(source, { signal, symPath: this.files.sym });
+    const simplification = ([0, 1] as const).find((level) => args[`O${level}`]) ?? 2;
+    terminal.note(`Compiling ${file} with --O${simplification}`);
+    const main = template === undefined ? undefined : { template, publicInputs: publicInputNames(args) };
+    const source = { file, main, simplification, includePaths: [...include, 'node_modules'] } as const;
+    const options = { signal, symPath: this.files.sym, inspect: true };
+    const {
+      r1cs,
+      wasm,
+      warnings = [],
+    } = await compileCircuit(source, options).catch((error: ZkraftError) => {
+      const [, remedy] = REMEDIES.find(([pattern]) => pattern.test(error.message)) ?? [];
+      throw remedy === undefined
+        ? error
+        : new ZkraftError(error.code, `${error.message}\n${remedy}`, { field: 'main' });
+    });
+    for (const { file: path, line, message } of warnings.slice(0, WARNINGS_SHOWN_MAX)) {
+      terminal.warn(`${relative('.', path)}:${line}: ${message}`);
+    }
+    if (warnings.length > 0) {
+      const shown = warnings.length > WARNINGS_SHOWN_MAX ? `, of which ${WARNINGS_SHOWN_MAX} are shown` : '';
+      terminal.warn(
+        `the compiler gave ${plural(warnings.length, 'warning')}${shown}. A prover can choose the value of an unconstrained signal. Constrain it with <== or ===, or write _ <== NAME if it is unused on purpose`,
+      );
+    }
     await writeOut(this.files.r1cs, (path) => writeFile(path, r1cs));
     await writeOut(this.files.wasm, (path) => writeFile(path, wasm));
     return { r1cs, wasm };
+  }
+
+  /** Returns whether the compiled circuit's public signals have these names. The placeholder `public[N]` matches any. */
+  async hasNames(names: readonly string[]): Promise<boolean> {
+    await using sym = await open(this.files.sym);
+    let position = 0;
+    for await (const line of sym.readLines()) {
+      const name = names[position++];
+      if (name === undefined) break;
+      if (!name.startsWith('public[') && !line.endsWith(`,main.${name}`)) return false;
+    }
+    return true;
   }
 
   /** Runs a single-party setup and writes the keys. The proving key is written last. */

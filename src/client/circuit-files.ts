@@ -1,11 +1,14 @@
 /** Circuit files on disk (Node.js only): reads them for uploads and writes them for exports, in bounded memory. */
 import { createHash } from 'node:crypto';
-import { mkdtemp, open, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdtemp, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { diskFailure, makeDirectory, ZkraftError } from '../common/index.ts';
+import { declarationOf, diskFailure, makeDirectory, ZkraftError } from '../common/index.ts';
 import type { Circuit } from './api-types.ts';
-import type { CallOptions, CircuitClient, CircuitFileName } from './types.ts';
+import { cancelled } from './transport.ts';
+import type { CallOptions, CircuitClient, CircuitFileName, NewCircuit } from './types.ts';
 import { digestWith, type FileAccess, type UploadSource, WEB_FILES } from './upload.ts';
+import { exactJson } from './values.ts';
 
 const VKEY_BYTES_MAX = 8 * 1024 * 1024;
 
@@ -44,6 +47,8 @@ export interface ExportRequest {
   readonly circuit_version?: string | undefined;
   /** The output directory. */
   readonly out: string;
+  /** An input to write to `sample_input.json`. The network erases a registration's sample, which can be private. */
+  readonly sample_input?: NewCircuit['sample_input'];
 }
 
 export interface ExportOptions extends CallOptions {
@@ -59,17 +64,31 @@ const EXPORTED_NAMES: readonly (readonly [ExportedName, string])[] = [
   ['vkey', 'verification_key.json'],
 ];
 
+const DESCRIPTION = 'circuit.json';
+const SAMPLE = 'sample_input.json';
+/** The files that only some exports have. */
+const OPTIONAL_FILES = ['circuit.r1cs', 'Verifier.sol', SAMPLE];
+
+/** The contents of `circuit.json`. */
+interface ExportDescription
+  extends Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup' | 'files'>,
+    Pick<NewCircuit, 'signal_declarations' | 'public_inputs' | 'timeout'> {
+  /** The names of the files that the export wrote. */
+  readonly exported: readonly string[];
+}
+
 /**
- * Writes one version's `circuit.r1cs` (if the network has it), `circuit.wasm`, `circuit.zkey`, `verification_key.json`
- * and `Verifier.sol`, and returns the names of the written files. Existing files are replaced only after all downloads
- * have succeeded. Rejects with `artifact_corrupt` if a download does not match its digest. If the circuit has no
- * usable verifier, the function omits `Verifier.sol` and returns the reason in `warning`.
+ * Writes one version's `circuit.r1cs` (if the network has it), `circuit.wasm`, `circuit.zkey`, `verification_key.json`,
+ * `Verifier.sol` and `circuit.json`, which has the version, setup status and signal names. Returns the names of the
+ * written files. After all downloads have succeeded, it replaces existing files and removes the rest of an earlier
+ * export. Rejects with `artifact_corrupt` if a download does not match its digest. `warnings` says if the circuit has no
+ * usable verifier, and names other files in `out` that could be mistaken for part of the export.
  */
 export async function exportCircuit(
   client: CircuitClient,
-  { circuit_id, circuit_version, out }: ExportRequest,
+  { circuit_id, circuit_version, out, sample_input }: ExportRequest,
   options: ExportOptions = {},
-): Promise<{ circuit: Circuit; files: string[]; warning?: string }> {
+): Promise<{ circuit: Circuit; files: string[]; warnings: string[] }> {
   const circuit = await client.getCircuit(circuit_id, circuit_version, options);
   const published = { ...circuit.files, vkey: { digest: circuit.verification_key_id, bytes: VKEY_BYTES_MAX } };
 
@@ -96,20 +115,131 @@ export async function exportCircuit(
     const downloads = EXPORTED_NAMES.filter(([name]) => published[name] !== undefined);
     for (const [name, file] of downloads) await writeFile(join(staging, file), checkedChunks(name, file));
     const files = downloads.map(([, file]) => file);
-    let warning: string | undefined;
+    const warnings: string[] = [];
     try {
       const verifier = await client.solidityVerifier(circuit_id, circuit.circuit_version, options);
       await writeFile(join(staging, 'Verifier.sol'), verifier);
       files.push('Verifier.sol');
     } catch (error) {
       if (!(error instanceof ZkraftError) || error.code !== 'verifier_unavailable') throw error;
-      warning = `Verifier.sol was not written: ${error.message}`;
+      warnings.push(`Verifier.sol was not written: ${error.message}`);
+    }
+    if (sample_input !== undefined) {
+      await writeFile(join(staging, SAMPLE), jsonText(exactJson(sample_input, 'sample_input')), { mode: 0o600 });
+      files.push(SAMPLE);
+      warnings.push(`${SAMPLE} holds private inputs; share it only if their values are not secret`);
+    }
+    files.push(DESCRIPTION);
+    await writeFile(join(staging, DESCRIPTION), jsonText(describeExport(circuit, files)));
+    const earlier = await readDescription(out).catch(() => undefined);
+    for (const file of [...OPTIONAL_FILES, 'circuit.sym']) {
+      const path = join(out, file);
+      if (files.includes(file) || !existsSync(path)) continue;
+      if (earlier?.exported.includes(file)) await rm(path);
+      else warnings.push(`${path} is not part of the export; remove it if it belongs to another version`);
     }
     for (const file of files) await rename(join(staging, file), join(out, file));
-    return { circuit, files, ...(warning && { warning }) };
+    return { circuit, files, warnings };
   } catch (error) {
     throw diskFailure(error, out, 'file_invalid');
   } finally {
     if (staging !== undefined) await rm(staging, { recursive: true, force: true });
   }
+}
+
+const jsonText = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`;
+
+function describeExport(circuit: Circuit, exported: readonly string[]): ExportDescription {
+  const { circuit_id, circuit_version, trusted_setup, files, timeout_ms: timeoutMs } = circuit;
+  const timeout = timeoutMs === undefined ? undefined : `${timeoutMs}ms`;
+  return { circuit_id, circuit_version, trusted_setup, ...signalNames(circuit), timeout, files, exported };
+}
+
+/** Returns the fields of a registration that give the same names. Declarations cannot skip a signal without a name. */
+function signalNames({ signals, inputs = [] }: Circuit): Pick<NewCircuit, 'signal_declarations' | 'public_inputs'> {
+  // Each element of an array replaces the declaration that the previous element gave.
+  const declarations = new Map<string, string>();
+  const publicInputs = new Set<string>();
+  for (const { name: element, bound } of signals) {
+    const [name, declaration] = declarationOf(element);
+    // If no output has a name, the placeholders public[0] and so on are declared as an array.
+    if (name === 'public' && (bound || signals[0]?.name !== 'public[0]')) {
+      return { signal_declarations: [...declarations.values()] };
+    }
+    declarations.set(name, declaration);
+    if (bound) publicInputs.add(name);
+  }
+  for (const { name, length, dimensions = length === 1 ? [] : [length], public: isPublic } of inputs) {
+    if (name === undefined) break;
+    if (!isPublic) declarations.set(name, name + dimensions.map((size) => `[${size}]`).join(''));
+  }
+  return { signal_declarations: [...declarations.values()], public_inputs: [...publicInputs] };
+}
+
+const exportError = (code: 'file_not_found' | 'file_invalid', path: string, problem: string): ZkraftError =>
+  new ZkraftError(code, `${path} ${problem}; write the directory with zkraft circuits export ID --out DIRECTORY`, {
+    field: 'from',
+  });
+
+/** Reads a JSON file of an export. Errors never quote the contents, which may be private. */
+async function readExportedJson(path: string) {
+  try {
+    return JSON.parse(await readFile(path, 'utf8'));
+  } catch (error) {
+    if (error instanceof SyntaxError) throw exportError('file_invalid', path, 'is not JSON');
+    throw exportError('file_not_found', path, `cannot be read (${(error as NodeJS.ErrnoException).code})`);
+  }
+}
+
+async function readDescription(directory: string): Promise<ExportDescription> {
+  const path = join(directory, DESCRIPTION);
+  const description = await readExportedJson(path);
+  if (Array.isArray(description?.exported) && description.files?.zkey && description.files.wasm) return description;
+  throw exportError('file_invalid', path, 'does not describe an export');
+}
+
+/**
+ * Reads a directory that `exportCircuit` wrote. Returns the `fields` with which `addCircuit` registers it, including
+ * `sample_input.json` if that file exists, and what the export says about its `circuit`, which is not verified. Rejects
+ * with `file_not_found`, or with `file_invalid` if a file has changed since the export.
+ *
+ * @example
+ * await client.addCircuit({ circuit_id: 'range', ...(await readExport('release')).fields });
+ */
+export async function readExport(
+  directory: string,
+  { signal, onProgress }: ExportOptions = {},
+): Promise<{
+  circuit: Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup'>;
+  fields: Omit<NewCircuit, 'circuit_id'>;
+}> {
+  const {
+    files,
+    signal_declarations,
+    public_inputs,
+    timeout,
+    exported: _,
+    ...circuit
+  } = await readDescription(directory);
+  const checkedPath = async (name: keyof typeof files): Promise<string> => {
+    const file = `circuit.${name}`;
+    const path = join(directory, file);
+    const digest = await NODE_FILES.digest(await openPath(path, name), (fraction) => {
+      if (signal?.aborted) throw cancelled(signal);
+      onProgress?.({ file, fraction });
+    });
+    if (digest === files[name]?.digest) return path;
+    throw exportError('file_invalid', path, 'has changed since the export');
+  };
+  const sample = join(directory, SAMPLE);
+  const fields = {
+    signal_declarations,
+    public_inputs,
+    timeout,
+    sample_input: existsSync(sample) ? await readExportedJson(sample) : undefined,
+    wasm: await checkedPath('wasm'),
+    r1cs: files.r1cs && (await checkedPath('r1cs')),
+    zkey: await checkedPath('zkey'),
+  };
+  return { circuit, fields };
 }

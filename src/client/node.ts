@@ -3,7 +3,7 @@ import { NODE_FILES } from './circuit-files.ts';
 import { createClientWith } from './client.ts';
 import type { Client, ClientOptions } from './types.ts';
 
-export { type ExportOptions, type ExportRequest, exportCircuit } from './circuit-files.ts';
+export { type ExportOptions, type ExportRequest, exportCircuit, readExport } from './circuit-files.ts';
 export type { ContractEvent, SemaphoreGroup } from './contract-events.ts';
 export { type FollowOptions, type FollowProgress, followTree } from './follow.ts';
 export * from './index.ts';

@@ -36,9 +36,7 @@ export async function readDeclarations(file: SymFile, onChunk: () => void): Prom
       }
       main ||= component;
       if (component !== main) return declarations;
-      // The indices of an array's last element give its dimensions.
-      const name = element.replace(/(?:\[\d+\])+$/, '');
-      const declaration = name + element.slice(name.length).replace(/\d+/g, (index) => String(Number(index) + 1));
+      const [name, declaration] = declarationOf(element);
       if (name === previous) declarations.pop();
       if (declaration.length > DECLARATION_CHARS_MAX || declarations.length === DECLARATIONS_MAX) return declarations;
       declarations.push(declaration);
@@ -46,6 +44,12 @@ export async function readDeclarations(file: SymFile, onChunk: () => void): Prom
     }
   }
   return declarations;
+}
+
+/** Returns the name and the declaration of the signal whose last element is `element`: `a[2]` gives `a` and `a[3]`. */
+export function declarationOf(element: string): [name: string, declaration: string] {
+  const name = element.replace(/(?:\[\d+\])+$/, '');
+  return [name, name + element.slice(name.length).replace(/\d+/g, (index) => String(Number(index) + 1))];
 }
 
 /** Yields the lines of each chunk. Yields a line that is longer than a chunk in pieces, which do not parse. */

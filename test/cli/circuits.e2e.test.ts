@@ -7,7 +7,7 @@ import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { ProofCollector } from '../../src/cli/proof-collector.ts';
 import { Terminal } from '../../src/cli/terminal.ts';
-import { type Client, createClient, exportCircuit, proveRows, rowRef } from '../../src/client/node.ts';
+import { type Client, createClient, exportCircuit, proveRows, readExport, rowRef } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { singlePartySetup } from '../../src/prover/index.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
@@ -69,9 +69,9 @@ describe('registered circuits', () => {
     const { zkey } = await singlePartySetup(files.r1cs, { threads: 0 });
     const staged = await client.addCircuit({ circuit_id: 'product', zkey, wasm: files.wasm, stage: true });
     assert.equal(staged.is_default, false);
-    assert.equal((await cli(`circuits activate product ${staged.circuit_version}`)).is_default, true);
+    assert.equal((await cli(`circuits activate product ${staged.circuit_version.slice(0, 8)}`)).is_default, true);
     const { tasks } = await cli(
-      `submit --circuit product --circuit-version ${firstVersion} --input input.json --out .`,
+      `submit --circuit product --circuit-version ${firstVersion.slice(0, 8)} --input input.json --out .`,
     );
     taskId = tasks[0].task_id;
     const key = readJson(`${taskId}/verification_key.json`);
@@ -131,13 +131,52 @@ describe('registered circuits', () => {
   });
 
   it('circuits export writes the registered files and the Solidity verifier that snarkjs generates', async () => {
-    await run(`circuits export product --circuit-version ${firstVersion} --out first`);
+    const { stderr } = await run(`circuits export product --circuit-version ${firstVersion.slice(0, 8)} --out first`);
+    assert.match(stderr, /Warning: version \w{8} of product has single-party keys/);
     const binaries = ['circuit.r1cs', 'circuit.wasm', 'circuit.zkey'];
-    assert.deepEqual(readdirSync(join(dir, 'first')).sort(), ['Verifier.sol', ...binaries, 'verification_key.json']);
+    assert.deepEqual(readdirSync(join(dir, 'first')).sort(), [
+      'Verifier.sol',
+      'circuit.json',
+      ...binaries,
+      'verification_key.json',
+    ]);
     for (const name of binaries) assert.deepEqual(read(`first/${name}`), read(name));
     const groth16 = readFileSync(join(PACKAGE_ROOT, 'node_modules/snarkjs/templates/verifier_groth16.sol.ejs'), 'utf8');
     const expected = await (await loadSnarkjs()).zKey.exportSolidityVerifier(join(dir, 'circuit.zkey'), { groth16 });
-    assert.equal(read('first/Verifier.sol').toString(), expected);
+    const lines = read('first/Verifier.sol').toString().split('\n');
+    const header = lines.splice(1, 5);
+    assert.deepEqual(header.slice(0, 3), [
+      '// Circuit: product',
+      `// Version: ${firstVersion}`,
+      '// Setup status: single-party',
+    ]);
+    assert.match(header[3] ?? '', /^\/\/ WARNING: For development only/);
+    assert.equal(lines.join('\n'), expected);
+  });
+
+  it('an export removes the files of an earlier export, and warns of other files that look like its own', async () => {
+    const request = { circuit_id: 'product', out: join(dir, 'reused') };
+    await exportCircuit(client, { ...request, circuit_version: firstVersion, sample_input: BENIGN_INPUT });
+    assert.deepEqual((await readExport(request.out)).fields.signal_declarations, ['public[1]', 'a', 'b']);
+    writeFileSync(join(request.out, 'circuit.sym'), '');
+    const exported = await exportCircuit(client, request);
+    assert.deepEqual(readdirSync(request.out).sort(), [...exported.files, 'circuit.sym'].sort());
+    assert.match(exported.warnings.join(), /circuit\.sym is not part of the export/);
+    writeFileSync(join(request.out, 'circuit.zkey'), files.zkey);
+    await assert.rejects(readExport(request.out), { code: 'file_invalid', message: /circuit\.zkey has changed/ });
+    await assert.rejects(readExport(dir), { code: 'file_not_found', field: 'from' });
+  });
+
+  it('a job that names its version by a prefix repeats its first batch when it resumes', async () => {
+    const template = { input: { a: 6, b: rowRef('b') } };
+    const request = { circuit_id: 'product', template, rows: [{ b: 1 }], out: join(dir, 'prefix') };
+    const prefixed = { ...request, circuit_version: firstVersion.slice(0, 8) };
+    const crashing = { ...client, batchResults: () => assert.fail('crash') };
+    await assert.rejects(proveRows(crashing, prefixed), /crash/);
+    assert.equal((await proveRows(client, prefixed)).proved, 1);
+    assert.deepEqual(readJson('prefix/verification_key.json').IC, files.verificationKey.IC);
+    const other = (await client.getCircuit('product')).circuit_version.slice(0, 8);
+    await assert.rejects(proveRows(client, { ...request, circuit_version: other }), { code: 'file_exists' });
   });
 
   it('exportCircuit omits an r1cs file that was not registered, and leaves no file after a corrupt or interrupted download', async () => {
@@ -154,7 +193,13 @@ describe('registered circuits', () => {
       assert.deepEqual(readdirSync(request.out), []);
     }
     const exported = await exportCircuit(client, request);
-    assert.deepEqual(exported.files, ['circuit.wasm', 'circuit.zkey', 'verification_key.json', 'Verifier.sol']);
+    assert.deepEqual(exported.files, [
+      'circuit.wasm',
+      'circuit.zkey',
+      'verification_key.json',
+      'Verifier.sol',
+      'circuit.json',
+    ]);
   });
 
   it('a circuit with 4,096 full-size public signals and long names is proved alone and in a job', async () => {
@@ -196,11 +241,13 @@ describe('registered circuits', () => {
     assert.equal((await cli('circuits suspend product --reason audit')).suspended_reason, 'audit');
     assert.match((await run('circuits ls')).stdout, /merkle-4 +ready.*\nproduct +suspended/);
     assert.equal((await client.resumeCircuit('product')).status, 'ready');
-    assert.equal((await client.retireCircuitVersion('product', firstVersion)).status, 'retired');
+    assert.equal((await client.retireCircuitVersion('product', firstVersion.slice(0, 8))).status, 'retired');
     await run('circuits rm product');
     await assert.rejects(client.getCircuit('product'), { code: 'circuit_not_found' });
     const { stdout } = await run(`circuits vkey product --circuit-version ${firstVersion}`);
     assert.equal(stdout, read('first/verification_key.json').toString());
-    assert.equal(await client.solidityVerifier('product', firstVersion), read('first/Verifier.sol').toString());
+    const verifier = await run(`circuits verifier product --circuit-version ${firstVersion.slice(0, 8)}`);
+    assert.equal(verifier.stdout.trim(), read('first/Verifier.sol').toString().trim());
+    assert.match(verifier.stderr, /Warning: .* single-party keys.*\nWarning: .* is retired/);
   });
 });

@@ -87,5 +87,11 @@ test('HTTP, the SDK and circuits verifier fail, and circuits export warns and wr
   assert.deepEqual([printed.code, printed.stdout, exported.code], [2, '', 0], exported.stderr);
   assert.match(printed.stderr, /250 public signals/);
   assert.match(exported.stderr, /Warning: Verifier\.sol was not written: .*250 public signals/);
-  assert.deepEqual(readdirSync(out).sort(), ['circuit.r1cs', 'circuit.wasm', 'circuit.zkey', 'verification_key.json']);
+  assert.deepEqual(readdirSync(out).sort(), [
+    'circuit.json',
+    'circuit.r1cs',
+    'circuit.wasm',
+    'circuit.zkey',
+    'verification_key.json',
+  ]);
 });

@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import type { Circuit, CircuitInput, Client, NewCircuit, RegisterOptions, Registration } from '../../client/index.ts';
 import { formatDurationMs, parseDurationMs, sha256Hex, ZkraftError } from '../../common/index.ts';
-import { CircomBuild, DEVELOPMENT_KEYS, INCLUDE_OPTION } from '../circom-build.ts';
+import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS, publicInputNames } from '../circom-build.ts';
 import { commandGroup } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
@@ -15,52 +15,65 @@ import { facts, type Progress, type Terminal, table } from '../terminal.ts';
 
 const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
 
-const VERSION_OPTION = stringOption('Digest of a version [default: the default version]');
+const VERSION_OPTION = stringOption('Digest of a version, or its prefix [default: the default version]');
 const STAGE_OPTION = { type: 'boolean', describe: 'Add the version without making it the default' } as const;
 
 const circuitArgument = (yargs: Argv<object>) => gatewayFlags(yargs).positional('id', argument('Circuit ID'));
 const versionArguments = (yargs: Argv<object>) =>
-  circuitArgument(yargs).positional('digest', argument('Digest of the version, from zkraft circuits show'));
+  circuitArgument(yargs).positional(
+    'digest',
+    argument('Digest of the version or its prefix, from zkraft circuits show'),
+  );
 
 const add = gatewayCommand(
   'add <id>',
-  'Register a circuit from its source or its key',
+  'Register a circuit from its source, key or export',
   (yargs) =>
     circuitArgument(yargs)
       .option('circom', {
-        ...stringOption('Source file to compile. Generates development keys, unless the constraints are unchanged'),
-        conflicts: ['zkey', 'wasm', 'sym', 'r1cs', 'ptau'],
+        ...stringOption('Source file to compile. Without --zkey, new constraints get development keys'),
+        conflicts: ['wasm', 'sym', 'r1cs'],
       })
-      .option('include', INCLUDE_OPTION)
+      .options(CIRCOM_OPTIONS)
+      .option('from', {
+        ...stringOption('Directory that zkraft circuits export wrote'),
+        conflicts: ['circom', 'zkey', 'wasm', 'sym', 'r1cs', 'public-inputs'],
+      })
       .option('zkey', stringOption('Groth16 proving key'))
       .option('wasm', stringOption('Witness calculator'))
       .option('sym', stringOption('Symbol file, which names the signals [default: the one beside --wasm]'))
-      .option('public-inputs', stringOption('Comma-separated names of the public inputs [default: derived]'))
+      .option('public-inputs', stringOption('Comma-separated public inputs: declared with --main, otherwise checked'))
       .option('r1cs', stringOption('Constraint system, which --ptau and zkraft circuits set-key require'))
-      .option('ptau', { ...stringOption('Powers-of-tau file against which the key is verified'), implies: 'r1cs' })
+      .option('ptau', stringOption('Powers-of-tau file against which the key is verified'))
       .option('sample-input', stringOption('Input file that validation proves, to measure time and memory'))
       .option('proof-timeout', stringOption("Time limit for one proof [default: derived from the circuit's cost]"))
       .option('stage', STAGE_OPTION)
-      .check(({ circom, zkey, wasm }) => {
-        if (circom !== undefined || (zkey !== undefined && wasm !== undefined)) return true;
-        throw usageError('specify --circom, or both --zkey and --wasm (see zkraft circuits add --help)');
+      .check(({ circom, from, zkey, wasm, r1cs, ptau }) => {
+        if (from !== undefined) return true;
+        if (circom === undefined && (zkey === undefined || wasm === undefined)) {
+          throw usageError('specify --from, --circom, or both --zkey and --wasm (see zkraft circuits add --help)');
+        }
+        if (ptau === undefined || (zkey !== undefined && (r1cs ?? circom) !== undefined)) return true;
+        throw usageError(
+          '--ptau verifies a key against its constraints, so it needs --zkey, and --r1cs or --circom',
+          'ptau',
+        );
       })
       .example('$0 circuits add range --circom range.circom', 'Compile, generate development keys and register')
       .example('$0 circuits add range --zkey c.zkey --wasm c.wasm --sym c.sym', 'Upload a key; run it again to resume'),
   async (argv, context) => {
     const { id: circuitId, zkey = '', wasm = '', sym, r1cs, ptau, stage } = argv;
     const { 'sample-input': sample, 'proof-timeout': timeout } = argv;
-    const publicInputs = argv['public-inputs']?.split(/[\s,]+/).filter((name) => name !== '');
-    const sampleInput = sample === undefined ? undefined : ((await readJson(sample, 'sample-input')) as CircuitInput);
     const limit = timeout === undefined ? undefined : `${parseDurationMs(timeout, 'proof-timeout')}ms`;
     const circuit = {
       circuit_id: circuitId,
       stage,
-      public_inputs: publicInputs,
-      sample_input: sampleInput,
+      public_inputs: publicInputNames(argv),
+      sample_input: await readSample(sample),
       timeout: limit,
     };
-    if (argv.circom !== undefined) return await addSource(argv.circom, argv.include, circuit, context);
+    if (argv.circom !== undefined) return await addSource(argv.circom, argv, circuit, context);
+    if (argv.from !== undefined) return await addExport(argv.from, { ...circuit, ptau }, context);
     // zkraft setup --circom writes the two files side by side.
     const beside = `${wasm.replace(/\.wasm$/, '')}.sym`;
     const files = { zkey, wasm, sym: sym ?? (existsSync(beside) ? beside : undefined), r1cs, ptau };
@@ -69,13 +82,47 @@ const add = gatewayCommand(
   },
 );
 
+const readSample = async (file: string | undefined): Promise<CircuitInput | undefined> =>
+  file === undefined ? undefined : ((await readJson(file, 'sample-input')) as CircuitInput);
+
+/** Registers an exported version. The gateway derives the setup status from the key, never from the export's claim. */
+async function addExport(
+  from: string,
+  request: Omit<NewCircuit, 'zkey' | 'wasm'>,
+  context: GatewayContext,
+): Promise<void> {
+  const { client, terminal, signal } = context;
+  const { readExport } = await import('../../client/node.ts');
+  const progress = terminal.progress('Checking');
+  const { circuit: exported, fields } = await readExport(from, {
+    signal,
+    onProgress: ({ file, fraction }) => progress.update(fraction, file),
+  }).finally(progress.stop);
+  const { sample_input = fields.sample_input, timeout = fields.timeout } = request;
+  await register(context, request.circuit_id, (options) =>
+    client.addCircuit({ ...request, ...fields, sample_input, timeout }, options),
+  );
+  if (exported.trusted_setup === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
+  if (exported.trusted_setup === 'ceremony' && request.ptau === undefined) {
+    terminal.warn(
+      'the export names a ceremony key, but this network has not verified it; to get the setup status ceremony, repeat the command with --ptau FILE',
+    );
+  }
+  if (sample_input === undefined) {
+    terminal.note(
+      'The export has no sample input. To measure time and memory, repeat the command with --sample-input FILE.',
+    );
+  }
+}
+
 /**
- * Compiles and registers a source file. A new key would invalidate deployed verifiers, so this function reuses the key
- * of the default or the newest version if that version has the same constraints. It never replaces a ceremony key.
+ * Compiles and registers a source file, with the key in `args.zkey` if there is one. A new key would invalidate deployed
+ * verifiers, so this function otherwise reuses the key of the default or the newest version if that version has the same
+ * constraints. It never replaces a ceremony key with a development key.
  */
 async function addSource(
   file: string,
-  include: readonly string[] | undefined,
+  args: CircomArgs & { readonly zkey?: string | undefined; readonly ptau?: string | undefined },
   request: Omit<NewCircuit, 'zkey' | 'wasm'>,
   context: GatewayContext,
 ): Promise<void> {
@@ -86,7 +133,7 @@ async function addSource(
       .getCircuit(id, version, { signal })
       .catch((error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)));
   // Report an unusable ID or an unreachable gateway before the slow steps.
-  const { checkCircuitId, reservingFamily } = await import('../../prover/index.ts');
+  const { checkCircuitId, parseR1cs, reservingFamily } = await import('../../prover/index.ts');
   checkCircuitId(id);
   if (reservingFamily(id) !== undefined) {
     throw new ZkraftError(
@@ -99,23 +146,39 @@ async function addSource(
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-circuit-'));
   try {
     const build = new CircomBuild(directory, context);
-    const compiled = await build.compile(file, include);
+    const compiled = await build.compile(file, args);
+    const { verification_key: _, ...files } = build.files;
+    const { zkey, ptau } = args;
+    if (zkey !== undefined) {
+      return await register(context, request.circuit_id, (options) =>
+        client.addCircuit({ ...request, ...files, zkey, ptau }, options),
+      );
+    }
     const [r1csDigest, wasmDigest] = [sha256Hex(compiled.r1cs), sha256Hex(compiled.wasm)];
     const current = await find();
     const newest =
       current && (await find(current.versions.find(({ status }) => status !== 'retired')?.circuit_version));
+    // Replacing <-- with <== adds a constraint, but can leave the calculator unchanged.
     const same = [current, newest].find((version) =>
-      version?.files.r1cs ? version.files.r1cs.digest === r1csDigest : version?.files.wasm.digest === wasmDigest,
+      version?.files.r1cs
+        ? version.files.r1cs.digest === r1csDigest
+        : version?.files.wasm.digest === wasmDigest && version.constraints === parseR1cs(compiled.r1cs).constraints,
     );
     if (current && current.trusted_setup !== 'single-party' && !stage) {
-      if (same !== current || current.files.wasm.digest !== wasmDigest) {
-        const message = `the source differs from the default version of ${id}, whose key is not a development key; add --stage to keep that version as the default, or choose another ID`;
+      if (same !== current) {
+        const message = `the build differs from the default version of ${id}, whose key is not a development key. If the source is the same, pass the --O0, --O1 or --O2 with which that version was compiled; otherwise add --stage to keep that version as the default, or choose another ID`;
+        throw new ZkraftError('already_set_up', message, { field: 'circom' });
+      }
+      const hasOptions =
+        request.sample_input !== undefined ||
+        (request.timeout !== undefined && request.timeout !== `${current.timeout_ms}ms`);
+      if (current.files.wasm.digest !== wasmDigest || hasOptions || !(await build.hasNames(current.public_signals))) {
+        const message = `the default version of ${id} has these constraints and a key that is not a development key; to change its calculator, names, sample input or time limit, also pass that key with --zkey FILE --ptau FILE`;
         throw new ZkraftError('already_set_up', message, { field: 'circom' });
       }
       terminal.warn(`${id} already has this source and a key that is not a development key, so nothing was changed`);
       return printCircuit(terminal, current);
     }
-    const { verification_key: _, ...files } = build.files;
     if (same) {
       terminal.note(`The constraints are unchanged; keeping the key of version ${same.circuit_version}`);
       await writeFile(files.zkey, client.circuitFile(id, 'zkey', same.circuit_version, { signal }));
@@ -181,23 +244,31 @@ const exportFiles = gatewayCommand(
   'Download the circuit, its keys and its verifier',
   (yargs) =>
     circuitArgument(yargs)
-      .option('out', requiredOption('Directory for circuit.{r1cs,wasm,zkey}, verification_key.json and Verifier.sol'))
+      .option(
+        'out',
+        requiredOption('Directory for circuit.{json,r1cs,wasm,zkey}, verification_key.json and Verifier.sol'),
+      )
+      .option('sample-input', stringOption('Input file to include for circuits add --from; the network keeps none'))
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits export merkle-20 --out circuit', 'Download the files for a ceremony'),
-  async ({ id: circuitId, out, 'circuit-version': circuitVersion }, { client, terminal, signal }) => {
+  async (
+    { id: circuitId, out, 'circuit-version': circuitVersion, 'sample-input': sample },
+    { client, terminal, signal },
+  ) => {
     const { exportCircuit } = await import('../../client/node.ts');
     const progress = terminal.progress('Downloading');
-    const { circuit, files, warning } = await exportCircuit(
+    const { circuit, files, warnings } = await exportCircuit(
       client,
-      { circuit_id: circuitId, circuit_version: circuitVersion, out },
+      { circuit_id: circuitId, circuit_version: circuitVersion, out, sample_input: await readSample(sample) },
       { signal, onProgress: ({ file, fraction }) => progress.update(fraction, file) },
     );
-    terminal.result(
-      { success: true, circuit_id: circuitId, circuit_version: circuit.circuit_version, out: resolve(out), files },
-      [`Exported version ${circuit.circuit_version} to ${resolve(out)}:`, ...files.map((file) => `  ${file}`)],
-    );
-    if (warning === undefined) terminal.note(LICENCE_NOTE);
-    else terminal.warn(warning);
+    terminal.result({ success: true, ...versionFields(circuit), out: resolve(out), files }, [
+      `Exported version ${circuit.circuit_version} (setup: ${circuit.trusted_setup}) to ${resolve(out)}:`,
+      ...files.map((file) => `  ${file}`),
+    ]);
+    if (files.includes('Verifier.sol')) terminal.note(LICENCE_NOTE);
+    for (const warning of warnings) terminal.warn(warning);
+    warnOfExportedKey(terminal, circuit);
   },
 );
 
@@ -208,11 +279,13 @@ const vkey = gatewayCommand(
     circuitArgument(yargs)
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits vkey range > verification_key.json', 'Save the key of the default version'),
-  async (argv, { client, signal }) => {
+  async (argv, { client, terminal, signal }) => {
+    const circuit = await client.getCircuit(argv.id, argv['circuit-version'], { signal });
     // Print the downloaded bytes unchanged, so that the SHA-256 of the output equals the verification_key_id.
-    for await (const chunk of client.circuitFile(argv.id, 'vkey', argv['circuit-version'], { signal })) {
+    for await (const chunk of client.circuitFile(argv.id, 'vkey', circuit.circuit_version, { signal })) {
       process.stdout.write(chunk);
     }
+    warnOfExportedKey(terminal, circuit);
   },
 );
 
@@ -224,11 +297,31 @@ const verifier = gatewayCommand(
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits verifier range > Verifier.sol', 'Save the contract for the default version'),
   async (argv, { client, terminal, signal }) => {
-    const source = await client.solidityVerifier(argv.id, argv['circuit-version'], { signal });
-    terminal.result({ success: true, source }, [source.trimEnd()]);
+    const circuit = await client.getCircuit(argv.id, argv['circuit-version'], { signal });
+    const source = await client.solidityVerifier(argv.id, circuit.circuit_version, { signal });
+    terminal.result({ success: true, ...versionFields(circuit), source }, [source.trimEnd()]);
     terminal.note(LICENCE_NOTE);
+    warnOfExportedKey(terminal, circuit);
   },
 );
+
+const versionFields = ({ circuit_id, circuit_version, trusted_setup }: Circuit) => ({
+  circuit_id,
+  circuit_version,
+  trusted_setup,
+});
+
+function warnOfExportedKey(terminal: Terminal, circuit: Circuit): void {
+  const { circuit_id: id, trusted_setup: setup } = circuit;
+  const version = `version ${circuit.circuit_version.slice(0, 8)} of ${id}`;
+  if (setup === 'single-party') terminal.warn(`${version} has single-party keys: ${DEVELOPMENT_KEYS}`);
+  if (setup === 'unknown') {
+    terminal.warn(
+      `${version} has the setup status unknown: the network has not verified that its key comes from a ceremony`,
+    );
+  }
+  if (circuit.status === 'retired') terminal.warn(`${version} is retired, and accepts no new tasks`);
+}
 
 const activate = gatewayCommand(
   'activate <id> <digest>',

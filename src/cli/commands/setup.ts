@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { makeDirectory, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
-import { CircomBuild, DEVELOPMENT_KEYS, INCLUDE_OPTION } from '../circom-build.ts';
+import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../circom-build.ts';
 import { defineCommand } from '../command.ts';
 import { connectUnlessDirect } from '../gateway-calls.ts';
 import { parseDepths, readBytes, writeOut } from '../inputs.ts';
@@ -17,13 +17,12 @@ import { withStore } from './admin/database.ts';
 /** The largest file that Node.js reads at once. */
 const R1CS_BYTES_MAX = 2 ** 31 - 1;
 
-interface Args extends NetworkArgs {
+interface Args extends NetworkArgs, CircomArgs {
   readonly json: boolean;
   readonly depth?: string;
   readonly circuit?: string;
   readonly circom?: string;
   readonly r1cs?: string;
-  readonly include?: readonly string[];
   readonly out?: string;
   readonly ptau?: string;
   readonly publish: boolean;
@@ -45,14 +44,28 @@ export const setup = defineCommand(
         default: false,
         describe: 'Also publish the keys to a network: through its gateway, or its database if that is given',
       })
-      .option('circom', stringOption('Compile this circom file and generate development keys for it'))
-      .option('include', INCLUDE_OPTION)
+      .option(
+        'circom',
+        stringOption(
+          'Compile this circom file and generate development keys. Takes --O0, --O1, --O2, --main and --public-inputs',
+        ),
+      )
+      .options(CIRCOM_OPTIONS)
+      .option('public-inputs', {
+        ...stringOption('Comma-separated names of the public inputs of --main'),
+        implies: 'main',
+      })
       .option('r1cs', {
         ...stringOption('Generate development keys for this constraint system, if it is too large for --circom'),
         conflicts: 'circom',
       })
       .option('out', stringOption('Directory for the files that --circom or --r1cs generates'))
       .option('json', JSON_OPTION)
+      .hide('O0')
+      .hide('O1')
+      .hide('O2')
+      .hide('main')
+      .hide('public-inputs')
       .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
       .example('$0 setup --circuit merkle-append-20-256,merkle-update-20-4', 'Generate keys for tree transition proofs')
       .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
@@ -149,7 +162,7 @@ const wrongFlags = (): ZkraftError =>
 /** Compiles a circom file or reads an r1cs file, runs a single-party setup and writes the results to `--out`. */
 async function setUpSource(
   file: string,
-  { out, include, r1cs, depth, circuit, ptau, publish }: Args,
+  { out, r1cs, depth, circuit, ptau, publish, ...circom }: Args,
   { terminal, signal }: CommandContext,
 ): Promise<number> {
   if (out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) throw wrongFlags();
@@ -163,7 +176,7 @@ async function setUpSource(
 
   await writeOut(out, makeDirectory);
   await build.generateKeys(
-    r1cs === undefined ? (await build.compile(file, include)).r1cs : await readBytes(file, 'r1cs', R1CS_BYTES_MAX),
+    r1cs === undefined ? (await build.compile(file, circom)).r1cs : await readBytes(file, 'r1cs', R1CS_BYTES_MAX),
   );
   terminal.result(
     { success: true, trusted_setup: 'single-party', files },
