@@ -32,7 +32,7 @@ export const RECORD_FILE = 'postgres.json';
 export const LOCK_FILE = 'postgres.lock';
 export const LOCK = { file: LOCK_FILE, field: 'data_dir', code: 'postgres_failed' } as const;
 /** For each kind of database, the entry of `<dir>` that exists once the network uses that kind. */
-export const KIND_ENTRIES = { server: RECORD_FILE, embedded: 'embedded/data', external: 'external' } as const;
+export const KIND_ENTRIES = { server: RECORD_FILE, embedded: 'embedded/data', external: 'external-database' } as const;
 export type DatabaseKind = keyof typeof KIND_ENTRIES;
 /**
  * System-wide directory for the server's data or binaries, used if the server's account cannot reach their usual
