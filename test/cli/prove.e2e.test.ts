@@ -470,7 +470,7 @@ describe('invalid files and arguments', () => {
       : sampled.map((code) => cases.find((each) => each[2] === code) ?? assert.fail(code));
     for (const [description, args, code, exit] of selected) {
       const run = await zkraft(args);
-      const got = /"code": "([a-z0-9_]+)"/.exec(run.stdout)?.[1];
+      const got = /"code":"([a-z0-9_]+)"/.exec(run.stdout)?.[1];
       if (got !== code || run.code !== exit || /\bat .*\.js:\d+/.test(run.stderr)) {
         mismatches.push(
           `${description}: expected ${code} and exit ${exit}, got ${got} and ${run.code}\n${run.stdout}${run.stderr}`,

@@ -750,7 +750,7 @@ describe('stored trees', () => {
 
   test('leaf uploads do not lock the tree, and an interrupted upload changes nothing', async (t) => {
     await createTree();
-    const admitted = t.mock.method(store.trees, 'idOf');
+    const admitted = t.mock.method(store.trees, 'get');
     const uploads = range(4).map((i) =>
       i % 2
         ? startUpload('Content-Length: 1000000', '8\n9\n')
