@@ -164,4 +164,11 @@ describe('the embedded database', () => {
     const isDone = "SELECT pg_relation_size('numbers') = 0 AND redo_lsn >= $1 FROM pg_control_checkpoint()";
     await until(() => sleep(100).then(() => scalar(a, isDone, position)));
   });
+
+  it('stops instead of leaving a statement unanswered if the WebAssembly code traps', async () => {
+    const a = await connect();
+    await assert.rejects(a.query("SELECT repeat('[', 1000000)::jsonb"), /Connection terminated/);
+    await database.stop();
+    assert.match((await database.exited).message, /has failed \(Maximum call stack size/);
+  });
 });

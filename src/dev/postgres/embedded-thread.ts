@@ -33,17 +33,31 @@ const { data, socketPath, idleMsMax, maintenanceMs } = workerData as ThreadOptio
 const port = parentPort as MessagePort;
 const report = (message: ThreadMessage): void => port.postMessage(message);
 
+function fail(failure: string): never {
+  report({ failure });
+  process.exit(1);
+}
+
 const pglite = await PGlite.create(data, {
   initDbStartParams: ['--locale=C'],
   startParams: [...PGlite.defaultStartParams, ...SETTINGS.flatMap((setting) => ['-c', setting])],
   // A fatal error ends PGlite's only session, after which PGlite can loop forever.
   onStderr: (line) => {
     const failure = /\] (?:FATAL|PANIC): +(.*)/.exec(line)?.[1];
-    if (failure === undefined) return false;
-    report({ failure });
-    process.exit(1);
+    return failure !== undefined && fail(failure);
   },
 });
+// PGlite ignores a trap such as a stack overflow: it sends no reply, and continues in an undefined state.
+const step = pglite.Module._PostgresMainLoopOnce;
+pglite.Module._PostgresMainLoopOnce = () => {
+  try {
+    step();
+  } catch (thrown) {
+    // An SQL error also throws, but not an instance of Error.
+    if (thrown instanceof Error) fail(thrown.message);
+    throw thrown;
+  }
+};
 // PostgreSQL's timeouts use this function. They cannot interrupt a statement, and those between statements are fatal,
 // so one slow client would stop the database. The multiplexer limits idle transactions instead.
 Object.assign(globalThis, { setTimeout: () => 0 });
