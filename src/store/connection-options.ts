@@ -86,7 +86,9 @@ function parseUrl(url: string): Target {
     // The constructor parses the URL and reads the certificate files named in it, but does not connect.
     new Client(config);
     const hosts = hostsOf(authority, query);
-    return { hosts, needsPrimary: hosts.length > 1 || attributes !== 'any', config };
+    // Unlike libpq, `pg` would apply PGSSLMODE to a Unix socket, on which PostgreSQL has no TLS.
+    const withoutTls = hosts.every(({ host }) => host.startsWith('/')) && { ssl: false };
+    return { hosts, needsPrimary: hosts.length > 1 || attributes !== 'any', config: { ...config, ...withoutTls } };
   } catch {
     // Omit the cause, which contains the URL and thus the password.
     throw invalidUrl(

@@ -45,3 +45,11 @@ test('a malformed host list and a request for a standby are rejected', () => {
     message: /target_session_attrs=read-write/,
   });
 });
+
+test('PGSSLMODE applies to TCP hosts, and not to a Unix socket', (t) => {
+  const { env } = process;
+  t.after(() => Object.assign(process, { env }));
+  process.env = { ...env, PGSSLMODE: 'require' };
+  const usesTls = (hosts: string) => new Client(parse(`postgresql://u@/d?host=${hosts}`).config).ssl;
+  assert.deepEqual(['%2Frun', 'a', '%2Frun,a'].map(usesTls), [false, true, true]);
+});
