@@ -80,7 +80,7 @@ interface ExportDescription
 /**
  * Writes one version's `circuit.r1cs` (if the network has it), `circuit.wasm`, `circuit.zkey`, `verification_key.json`,
  * `Verifier.sol` and `circuit.json`, which has the version, setup status and signal names. Returns the names of the
- * written files. After all downloads have succeeded, it replaces existing files and removes the rest of an earlier
+ * written files. After all downloads have succeeded, it replaces existing files and removes the other downloads of an earlier
  * export. Rejects with `artifact_corrupt` if a download does not match its digest. `warnings` says if the circuit has no
  * usable verifier, and names other files in `out` that could be mistaken for part of the export.
  */
@@ -135,7 +135,8 @@ export async function exportCircuit(
     for (const file of [...OPTIONAL_FILES, 'circuit.sym']) {
       const path = join(out, file);
       if (files.includes(file) || !existsSync(path)) continue;
-      if (earlier?.exported.includes(file)) await rm(path);
+      // The sample may be the only copy, because the network keeps none.
+      if (file !== SAMPLE && earlier?.exported.includes(file)) await rm(path);
       else warnings.push(`${path} is not part of the export; remove it if it belongs to another version`);
     }
     for (const file of files) await rename(join(staging, file), join(out, file));

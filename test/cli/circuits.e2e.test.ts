@@ -154,14 +154,14 @@ describe('registered circuits', () => {
     assert.equal(lines.join('\n'), expected);
   });
 
-  it('an export removes the files of an earlier export, and warns of other files that look like its own', async () => {
+  it('an export removes the downloads of an earlier export, and warns of other files that look like its own', async () => {
     const request = { circuit_id: 'product', out: join(dir, 'reused') };
     await exportCircuit(client, { ...request, circuit_version: firstVersion, sample_input: BENIGN_INPUT });
     assert.deepEqual((await readExport(request.out)).fields.signal_declarations, ['public[1]', 'a', 'b']);
     writeFileSync(join(request.out, 'circuit.sym'), '');
     const exported = await exportCircuit(client, request);
-    assert.deepEqual(readdirSync(request.out).sort(), [...exported.files, 'circuit.sym'].sort());
-    assert.match(exported.warnings.join(), /circuit\.sym is not part of the export/);
+    assert.deepEqual(readdirSync(request.out).sort(), [...exported.files, 'circuit.sym', 'sample_input.json'].sort());
+    assert.match(exported.warnings.join(), /sample_input\.json is not part.*circuit\.sym is not part of the export/);
     writeFileSync(join(request.out, 'circuit.zkey'), files.zkey);
     await assert.rejects(readExport(request.out), { code: 'file_invalid', message: /circuit\.zkey has changed/ });
     await assert.rejects(readExport(dir), { code: 'file_not_found', field: 'from' });
