@@ -76,7 +76,9 @@ export async function createBackup(options: BackupOptions): Promise<Backup> {
     return { dir, manifest, bytes: manifest.files.reduce((sum, { bytes }) => sum + bytes, 0) };
   } catch (error) {
     // The destination was empty or did not exist, so it is safe to remove everything in it.
-    for (const name of isNew ? [] : await readdir(dir)) await rm(join(dir, name), { recursive: true, force: true });
+    for (const name of isNew ? [] : await readdir(dir)) {
+      if (name !== GIT_IGNORE) await rm(join(dir, name), { recursive: true, force: true });
+    }
     if (isNew) await rm(dir, { recursive: true, force: true });
     throw diskFailure(error, dir, 'backup_failed');
   }
@@ -97,7 +99,8 @@ async function prepare(dir: string): Promise<boolean> {
     });
     return true;
   }
-  if (names.length === 0) return false;
+  // `rm -r DIR/*` leaves the .gitignore of an earlier backup.
+  if (names.every((name) => name === GIT_IGNORE)) return false;
   const hasBackup = await readManifest(dir).then(
     () => true,
     () => false,

@@ -223,6 +223,10 @@ describe('Raft directory backup and restore', () => {
     const signal = AbortSignal.abort(new ZkraftError('cancelled', 'interrupted'));
     await assert.rejects(backUp({ signal }), { code: 'cancelled' });
     assert.deepEqual(readdirSync(at('backup')), [], 'a pre-existing directory must be emptied, not removed');
+    // What `rm -r backup/*` leaves of an earlier backup.
+    writeFileSync(join(at('backup'), '.gitignore'), '*\n');
+    await assert.rejects(backUp({ signal }), { code: 'cancelled' });
+    assert.deepEqual(readdirSync(at('backup')), ['.gitignore']);
     await backUp();
     await assert.rejects(backUp(), { code: 'file_exists', field: 'to' });
     await assert.rejects(backUp({ to: at('cancelled'), signal }), { code: 'cancelled' });
