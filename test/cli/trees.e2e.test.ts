@@ -328,6 +328,8 @@ describe('stored trees', () => {
       /^Rows: 0 added, 1 changed, 0 moved, 1 removed.\n {2}changed: index 1\n {2}removed: index 2\n/,
     );
     assert.match(stdout, new RegExp(`Root +${await referenceRoot([a, b])}\n\nThe root has changed.*\n.*--restart`));
+    file("it's.txt", `${a}\n${b}\n${c}`);
+    assert.match((await start(`${command} --sync`)).stdout, /1 added, 0 changed.*rows that were already claimed/s);
   });
 
   it('a change that is repeated with its idempotency key warns if the tree has changed since', async () => {

@@ -297,14 +297,15 @@ async function confirmSync(changes: SyncChanges, context: GatewayContext): Promi
 function syncAdvice(tree: Tree, sync: SyncResult): string[] {
   if (sync.previous_root === tree.root) return ['This run did not change the root.'];
   if (sync.previous_version === 0) return [];
-  const mayRepeat = tree.kind !== 'sparse' && sync.changed + sync.moved > 0;
   return [
     '',
     'The root has changed. Earlier proofs are valid only for their old root.',
     'Give your verifier the new root, and repeat each zkraft submit job with --restart.',
-    ...(mayRepeat
-      ? ['A changed or moved row can get a new nullifier, so leave out rows that were already claimed.']
-      : []),
+    ...(tree.kind === 'sparse'
+      ? []
+      : [
+          'Leave out rows that were already claimed: a new contract forgets them, and a changed or moved row can get a new nullifier.',
+        ]),
     `To undo the sync: zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${sync.previous_version}`,
   ];
 }
