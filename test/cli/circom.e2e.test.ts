@@ -162,7 +162,7 @@ describe('a circuit that is registered from its source', () => {
     assert.notEqual(renamed.circuit_version, first.circuit_version);
 
     writeSource('label', 2);
-    assert.match((await run(ADD)).stderr, /Warning: the constraints changed/);
+    assert.deepEqual((await run(ADD)).stderr.match(/Warning: .*another key/g), ['Warning: new tasks use another key']);
     assert.notEqual((await client.getCircuit('tag')).verification_key_id, first.verification_key_id);
   });
 

@@ -187,7 +187,8 @@ async function addSource(
     }
     await register(context, id, (options) => client.addCircuit({ ...request, ...files }, options));
     if ((same?.trusted_setup ?? 'single-party') === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
-    if (current && current !== same) {
+    // `register` warns if the default key has changed.
+    if (stage && current && current !== same) {
       terminal.warn(
         'the constraints changed, so this version has another key, and existing verifiers reject its proofs',
       );
