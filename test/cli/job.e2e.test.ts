@@ -242,6 +242,7 @@ describe('templates and jobs', () => {
     assert.match(stale.stderr, new RegExp(`${kept}.*--restart.*circuits verifier rotated`));
     assert.equal(stale.code, 2);
 
+    assert.match((await cli(`${command} --restart --timeout 1ms`)).stderr, /run the same command to resume/);
     const restarted = (await cli(`${command} --restart --json`)).json();
     assert.deepEqual([restarted.proved_now, restarted.kept, restarted.circuit_version], [2, 0, version]);
     assert.deepEqual(resultsOf('rotated/previous-1'), oldResults);

@@ -319,8 +319,8 @@ describe('stored trees', () => {
     const [printed, confirmed] = [doubled, unconfirmed].map(
       ({ error }) => /^ {2}zkraft (.*)$/m.exec(error.message)?.[1],
     );
-    assert.equal(printed, confirmed);
-    const script = `"$0" "$1" ${printed?.replace(' --json', '')}`;
+    assert.equal(`${printed} --yes`, confirmed);
+    const script = `"$0" "$1" ${confirmed?.replace(' --json', '')}`;
     const args = ['-c', script, process.execPath, join(PACKAGE_ROOT, 'dist/src/cli/main.js')];
     const { stdout } = await promisify(execFile)('sh', args, { cwd: dir });
     assert.match(

@@ -220,13 +220,18 @@ async function submitJob(
   const deadline = timeoutMs === undefined ? undefined : AbortSignal.timeout(timerMs(timeoutMs));
   const signal = deadline === undefined ? context.signal : AbortSignal.any([context.signal, deadline]);
   const progress = terminal.progress('Proving');
+  let proved = 0;
   const summary = await run({
     signal,
     onWarning: (message) => terminal.warn(message),
-    onProgress: (job) => progress.count(job.proved, job.total, 'proofs'),
+    onProgress: (job) => {
+      proved = job.proved;
+      progress.count(proved, job.total, 'proofs');
+    },
   }).catch((cause: unknown) => {
     if (!signal.aborted) throw cause;
-    const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}; run the same command ${restart ? 'without --restart ' : ''}to resume it`;
+    // Before its first proof, a restart may not yet have replaced the old job.
+    const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}; run the same command ${restart && proved > 0 ? 'without --restart ' : ''}to resume it`;
     throw new ZkraftError(deadline?.aborted ? 'request_timeout' : 'cancelled', message, { cause });
   });
   return reportJob(terminal, summary, {}, [

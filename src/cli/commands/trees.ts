@@ -266,13 +266,13 @@ const importFile = gatewayCommand(
   },
 );
 
-/** Returns the running import command as a sync, for a POSIX shell. Without a terminal, a sync needs `--yes`. */
+/** Returns the running import command as a sync, for a POSIX shell. It omits `--yes`, so the user first sees the changes. */
 function syncCommand(): string {
   const words = process.argv
     .slice(2)
     .filter((word, i, all) => !/^--(start|merge|allow-duplicates|sync)(=|$)/.test(word) && all[i - 1] !== '--start')
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`));
-  return `zkraft ${words.join(' ')} --sync${process.stdin.isTTY ? '' : ' --yes'}`;
+  return `zkraft ${words.join(' ')} --sync`;
 }
 
 function changeLines(changes: SyncChanges): string[] {
@@ -288,7 +288,7 @@ async function confirmSync(changes: SyncChanges, context: GatewayContext): Promi
   const { terminal } = context;
   const text = ['the sync does more than add rows.', ...changeLines(changes)].join('\n');
   if (!process.stdin.isTTY)
-    throw usageError(`${text}\nTo confirm it, run:\n  ${syncCommand()}\nNothing was changed`, 'yes');
+    throw usageError(`${text}\nTo confirm it, run:\n  ${syncCommand()} --yes\nNothing was changed`, 'yes');
   terminal.stopProgress();
   terminal.warn(`${text}\nApply these changes?`);
   return /^y(es)?$/i.test(await readStdin('answer (yes or no)', context));
