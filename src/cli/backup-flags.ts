@@ -51,7 +51,7 @@ export async function withTarget<T>(
     if (only !== 'raft' && isEmbedded(databaseOptions(config))) {
       throw new ZkraftError(
         'postgres_missing',
-        `backups need a PostgreSQL server, but this network has the embedded database: ${installServer()}, and start a new network with zkraft dev --database server --data-dir DIR. To save this network, stop it and copy its directory`,
+        `backups need a PostgreSQL server, but this network has the embedded database: ${installServer()}, stop this network, rename its directory, and start a new one with zkraft dev --database server. To save the embedded network, stop it and copy its directory`,
       );
     }
     const key = 'coordinator.raft.raft_dir';

@@ -1,10 +1,10 @@
 /** Chooses and starts the database of a local network: embedded, a private server, or one that the user provides. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Logger, lockDir, tryReadFile, ZkraftError } from '../common/index.ts';
+import { type Logger, lockDir, messageOf, tryReadFile, ZkraftError } from '../common/index.ts';
 import { parseMasterKeys } from '../launch/encryption.ts';
 import { inspectDirectory } from '../raft/index.ts';
-import { masterKeyId, withConnection } from '../store/index.ts';
+import { masterKeyId, parseDatabaseOptions, withConnection } from '../store/index.ts';
 import { devRaftDir, encryptionKeyFile, postgresDir } from './local-network.ts';
 import { describePostgresBinaries, startEmbeddedPostgres, startPrivatePostgres } from './postgres/index.ts';
 import { type DatabaseKind, KIND_ENTRIES, LOCK, openDir, storedKind } from './postgres/layout.ts';
@@ -28,7 +28,7 @@ const FLAGS = { embedded: '--database embedded', server: '--database server', ex
 
 /**
  * Locks the network's directory `dir` and starts its database. Rejects with `config_invalid` if the directory has another
- * kind of database, with `foreign_cluster` if an external database belongs to another network, or with `already_running`,
+ * kind of database, with `foreign_cluster` if an external database belongs to another network, or with `usage`, `already_running`,
  * `postgres_missing`, `postgres_failed`, `database_unavailable` or `cancelled`.
  */
 export async function startLocalDatabase(
@@ -41,7 +41,7 @@ export async function startLocalDatabase(
   if (stored !== undefined && stored !== requested && (requested !== 'auto' || stored === 'external')) {
     throw new ZkraftError(
       'config_invalid',
-      `the network in ${dir} keeps its data in the database of zkraft dev ${FLAGS[stored]}; start it with that option, or start a new network in another directory (--data-dir)`,
+      `the network in ${dir} keeps its data in the database of zkraft dev ${FLAGS[stored]}; start it with that option, or rename that directory to start a new, empty network`,
       { field: 'database' },
     );
   }
@@ -55,6 +55,13 @@ export async function startLocalDatabase(
 
 /** The URL is not saved, so that the files of a cloned project cannot direct private inputs to another machine. */
 async function openExternal(dir: string, connectionString: string): Promise<LocalDatabase> {
+  try {
+    parseDatabaseOptions({ connectionString });
+  } catch (error) {
+    throw new ZkraftError('usage', messageOf(error).replace('DATABASE_URL', '--database-url'), {
+      field: 'database-url',
+    });
+  }
   const lock = await lockDir(openDir(postgresDir(dir)), LOCK);
   try {
     if (await belongsToAnotherNetwork(dir, connectionString)) {

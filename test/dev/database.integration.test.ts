@@ -33,6 +33,10 @@ it('a directory keeps its kind of database, and the error names the option that 
 
 it('a failed start does not commit a directory to a kind of database', async () => {
   const dir = newDir();
+  await assert.rejects(open(dir, { url: 'postgresql://a:b/c' }), {
+    code: 'usage',
+    message: /^--database-url is invalid/,
+  });
   await assert.rejects(open(dir, { url: 'postgresql://127.0.0.1:1/none' }), { code: 'database_unavailable' });
   await assert.rejects(startPrivatePostgres({ dir: join(dir, 'postgres'), binDir: dir }), { code: 'postgres_missing' });
   assert.deepEqual(readdirSync(join(dir, 'postgres')), []);

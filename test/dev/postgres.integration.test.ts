@@ -313,7 +313,7 @@ describe('private PostgreSQL', () => {
     assert.ok(existsSync(join(found?.source ?? '', 'postgres')));
     await assert.rejects(start({ dir: newDir('no-programs'), binDir: join(scratch, 'nothing-here') }), {
       code: 'postgres_missing',
-      message: /install PostgreSQL 14 .*npm run postgres.*your own PostgreSQL.*nothing-here/,
+      message: /install PostgreSQL 14 or later \(\w.*--database embedded.*nothing-here/,
     });
   });
 

@@ -5,7 +5,7 @@ import type { DevNetwork } from '../../dev/network.ts';
 import { defineCommand } from '../command.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
-import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption, usageError } from '../options.ts';
+import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { stopped } from '../run.ts';
 
 const SECTIONS = [
@@ -65,12 +65,6 @@ export const dev = defineCommand(
     const given = settingsOf(argv);
     if (argv['print-config'] === true) return await printConfig('dev', given, terminal);
     const url = argv['database-url'];
-    if (url !== undefined && !/^postgres(ql)?:\/\//.test(url)) {
-      throw usageError(
-        '--database-url must have the form postgresql://USER:PASSWORD@HOST:PORT/DATABASE',
-        'database-url',
-      );
-    }
     if (url === undefined && given.get('database.url') !== '') {
       terminal.warn(
         `Ignoring the database URL from ${given.sourceOf('database.url')}, which may belong to your application. To use that database, pass --database-url.`,

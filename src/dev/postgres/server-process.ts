@@ -274,6 +274,7 @@ async function ensureDatabase(socketDir: string): Promise<void> {
   const client = new Client({
     connectionString: connectionString(socketDir, 'postgres'),
     connectionTimeoutMillis: 5_000,
+    ssl: false,
   });
   // A connection error also rejects the running query, so the event needs no handling.
   client.on('error', () => {});
