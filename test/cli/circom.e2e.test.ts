@@ -191,7 +191,9 @@ describe('a circuit that is registered from its source', () => {
   it('circuits add --circom does not replace a key that is not a development key', async () => {
     const { zkey, wasm } = await areaKeyOfTwoParties();
     const registered = await client.addCircuit({ circuit_id: 'tag', zkey, wasm });
-    await assert.rejects(run(ADD), { stderr: /--O0, --O1 or --O2.*add --stage.*\[already_set_up\]/ });
+    await assert.rejects(run(ADD), {
+      stderr: /--O0, --O1 or --O2.*add --stage.*--zkey FILE --ptau FILE \[already_set_up\]/,
+    });
     writeFileSync(join(dir, 'area.circom'), AREA_SOURCE);
     assert.match((await run('circuits add tag --circom area.circom')).stderr, /nothing was changed/);
     if (FULL_SIZE) {
@@ -237,6 +239,7 @@ describe('a circuit that is registered from its source', () => {
   it("circuits add --from keeps the names and uses the sample, but does not believe the export's setup status", async () => {
     await run(`circuits export tag --circuit-version ${first.circuit_version} --sample-input input.json --out export`);
     assert.equal(statSync(join(dir, 'export/sample_input.json')).mode & 0o077, 0);
+    await assert.rejects(run('circuits add tag --from export'), { stderr: /would replace it with a development key/ });
     const description = join(dir, 'export/circuit.json');
     writeFileSync(description, readFileSync(description, 'utf8').replace('single-party', 'ceremony'));
     assert.match((await run('circuits add copy --from export')).stderr, /this network has not verified it/);

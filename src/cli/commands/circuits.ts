@@ -98,12 +98,19 @@ async function addExport(
     signal,
     onProgress: ({ file, fraction }) => progress.update(fraction, file),
   }).finally(progress.stop);
+  const { circuit_id: id, stage, ptau } = request;
+  const setup = (await defaultVersion(client, id, signal))?.trusted_setup ?? 'single-party';
+  const isDevelopment = exported.trusted_setup === 'single-party';
+  if (!stage && (isDevelopment ? setup !== 'single-party' : setup === 'ceremony' && ptau === undefined)) {
+    const message = `the default version of ${id} has the setup status ${setup}, and the export would replace it with ${isDevelopment ? 'a development key;' : 'an unverified key; add --ptau FILE,'} add --stage to keep the default, or choose another ID`;
+    throw new ZkraftError('already_set_up', message, { field: 'from' });
+  }
   const { sample_input = fields.sample_input, timeout = fields.timeout } = request;
-  await register(context, request.circuit_id, (options) =>
+  await register(context, id, (options) =>
     client.addCircuit({ ...request, ...fields, sample_input, timeout }, options),
   );
-  if (exported.trusted_setup === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
-  if (exported.trusted_setup === 'ceremony' && request.ptau === undefined) {
+  if (isDevelopment) terminal.warn(DEVELOPMENT_KEYS);
+  if (exported.trusted_setup === 'ceremony' && ptau === undefined) {
     terminal.warn(
       'the export names a ceremony key, but this network has not verified it; to get the setup status ceremony, repeat the command with --ptau FILE',
     );
@@ -150,9 +157,8 @@ async function addSource(
     const { verification_key: _, ...files } = build.files;
     const { zkey, ptau } = args;
     if (zkey !== undefined) {
-      return await register(context, request.circuit_id, (options) =>
-        client.addCircuit({ ...request, ...files, zkey, ptau }, options),
-      );
+      await register(context, id, (options) => client.addCircuit({ ...request, ...files, zkey, ptau }, options));
+      return;
     }
     const [r1csDigest, wasmDigest] = [sha256Hex(compiled.r1cs), sha256Hex(compiled.wasm)];
     const current = await find();
@@ -166,7 +172,7 @@ async function addSource(
     );
     if (current && current.trusted_setup !== 'single-party' && !stage) {
       if (same !== current) {
-        const message = `the build differs from the default version of ${id}, whose key is not a development key. If the source is the same, pass the --O0, --O1 or --O2 with which that version was compiled; otherwise add --stage to keep that version as the default, or choose another ID`;
+        const message = `the build differs from the default version of ${id}, whose key is not a development key. If the source is the same, pass the --O0, --O1 or --O2 with which that version was compiled. A changed circuit needs a new ceremony: add --stage to register it with a development key beside the default, or pass the new ceremony's files with --zkey FILE --ptau FILE`;
         throw new ZkraftError('already_set_up', message, { field: 'circom' });
       }
       const hasOptions =
@@ -185,12 +191,12 @@ async function addSource(
     } else {
       await build.generateKeys(compiled.r1cs);
     }
-    await register(context, id, (options) => client.addCircuit({ ...request, ...files }, options));
+    const added = await register(context, id, (options) => client.addCircuit({ ...request, ...files }, options));
     if ((same?.trusted_setup ?? 'single-party') === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
     // `register` warns if the default key has changed.
     if (stage && current && current !== same) {
       terminal.warn(
-        'the constraints changed, so this version has another key, and existing verifiers reject its proofs',
+        `the constraints changed, so this version has another key, and existing verifiers reject its proofs. For a ceremony key, get the r1cs file with zkraft circuits export ${id} --circuit-version ${added.circuit_version.slice(0, 8)} --out DIR, run the ceremony (docs/guides/production-keys.md), and repeat this command with --zkey FILE --ptau FILE`,
       );
     }
   } finally {
@@ -207,10 +213,15 @@ const setKey = gatewayCommand(
       .option('ptau', requiredOption('Powers-of-tau file from which the ceremony started'))
       .option('stage', STAGE_OPTION)
       .example('$0 circuits set-key merkle-20 --zkey final.zkey --ptau pot.ptau', 'Rotate the key'),
-  ({ id: circuitId, zkey, ptau, stage }, context) =>
-    register(context, circuitId, (options) =>
+  async ({ id: circuitId, zkey, ptau, stage }, context) => {
+    await register(context, circuitId, (options) =>
       context.client.setCircuitKey({ circuit_id: circuitId, zkey, ptau, stage }, options),
-    ),
+    ).catch((error: ZkraftError) => {
+      if (error.code !== 'zkey_invalid') throw error;
+      const remedy = `set-key checks the key against the default version; if you have changed the circuit, run zkraft circuits add ${circuitId} --circom FILE --zkey ${zkey} --ptau ${ptau}`;
+      throw new ZkraftError(error.code, `${error.message}. ${remedy}`, { field: error.field });
+    });
+  },
 );
 
 const ls = gatewayCommand(
@@ -432,7 +443,7 @@ async function register(
   { client, terminal, signal }: GatewayContext,
   id: string,
   start: (options: RegisterOptions) => Promise<Circuit>,
-): Promise<void> {
+): Promise<Circuit> {
   const before = await defaultVersion(client, id, signal);
   let current: { title: string; progress: Progress; isValidating: boolean } | undefined;
   const circuit = await start({
@@ -457,6 +468,7 @@ async function register(
     const command = `zkraft circuits activate ${circuit.circuit_id} ${circuit.circuit_version}`;
     terminal.note(`\nTo make this version the default, run: ${command}`);
   }
+  return circuit;
 }
 
 /** Reads the default version before a change. If the ID is wrong, the change itself reports that. */
