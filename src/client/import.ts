@@ -179,7 +179,8 @@ const unchanged = ({ version, size, root }: Tree): ChangeOptions => ({
 
 /** Says why a tree cannot be synced, or returns undefined if it can. */
 function syncObstacle(tree: Tree | NewTree): string | undefined {
-  if (tree.prove_transitions) return 'it proves its transitions; change it with zkraft trees update, remove and append';
+  if (tree.prove_transitions)
+    return 'it proves its transitions; its leaves can only be updated, removed or appended (see zkraft trees --help)';
   const isFollowed = 'cursor' in tree && tree.cursor?.startsWith('follow:');
   return isFollowed ? 'it follows a contract; import the list into a tree with another name' : undefined;
 }
