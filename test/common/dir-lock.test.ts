@@ -15,7 +15,7 @@ test('lockDir takes over the lock of a killed process that is still a zombie', {
 }, async (t) => {
   const dir = temporaryDirectory('lock');
   // The shell becomes `sleep`, which never reaps the child that it inherits.
-  const parent = spawn('/bin/sh', ['-c', 'sleep 600 & echo $!; exec sleep 600']);
+  const parent = spawn('/bin/sh', ['-c', '/bin/sleep 600 & echo $!; exec /bin/sleep 600']);
   t.after(() => {
     parent.kill('SIGKILL');
   });

@@ -55,7 +55,7 @@ const AUTOGROUP = '/proc/self/autogroup';
 
 /** Spawns an idle process and returns its PID. Like a supervised process, the idle process runs in its own session. */
 function spawnSessionLeader(t: TestContext): number {
-  const child = spawn('sleep', ['60'], { detached: true, stdio: 'ignore' });
+  const child = spawn('/bin/sleep', ['60'], { detached: true, stdio: 'ignore' });
   t.after(() => void child.kill('SIGKILL'));
   return child.pid as number;
 }
