@@ -19,7 +19,7 @@ export function reportJob(terminal: Terminal, job: JobSummary, fields: object, r
   const [results, previous] = [resolve(job.resultsPath), job.previousDir && resolve(job.previousDir)];
   const origin = kept === 0 ? '' : ` from version ${circuit?.circuit_version.slice(0, 8)}`;
   const lines = [
-    `${provedNow} proved now, ${kept} kept${origin}. Proofs for ${proved} of ${plural(total, 'row')} are in ${results}.`,
+    `${provedNow} proved now, ${kept} kept${origin}. Proofs for ${proved} of ${total} ${total === 1 ? 'row' : 'rows'} are in ${results}.`,
   ];
   if (circuit) {
     lines.push(`Circuit ${circuit.circuit_id}, version ${circuit.circuit_version}, setup: ${circuit.trusted_setup}`);

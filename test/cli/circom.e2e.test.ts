@@ -293,8 +293,8 @@ describe('a circuit that is registered from its source', () => {
       );
       await run('circuits add bus --circom bus.circom --main T() --public-inputs p,one --proof-timeout 9s');
       for (const id of ['bus', 'merkle-4']) {
-        await run(`circuits export ${id} --out export`);
-        await run('circuits add copy --from export');
+        await run(`circuits export ${id} --out names`);
+        await run('circuits add copy --from names');
         const [original, copy] = [await client.getCircuit(id), await client.getCircuit('copy')];
         assert.deepEqual(
           [copy.public_signals, copy.trusted_setup, copy.timeout_ms],

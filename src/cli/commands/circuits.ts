@@ -105,6 +105,9 @@ async function addExport(
     const message = `the default version of ${id} has the setup status ${setup}, and the export would replace it with ${isDevelopment ? 'a development key;' : 'an unverified key; add --ptau FILE,'} add --stage to keep the default, or choose another ID`;
     throw new ZkraftError('already_set_up', message, { field: 'from' });
   }
+  if (request.sample_input === undefined && fields.sample_input !== undefined) {
+    terminal.note(`Reading the sample input from ${join(from, 'sample_input.json')}`);
+  }
   const { sample_input = fields.sample_input, timeout = fields.timeout } = request;
   await register(context, id, (options) =>
     client.addCircuit({ ...request, ...fields, sample_input, timeout }, options),
