@@ -12,6 +12,7 @@ import {
 import type { Statement } from './statements.ts';
 
 export class PrecomputedProver implements Prover {
+  readonly usage = { busyThreads: 0, waiting: 0, memoryBytes: 0 };
   readonly backend = 'wasm';
   readonly threads: number;
   readonly #byRoot: ReadonlyMap<bigint, ProveResult>;

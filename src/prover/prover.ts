@@ -55,6 +55,7 @@ import type {
   ProveOptions,
   ProveResult,
   Prover,
+  ProverUsage,
   VerificationKeyLike,
   VerifyOptions,
   WarmOptions,
@@ -161,6 +162,10 @@ export class PooledProver implements Prover {
     const stopping = this.#stop();
     [this.#backend, this.#threads] = started;
     await Promise.all([stopping, this.#isClosed && this.#stop()]);
+  }
+
+  get usage(): ProverUsage {
+    return { busyThreads: this.#threads.running, waiting: this.#threads.waiting, memoryBytes: 0 };
   }
 
   get device(): string | undefined {

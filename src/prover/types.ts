@@ -277,6 +277,16 @@ export interface MerklePath {
   readonly siblings: readonly bigint[];
 }
 
+/** What a prover is doing at one moment. */
+export interface ProverUsage {
+  /** Number of threads that are computing. */
+  readonly busyThreads: number;
+  /** Number of proofs and batches that wait for a thread or for memory. */
+  readonly waiting: number;
+  /** Memory reserved for loaded keys and running proofs. */
+  readonly memoryBytes: number;
+}
+
 /**
  * A Groth16 prover and verifier that computes in worker threads, unless `threads` is 0. Methods report failures as
  * `ZkraftError`. `close` terminates the threads and is idempotent.
@@ -285,6 +295,7 @@ export interface Prover extends AsyncDisposable {
   /** Name of the backend. */
   readonly backend: string;
   readonly threads: number;
+  readonly usage: ProverUsage;
   /** Human-readable name of the device on which the backend computes, such as a GPU. Undefined for the CPU. */
   readonly device?: string | undefined;
   /** Digests of the circuits whose keys are loaded, least recently used first. Undefined for the `snarkjs` backend. */
