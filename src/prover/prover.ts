@@ -5,8 +5,9 @@
  * backend. It returns only proofs that have been verified. Verification runs in the threads, whatever the backend.
  */
 
+import { totalmem } from 'node:os';
 import { setImmediate as immediately } from 'node:timers/promises';
-import { invariant, ZkraftError } from '../common/index.ts';
+import { invariant, readCgroupLimits, ZkraftError } from '../common/index.ts';
 import {
   BATCH_WINDOW,
   type Backend,
@@ -18,9 +19,9 @@ import {
   readNext,
   warmThreads,
 } from './backends/backend.ts';
-import { MemoryBudget } from './backends/memory-budget.ts';
 import type { ProofInput } from './backends/proof-steps.ts';
 import { type BackendChoice, loadBackend } from './backends/registry.ts';
+import { Scheduler } from './backends/scheduler.ts';
 import { type SharedCircuit, SharedCircuits } from './backends/shared-circuits.ts';
 import type { ThreadCalls } from './backends/thread-calls.ts';
 import {
@@ -33,7 +34,7 @@ import {
 import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, openFile, sharedCopy, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
-import { createKernelMemory, selectKernels } from './kernels/index.ts';
+import { selectKernels } from './kernels/index.ts';
 import { MerkleTree } from './merkle-tree.ts';
 import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
 import { allowManyListeners, InlineExecutor, throwIfAborted } from './threads/executor.ts';
@@ -62,9 +63,10 @@ import type {
 } from './types.ts';
 import { DEFAULT_CIRCUITS_MAX } from './types.ts';
 import { cloneableInput } from './witness/input.ts';
-import { collectGarbage, withCodeBytes } from './witness/limits.ts';
 
-/** Default limit on calls waiting for a thread. */
+/** Number of threads that start with the prover. A first proof computes its witness and loads its key at once. */
+const THREADS_MIN = 2;
+/** Default of `ProverSettings.queueMax`. */
 const QUEUE_MAX = 1024;
 /** Timeout for verification. Verification is fast, so the timeout mainly limits time in the queue. */
 const VERIFY_TIMEOUT_MS = 60_000;
@@ -78,10 +80,15 @@ export interface ProverConfig extends ProverSettings {
  * Creates a prover and starts its threads. Rejects with `backend_unavailable` or `config_invalid`. Close the prover to
  * free its memory; idle threads do not prevent the process from exiting.
  */
-export async function createProver(config: ProverConfig = {}): Promise<Prover> {
+export function createProver(config: ProverConfig = {}): Promise<Prover> {
+  return createProverOn(startThreads, config);
+}
+
+/** Like `createProver`, on the threads that `start` returns, which a simulation can replace. */
+export async function createProverOn(start: typeof startThreads, config: ProverConfig): Promise<Prover> {
   const { threads: count = allowedThreads(), queueMax = QUEUE_MAX, circuitsMax = DEFAULT_CIRCUITS_MAX } = config;
   checkThreads(count);
-  const { tableBytesMax = 0, memoryBytesMax = 0 } = config;
+  const { tableBytesMax = 0, memoryBytesMax = defaultMemoryBytes() } = config;
   for (const [field, value] of Object.entries({ queueMax, tableBytesMax, memoryBytesMax })) {
     if (!Number.isInteger(value) || value < 0) {
       throw new ZkraftError('config_invalid', `${field} is ${value}; it must be a non-negative integer`, { field });
@@ -94,48 +101,42 @@ export async function createProver(config: ProverConfig = {}): Promise<Prover> {
   }
   const settings = { ...config, circuitsMax, queueMax };
   const { name, module } = await loadBackend(config.backend ?? 'auto');
-  const selected = module.usesKernels === false ? undefined : await selectKernels(config.kernel);
-  let memory: WebAssembly.Memory | undefined;
-  const start = async (): Promise<[Backend, ProvingThreads]> => {
-    const kernels = selected && { ...selected, memory: createKernelMemory() };
-    memory = kernels?.memory;
-    const threads = await startThreads(count, queueMax, { kernels, rewriteCalculators: config.rewriteCalculators });
-    try {
-      return [await module.create({ settings, threads, kernels, budget }), threads];
-    } catch (error) {
-      await threads.close();
-      throw error;
-    }
-  };
-  const budget: MemoryBudget | undefined =
-    config.memoryBytesMax === undefined
-      ? undefined
-      : new MemoryBudget(memoryBytesMax, {
-          size: () => memory?.buffer.byteLength ?? 0,
-          replace: () => prover.restart(start).then(collectGarbage),
-        });
-  const prover = new PooledProver(name, ...(await start()), settings, budget);
-  return prover;
+  const kernels = module.usesKernels === false ? undefined : await selectKernels(config.kernel);
+  const threads = await start(count, queueMax, { kernels, rewriteCalculators: config.rewriteCalculators });
+  const scheduler = new Scheduler(threads, { queueMax, memoryBytesMax });
+  try {
+    const context = { settings, threads, kernels, scheduler };
+    return new PooledProver(name, await module.create(context), context);
+  } catch (error) {
+    await threads.close();
+    throw error;
+  }
 }
 
-/** Starts `threads` proving threads. With 0, calls run on the calling thread. */
+/** Returns the default of `ProverSettings.memoryBytesMax`. */
+function defaultMemoryBytes(): number {
+  const bytes = Math.min(totalmem(), readCgroupLimits().memoryBytes);
+  return Math.max(Math.min(bytes, 2 ** 32), Math.floor(0.75 * bytes));
+}
+
+/** Creates a pool of up to `threads` proving threads. With 0, calls run on the calling thread. */
 export async function startThreads(
   threads: number,
   queueMax: number,
   data: ProvingThreadData,
 ): Promise<ProvingThreads<ThreadCalls>> {
-  if (threads === 0) return new InlineExecutor({ handlers: await createProvingCalls(data), queueMax });
+  const shared = new Map<number, unknown>();
+  if (threads === 0) return new InlineExecutor({ handlers: await createProvingCalls(data, shared), shared, queueMax });
   const file = new URL('../../bundles/proving-thread.cjs', import.meta.url);
-  return new ThreadPool({ file, threads, queueMax, workerData: data });
+  return new ThreadPool({ file, threads, threadsMin: THREADS_MIN, queueMax, workerData: data });
 }
 
 export class PooledProver implements Prover {
   readonly backend: string;
   readonly threads: number;
-  #backend: Backend;
-  #threads: ProvingThreads;
-  #isClosed = false;
-  readonly #budget: MemoryBudget | undefined;
+  readonly #backend: Backend;
+  readonly #threads: ProvingThreads;
+  readonly #scheduler: Scheduler;
   readonly #circuits: SharedCircuits;
   readonly #kernel: ProverSettings['kernel'];
 
@@ -143,11 +144,9 @@ export class PooledProver implements Prover {
   constructor(
     name: string,
     backend: Backend,
-    threads: ProvingThreads,
-    settings: ProverSettings = {},
-    budget?: MemoryBudget,
+    { threads, scheduler, settings = {} }: { threads: ProvingThreads; scheduler: Scheduler; settings?: ProverSettings },
   ) {
-    this.#budget = budget;
+    this.#scheduler = scheduler;
     this.backend = name;
     this.threads = threads.threads;
     this.#backend = backend;
@@ -156,16 +155,13 @@ export class PooledProver implements Prover {
     this.#kernel = settings.kernel;
   }
 
-  /** Replaces the backend and the threads, which must be idle. */
-  async restart(start: () => Promise<[Backend, ProvingThreads]>): Promise<void> {
-    const started = await start();
-    const stopping = this.#stop();
-    [this.#backend, this.#threads] = started;
-    await Promise.all([stopping, this.#isClosed && this.#stop()]);
-  }
-
   get usage(): ProverUsage {
-    return { busyThreads: this.#threads.running, waiting: this.#threads.waiting, memoryBytes: 0 };
+    const { waiting, usedBytes, threads } = this.#scheduler;
+    return {
+      busyThreads: Math.min(threads, this.#backend.busyThreads ?? this.#threads.running),
+      waiting,
+      memoryBytes: usedBytes,
+    };
   }
 
   get device(): string | undefined {
@@ -178,13 +174,12 @@ export class PooledProver implements Prover {
 
   async warm(circuit: CircuitArtifacts, options: WarmOptions & { readonly precompute?: boolean } = {}): Promise<void> {
     throwIfAborted(options.signal);
-    const { shared, release } = await this.#admit(circuit, options);
-    await this.#backend.warm(shared, options).finally(release);
+    await this.#backend.warm(await this.#share(circuit, options), options);
   }
 
   async warmVerifier(verificationKey: VerificationKey): Promise<void> {
     const admitted = admitVerificationKey(verificationKey);
-    await this.#onThreads((threads) => warmThreads(threads, { verificationKey: admitted }));
+    await warmThreads(this.#threads, { verificationKey: admitted });
   }
 
   async prove(circuit: CircuitArtifacts, input: CircuitInput, options: ProveOptions = {}): Promise<ProveResult> {
@@ -270,35 +265,16 @@ export class PooledProver implements Prover {
     };
   }
 
-  /**
-   * Makes a circuit available to the threads, and reserves memory for its calculator until `release` is called. This can
-   * replace the backend and the threads, so read those fields afterwards.
-   */
-  async #admit(
-    circuit: CircuitArtifacts,
-    { witnessLimits, signal }: BatchOptions,
-  ): Promise<{ shared: SharedCircuit; release: (() => void) | undefined }> {
-    const shared = { ...(await this.#circuits.get(circuit)), witnessLimits };
-    const bytes = witnessLimits ? withCodeBytes(witnessLimits.memoryBytes, circuit.wasm?.length ?? 0) : 0;
-    return { shared, release: await this.#budget?.admit(bytes, signal) };
+  /** Makes a circuit available to the threads. */
+  async #share(circuit: CircuitArtifacts, { witnessLimits }: BatchOptions): Promise<SharedCircuit> {
+    return { ...(await this.#circuits.get(circuit)), witnessLimits };
   }
 
   async #prove(circuit: CircuitArtifacts, input: ProofInput, options: ProveOptions): Promise<ProveResult> {
     throwIfAborted(options.signal);
     const { timeoutMs = PROVE_TIMEOUT_MS } = options;
-    const { shared, release } = await this.#admit(circuit, options);
-    try {
-      const result = await this.#backend.prove(shared, input, { ...options, timeoutMs });
-      return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
-    } finally {
-      release?.();
-    }
-  }
-
-  /** Runs work that needs no circuit, and keeps the threads from being replaced until it settles. */
-  async #onThreads<T>(work: (threads: ProvingThreads) => Promise<T>, signal?: AbortSignal): Promise<T> {
-    const release = this.#budget && (await this.#budget.admit(0, signal));
-    return await work(this.#threads).finally(release);
+    const result = await this.#backend.prove(await this.#share(circuit, options), input, { ...options, timeoutMs });
+    return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
   }
 
   /** Runs a batch on a backend that has `proveBatch`, and closes `inputs` afterwards. */
@@ -308,7 +284,7 @@ export class PooledProver implements Prover {
     options: BatchOptions,
   ): AsyncGenerator<BatchItem, void> {
     throwIfAborted(options.signal);
-    const { shared, release } = await this.#admit(circuit, options);
+    const shared = await this.#share(circuit, options);
     try {
       const backend = this.#backend;
       invariant(backend.proveBatch !== undefined, 'the backend must support batches');
@@ -326,7 +302,6 @@ export class PooledProver implements Prover {
         );
       }
     } finally {
-      release?.();
       inputs.return();
     }
   }
@@ -353,7 +328,7 @@ export class PooledProver implements Prover {
     const verificationKey = admitVerificationKey(key, options);
     const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS };
     const call = { kind: 'verify', verificationKey, proof, publicSignals } as const;
-    return await this.#onThreads((threads) => threads.run(call, limits), options.signal);
+    return await this.#threads.run(call, limits);
   }
 
   async verifyBatch(
@@ -373,7 +348,7 @@ export class PooledProver implements Prover {
         // Only the batch's first call is subject to the queue limit.
         const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS, accepted: from > 0 };
         const call = { kind: 'verify-batch', verificationKey, items: slice } as const;
-        const response = await this.#onThreads((threads) => threads.run(call, limits), options.signal);
+        const response = await this.#threads.run(call, limits);
         for (const { index, error, confirmed } of response) {
           const item = { index: from + index, confirmed };
           bad.push(error === undefined ? item : { ...item, error: ZkraftError.fromJSON(error) });
@@ -395,12 +370,8 @@ export class PooledProver implements Prover {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#scheduler.close();
     this.#circuits.clear();
-    await this.#stop();
-  }
-
-  async #stop(): Promise<void> {
     await Promise.all([this.#threads.close(), this.#backend.close?.()]);
   }
 

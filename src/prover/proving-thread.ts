@@ -2,7 +2,7 @@
 import { createThreadCalls, type ThreadCalls } from './backends/thread-calls.ts';
 import type { WasmThreadData } from './backends/wasm/index.ts';
 import { builtInWitnesses } from './circuits/witnesses.ts';
-import { serveCalls } from './threads/calls.ts';
+import { type SharedValues, serveCalls } from './threads/calls.ts';
 import { WitnessProvider } from './witness/provider.ts';
 
 export interface ProvingThreadData {
@@ -10,7 +10,10 @@ export interface ProvingThreadData {
   readonly rewriteCalculators?: boolean | undefined;
 }
 
-export const createProvingCalls = ({ kernels, rewriteCalculators }: ProvingThreadData): Promise<Partial<ThreadCalls>> =>
-  createThreadCalls(kernels, new WitnessProvider(builtInWitnesses(kernels?.kernel), rewriteCalculators));
+export const createProvingCalls = (
+  { kernels, rewriteCalculators }: ProvingThreadData,
+  shared: SharedValues,
+): Promise<Partial<ThreadCalls>> =>
+  createThreadCalls(kernels, new WitnessProvider(builtInWitnesses(kernels?.kernel), rewriteCalculators), shared);
 
 export default serveCalls(createProvingCalls);

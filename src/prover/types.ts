@@ -96,15 +96,7 @@ export interface CircuitArtifacts {
 
 export type ProveStage = 'witness' | 'prove' | 'verify';
 
-/**
- * How the `wasm` backend uses its threads for a single proof:
- * - `throughput`: runs the proof on one thread.
- * - `latency`: splits the proof across all threads.
- * - `auto`: splits the proof only if the prover is otherwise idle.
- */
-export type ProveMode = 'auto' | 'throughput' | 'latency';
-
-/** Long-running work of the `wasm` backend: loading a key, precomputing its tables, or proving on several threads. */
+/** Long-running work of the `wasm` backend: loading a key, precomputing its tables, or proving in steps. */
 export type ProgressPhase = 'load' | 'precompute' | 'prove';
 
 /** Limits on each run of a witness calculator that is not trusted. See docs/design/circuits.md. */
@@ -141,11 +133,12 @@ export interface ProveOptions extends WarmOptions {
    * a different input, and otherwise with `public_signals_mismatch` for a different output.
    */
   readonly boundSignals?: readonly BoundSignal[];
-  /** Time limit, excluding key preparation. On expiry, the call rejects with `prover_timeout`. Default: 10 minutes. */
+  /**
+   * Time limit on waiting for a thread and memory, and then on proving, excluding key preparation. On expiry, the call
+   * rejects with `prover_timeout`. Default: 10 minutes.
+   */
   readonly timeoutMs?: number;
   readonly onStage?: (stage: ProveStage) => void;
-  /** Override of `ProverSettings.mode` for this proof. */
-  readonly mode?: ProveMode;
 }
 
 export interface ProveTimings {
@@ -325,7 +318,7 @@ export interface Prover extends AsyncDisposable {
   /**
    * Creates one proof per input, all for one circuit. With the `wasm` backend, a proof costs less the more wire values
    * it shares with the previous proof. Inputs are read lazily, and results are delivered as for `proveMerkleBatch`.
-   * `boundSignals` has one list for each input; see `ProveOptions`. With `witnessLimits`, the batch uses one thread.
+   * `boundSignals` has one list for each input; see `ProveOptions`. With `witnessLimits`, one item is proved at a time.
    */
   proveBatch(
     circuit: CircuitArtifacts,

@@ -37,7 +37,7 @@ export async function runEndurance(options: EnduranceOptions): Promise<Endurance
     const circuit = keys.circuits.get(depth);
     if (circuit === undefined) throw new Error('the circuit was not set up');
     const key = circuit.verificationKey;
-    await using prover = await createProver({ backend: 'wasm', threads, mode: 'throughput' });
+    await using prover = await createProver({ backend: 'wasm', threads });
     await prover.warm(circuit);
 
     const random = new SeededRandom(500);

@@ -849,7 +849,7 @@ const WORKER: readonly Mutant[] = [
       {
         file: 'src/prover/backends/wasm/batch-run.ts',
         find: 'circuit.witnessLimits ? 1',
-        replace: 'circuit.witnessLimits ? threads.threads',
+        replace: 'circuit.witnessLimits ? 64',
       },
     ],
   },
@@ -915,9 +915,9 @@ const WORKER: readonly Mutant[] = [
     description: "The kernels' memory does not count against the room for calculators.",
     edits: [
       {
-        file: 'src/prover/prover.ts',
-        find: 'memory?.buffer.byteLength ?? 0',
-        replace: '0 * (memory?.buffer.byteLength ?? 0)',
+        file: 'src/prover/backends/scheduler.ts',
+        find: 'this.memoryBytesMax - this.memories.sizeBytes',
+        replace: 'this.memoryBytesMax',
       },
     ],
   },
@@ -972,9 +972,7 @@ const WORKER: readonly Mutant[] = [
   {
     id: 'commands-unbounded',
     description: 'The command backend runs any number of programs at once.',
-    edits: [
-      { file: 'src/prover/backends/command/backend.ts', find: 'Math.max(1, context.threads.threads)', replace: '64' },
-    ],
+    edits: [{ file: 'src/prover/backends/scheduler.ts', find: 'Math.max(1, executor.threads)', replace: '64' }],
   },
   {
     id: 'worker-queue-unbounded',

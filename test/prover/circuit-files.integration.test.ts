@@ -11,6 +11,7 @@ import { areaCircuit } from '../support/area-circuit.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { BLS12_381_R, closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { writeTiledKey } from '../support/tiled-key.ts';
 import { writeWtns } from '../support/wtns.ts';
 
 const { zkey, wasm, wtns, input, verificationKey, uncontributedZkey } = await areaCircuit();
@@ -113,9 +114,12 @@ describe('proveWitness', () => {
   ] as const) {
     it(`proveWitness rejects a witness that ${problem}, without quoting its values`, async () => {
       const circuit = await circuitFromFiles({ zkey });
-      for (const mode of ['latency', 'throughput'] as const) {
+      // The second key is large enough for the proof to be split across the threads.
+      const tiled = { zkey: join(directory, `${problem}.zkey`), wtns: join(directory, 'tiled.wtns') };
+      await writeTiledKey({ zkey, wtns }, { tiles: 256, wirePairs: 0 }, tiled);
+      for (const each of [circuit, await circuitFromFiles({ zkey: tiled.zkey })]) {
         await assert.rejects(
-          prover.proveWitness(circuit, bytes, { mode }),
+          prover.proveWitness(each, bytes),
           (error) => isCodedError('wtns_invalid', message)(error) && !inspect(error).includes(`${SECRET}`),
         );
       }

@@ -5,6 +5,7 @@ import { it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { circuitFromFiles, createProver, loadCircuit, type Prover } from '../../src/prover/index.ts';
 import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT } from '../support/hostile-calculators.ts';
+import { until } from '../support/polling.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -31,7 +32,7 @@ async function startEndless(prover: Prover, tasks: number, mib: number) {
   await prover.warm(endless, { ...options, precompute: false });
   const running =
     tasks === 1
-      ? prover.prove(endless, TRIGGER_INPUT, { ...options, mode: 'throughput' })
+      ? prover.prove(endless, TRIGGER_INPUT, options)
       : prover.proveBatch(endless, Array(tasks).fill(TRIGGER_INPUT), options).next();
   const cancelled = assert.rejects(running, { code: 'prover_aborted' });
   // With the key loaded, the calls reach their threads without I/O.
@@ -49,13 +50,14 @@ it('a batch of endless calculators leaves the second thread to other work [mutan
 });
 
 it('cancelling an endless calculator frees its thread and memory for the next proof, and stops no other work', async () => {
-  await using prover = await createProver({ threads: 2, memoryBytesMax: 100 * MIB });
+  await using prover = await createProver({ threads: 3, memoryBytesMax: 100 * MIB });
   const cancelOther = await startEndless(prover, 1, 16);
   for (const tasks of [1, 2]) {
     const cancel = await startEndless(prover, tasks, 60);
-    await assert.rejects(proveHonestly(prover, 60), { code: 'overloaded' });
+    const waiting = proveHonestly(prover, 60);
+    await until(() => prover.usage.waiting === 1);
     await cancel();
-    await proveHonestly(prover, 60);
+    await waiting;
   }
   await cancelOther();
 });

@@ -64,7 +64,9 @@ function recordProgress() {
 }
 
 it('the first proof reports loading progress, and warm() then only precomputes tables', async () => {
-  await using prover = await createProver({ threads: 2, mode: 'latency' });
+  // Only a proof that is large enough to be split reports its own progress.
+  const { circuit, wtns } = await tiledFiles('progress', { tiles: 16, wirePairs: 0 });
+  await using prover = await createProver({ threads: 2 });
   const { onProgress, takePhases } = recordProgress();
   await assertValid(await prover.proveWitness(circuit, wtns, { onProgress }));
   assert.deepEqual(takePhases(), ['load', 'prove']);
@@ -122,13 +124,13 @@ it('a prover with several threads completes a proof at the lowest memory limit t
   };
   let memoryBytesMax = 2 ** 30;
   for (let step = 2 ** 29; step >= 1; step /= 2) if (admits(memoryBytesMax - step)) memoryBytesMax -= step;
-  await using prover = await createProver({ threads: 3, mode: 'latency', tableBytesMax: 0, memoryBytesMax });
+  await using prover = await createProver({ threads: 3, tableBytesMax: 0, memoryBytesMax });
   await assertValid(await prover.proveWitness(tiled.circuit, tiled.wtns));
 });
 
 it('snarkjs accepts a proof that 8 threads compute from a streamed key', async () => {
   const tiled = await tiledFiles('streamed', { tiles: scaled(256, 2048), wirePairs: scaled(501, 35_001) });
-  await using prover = await createProver({ threads: 8, mode: 'latency', tableBytesMax: 0 });
+  await using prover = await createProver({ threads: 8, tableBytesMax: 0 });
   await assertValid(await prover.proveWitness(tiled.circuit, tiled.wtns));
   // After loading, the prover reads the key file again only if the key is streamed instead of held in memory.
   rmSync(tiled.zkey);

@@ -97,8 +97,8 @@ describe('MerkleTree.build', () => {
     await assert.rejects(build([1n], 33), isCodedError('invalid_depth'));
     await assert.rejects(build(new Array(TREE_LEAVES_MAX + 1), 32), isCodedError('invalid_leaves', /16777216/));
     await assert.rejects(
-      MerkleTree.build({ leaves: [1n], threads: 65 }),
-      isCodedError('config_invalid', /threads is 65/),
+      MerkleTree.build({ leaves: [1n], threads: 257 }),
+      isCodedError('config_invalid', /threads is 257/),
     );
   });
 });

@@ -207,14 +207,12 @@ describe('Merkle witness generation', () => {
     return merkleInput({ leaf: 6n, leafIndex: 1, externalHash: 9n, path: tree.path(1), ...change });
   };
 
-  it('the prover uses the built-in Merkle witness generator in both throughput and latency mode', async () => {
+  it('the prover uses the built-in Merkle witness generator whether or not it splits the proof', async () => {
     const bare = { ...small, digest: 'no program', wasm: INVALID_WASM };
     await prover.warm(bare);
-    for (const mode of ['throughput', 'latency'] as const) {
-      const results = [
-        await prover.proveMerkle(bare, statement, { mode }),
-        await prover.prove(bare, await inputFor(), { mode }),
-      ];
+    await using single = await createProver({ threads: 0 });
+    for (const each of [single, prover]) {
+      const results = [await each.proveMerkle(bare, statement), await each.prove(bare, await inputFor())];
       for (const { proof, publicSignals } of results) {
         assert.deepEqual(publicSignals, results[0]?.publicSignals);
         assert.equal(await snarkjsVerify(small.verificationKey, publicSignals, proof), true);
@@ -436,7 +434,7 @@ describe('Prover', () => {
     );
     await assert.rejects(createProver({ backend: 'gpu' as 'wasm' }), isCodedError('backend_unavailable'));
     await assert.rejects(createProver({ kernel: 'fma8' as 'fma4' }), { code: 'config_invalid', field: 'kernel' });
-    for (const threads of [-1, 65, 1.5])
+    for (const threads of [-1, 257, 1.5])
       await assert.rejects(createProver({ threads }), isCodedError('config_invalid'));
     for (const field of ['queueMax', 'tableBytesMax', 'memoryBytesMax'])
       await assert.rejects(createProver({ [field]: -1 }), { code: 'config_invalid', field });
@@ -476,23 +474,18 @@ describe('Prover', () => {
 
   it('the prover produces valid proofs even with a very low memory limit for precomputed tables', async () => {
     for (const tableBytesMax of scaled([1_000_000], [1, 400_000, 1_000_000])) {
-      await using tight = await createProver({ threads: 2, tableBytesMax });
-      await tight.warm(small);
-      for (const mode of ['latency', 'throughput'] as const) {
-        const { proof, publicSignals } = await tight.proveMerkle(small, statement, { mode });
+      for (const threads of [2, 0]) {
+        await using tight = await createProver({ threads, tableBytesMax });
+        await tight.warm(small);
+        const { proof, publicSignals } = await tight.proveMerkle(small, statement);
         assert.ok(await snarkjsVerify(small.verificationKey, publicSignals, proof));
       }
     }
   });
 
-  for (const { threads, mode } of [
-    { threads: 0, mode: 'auto' },
-    ...(FULL_SIZE ? ([{ threads: 1, mode: 'auto' }] as const) : []),
-    { threads: 2, mode: 'throughput' },
-    { threads: 2, mode: 'latency' },
-  ] as const) {
-    it(`a prover with ${threads} threads in ${mode} mode produces a valid proof, reports its stages, and can be aborted and closed`, async () => {
-      const instance = await createProver({ backend: 'wasm', threads, mode });
+  for (const threads of [0, 1, 2]) {
+    it(`a prover with ${threads} threads produces a valid proof, reports its stages, and can be aborted and closed`, async () => {
+      const instance = await createProver({ backend: 'wasm', threads });
       {
         await using used = instance;
         assert.deepEqual([used.backend, used.threads], ['wasm', threads]);

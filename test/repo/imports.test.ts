@@ -50,8 +50,8 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ['wasm', 'snarkjs', 'command'],
     ['backend.ts'],
     ['common-calls.ts'],
-    ['memory-budget.ts', 'proof-steps.ts'],
-    ['shared-circuits.ts'],
+    ['scheduler.ts', 'proof-steps.ts'],
+    ['policy.ts', 'shared-circuits.ts'],
   ],
 };
 

@@ -1,5 +1,6 @@
 /** A fake GPU accelerator that computes the MSMs with the CPU kernels on the calling thread. */
 import { setTimeout as wait } from 'node:timers/promises';
+import { Scheduler } from '../../src/prover/backends/scheduler.ts';
 import { WasmBackend } from '../../src/prover/backends/wasm/backend.ts';
 import {
   computeMsm,
@@ -12,6 +13,7 @@ import {
   type PreparedCircuit,
   scalarsOffset,
   WasmHost,
+  WasmThread,
 } from '../../src/prover/backends/wasm/index.ts';
 import { MSM_RESULT_BYTES } from '../../src/prover/backends/webgpu/assist-calls.ts';
 import { type MsmDevice, WebGpuBackend } from '../../src/prover/backends/webgpu/backend.ts';
@@ -24,19 +26,22 @@ import type { Prover } from '../../src/prover/types.ts';
 
 export class FakeAccelerator implements MsmDevice {
   readonly #host: WasmHost;
+  readonly #thread: WasmThread;
   readonly name = 'kernels';
   readonly requestSizes: number[] = [];
   /** Hook that runs before `computeMsms` returns. It may modify the MSM results or throw. */
   onResponse: (msms: Uint8Array, signal?: AbortSignal) => void | Promise<void> = () => {};
 
-  constructor(host: WasmHost) {
+  constructor(host: WasmHost, thread: WasmThread) {
+    this.#thread = thread;
     this.#host = host;
   }
 
-  readonly computeMsms: ComputeMsms = async ({ prepared }, witnesses, count, signal) => {
+  readonly computeMsms: ComputeMsms = async (circuit, witnesses, count, signal) => {
     this.requestSizes.push(count);
     // Yield to the event loop, as a real GPU request would.
     await wait(1);
+    const { circuit: prepared } = await this.#host.use(circuit, this.#thread.runner).ready;
     const witnessBytes = witnesses.length / count;
     const msms = new Uint8Array(count * MSM_RESULT_BYTES);
     for (let i = 0; i < count; i++) {
@@ -54,7 +59,7 @@ export class FakeAccelerator implements MsmDevice {
   #msmsOf(circuit: PreparedCircuit, witness: Uint8Array): Uint8Array {
     const { kernels } = this.#host;
     const { proof } = circuit;
-    const area = this.#host.allocateArea(proof.bytes);
+    const area = this.#host.allocate(proof.bytes);
     try {
       const { at } = area;
       const workAt = at + proof.work;
@@ -65,7 +70,7 @@ export class FakeAccelerator implements MsmDevice {
       const c = G1.add(g1Of(msm('c')), g1Of(msm('h')));
       return Buffer.concat([g1ToMontgomery([g1Of(msm('a'))]), g2ToMontgomery([g2Of(msm('b2'))]), g1ToMontgomery([c])]);
     } finally {
-      this.#host.freeArea(area);
+      this.#host.free(area);
     }
   }
 }
@@ -73,9 +78,17 @@ export class FakeAccelerator implements MsmDevice {
 /** Creates a prover that runs on the calling thread and uses a `FakeAccelerator`. */
 export async function proverWithFakeGpu(): Promise<{ prover: Prover; gpu: FakeAccelerator; warnings: string[] }> {
   const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: 2 });
-  const threads = await startThreads(0, 1_000, { kernels: host.threadData });
-  const [gpu, cpu] = [new FakeAccelerator(host), new WasmBackend(host, threads, 'throughput')];
+  const gpu = new FakeAccelerator(host, await WasmThread.create(host.threadData));
   const warnings: string[] = [];
-  const backend = new WebGpuBackend(gpu, cpu, threads, (message) => warnings.push(message));
-  return { prover: new PooledProver('webgpu', backend, threads), gpu, warnings };
+  return { prover: await proverOnDevice(gpu, 0, warnings), gpu, warnings };
+}
+
+/** Creates a `webgpu` prover that appends its warnings to `warnings`. */
+export async function proverOnDevice(gpu: MsmDevice, threadCount: number, warnings: string[]): Promise<Prover> {
+  const selected = await selectKernels('auto');
+  const threads = await startThreads(threadCount, 1_000, { kernels: selected });
+  const scheduler = new Scheduler(threads, { queueMax: 1_000, memoryBytesMax: 2 ** 32 });
+  const cpu = new WasmBackend({ selected, circuitsMax: 8 }, threads, scheduler);
+  const backend = new WebGpuBackend(gpu, cpu, { threads, scheduler }, (message) => warnings.push(message));
+  return new PooledProver('webgpu', backend, { threads, scheduler });
 }

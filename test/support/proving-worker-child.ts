@@ -1,11 +1,11 @@
 /**
- * A worker process with the real prover. Usage: `proving-worker-child.js COORDINATOR ARTIFACTS_DIR MODE THREADS`.
+ * A worker process with the real prover. Usage: `proving-worker-child.js COORDINATOR ARTIFACTS_DIR THREADS`.
  *
  * The process measures its event-loop delay between the IPC messages `begin` and `end`, sends the result to the parent
  * and exits.
  */
 import { silentLogger } from '../../src/common/logging/index.ts';
-import { createProver, loadCircuit, openDirectoryArtifacts, type ProveMode } from '../../src/prover/index.ts';
+import { createProver, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { startWorker } from '../../src/worker/index.ts';
 import { type LoopDelay, measureLoopDelay } from './loop-delay.ts';
 
@@ -14,9 +14,9 @@ export interface Measured extends LoopDelay {
   readonly cores: number;
 }
 
-const [coordinator = '', artifactsDir = '', mode = '', threads = ''] = process.argv.slice(2);
+const [coordinator = '', artifactsDir = '', threads = ''] = process.argv.slice(2);
 const artifacts = await openDirectoryArtifacts(artifactsDir);
-await using prover = await createProver({ backend: 'wasm', threads: Number(threads), mode: mode as ProveMode });
+await using prover = await createProver({ backend: 'wasm', threads: Number(threads) });
 for (const { circuitId } of await artifacts.circuits.list()) {
   await prover.warm(await loadCircuit(artifacts, circuitId));
 }

@@ -17,12 +17,12 @@ export async function uncheckedProver(): Promise<UncheckedProver> {
     verify: (...args) => thread.verify(...args),
     prove: async (key, witness) => {
       const { plan, ready, release } = host.use(keyRequest(key.digest, key.zkey), thread.runner);
-      const area = host.allocateArea(plan.proof.bytes);
+      const area = host.allocate(plan.proof.bytes);
       try {
         const { circuit } = await ready;
         return { publicSignals: publicSignalsOf(circuit, witness), proof: thread.prove(circuit, witness, area.at) };
       } finally {
-        host.freeArea(area);
+        host.free(area);
         release();
       }
     },

@@ -5,12 +5,12 @@ import {
   blindMsms,
   computeMsm,
   computeQuotient,
+  estimateMsms,
   type IncrementalProof,
   IncrementalProver,
   incrementalBytes,
   type MsmPart,
   type PreparedCircuit,
-  partitionMsms,
   partWorkBytes,
   proveGroth16,
   publicSignalsOf,
@@ -33,6 +33,7 @@ import {
 import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
 import type { KernelName } from './kernels.ts';
 import { keyRequest } from './key-request.ts';
+import { allParts } from './msm-parts.ts';
 import type { Blinding } from './reference-prover.ts';
 
 const curve = await Verifier.create((await selectKernels('auto')).verifying);
@@ -118,13 +119,13 @@ export class ProofHarness {
   /** Creates a prover that computes each proof incrementally from the previous one. */
   incremental(): { prove(wtns: Uint8Array, blinding: Blinding): IncrementalProof; readonly at: number; end(): void } {
     const { kernels } = this.#host;
-    const area = this.#host.allocateArea(incrementalBytes(this.#circuit));
+    const area = this.#host.allocate(incrementalBytes(this.#circuit));
     const prover = new IncrementalProver(kernels, this.#circuit, area.at);
     prover.reset();
     return {
       prove: (wtns, blinding) => prover.prove(parseWtns(wtns), fixedBlinding(blinding)),
       at: area.at,
-      end: () => this.#host.freeArea(area),
+      end: () => this.#host.free(area),
     };
   }
 
@@ -135,11 +136,11 @@ export class ProofHarness {
 
   #proveFrom(witness: Witness, blinding: Blinding): Groth16Proof {
     const { kernels } = this.#host;
-    const area = this.#host.allocateArea(this.#circuit.proof.bytes);
+    const area = this.#host.allocate(this.#circuit.proof.bytes);
     try {
       return proveGroth16(kernels, this.#circuit, witness, area.at, fixedBlinding(blinding));
     } finally {
-      this.#host.freeArea(area);
+      this.#host.free(area);
     }
   }
 
@@ -149,7 +150,8 @@ export class ProofHarness {
     const circuit = this.#circuit;
     return this.#withScratch(circuit.proof.bytes, (at) => {
       writeWitness(kernels, circuit, this.#witness, at);
-      const parts = typeof split === 'number' ? partitionMsms(kernels, circuit, at, new Array(split).fill(0)) : split;
+      const parts =
+        typeof split === 'number' ? allParts(estimateMsms(kernels, circuit, at), new Array(split).fill(0)) : split;
       computeQuotient(kernels, circuit, at);
       const results = parts.map((part) =>
         this.#withScratch(
@@ -169,7 +171,7 @@ export class ProofHarness {
    * `use` does not write past the end of the area.
    */
   #withScratch<T>(bytes: number, use: (at: number) => T): T {
-    const area = this.#host.allocateArea(bytes + GUARD_BYTES);
+    const area = this.#host.allocate(bytes + GUARD_BYTES);
     const contents = Buffer.from(this.#host.kernels.memory.buffer, area.at, area.bytes).fill(Buffer.of(GARBAGE));
     try {
       const result = use(area.at);
@@ -179,7 +181,7 @@ export class ProofHarness {
       );
       return result;
     } finally {
-      this.#host.freeArea(area);
+      this.#host.free(area);
     }
   }
 }

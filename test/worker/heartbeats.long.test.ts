@@ -7,7 +7,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { MerkleTree, type ProveMode } from '../../src/prover/index.ts';
+import { MerkleTree } from '../../src/prover/index.ts';
 import { FakeCoordinator } from '../support/fake-coordinator.ts';
 import { latenessText } from '../support/loop-delay.ts';
 import { type MerkleKeys, makeMerkleKeys } from '../support/merkle-circuits.ts';
@@ -16,8 +16,6 @@ import { assignmentFor } from '../support/worker-fixtures.ts';
 
 const DEPTH = 20;
 const THREADS = 2;
-/** Number of unfinished assignments that the worker holds at a time, enough to keep both prover threads busy. */
-const HELD = 6;
 const WARM_UP = 10;
 const PROOFS = 50;
 const P99_MAX_MS = 20;
@@ -37,19 +35,20 @@ describe('heartbeats under full proving load', () => {
     await keys.remove();
   });
 
-  for (const mode of ['throughput', 'latency'] satisfies ProveMode[]) {
-    it(`proving in ${mode} mode does not block the worker's event loop`, async (t) => {
+  // The worker splits a lone proof across its threads, and gives each of several proofs one thread.
+  for (const held of [6, 1]) {
+    it(`proving with a backlog of ${held} does not block the worker's event loop`, async (t) => {
       const leader = await FakeCoordinator.start();
       leader.heartbeatIntervalMs = INTERVAL_MS;
       const script = fileURLToPath(new URL('../support/proving-worker-child.js', import.meta.url));
-      child = fork(script, [leader.address, keys.dir, mode, String(THREADS)], { execArgv: [] });
+      child = fork(script, [leader.address, keys.dir, String(THREADS)], { execArgv: [] });
       const ended = once(child, 'exit');
       await leader.until(() => leader.streams === 1, 'the worker is registered', 60_000);
 
       let assigned = 0;
       const more = (upTo: number): void => {
         const { circuitId, digest } = keys.circuits.get(DEPTH) ?? { circuitId: '', digest: '' };
-        while (assigned < upTo && assigned - leader.completions.length < HELD) {
+        while (assigned < upTo && assigned - leader.completions.length < held) {
           const statement = { path: tree.path(assigned % LEAVES.length), externalHash: BigInt(assigned) };
           leader.assign(assignmentFor('w1', { circuitId, depth: DEPTH, digest }, statement));
           assigned += 1;
@@ -76,7 +75,7 @@ describe('heartbeats under full proving load', () => {
       await ended;
       leader.stop();
 
-      t.diagnostic(`${mode}, ${cores.toFixed(2)} cores: event-loop delay ${latenessText(all)}, ${samples} samples`);
+      t.diagnostic(`${cores.toFixed(2)} cores: event-loop delay ${latenessText(all)}, ${samples} samples`);
       t.diagnostic(`delay excluding CPU wait: ${latenessText(own)}; ${(100 * beats).toFixed()}% of heartbeats arrived`);
       assert.ok(samples > 100, `${samples} samples`);
       assert.ok(own.p99Ms <= P99_MAX_MS, `p99 event-loop delay excluding CPU wait is ${own.p99Ms} ms`);

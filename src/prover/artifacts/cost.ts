@@ -1,5 +1,5 @@
 /** Estimates proving time and memory from the size of a circuit. Used for circuits without a sample proof. */
-import { withCodeBytes } from '../witness/limits.ts';
+import { estimateWitnessBytes, withCodeBytes } from '../witness/limits.ts';
 import type { CircuitCost, CircuitManifest } from './types.ts';
 
 const MIB = 2 ** 20;
@@ -24,8 +24,7 @@ export function calculatorBytesOf(manifest: CircuitManifest, cost: WitnessCost):
 export function estimateCost(manifest: CircuitManifest): CircuitCost {
   const { wires, constraints, publicSignals, files } = manifest;
   const domainSize = 2 ** Math.ceil(Math.log2(constraints + publicSignals.length + 1));
-  // A witness calculator also stores the signals that circom eliminated. These signals often outnumber the wires.
-  const witnessBytes = 4 * MIB + files.wasm.bytes + 320 * wires;
+  const witnessBytes = estimateWitnessBytes(wires, files.wasm.bytes);
   return {
     measured: false,
     witnessMs: Math.ceil(5 + wires / 100),

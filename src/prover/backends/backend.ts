@@ -7,18 +7,11 @@
 import { ZkraftError } from '../../common/index.ts';
 import type { KernelChoice, SelectedKernels } from '../kernels/index.ts';
 import { type Executor, runUntilReleased } from '../threads/executor.ts';
-import type {
-  BatchItem,
-  BatchOptions,
-  ProveMode,
-  ProveOptions,
-  ProveResult,
-  ProveStage,
-  WarmOptions,
-} from '../types.ts';
+import type { BatchItem, BatchOptions, ProveOptions, ProveResult, ProveStage, WarmOptions } from '../types.ts';
 import type { CommonCalls, WarmTarget } from './common-calls.ts';
-import type { MemoryBudget } from './memory-budget.ts';
+import { usefulThreads } from './policy.ts';
 import type { ProofInput } from './proof-steps.ts';
+import type { Scheduler } from './scheduler.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
 
 export interface Backend {
@@ -26,6 +19,8 @@ export interface Backend {
   readonly verifiesProofs?: boolean;
   /** See `Prover.device`. */
   readonly device?: string | undefined;
+  /** See `ProverUsage.busyThreads`. Default: the number of the prover's threads that are running a call. */
+  readonly busyThreads?: number;
   /** See `Prover.loadedCircuits`. */
   readonly loadedCircuits?: readonly string[];
   /** Prepares to prove with a circuit. See `Prover.warm`. */
@@ -56,25 +51,26 @@ export interface BackendModule<Calls = unknown> {
 export interface BackendContext<Calls = unknown> {
   readonly settings: ProverSettings & { readonly circuitsMax: number; readonly queueMax: number };
   readonly threads: ProvingThreads<Calls>;
-  /** The kernels that the threads run, and the memory that they share. Undefined if `usesKernels` is false. */
-  readonly kernels: (SelectedKernels & { readonly memory: WebAssembly.Memory }) | undefined;
-  /** Limits the growth of the kernels' memory. Undefined without `memoryBytesMax`. */
-  readonly budget?: MemoryBudget | undefined;
+  /** The kernels that the threads run. Undefined if `usesKernels` is false. */
+  readonly kernels: SelectedKernels | undefined;
+  /** A backend runs a witness calculator, and uses threads and memory, only in a job that the scheduler has admitted. */
+  readonly scheduler: Scheduler;
 }
 
 /** The options of `createProver`, apart from the choice of backend. */
 export interface ProverSettings {
-  /** Number of threads, from 0 to 64. With 0, proofs block the calling thread. Default: the number of available CPUs. */
+  /**
+   * Maximum number of threads, from 0 to 256. They start when there is work for them. With 0, proofs block the calling
+   * thread. Default: the number of available CPUs.
+   */
   readonly threads?: number;
   /**
-   * Limit on the number of calls waiting for a thread. At the limit, new requests reject with `overloaded`, but work
-   * already in progress can still queue calls. Default: 1,024.
+   * Limit on the number of proofs and batches that wait for a thread or for memory, and separately on waiting
+   * verifications. At the limit, new requests reject with `overloaded`. Default: 1,024.
    */
   readonly queueMax?: number;
   /** Maximum number of recently used circuits cached in memory. Default: 8. */
   readonly circuitsMax?: number;
-  /** How proofs use threads (see `ProveMode`). Default: `auto`. The `snarkjs` backend uses one thread per proof. */
-  readonly mode?: ProveMode;
   /**
    * Kernel module of the `wasm` backend. The default, `auto`, selects `fma2` if it is supported and passes its
    * self-test, and otherwise `int2`. `auto` never selects `fma4`.
@@ -102,9 +98,9 @@ export interface ProverSettings {
    */
   readonly tableBytesMax?: number;
   /**
-   * Limit in bytes on the memory of all keys and proofs in the `wasm` backend. If you set it, it also covers the witness
-   * calculators that run with `witnessLimits`. Default: the memory of the machine or container. Keys and proofs can use
-   * at most 4 GiB in any case.
+   * Limit in bytes on the memory of the witness calculators, and of all keys and proofs in the `wasm` backend. Proofs
+   * that do not fit wait. One proof with its key can use at most 4 GiB. Default: three quarters of the memory of the
+   * machine or container, but all of the first 4 GiB.
    */
   readonly memoryBytesMax?: number;
 }
@@ -139,12 +135,15 @@ export function divide<T>(items: readonly T[], lengthMax: number): T[][] {
 }
 
 /**
- * Sends a `warm` call to each idle thread, or a single call if none is idle or the witness calculator is not trusted.
- * The other threads initialize on first use.
+ * Sends a `warm` call to as many idle threads as one proof would use, or a single call if none is idle or the witness
+ * calculator is not trusted. The other threads initialize on first use.
  */
 export async function warmThreads(threads: ProvingThreads, target: WarmTarget, signal?: AbortSignal): Promise<void> {
-  const idle = target.circuit?.witnessLimits ? 1 : Math.max(1, threads.threads - threads.running - threads.waiting);
-  const warm = () => runUntilReleased(threads, { kind: 'warm', ...target }, { signal, timeoutMs: PROVE_TIMEOUT_MS });
+  const { circuit } = target;
+  const wanted = circuit ? Math.min(threads.threads, usefulThreads(circuit.key.header.domainSize)) : threads.threads;
+  const idle = circuit?.witnessLimits ? 1 : Math.max(1, wanted - threads.running - threads.waiting);
+  const limits = { signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: circuit !== undefined };
+  const warm = () => runUntilReleased(threads, { kind: 'warm', ...target }, limits);
   await Promise.all(Array.from({ length: idle }, warm));
 }
 

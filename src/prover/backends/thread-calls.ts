@@ -3,12 +3,17 @@
  *
  * Proving keys and witness calculators are passed by reference, as shared memory or as a path.
  */
+
+import { invariant } from '../../common/index.ts';
+import { instantiateKernelsSync } from '../kernels/index.ts';
+import type { SharedValues } from '../threads/calls.ts';
 import type { WitnessProvider } from '../witness/provider.ts';
 import { commandCalls } from './command/calls.ts';
 import { commonCalls } from './common-calls.ts';
 import { snarkjsCalls, snarkjsVerifier } from './snarkjs/index.ts';
 import { wasmCalls } from './wasm/calls.ts';
-import { WasmThread, type WasmThreadData } from './wasm/thread.ts';
+import { ProofFinisher, WasmThread, type WasmThreadData } from './wasm/thread.ts';
+import { Verifier } from './wasm/verifier.ts';
 import { gpuAssistCalls } from './webgpu/assist-calls.ts';
 
 const callsWithoutKernels = (witnesses: WitnessProvider) => ({
@@ -16,19 +21,35 @@ const callsWithoutKernels = (witnesses: WitnessProvider) => ({
   ...snarkjsCalls(witnesses),
 });
 
-const callsWithKernels = (thread: WasmThread, witnesses: WitnessProvider) => ({
-  ...commonCalls(thread, witnesses),
-  ...wasmCalls(thread, witnesses),
-  ...gpuAssistCalls(thread, witnesses),
-  ...commandCalls(witnesses),
-});
+async function callsWithKernels(
+  { kernel, verifying }: WasmThreadData,
+  witnesses: WitnessProvider,
+  shared: SharedValues,
+) {
+  const finisher = new ProofFinisher(await Verifier.create(verifying));
+  const instances = new WeakMap<WebAssembly.Memory, WasmThread>();
+  const inMemory = (id: number): WasmThread => {
+    const memory = shared.get(id) as WebAssembly.Memory | undefined;
+    invariant(memory !== undefined, 'a call must not refer to a memory that has been replaced');
+    const thread = instances.get(memory) ?? new WasmThread(instantiateKernelsSync(kernel, memory), finisher.verifier);
+    instances.set(memory, thread);
+    return thread;
+  };
+  return {
+    ...commonCalls(finisher, witnesses),
+    ...wasmCalls(finisher, inMemory, witnesses),
+    ...gpuAssistCalls(finisher, witnesses),
+    ...commandCalls(witnesses),
+  };
+}
 
-export type ThreadCalls = ReturnType<typeof callsWithKernels> & ReturnType<typeof snarkjsCalls>;
+export type ThreadCalls = Awaited<ReturnType<typeof callsWithKernels>> & ReturnType<typeof snarkjsCalls>;
 
 /** Creates the handlers of one thread. `kernels` is undefined if the backend does not use the WebAssembly kernels. */
 export async function createThreadCalls(
   kernels: WasmThreadData | undefined,
   witnesses: WitnessProvider,
+  shared: SharedValues,
 ): Promise<Partial<ThreadCalls>> {
-  return kernels ? callsWithKernels(await WasmThread.create(kernels), witnesses) : callsWithoutKernels(witnesses);
+  return kernels ? await callsWithKernels(kernels, witnesses, shared) : callsWithoutKernels(witnesses);
 }

@@ -255,7 +255,15 @@ export interface Kernels extends KernelModule {
 
 /** Instantiates a module over `memory`. Every instance of the module writes the same constants to the first 64 KiB. */
 export async function instantiateKernels(kernel: KernelModule, memory: WebAssembly.Memory): Promise<Kernels> {
-  const instance = await WebAssembly.instantiate(kernel.module, { env: { memory } });
+  return kernelsOf(kernel, memory, await WebAssembly.instantiate(kernel.module, { env: { memory } }));
+}
+
+/** Like `instantiateKernels`. Browsers can refuse this on their main thread. */
+export function instantiateKernelsSync(kernel: KernelModule, memory: WebAssembly.Memory): Kernels {
+  return kernelsOf(kernel, memory, new WebAssembly.Instance(kernel.module, { env: { memory } }));
+}
+
+function kernelsOf(kernel: KernelModule, memory: WebAssembly.Memory, instance: WebAssembly.Instance): Kernels {
   return {
     ...kernel,
     memory,

@@ -37,10 +37,16 @@ export async function handleCall<Calls, C extends Call<Calls>>(
   return await handler(call, emit);
 }
 
+/** The values of `Executor.share` by their IDs. */
+export type SharedValues = ReadonlyMap<number, unknown>;
+
 /** The message that a pool sends to a thread. The thread includes `id` in its events. */
 export interface CallRequest<Calls> {
   readonly id: number;
   readonly call: Call<Calls>;
+  /** ID of the newest shared value. A thread that lacks it responds with null, and the pool then adds `shared`. */
+  readonly sharedId?: number | undefined;
+  readonly shared?: SharedValues;
 }
 
 /**
@@ -59,20 +65,25 @@ export interface CallEvent<Event> {
 
 /**
  * Returns the default export of a thread's entry module. `create` receives the pool's `workerData` before the first
- * call. The returned function never throws, so that a rejection in the pool always means that the thread was lost.
+ * call, and a map that holds the shared values during each call.
+ *
+ * The returned function never throws, so that a rejection in the pool always means that the thread was lost.
  */
 export function serveCalls<Calls, Data>(
-  create: (data: Data) => Calls | Promise<Calls>,
-): (request: CallRequest<Calls>) => Promise<CallResponse<unknown>> {
+  create: (data: Data, shared: SharedValues) => Calls | Promise<Calls>,
+): (request: CallRequest<Calls>) => Promise<CallResponse<unknown> | null> {
   let handlers: Calls | Promise<Calls> | undefined;
-  return async ({ id, call }) => {
+  const shared = new Map<number, unknown>();
+  return async ({ id, call, sharedId, shared: values = [] }) => {
+    for (const [key, value] of values) if (!shared.has(key)) shared.set(key, value);
+    if (sharedId !== undefined && !shared.has(sharedId)) return null;
     const events: unknown[] = [];
     const emit = (event: unknown): void => {
       events.push(event);
       parentPort?.postMessage({ id, event } satisfies CallEvent<unknown>);
     };
     try {
-      handlers ??= create(workerData);
+      handlers ??= create(workerData, shared);
       return { ok: await handleCall<Calls, Call<Calls>>(await handlers, call, emit), events };
     } catch (error) {
       return { error: ZkraftError.from(error).toJSON(), events };

@@ -37,11 +37,20 @@ export interface Executor<Calls, Event = never> {
   readonly running: number;
   /** Runs a call and returns its result. Rejects with a `ZkraftError`. */
   run<C extends Call<Calls>>(call: C, options: CallOptions<Event>): Promise<CallResult<Calls, C>>;
+  /**
+   * Makes a value available to the handlers of all threads, and returns its ID. Each thread receives the value about
+   * once. V8 leaks a little each time that a thread receives a WebAssembly memory, so calls must not contain one.
+   */
+  share(value: unknown): number;
+  /** Waits for the running calls, and frees the shared values and all that the threads hold. Other calls wait. */
+  replaceThreads(): Promise<void>;
   close(): Promise<void>;
 }
 
 export interface InlineExecutorOptions<Calls> {
   readonly handlers: Partial<Calls>;
+  /** The map from which the handlers read shared values. */
+  readonly shared?: Map<number, unknown>;
   readonly queueMax: number;
 }
 
@@ -55,6 +64,7 @@ export class InlineExecutor<Calls, Event = never> implements Executor<Calls, Eve
   #last: Promise<void> = Promise.resolve();
   #waiting = 0;
   #running = 0;
+  #sharedId = 0;
   #closed = false;
 
   constructor(options: InlineExecutorOptions<Calls>) {
@@ -115,6 +125,16 @@ export class InlineExecutor<Calls, Event = never> implements Executor<Calls, Eve
     }
   }
 
+  share(value: unknown): number {
+    this.#options.shared?.set(++this.#sharedId, value);
+    return this.#sharedId;
+  }
+
+  async replaceThreads(): Promise<void> {
+    await this.#last;
+    this.#options.shared?.clear();
+  }
+
   async close(): Promise<void> {
     this.#closed = true;
     await this.#last;
@@ -134,6 +154,8 @@ export async function runUntilReleased<Calls, Event, C extends Call<Calls>>(
 
 export const abortedError = (): ZkraftError => new ZkraftError('prover_aborted', 'proving was cancelled');
 export const closedError = (): ZkraftError => new ZkraftError('shutting_down', 'the prover was closed');
+export const timeoutError = (timeoutMs: number): ZkraftError =>
+  new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`);
 export const queueFullError = (waiting: number): ZkraftError =>
   new ZkraftError('overloaded', `the prover queue is full (${waiting} calls waiting); retry later`);
 

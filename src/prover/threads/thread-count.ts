@@ -2,8 +2,8 @@
 import { availableParallelism } from 'node:os';
 import { type ErrorCode, readCgroupLimits, ZkraftError } from '../../common/index.ts';
 
-/** Maximum thread count. Beyond it, memory use and queueing overhead outweigh the gain from another thread. */
-export const THREADS_MAX = 64;
+/** Maximum thread count. It is also the most slots that a coordinator accepts from a worker. */
+export const THREADS_MAX = 256;
 
 /** Throws an error with `code` unless `threads` is an integer from 0 to `THREADS_MAX`. */
 export function checkThreads(threads: number, code: ErrorCode = 'config_invalid'): void {

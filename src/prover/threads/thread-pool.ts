@@ -3,7 +3,7 @@
  *
  * Piscina receives a call only when a thread is free, so this class controls queue order and length. Aborting a running
  * call terminates its thread, which is the only way to interrupt WebAssembly, and Piscina starts a new thread. If a
- * thread crashes, only that thread's call fails. Idle threads do not keep the process alive.
+ * thread crashes, only that thread's call fails. Threads start when calls need them, and do not keep the process alive.
  *
  * A job can borrow all idle threads, but the other jobs get them back: a job without a running call starts first, and
  * on an additional thread if the borrowed ones stay busy. A pool of n threads therefore has at most 2n - 1.
@@ -19,6 +19,7 @@ import {
   closedError,
   type Executor,
   queueFullError,
+  timeoutError,
 } from './executor.ts';
 
 /**
@@ -47,13 +48,15 @@ function hasNodeTimers(): boolean {
 
 /** Time after which a call on a borrowed thread no longer makes other jobs wait. Starting a thread is much faster. */
 const BORROW_MS = 1_000;
+/** Time without a call after which a thread exits, unless it is one of `threadsMin`. */
+const IDLE_MS = 60_000;
 
 export interface PoolOptions {
   /** Module whose default export is the result of `serveCalls`. */
   readonly file: URL;
   readonly threads: number;
-  /** If true, threads other than the first start when calls need them, and exit after a minute without a call. */
-  readonly onDemand?: boolean;
+  /** Number of threads that start at once and stay. Default: `threads`. */
+  readonly threadsMin?: number;
   readonly queueMax: number;
   /** Value passed to each thread as `workerData` when it starts. */
   readonly workerData?: unknown;
@@ -74,28 +77,37 @@ interface Queued<Calls, Event> {
 
 export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> {
   readonly threads: number;
-  readonly #piscina: Piscina;
-  readonly #queueMax: number;
+  readonly #options: PoolOptions;
+  #piscina: Piscina;
   readonly #waiting: Queued<Calls, Event>[] = [];
   readonly #running = new Map<number, Queued<Calls, Event>>();
-  /** Threads that may have run a call and have not exited, each with a promise of its exit. */
+  /** Threads that may have been terminated and have not exited, each with a promise of its exit. */
   readonly #exits = new Map<Worker, Promise<unknown>>();
+  readonly #shared = new Map<number, unknown>();
+  #sharedId: number | undefined;
   #nextId = 1;
+  /** Defined while the threads are being replaced. Called when no call is running. */
+  #onDrained: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(options: PoolOptions) {
     this.threads = options.threads;
-    this.#queueMax = options.queueMax;
-    this.#piscina = new Piscina({
+    this.#options = options;
+    this.#piscina = this.#startThreads();
+  }
+
+  #startThreads(): Piscina {
+    const options = this.#options;
+    const piscina = new Piscina({
       filename: options.file.href,
-      minThreads: options.onDemand ? 1 : options.threads,
-      idleTimeout: hasNodeTimers() ? (options.onDemand ? 60_000 : 5_000) : Number.POSITIVE_INFINITY,
+      minThreads: Math.min(options.threads, options.threadsMin ?? options.threads),
+      idleTimeout: hasNodeTimers() ? IDLE_MS : Number.POSITIVE_INFINITY,
       maxThreads: options.threads,
       execArgv: THREAD_EXEC_ARGV,
       recordTiming: false,
       ...(options.workerData === undefined ? {} : { workerData: options.workerData }),
     });
-    this.#piscina.on('message', (message: CallEvent<Event>) => {
+    piscina.on('message', (message: CallEvent<Event>) => {
       const entry = this.#running.get(message?.id);
       try {
         if (entry) deliverEvent(entry, message.event);
@@ -107,7 +119,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     // Piscina emits 'error' when an idle or starting thread crashes. Piscina does not replace threads that fail at
     // startup, so fail the dispatched calls if no thread remains. Piscina tries to start a thread again for the next
     // call.
-    this.#piscina.on('error', (cause: unknown) => setImmediate(() => this.#failWithoutThreads(cause)));
+    piscina.on('error', (cause: unknown) => setImmediate(() => this.#failWithoutThreads(cause)));
+    return piscina;
   }
 
   #failWithoutThreads(cause: unknown): void {
@@ -142,9 +155,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     return new Promise((resolve, reject) => {
       const stop = new AbortController();
       const onAbort = (): void => this.#cancel(entry, abortedError());
-      const timer = setTimeout(() => {
-        this.#cancel(entry, new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`));
-      }, timerMs(timeoutMs));
+      const timer = setTimeout(() => this.#cancel(entry, timeoutError(timeoutMs)), timerMs(timeoutMs));
       let settled = false;
       const entry: Queued<Calls, Event> = {
         id: this.#nextId++,
@@ -173,13 +184,15 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   #admissionError({ signal, accepted }: CallOptions<Event>): ZkraftError | undefined {
     if (this.#closing) return closedError();
     if (signal?.aborted) return abortedError();
-    if (accepted || this.#running.size < this.threads || this.#waiting.length < this.#queueMax) return undefined;
+    if (accepted || this.#running.size < this.threads || this.#waiting.length < this.#options.queueMax)
+      return undefined;
     return queueFullError(this.#waiting.length);
   }
 
   /** Fails a call. A queued call is removed from the queue, and a running call's thread is terminated. */
   #cancel(entry: Queued<Calls, Event>, error: ZkraftError): void {
     entry.settle({ error });
+    this.#watchExits();
     const at = this.#waiting.indexOf(entry);
     if (at >= 0) this.#waiting.splice(at, 1);
     else if (this.#running.has(entry.id) && canTerminate()) entry.stop.abort();
@@ -188,7 +201,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
 
   /** Removes and returns the next call that may start. */
   #takeNext(): Queued<Calls, Event> | undefined {
-    if (this.#waiting.length === 0) return undefined;
+    if (this.#waiting.length === 0 || this.#onDrained) return undefined;
     const running = [...this.#running.values()];
     // The slow calls of one job count as one thread.
     if (new Set(running.map((entry) => (entry.isSlow ? jobOf(entry) : entry))).size >= this.threads) return undefined;
@@ -203,13 +216,6 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       const next = this.#takeNext();
       if (!next) return;
       this.#running.set(next.id, next);
-      for (const thread of this.#piscina.threads) {
-        if (this.#exits.has(thread)) continue;
-        this.#exits.set(
-          thread,
-          new Promise((resolve) => thread.once('exit', () => resolve(this.#exits.delete(thread)))),
-        );
-      }
       try {
         next.options.onStart?.(performance.now() - next.queuedAtMs);
       } catch (error) {
@@ -224,10 +230,9 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
         this.#dispatch();
       };
       const slowTimer = next.options.job && setTimeout(onSlow, BORROW_MS);
-      this.#piscina.options.maxThreads = Math.max(this.threads, this.#running.size);
-      const request: CallRequest<Calls> = { id: next.id, call: next.call };
-      this.#piscina
-        .run(request, { signal: next.stop.signal })
+      // Piscina starts a thread for each call that finds none ready, even if enough threads are already starting.
+      this.#piscina.options.maxThreads = Math.max(this.#piscina.minThreads, this.#running.size);
+      this.#post(next)
         .then(
           (response: CallResponse<Event>) => {
             this.#running.delete(next.id);
@@ -250,9 +255,43 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
         .finally(() => {
           clearTimeout(slowTimer);
           this.#running.delete(next.id);
+          if (this.#running.size === 0) this.#onDrained?.();
           this.#dispatch();
         });
     }
+  }
+
+  async #post({ id, call, stop: { signal } }: Queued<Calls, Event>): Promise<CallResponse<Event>> {
+    const request: CallRequest<Calls> = { id, call, sharedId: this.#sharedId };
+    const run = (message: CallRequest<Calls>) => this.#piscina.run(message, { signal });
+    return (await run(request)) ?? (await run({ ...request, shared: this.#shared }));
+  }
+
+  /** Call this before terminating threads. A thread that crashes has already stopped when the pool learns of it. */
+  #watchExits(): void {
+    for (const thread of this.#piscina.threads) {
+      if (this.#exits.has(thread)) continue;
+      this.#exits.set(thread, new Promise((resolve) => thread.once('exit', () => resolve(this.#exits.delete(thread)))));
+    }
+  }
+
+  share(value: unknown): number {
+    this.#sharedId = this.#nextId++;
+    this.#shared.set(this.#sharedId, value);
+    return this.#sharedId;
+  }
+
+  async replaceThreads(): Promise<void> {
+    await new Promise<void>((resolve) => {
+      this.#onDrained = resolve;
+      if (this.#running.size === 0) resolve();
+    });
+    await this.#stopThreads();
+    this.#shared.clear();
+    [this.#sharedId, this.#onDrained] = [undefined, undefined];
+    if (this.#closing) return;
+    this.#piscina = this.#startThreads();
+    this.#dispatch();
   }
 
   /** Waits until every thread that was removed from the pool has exited. Termination is asynchronous. */
@@ -279,6 +318,12 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     // Piscina restores its minimum number of threads whenever an aborted thread exits, even after `destroy`.
     this.#piscina.options.minThreads = 0;
     for (const entry of [...this.#waiting, ...this.#running.values()]) this.#cancel(entry, error);
+    await this.#stopThreads();
+  }
+
+  async #stopThreads(): Promise<void> {
+    this.#piscina.options.minThreads = 0;
+    this.#watchExits();
     await this.#piscina.destroy();
     await this.#waitForRemovedThreads();
   }

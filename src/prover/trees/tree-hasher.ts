@@ -104,7 +104,7 @@ export class TreeHasher implements AsyncDisposable {
     this.#pool ??= new ThreadPool<HashCalls>({
       file: new URL('./tree-thread.js', import.meta.url),
       threads: this.threads,
-      onDemand: true,
+      threadsMin: 1,
       queueMax: QUEUE_MAX,
       workerData: { kernel: this.#kernel } satisfies TreeThreadData,
     });

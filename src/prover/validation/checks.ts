@@ -4,8 +4,9 @@ import { sha256Hex, ZkraftError } from '../../common/index.ts';
 import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
+import { Scheduler } from '../backends/scheduler.ts';
 import { WasmBackend } from '../backends/wasm/backend.ts';
-import { incrementalBytes, tableBytes, WasmHost, WasmThread } from '../backends/wasm/index.ts';
+import { incrementalBytes } from '../backends/wasm/index.ts';
 import {
   openFile,
   openZkey,
@@ -159,26 +160,28 @@ async function loadAndProve(
   report('key', 0);
   // Stream the key's points from the file, unless there is a sample input and the points fit in `tableBytesMax`.
   const tableBytesMax = sampleInput ? Math.floor(memoryBytesMax / 3) : 0;
-  const host = await WasmHost.create({
-    selected: await selectKernels('auto'),
-    circuitsMax: 1,
-    tableBytesMax,
-    isLoadOnly: !sampleInput,
-  });
-  const thread = await WasmThread.create(host.threadData);
+  const selected = await selectKernels('auto');
+  const threads = await startThreads(0, 1, { kernels: selected, rewriteCalculators: rewrite === 'applied' });
+  // The watchdog limits the memory that this process really uses.
+  const scheduler = new Scheduler(threads, { queueMax: 1, memoryBytesMax: Number.POSITIVE_INFINITY });
+  const backend = new WasmBackend(
+    { selected, circuitsMax: 1, tableBytesMax, isLoadOnly: !sampleInput },
+    threads,
+    scheduler,
+  );
   const { digest } = manifest.files.zkey;
   const startedAtMs = performance.now();
-  const loaded = await host.use({ digest, key, verificationKey }, thread.runner, (fraction) => report('key', fraction))
-    .ready;
-  // A worker may keep the points in memory although this process streams them.
-  const pointBytes = Object.values(loaded.circuit.tables).reduce(
-    (sum, table) => sum + tableBytes(host.kernels, table, table.points),
-    0,
+  const onProgress = (_phase: string, fraction: number) => report('key', fraction);
+  const loaded = await backend.withKey(
+    { digest, circuitId, key, verificationKey },
+    { onProgress },
+    (loading) => loading,
   );
   const cost = {
     ...estimateCost(manifest),
     loadMs: Math.ceil(performance.now() - startedAtMs),
-    keyBytes: loaded.bytes + (loaded.circuit.isStreamed ? pointBytes : 0),
+    // A worker may keep the points in memory although this process streams them.
+    keyBytes: loaded.bytes + loaded.streamedBytes + loaded.circuit.loadBytes,
     proofBytes:
       incrementalBytes(loaded.circuit) +
       32 * manifest.wires +
@@ -189,8 +192,7 @@ async function loadAndProve(
   if (!sampleInput) return cost;
 
   report('sample', 0);
-  const threads = await startThreads(0, 1, { kernels: host.threadData, rewriteCalculators: rewrite === 'applied' });
-  const prover = new PooledProver('wasm', new WasmBackend(host, threads, 'throughput'), threads);
+  const prover = new PooledProver('wasm', backend, { threads, scheduler });
   const prove = (): Promise<ProveResult> =>
     prover.prove({ digest, circuitId, zkey: key.file, wasm, verificationKey }, sampleInput, {
       witnessLimits,

@@ -23,6 +23,15 @@ const CODE_FACTOR = 10;
 /** Returns the memory of a calculator's instance together with its code. */
 export const withCodeBytes = (memoryBytes: number, wasmBytes: number): number => memoryBytes + CODE_FACTOR * wasmBytes;
 
+/** Limit on the total size of the calculators that one thread caches. */
+export const CALCULATOR_CACHE_BYTES = 64 * 2 ** 20;
+
+/** Returns whether an untrusted calculator's code exceeds a thread's cache, and so counts toward the memory limit. */
+export const isLargeCalculator = (wasmBytes: number): boolean => withCodeBytes(0, wasmBytes) > CALCULATOR_CACHE_BYTES;
+
+/** Estimates the memory of a calculator. It also stores the signals that circom eliminated, often more than the wires. */
+export const estimateWitnessBytes = (wires: number, wasmBytes: number): number => 4 * 2 ** 20 + wasmBytes + 320 * wires;
+
 export const memoryExceeded = (memoryBytes: number): ZkraftError =>
   new ZkraftError(
     'witness_memory_exceeded',

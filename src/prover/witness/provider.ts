@@ -9,16 +9,10 @@ import type { Witness, ZkeyFile } from '../formats/index.ts';
 import type { CircuitInput, WireMap, WitnessLimits } from '../types.ts';
 import type { BuiltInWitnesses, GeneratorSupport, WitnessGenerator } from './generator.ts';
 import { requireSameCircuit, WitnessCalculator } from './index.ts';
-import { collectGarbage, withCodeBytes } from './limits.ts';
+import { CALCULATOR_CACHE_BYTES, collectGarbage, withCodeBytes } from './limits.ts';
 
 /** Maximum number of witness calculators that one thread caches. */
 const CALCULATORS_MAX = 8;
-/**
- * Limit on the total .wasm size of cached calculators. The compiled code is several times larger. A calculator that
- * exceeds the limit by itself is still cached, but evicts all others. An untrusted calculator counts with its code, and
- * is kept only until the end of the call if it exceeds the limit.
- */
-const CALCULATOR_BYTES_MAX = 64 * 1024 * 1024;
 /** Size from which the previous witness is freed before the next is computed. A collection takes milliseconds. */
 const LARGE_WITNESS_WIRES = 2 ** 19;
 
@@ -35,12 +29,16 @@ export interface WitnessCircuit {
 export class WitnessProvider {
   readonly #calculators = new LRUCache<string, WitnessCalculator>({
     max: CALCULATORS_MAX,
-    maxSize: CALCULATOR_BYTES_MAX,
+    maxSize: CALCULATOR_CACHE_BYTES,
   });
   readonly #builtIns: BuiltInWitnesses;
   readonly #generators = new Map<GeneratorSupport['create'], WitnessGenerator>();
   readonly #rewrite: boolean;
-  #isOverfull = false;
+  /**
+   * The last calculator that was too large for the cache. V8 shares the code of identical modules between threads, so
+   * the scheduler counts it once.
+   */
+  #large: { readonly cacheKey: string; readonly calculator: WitnessCalculator } | undefined;
 
   constructor(builtIns: BuiltInWitnesses, rewrite = true) {
     this.#rewrite = rewrite;
@@ -50,7 +48,6 @@ export class WitnessProvider {
   async warm(circuit: WitnessCircuit): Promise<void> {
     // With a built-in generator, the calculator is only a fallback and is compiled on first use.
     if ((await this.#generatorFor(circuit)) === undefined && circuit.wasm) this.#calculatorFor(circuit);
-    this.#trimCache();
   }
 
   /** Computes one witness, which the caller must wipe. The next call may overwrite it. */
@@ -89,14 +86,6 @@ export class WitnessProvider {
   /** Zeroes the private intermediate values that the built-in generators keep between witnesses. */
   wipe(): void {
     for (const generator of this.#generators.values()) generator.wipe();
-    this.#trimCache();
-  }
-
-  #trimCache(): void {
-    if (!this.#isOverfull) return;
-    this.#isOverfull = false;
-    this.#calculators.clear();
-    collectGarbage();
   }
 
   async #generatorFor({ circuitId, wireMap }: WitnessCircuit): Promise<WitnessGenerator | undefined> {
@@ -113,16 +102,19 @@ export class WitnessProvider {
       throw new ZkraftError('circuit_wasm_invalid', message, { field: 'wasm' });
     }
     const cacheKey = `${digest} ${witnessLimits?.memoryBytes} ${witnessLimits?.timeoutMs}`;
-    let calculator = this.#calculators.get(cacheKey);
-    if (calculator === undefined) {
-      calculator = new WitnessCalculator(new Uint8Array(wasm), witnessLimits, { rewrite: this.#rewrite });
-      requireSameCircuit(calculator, key.header);
-      const size = witnessLimits ? withCodeBytes(0, wasm.byteLength) : wasm.byteLength;
-      if (witnessLimits && size > CALCULATOR_BYTES_MAX) this.#isOverfull = true;
-      // Cap the reported size. Otherwise, the cache would reject a calculator larger than CALCULATOR_BYTES_MAX, and
-      // every proof would then compile the calculator again.
-      this.#calculators.set(cacheKey, calculator, { size: Math.min(size, CALCULATOR_BYTES_MAX) });
+    const cached = this.#large?.cacheKey === cacheKey ? this.#large.calculator : this.#calculators.get(cacheKey);
+    if (cached !== undefined) return cached;
+    // Only an untrusted calculator counts with its compiled code, which is several times larger than its file.
+    const size = witnessLimits ? withCodeBytes(0, wasm.byteLength) : wasm.byteLength;
+    const isLarge = size > CALCULATOR_CACHE_BYTES;
+    if (isLarge) {
+      this.#large = undefined;
+      collectGarbage();
     }
+    const calculator = new WitnessCalculator(new Uint8Array(wasm), witnessLimits, { rewrite: this.#rewrite });
+    requireSameCircuit(calculator, key.header);
+    if (isLarge) this.#large = { cacheKey, calculator };
+    else this.#calculators.set(cacheKey, calculator, { size });
     return calculator;
   }
 }

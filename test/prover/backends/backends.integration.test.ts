@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { type Backend, proveSequentially } from '../../../src/prover/backends/backend.ts';
 import type { ProofInput } from '../../../src/prover/backends/proof-steps.ts';
+import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
 import { createProver, type ProveResult, type Prover, selectKernels } from '../../../src/prover/index.ts';
-import { createKernelMemory } from '../../../src/prover/kernels/index.ts';
 import { PooledProver, startThreads } from '../../../src/prover/prover.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 
@@ -18,9 +18,10 @@ const prove = async (input: ProofInput): Promise<ProveResult> =>
   'signals' in input && input.signals.a === 3 ? valid : { ...valid, publicSignals: valid.publicSignals.map(() => '1') };
 
 async function proverOf(batches: Pick<Backend, 'proveBatch'>): Promise<Prover> {
-  const kernels = { ...(await selectKernels()), memory: createKernelMemory() };
+  const threads = await startThreads(0, 8, { kernels: await selectKernels() });
+  const scheduler = new Scheduler(threads, { queueMax: 8, memoryBytesMax: 2 ** 30 });
   const backend: Backend = { warm: async () => {}, prove: (_, input) => prove(input), ...batches };
-  return new PooledProver('forger', backend, await startThreads(0, 8, { kernels }));
+  return new PooledProver('forger', backend, { threads, scheduler });
 }
 
 it("the prover returns a backend's valid proof, and rejects an invalid one with self_check_failed", async () => {

@@ -37,7 +37,8 @@ it('proveWithGpu wipes a witness that one thread writes after another thread has
     onReleased?.();
     return isFirst ? assert.fail('injected failure') : [];
   };
-  const context = { threads: { threads: 2, run }, circuit } as unknown as GpuProvingContext;
+  const scheduler = { admit: async () => ({ release() {} }) };
+  const context = { threads: { threads: 2, run }, scheduler, circuit } as unknown as GpuProvingContext;
   await assert.rejects(proveWithGpu(context, [{ signals: {} }, { signals: {} }]), /injected failure/);
   await nextTurn();
   assert.deepEqual(targets.map(isWiped), [true, true]);

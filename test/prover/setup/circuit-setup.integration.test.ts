@@ -239,8 +239,8 @@ component main {public [b]} = Main();`,
       isCodedError('r1cs_invalid'),
     );
     await assert.rejects(
-      setUpCircuit({ circuitId: 'b', source, artifacts: other, threads: 65 }),
-      isCodedError('invalid_input', /threads is 65/),
+      setUpCircuit({ circuitId: 'b', source, artifacts: other, threads: 257 }),
+      isCodedError('invalid_input', /threads is 257/),
     );
   });
 

@@ -41,7 +41,7 @@ const serve = serveCalls(() => handlers);
 
 const serveWithAllEvents: typeof serve = async (request) => {
   const response = await serve(request);
-  return request.call.kind === 'emit' ? { ...response, events: request.call.events } : response;
+  return response && request.call.kind === 'emit' ? { ...response, events: request.call.events } : response;
 };
 
 export default serveWithAllEvents;

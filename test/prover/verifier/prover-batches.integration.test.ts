@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
 import type { Backend, ProvingThreads } from '../../../src/prover/backends/backend.ts';
+import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
 import { RECHECKS_MAX } from '../../../src/prover/backends/wasm/verifier.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
 import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../../src/prover/index.ts';
@@ -108,8 +109,9 @@ for (const [backend, threads] of configurations) {
 describe('Prover.verifyBatch admission', () => {
   const items = Array.from({ length: 3 * BATCH_SLICE }, (_, i) => at(i % 90));
   const proverOver = (run: (call: unknown, options: CallOptions) => Promise<[]>, threads = 2): PooledProver => {
-    const pool = { threads, waiting: 0, running: 0, run: run as ProvingThreads['run'], close: async () => {} };
-    return new PooledProver('unused', {} as Backend, pool);
+    const pool = { threads, run } as unknown as ProvingThreads;
+    const scheduler = new Scheduler(pool, { queueMax: 0, memoryBytesMax: 0 });
+    return new PooledProver('unused', {} as Backend, { threads: pool, scheduler });
   };
 
   it('when verifyBatch splits a batch into several calls, the queue limit applies only to the first call', async () => {

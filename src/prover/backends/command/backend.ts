@@ -20,7 +20,7 @@ import {
   ZkraftError,
 } from '../../../common/index.ts';
 import { isOnDisk, parseProof, parsePublicSignals } from '../../formats/index.ts';
-import { abortedError, closedError, queueFullError, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
+import { abortedError, closedError, runUntilReleased, timeoutError, unlessAborted } from '../../threads/executor.ts';
 import type { ProveResult, WarmOptions } from '../../types.ts';
 import {
   type Backend,
@@ -84,30 +84,36 @@ class CommandBackend implements Backend {
   readonly verifiesProofs = true;
   readonly #command: Command;
   readonly #context: Context;
-  readonly #runningMax: number;
-  /** The unfinished proofs in order of arrival, each with a promise that resolves when its directory is removed. */
+  /** The unfinished proofs, each with a promise that resolves when its directory is removed. */
   readonly #proofs = new Map<AbortController, Promise<unknown>>();
 
   constructor(command: Command, context: Context) {
     this.#command = command;
     this.#context = context;
-    this.#runningMax = Math.max(1, context.threads.threads);
+  }
+
+  /** Each running program counts as a thread. */
+  get busyThreads(): number {
+    return this.#context.scheduler.running;
   }
 
   warm(circuit: SharedCircuit, { signal }: WarmOptions): Promise<void> {
-    return warmThreads(this.#context.threads, { circuit, verificationKey: circuit.verificationKey }, signal);
+    const { threads, scheduler } = this.#context;
+    const target = { circuit, verificationKey: circuit.verificationKey };
+    return scheduler.run(circuit, { signal }, () => warmThreads(threads, target, signal));
   }
 
   async prove(circuit: SharedCircuit, input: ProofInput, options: TimedProveOptions): Promise<ProveResult> {
     const { signal, timeoutMs } = options;
-    const waiting = this.#proofs.size - this.#runningMax;
-    if (waiting >= this.#context.settings.queueMax) throw queueFullError(waiting);
     if (signal?.aborted) throw abortedError();
     const stop = new AbortController();
-    const onTimeout = (): void =>
-      stop.abort(new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`));
-    const timer = setTimeout(onTimeout, timerMs(timeoutMs));
-    const proving = this.#proveInTurn({ circuit, input }, stop, options).finally(() => this.#proofs.delete(stop));
+    let timer: NodeJS.Timeout | undefined;
+    const proving = this.#context.scheduler
+      .run(circuit, { signal: stop.signal, timeoutMs }, ({ queueMs }) => {
+        timer = setTimeout(() => stop.abort(timeoutError(timeoutMs)), timerMs(timeoutMs));
+        return this.#prove({ circuit, input }, queueMs, { ...options, signal: stop.signal });
+      })
+      .finally(() => this.#proofs.delete(stop));
     const ended = proving.catch(() => {});
     this.#proofs.set(stop, ended);
     try {
@@ -115,9 +121,9 @@ class CommandBackend implements Backend {
     } catch (error) {
       throw stop.signal.reason ?? error;
     } finally {
-      clearTimeout(timer);
       stop.abort(abortedError());
       await ended;
+      clearTimeout(timer);
     }
   }
 
@@ -126,21 +132,13 @@ class CommandBackend implements Backend {
     await Promise.all(this.#proofs.values());
   }
 
-  /** Waits until fewer earlier proofs are unfinished than there are threads, and then proves in a new directory. */
-  async #proveInTurn(
+  /** Proves in a new directory. */
+  async #prove(
     request: ProofRequest,
-    stop: AbortController,
-    { onStage }: TimedProveOptions,
+    queueMs: number,
+    { signal, onStage }: TimedProveOptions & { readonly signal: AbortSignal },
   ): Promise<ProveResult> {
     const { threads } = this.#context;
-    const { signal } = stop;
-    const queuedAtMs = performance.now();
-    for (;;) {
-      const first = [...this.#proofs].slice(0, this.#runningMax);
-      if (first.length < this.#runningMax || first.some(([other]) => other === stop)) break;
-      await unlessAborted(Promise.race(first.map(([, ended]) => ended)), signal);
-    }
-    const queueMs = performance.now() - queuedAtMs;
     const limits = { signal, timeoutMs: Number.POSITIVE_INFINITY, accepted: true, onEvent: onStage };
     return await withPrivateDirectory(async (directory) => {
       const { publicSignals, witnessMs } = await runUntilReleased(

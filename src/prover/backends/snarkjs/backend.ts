@@ -1,4 +1,6 @@
 /** The `snarkjs` backend, a reference implementation that runs each proof in one thread. index.ts is the thread's side. */
+
+import { runUntilReleased } from '../../threads/executor.ts';
 import { type Backend, type BackendContext, warmThreads } from '../backend.ts';
 import type { snarkjsCalls } from './index.ts';
 
@@ -6,18 +8,22 @@ export const usesKernels = false;
 
 export const describe = async (): Promise<string> => 'reference backend using snarkjs (GPL-3.0)';
 
-export const create = async ({ threads }: BackendContext<ReturnType<typeof snarkjsCalls>>): Promise<Backend> => ({
-  warm: (circuit, { signal }) => warmThreads(threads, { circuit, verificationKey: circuit.verificationKey }, signal),
+export const create = async ({
+  threads,
+  scheduler,
+}: BackendContext<ReturnType<typeof snarkjsCalls>>): Promise<Backend> => ({
+  warm: (circuit, { signal }) =>
+    scheduler.run(circuit, { signal }, () =>
+      warmThreads(threads, { circuit, verificationKey: circuit.verificationKey }, signal),
+    ),
 
-  async prove(circuit, input, { signal, timeoutMs, onStage }) {
-    let queueMs = 0;
-    const onStart = (waitedMs: number): void => {
-      queueMs = waitedMs;
-    };
-    const { proof, publicSignals, ...timings } = await threads.run(
-      { kind: 'snarkjs-prove', circuit, input },
-      { signal, timeoutMs, onEvent: onStage, onStart },
-    );
-    return { proof, publicSignals, backend: 'snarkjs', timings: { queueMs, ...timings, verifyMs: 0 } };
-  },
+  prove: (circuit, input, { signal, timeoutMs, onStage }) =>
+    scheduler.run(circuit, { signal, timeoutMs }, async ({ queueMs }) => {
+      const { proof, publicSignals, ...timings } = await runUntilReleased(
+        threads,
+        { kind: 'snarkjs-prove', circuit, input },
+        { signal, timeoutMs, onEvent: onStage, accepted: true },
+      );
+      return { proof, publicSignals, backend: 'snarkjs', timings: { queueMs, ...timings, verifyMs: 0 } };
+    }),
 });

@@ -1,32 +1,32 @@
 /**
  * The `wasm` backend: Groth16 on the WebAssembly kernels, in the prover's threads.
  *
- * A single proof runs on one thread in throughput mode and on all threads in latency mode (parallel-proof.ts). A batch
- * derives each proof from the previous one (batch-run.ts).
+ * A single proof runs on the threads that the scheduler gives it (split-proof.ts). A batch derives each proof from the
+ * previous one (batch-run.ts).
  */
-import { invariant } from '../../../common/index.ts';
+import { invariant, ZkraftError } from '../../../common/index.ts';
 import { selectKernels } from '../../kernels/index.ts';
-import { type Executor, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
-import type { BatchItem, BatchOptions, ProveMode, ProveResult, ProveStage, WarmOptions } from '../../types.ts';
+import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
+import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
 import {
   type Backend,
   type BackendContext,
   type BatchInput,
-  PROVE_TIMEOUT_MS,
   type ProverSettings,
   type ProvingThreads,
   type TimedProveOptions,
   warmThreads,
 } from '../backend.ts';
+import { usefulThreads } from '../policy.ts';
 import type { ProofInput } from '../proof-steps.ts';
+import type { Scheduler } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { BatchRun } from './batch-run.ts';
 import type { WasmCalls } from './calls.ts';
-import type { PrepareCalls } from './groth16/index.ts';
-import { type KeyUse, WasmHost } from './host.ts';
-import type { PrepareRunner } from './loaded-key.ts';
-import type { Region } from './memory-regions.ts';
-import { ParallelProof } from './parallel-proof.ts';
+import type { HostOptions } from './host.ts';
+import type { LoadedKey } from './loaded-key.ts';
+import { KernelMemories, type Space } from './memories.ts';
+import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
 import type { LoadedCircuit } from './thread.ts';
 
 export async function describe(settings: ProverSettings): Promise<string> {
@@ -34,128 +34,116 @@ export async function describe(settings: ProverSettings): Promise<string> {
   return `kernels ${kernel.name}: ${reasons.join('; ')}`;
 }
 
-export async function create({ settings, threads, kernels, budget }: BackendContext<WasmCalls>): Promise<WasmBackend> {
+export async function create({
+  settings,
+  threads,
+  kernels,
+  scheduler,
+}: BackendContext<WasmCalls>): Promise<WasmBackend> {
   invariant(kernels !== undefined, 'the wasm backend requires threads that run the kernels');
-  const host = await WasmHost.create({ ...settings, selected: kernels, budget }, kernels.memory);
-  return new WasmBackend(host, threads, settings.mode ?? 'auto');
+  return new WasmBackend({ ...settings, selected: kernels }, threads, scheduler);
 }
 
 export class WasmBackend implements Backend {
   readonly verifiesProofs = true;
-  readonly #host: WasmHost;
-  readonly #threads: ProvingThreads<WasmCalls>;
-  readonly #mode: ProveMode;
-  /** Number of single proofs and batches in progress. */
-  #active = 0;
+  readonly #context: ProvingContext;
 
-  constructor(host: WasmHost, threads: ProvingThreads<WasmCalls>, mode: ProveMode) {
-    this.#host = host;
-    this.#threads = threads;
-    this.#mode = mode;
+  constructor(options: HostOptions, threads: ProvingThreads<WasmCalls>, scheduler: Scheduler) {
+    this.#context = { threads, scheduler, memories: new KernelMemories(options, threads, scheduler) };
   }
 
   get loadedCircuits(): readonly string[] {
-    return this.#host.loadedDigests;
+    return this.#context.memories.loadedDigests;
   }
 
-  /** Starts loading the circuit's key if necessary. The caller must release the result. */
-  acquireKey(circuit: SharedCircuit, { onProgress }: WarmOptions = {}): KeyUse {
-    const threads = this.#threads as Executor<PrepareCalls, ProveStage>;
-    const run: PrepareRunner['run'] = (call, signal) =>
-      runUntilReleased(threads, call, {
-        signal,
-        job: signal,
-        timeoutMs: PROVE_TIMEOUT_MS,
-        accepted: true,
-        isUrgent: true,
-      });
-    return this.#host.use(circuit, { concurrency: Math.max(1, threads.threads), run }, (fraction) =>
-      onProgress?.('load', fraction),
-    );
+  /** Starts loading and validating the circuit's key if necessary, and keeps it in memory until `use` has settled. */
+  async withKey<T>(
+    circuit: SharedCircuit,
+    options: WarmOptions,
+    use: (loading: Promise<LoadedKey>) => Promise<T>,
+    needsWholeMemory = false,
+  ): Promise<T> {
+    const { memories } = this.#context;
+    const reservation = await memories.admit(circuit, { ...options, areaBytes: () => 0, threads: 1, needsWholeMemory });
+    try {
+      return await use(unlessAborted(reservation.space.key.ready, options.signal));
+    } catch (error) {
+      if (needsWholeMemory || ZkraftError.from(error).code !== 'overloaded') throw error;
+    } finally {
+      await memories.release(reservation);
+    }
+    // The key has so many distinct coefficients that it exceeds its estimate, and the excess did not fit.
+    return await this.withKey(circuit, options, use, true);
   }
 
   async warm(circuit: SharedCircuit, options: WarmOptions & { readonly precompute?: boolean }): Promise<void> {
     const { signal, onProgress } = options;
-    const use = this.acquireKey(circuit, options);
-    const warm = () => warmThreads(this.#threads, { circuit, verificationKey: circuit.verificationKey }, signal);
-    // An untrusted calculator runs after the load, so that one circuit never claims two threads as two jobs.
-    const warming = circuit.witnessLimits ? use.ready.then(warm) : warm();
-    try {
-      const [key] = await unlessAborted(Promise.all([use.ready, warming]), signal);
+    const warm = () =>
+      warmThreads(this.#context.threads, { circuit, verificationKey: circuit.verificationKey }, signal);
+    await this.withKey(circuit, options, async (loading) => {
+      // An untrusted calculator runs after the load, so that one circuit never claims two threads as two jobs.
+      const warming = circuit.witnessLimits ? loading.then(warm) : warm();
+      const [key] = await Promise.all([loading, warming]).finally(() => Promise.allSettled([warming]));
       if (options.precompute === false) return;
-      const building = key.precomputeAll({ signal, onProgress: (fraction) => onProgress?.('precompute', fraction) });
-      await unlessAborted(building, signal);
-    } finally {
-      await Promise.allSettled([use.release(), warming]);
-    }
+      await key.precomputeAll({ signal, onProgress: (fraction) => onProgress?.('precompute', fraction) });
+    });
   }
 
   async prove(circuit: SharedCircuit, input: ProofInput, options: TimedProveOptions): Promise<ProveResult> {
+    const { memories, scheduler } = this.#context;
     const { signal } = options;
-    const isParallel = this.#shouldParallelize(options.mode ?? this.#mode);
+    const { domainSize } = circuit.key.header;
+    const reservation = await memories.admit(circuit, {
+      ...options,
+      areaBytes: ({ proof }) => proof.bytes,
+      threads: 1,
+    });
+    const { job, space } = reservation;
     const startedAtMs = performance.now();
-    const use = this.acquireKey(circuit, options);
     let loadMs = 0;
-    const loading = use.ready.then(async (key) => {
+    const loading = space.key.ready.then(async (key) => {
       await key.precomputeIfDue(signal);
       loadMs = performance.now() - startedAtMs;
       return key.circuit;
     });
     // Prevent an unhandled rejection: if witness generation fails first, nothing awaits `loading`.
     loading.catch(() => {});
-    this.#active += 1;
+    // In a busy prover, the calls of many small split proofs would overload the main thread.
+    const isSplit =
+      domainSize > SMALL_DOMAIN_MAX || Math.min(usefulThreads(domainSize), scheduler.threads / scheduler.running) >= 2;
+    const onDemand = (threads: number) => scheduler.demand(job, threads);
     try {
-      const result = isParallel
-        ? await new ParallelProof(this.#threads, this.#host, options).run({ circuit, input }, use.plan, loading)
-        : await this.#proveOnOneThread({ ...circuit, prepared: await unlessAborted(loading, signal) }, input, options);
-      return { ...result, timings: { loadMs, ...result.timings } };
+      const result = isSplit
+        ? await new SplitProof(this.#context, reservation, { ...options, onDemand }).run({ circuit, input }, loading)
+        : await this.#proveInOneCall(
+            { ...circuit, prepared: await unlessAborted(loading, signal) },
+            input,
+            space,
+            options,
+          );
+      return { ...result, timings: { loadMs, ...result.timings, queueMs: job.queueMs } };
     } finally {
-      this.#active -= 1;
-      await use.release();
+      await memories.release(reservation);
     }
   }
 
-  /** Returns true if the next proof should be split across all threads. */
-  #shouldParallelize(mode: ProveMode): boolean {
-    if (this.#threads.threads < 2) return false;
-    return mode === 'latency' || (mode === 'auto' && this.#active === 0 && this.#threads.running === 0);
-  }
-
-  async #proveOnOneThread(
+  async #proveInOneCall(
     circuit: LoadedCircuit,
     input: ProofInput,
+    space: Space,
     { signal, timeoutMs, onStage }: TimedProveOptions,
   ): Promise<ProveResult> {
-    const call = { kind: 'prove' as const, circuit, input, areaAt: 0 };
-    let queueMs = 0;
-    let area: Region | undefined;
-    const { proof, publicSignals, ...timings } = await runUntilReleased(this.#threads, call, {
-      signal,
-      timeoutMs,
-      onEvent: onStage,
-      // Allocate the proof area only when the call starts, so that waiting calls take no memory.
-      onStart: (waitedMs) => {
-        queueMs = waitedMs;
-        area = this.#host.allocateArea(circuit.prepared.proof.bytes);
-        call.areaAt = area.at;
-      },
-    }).finally(() => area && this.#host.freeArea(area));
-    return { proof, publicSignals, backend: 'wasm', timings: { queueMs, ...timings } };
+    space.isDirty = true;
+    const { proof, publicSignals, ...timings } = await runUntilReleased(
+      this.#context.threads,
+      { kind: 'prove', circuit, input, memory: space.memory, areaAt: space.area.at },
+      { signal, timeoutMs, onEvent: onStage, accepted: true },
+    );
+    space.isDirty = false;
+    return { proof, publicSignals, backend: 'wasm', timings: { queueMs: 0, ...timings } };
   }
 
-  async *proveBatch(
-    circuit: SharedCircuit,
-    inputs: Iterable<BatchInput>,
-    { signal }: BatchOptions,
-  ): AsyncGenerator<BatchItem, void> {
-    const use = this.acquireKey(circuit);
-    this.#active += 1;
-    try {
-      const key = await unlessAborted(use.ready, signal);
-      yield* new BatchRun({ threads: this.#threads, host: this.#host, circuit, key, signal }, inputs).items();
-    } finally {
-      this.#active -= 1;
-      await use.release();
-    }
+  proveBatch(circuit: SharedCircuit, inputs: Iterable<BatchInput>, { signal }: BatchOptions): AsyncIterable<BatchItem> {
+    return new BatchRun(this.#context, circuit, inputs).items(signal);
   }
 }

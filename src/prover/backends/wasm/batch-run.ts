@@ -2,23 +2,25 @@
  * Schedules a batch of proofs over the threads, and yields the results in the order of the inputs.
  *
  * Inputs are read in windows of up to `BATCH_WINDOW`. Reading pauses while that many items have been read but not yet
- * yielded. Each window is split into slices: runs of items that one thread proves in one call. Concurrent async loops
- * feed the slices to the threads. Each loop has its own state for incremental proving (see incremental-prover.ts).
+ * yielded. The batch is one job of the scheduler. It runs a loop for each of its threads, as far as memory and items
+ * allow. A loop takes slices, which are runs of items that one thread proves in one call, and has its own state for
+ * incremental proving (see incremental-prover.ts). If there are more threads than loops, the loops split their proofs.
  *
- * Slices are ordinary calls, so other requests wait for one slice and not for the entire batch. If a slice times out or
+ * If another job is waiting, the batch ends its job after the running slices and queues again. If a slice times out or
  * its thread crashes, the items of that slice are retried individually.
  */
 import { invariant, ZkraftError } from '../../../common/index.ts';
-import { runUntilReleased } from '../../threads/executor.ts';
+import { abortedError, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem } from '../../types.ts';
-import { BATCH_WINDOW, type BatchInput, divide, PROVE_TIMEOUT_MS, type ProvingThreads, readNext } from '../backend.ts';
+import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS, readNext } from '../backend.ts';
+import { usefulThreads } from '../policy.ts';
+import type { Job, Reservation } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
-import type { WasmCalls } from './calls.ts';
-import type { WasmHost } from './host.ts';
 import { incrementalBytes } from './incremental-prover.ts';
 import type { LoadedKey } from './loaded-key.ts';
-import type { Region } from './memory-regions.ts';
+import type { Space } from './memories.ts';
 import type { SliceItem, SliceOutcome } from './slice.ts';
+import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
 
 /**
  * Maximum number of items in a slice. Larger slices delay results, and smaller slices share less work between proofs.
@@ -30,42 +32,39 @@ const SLICE_ITEMS = 16;
  */
 const SLICE_POINTS = SLICE_ITEMS * 2 ** 13;
 
-export interface BatchContext {
-  readonly threads: ProvingThreads<WasmCalls>;
-  readonly host: WasmHost;
-  readonly circuit: SharedCircuit;
-  /**
-   * The loaded key. Precomputed tables may be added during a long batch, so each slice uses the key's current
-   * descriptor.
-   */
-  readonly key: LoadedKey;
-  readonly signal: AbortSignal | undefined;
-}
-
 type Slice = readonly SliceItem[];
 
-/** The memory region in which a loop keeps its previous witness and MSM results. */
-interface LoopState {
-  readonly region: Region;
+interface Loop {
+  readonly reservation: Reservation<Space>;
+  /** Precomputed tables may be added during a long batch, so each slice uses the key's current descriptor. */
+  readonly key: LoadedKey;
+  /** Whether the area holds no valid witness and MSM results of a previous proof. */
   isNew: boolean;
 }
 
 export class BatchRun {
-  readonly #context: BatchContext;
+  readonly #context: ProvingContext;
+  readonly #circuit: SharedCircuit;
+  readonly #domainSize: number;
   readonly #inputs: Iterator<BatchInput>;
   readonly #stop = new AbortController();
   readonly #ready = new Map<number, BatchItem>();
-  readonly #slices: Slice[] = [];
+  /** Items that have been read, and that no loop has taken. */
+  readonly #pending: SliceItem[] = [];
+  #itemsProving = 0;
   #itemsYielded = 0;
   #itemsRead = 0;
+  #isAllRead = false;
+  #job: Job<Space> | undefined;
+  /** Number of loops that can take another slice. */
   #loops = 0;
-  /** Number of slices of this batch that are queued or running. */
-  #slicesInFlight = 0;
   #failure: { readonly error: unknown } | undefined;
   #waiters: (() => void)[] = [];
 
-  constructor(context: BatchContext, inputs: Iterable<BatchInput>) {
+  constructor(context: ProvingContext, circuit: SharedCircuit, inputs: Iterable<BatchInput>) {
     this.#context = context;
+    this.#circuit = circuit;
+    this.#domainSize = circuit.key.header.domainSize;
     this.#inputs = inputs[Symbol.iterator]();
   }
 
@@ -73,129 +72,169 @@ export class BatchRun {
    * Runs the batch and yields each item's proof or error in order. Call this only once. Throws if the batch is
    * cancelled (`prover_aborted`) or fails as a whole.
    */
-  async *items(): AsyncGenerator<BatchItem, void> {
-    const { signal } = this.#context;
-    const onAbort = (): void => this.#fail(new ZkraftError('prover_aborted', 'proving was cancelled'));
+  async *items(signal: AbortSignal | undefined): AsyncGenerator<BatchItem, void> {
+    const onAbort = (): void => this.#fail(abortedError());
     if (signal?.aborted) onAbort();
     else signal?.addEventListener('abort', onAbort, { once: true });
+    const running = this.#runJobs().catch((error) => this.#fail(error));
     try {
-      this.#startLoops();
       for (;;) {
         if (this.#failure) throw this.#failure.error;
+        if (this.#isAllRead && this.#itemsYielded === this.#itemsRead) return;
         const item = this.#ready.get(this.#itemsYielded);
-        if (item !== undefined) {
-          this.#ready.delete(this.#itemsYielded);
-          this.#itemsYielded += 1;
-          this.#notifyChange();
-          yield item;
-        } else if (this.#loops > 0) {
+        if (item === undefined) {
           await this.#waitForChange();
-        } else {
-          invariant(
-            this.#itemsYielded === this.#itemsRead,
-            'every item of a batch must have a result before the batch ends',
-          );
-          return;
+          continue;
         }
+        this.#ready.delete(this.#itemsYielded);
+        this.#itemsYielded += 1;
+        if (this.#itemsRead - this.#itemsYielded === BATCH_WINDOW - 1) this.#notifyChange();
+        yield item;
       }
     } finally {
       signal?.removeEventListener('abort', onAbort);
       this.#stop.abort();
       this.#notifyChange();
-      // The caller's next work may need the loops' memory.
-      while (this.#loops > 0) await this.#waitForChange();
+      // When the batch has ended, its areas must have been wiped.
+      await running;
     }
   }
 
-  /**
-   * Starts loops until their number equals the number of threads that are not busy with other work, with a minimum of
-   * 1. More loops would waste work, because the first proof of each loop has no previous proof to reuse. An
-   * untrusted calculator gets one loop, because it could keep every thread that it borrows until its timeout.
-   */
-  #startLoops(): void {
-    const { running, waiting } = this.#context.threads;
-    const others = running + waiting - this.#slicesInFlight;
-    const missing = Math.max(1, this.#threadsMax - others) - this.#loops;
-    // A thread has become free near the end of the batch. Divide the last slice, so that the new loops have work.
-    const [last] = this.#slices;
-    if (missing > 0 && last !== undefined && this.#slices.length === 1)
-      this.#slices.splice(0, 1, ...divide(last, Math.ceil(last.length / (missing + 1))));
-    for (let i = 0; i < missing; i++) void this.#runLoop(this.#loops === 0);
-  }
-
-  get #threadsMax(): number {
-    const { circuit, threads } = this.#context;
-    return circuit.witnessLimits ? 1 : Math.max(1, threads.threads);
-  }
-
-  /** Proves slices one after another, until none remain. */
-  async #runLoop(isFirst: boolean): Promise<void> {
-    const { host, key } = this.#context;
-    this.#loops += 1;
-    let region: Region | undefined;
-    try {
-      const bytes = incrementalBytes(key.circuit);
-      region = isFirst ? host.allocateArea(bytes) : host.tryAllocateArea(bytes);
-      // If there is no memory for an additional loop's state, the existing loops finish the work.
-      if (region === undefined) return;
-      const state = { region, isNew: true };
-      for (let slice = await this.#take(); slice !== undefined; slice = await this.#take()) {
-        await key.precomputeIfDue(this.#stop.signal);
-        await this.#prove(slice, state);
-        if (this.#slices.length > 0) this.#startLoops();
+  /** Queues for a job whenever there are items to prove, and starts the loops that the job has threads for. */
+  async #runJobs(): Promise<void> {
+    const { memories, scheduler } = this.#context;
+    const { signal } = this.#stop;
+    while (!this.#isExhausted) {
+      if (!this.#hasPending()) {
+        if (!this.#isExhausted) await this.#waitForChange();
+        continue;
       }
+      const request = { signal, areaBytes: incrementalBytes, threads: this.#demand, accepted: this.#job !== undefined };
+      const first = await memories.admit(this.#circuit, request);
+      const { job } = first;
+      this.#job = job;
+      void this.#runLoop(first);
+      while (job.reservations > 0) {
+        scheduler.demand(job, this.#demand);
+        const more = this.#reserveLoop(job);
+        if (more) void this.#runLoop(more);
+        else await job.changed();
+      }
+    }
+  }
+
+  /** Reserves the memory for another loop, if the job has a thread and an item for it. */
+  #reserveLoop(job: Job<Space>): Reservation<Space> | undefined {
+    if (!this.#hasPending() || job.reservations >= Math.min(job.threads, this.#loopsMax)) return undefined;
+    try {
+      return this.#context.scheduler.reserveMore(job);
+    } catch {
+      // The operating system has no memory left, so the existing loops finish the work.
+      return undefined;
+    }
+  }
+
+  /** True if no loop will get another item. */
+  get #isExhausted(): boolean {
+    return this.#stop.signal.aborted || (this.#isAllRead && this.#pending.length === 0);
+  }
+
+  /** An untrusted calculator gets one loop, because it could keep every thread on which it runs until its timeout. */
+  get #loopsMax(): number {
+    return this.#circuit.witnessLimits ? 1 : Math.max(1, this.#pending.length + this.#itemsProving);
+  }
+
+  /** Number of threads that the batch could use. Small proofs are split only if they cannot run side by side. */
+  get #demand(): number {
+    const splits = this.#domainSize > SMALL_DOMAIN_MAX || this.#circuit.witnessLimits;
+    return this.#loopsMax * (splits ? usefulThreads(this.#domainSize) : 1);
+  }
+
+  /** Proves slices one after another, until none remain or the job must give up the loop's thread or memory. */
+  async #runLoop(reservation: Reservation<Space>): Promise<void> {
+    const { memories, scheduler } = this.#context;
+    const { job, space } = reservation;
+    const { signal } = this.#stop;
+    this.#loops += 1;
+    try {
+      const loop = { reservation, key: await unlessAborted(space.key.ready, signal), isNew: true };
+      do {
+        if (this.#hasPending()) await this.#proveNext(loop);
+        else if (!this.#isExhausted && scheduler.waiting === 0) await job.changed();
+      } while (!this.#isExhausted && scheduler.waiting === 0 && this.#loops <= job.threads);
     } catch (error) {
       this.#fail(error);
-    } finally {
-      if (region) host.freeArea(region);
-      this.#loops -= 1;
-      this.#notifyChange();
     }
+    this.#loops -= 1;
+    await memories.release(reservation);
+    job.notify();
   }
 
-  /** Takes the next slice. Reads more inputs if necessary, once the caller has consumed enough results. */
-  async #take(): Promise<Slice | undefined> {
-    while (!this.#stop.signal.aborted) {
-      if (this.#slices.length > 0) return this.#slices.shift();
-      if (this.#itemsRead - this.#itemsYielded >= BATCH_WINDOW) await this.#waitForChange();
-      else if (!this.#readWindow()) break;
+  /** Returns whether an item is pending. Reads more inputs if necessary, once the caller has consumed enough results. */
+  #hasPending(): boolean {
+    while (this.#pending.length === 0 && !this.#isExhausted && this.#itemsRead - this.#itemsYielded < BATCH_WINDOW) {
+      try {
+        const inputs = readNext(this.#inputs, BATCH_WINDOW);
+        this.#isAllRead = inputs.length < BATCH_WINDOW;
+        for (const input of inputs) {
+          const position = this.#itemsRead++;
+          if (input instanceof ZkraftError) this.#ready.set(position, { position, error: input });
+          else this.#pending.push({ position, input });
+        }
+        this.#notifyChange();
+      } catch (error) {
+        this.#fail(error);
+      }
     }
-    return undefined;
+    return this.#pending.length > 0 && !this.#stop.signal.aborted;
   }
 
-  /** Reads the next window of inputs and queues its slices. Returns false at the end of the batch. */
-  #readWindow(): boolean {
-    const { key } = this.#context;
-    const inputs = readNext(this.#inputs, BATCH_WINDOW);
-    const items: SliceItem[] = [];
-    for (const input of inputs) {
-      const position = this.#itemsRead++;
-      if (input instanceof ZkraftError) this.#ready.set(position, { position, error: input });
-      else items.push({ position, input });
-    }
-    const byWork = Math.floor(SLICE_POINTS / key.circuit.domainSize);
-    const byThreads = Math.ceil(items.length / this.#threadsMax);
-    this.#slices.push(...divide(items, Math.max(1, Math.min(SLICE_ITEMS, byWork, byThreads))));
+  /** Takes the next slice and proves it. */
+  async #proveNext(loop: Loop): Promise<void> {
+    const { threads, reservations } = loop.reservation.job;
+    // A split proof reuses nothing from the previous proof, which for a small circuit often saves half of the work.
+    const isSplit = threads / reservations >= (this.#domainSize > SMALL_DOMAIN_MAX ? 2 : 3);
+    const byWork = Math.max(1, Math.floor(SLICE_POINTS / this.#domainSize));
+    const byLoops = Math.ceil((this.#pending.length + this.#itemsProving) / this.#loops);
+    const slice = this.#pending.splice(0, isSplit ? 1 : Math.min(SLICE_ITEMS, byWork, byLoops));
+    this.#itemsProving += slice.length;
+    await loop.key.precomputeIfDue(this.#stop.signal);
+    await (isSplit ? this.#proveSplit(slice[0] as SliceItem, loop) : this.#prove(slice, loop));
+    this.#itemsProving -= slice.length;
     this.#notifyChange();
-    return inputs.length > 0;
   }
 
-  /** Proves a slice and records the results. */
-  async #prove(slice: Slice, state: LoopState): Promise<void> {
+  /** Proves one item on several threads and records the result. */
+  async #proveSplit({ position, input }: SliceItem, loop: Loop): Promise<void> {
+    const { signal } = this.#stop;
+    const proof = new SplitProof(this.#context, loop.reservation, { signal, timeoutMs: PROVE_TIMEOUT_MS });
+    loop.isNew = true;
+    try {
+      const result = await proof.run({ circuit: this.#circuit, input }, Promise.resolve(loop.key.circuit));
+      this.#ready.set(position, { position, result });
+    } catch (thrown) {
+      const error = ZkraftError.from(thrown);
+      if (signal.aborted || error.code === 'shutting_down') throw error;
+      this.#ready.set(position, { position, error });
+    }
+  }
+
+  /** Proves a slice on one thread and records the results. */
+  async #prove(slice: Slice, loop: Loop): Promise<void> {
     let outcomes: readonly SliceOutcome[];
     try {
-      outcomes = await this.#run(slice, state);
+      outcomes = await this.#run(slice, loop);
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       if (this.#stop.signal.aborted || (error.code !== 'prover_crashed' && error.code !== 'prover_timeout'))
         throw error;
       if (slice.length > 1) {
-        for (const item of slice) await this.#prove([item], state);
+        for (const item of slice) await this.#prove([item], loop);
         return;
       }
       outcomes = slice.map(({ position }) => ({ position, error: error.toJSON() }));
     }
-    if (outcomes.length < slice.length) this.#slices.unshift(slice.slice(outcomes.length));
+    this.#pending.unshift(...slice.slice(outcomes.length));
     for (const [i, outcome] of outcomes.entries()) {
       invariant(outcome.position === slice[i]?.position, 'a proof must not belong to a different batch item');
       this.#ready.set(outcome.position, toBatchItem(outcome));
@@ -204,27 +243,19 @@ export class BatchRun {
   }
 
   /** Sends a slice to a thread. Settles only after the thread has stopped using the loop's memory. */
-  async #run(items: Slice, state: LoopState): Promise<readonly SliceOutcome[]> {
-    const { threads, circuit, key } = this.#context;
-    const { region, isNew } = state;
-    state.isNew = true;
-    this.#slicesInFlight += 1;
-    try {
-      const outcomes = await runUntilReleased(
-        threads,
-        { kind: 'prove-slice', circuit: { ...circuit, prepared: key.circuit }, stateAt: region.at, isNew, items },
-        {
-          signal: this.#stop.signal,
-          timeoutMs: PROVE_TIMEOUT_MS,
-          // Once the batch has produced a result, further slices are exempt from the queue limit.
-          accepted: this.#itemsYielded > 0 || this.#ready.size > 0,
-        },
-      );
-      state.isNew = false;
-      return outcomes;
-    } finally {
-      this.#slicesInFlight -= 1;
-    }
+  async #run(items: Slice, loop: Loop): Promise<readonly SliceOutcome[]> {
+    const { reservation, key, isNew } = loop;
+    const { job, space } = reservation;
+    const circuit = { ...this.#circuit, prepared: key.circuit };
+    loop.isNew = true;
+    space.isDirty = true;
+    const outcomes = await runUntilReleased(
+      this.#context.threads,
+      { kind: 'prove-slice', circuit, memory: space.memory, stateAt: space.area.at, isNew, items },
+      { signal: this.#stop.signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, job },
+    );
+    loop.isNew = false;
+    return outcomes;
   }
 
   #fail(error: unknown): void {
@@ -238,9 +269,8 @@ export class BatchRun {
   }
 
   #notifyChange(): void {
-    const waiting = this.#waiters;
-    this.#waiters = [];
-    for (const wake of waiting) wake();
+    for (const wake of this.#waiters.splice(0)) wake();
+    this.#job?.notify();
   }
 }
 

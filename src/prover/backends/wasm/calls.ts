@@ -1,22 +1,31 @@
 /** The calls that a proving thread serves for the `wasm` backend. Each proof is verified before it leaves its thread. */
+
+import { type Call, handleCall } from '../../threads/calls.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type OnStage, type ProofRequest, selfCheck, type TimedProof, withWitness } from '../proof-steps.ts';
 import {
   computeMsm,
+  estimateMsms,
   type MsmPart,
   type PartResult,
+  type PrepareCalls,
   type PreparedCircuit,
-  partitionMsms,
   publicSignalsOf,
   scalarsOffset,
   sumParts,
   writeWitness,
 } from './groth16/index.ts';
+import { type Region, wipeMemory } from './memory-regions.ts';
 import { type QuotientStage, runQuotientStage, type Share } from './quotient/index.ts';
 import { proveSlice, type SliceRequest } from './slice.ts';
-import type { LoadedCircuit, WasmThread } from './thread.ts';
+import type { LoadedCircuit, ProofFinisher, WasmThread } from './thread.ts';
 
-type InArea = {
+type InMemory = {
+  /** The ID with which the WebAssembly memory was shared with the threads. All addresses of the call refer to it. */
+  readonly memory: number;
+};
+
+type InArea = InMemory & {
   /** Address of the proof area, the working memory of one proof. */
   readonly areaAt: number;
 };
@@ -28,8 +37,14 @@ type Step = InArea & {
 type QuotientStep = Step & {
   readonly stages: readonly QuotientStage[];
   readonly share: Share;
-  /** Address of scratch space, which must be the same for all shares of one proof. */
+};
+
+type MsmStep = Step & {
+  readonly part: MsmPart;
+  /** Address of scratch space. */
   readonly workAt: number;
+  /** Number of bytes to wipe at that address, unless the call fails. */
+  readonly wipeBytes: number;
 };
 
 type FinishStep = {
@@ -38,10 +53,18 @@ type FinishStep = {
   readonly publicSignals: readonly string[];
 };
 
-export const wasmCalls = (thread: WasmThread, witnesses: WitnessProvider) => ({
-  ...thread.prepareCalls,
+export const wasmCalls = (
+  finisher: ProofFinisher,
+  inMemory: (id: number) => WasmThread,
+  witnesses: WitnessProvider,
+) => ({
+  /** Runs a step of loading a key. */
+  prepare: ({ memory, step }: InMemory & { readonly step: Call<PrepareCalls> }): Promise<unknown> =>
+    handleCall(inMemory(memory).prepareCalls, step),
 
-  /** Creates a whole proof on this thread. */
+  wipe: ({ memory, at, bytes }: InMemory & Region) => wipeMemory(inMemory(memory).kernels.memory, at, bytes),
+
+  /** Creates a whole proof on this thread. If the call succeeds, it has wiped the area. */
   async prove(
     call: ProofRequest & InArea & { readonly circuit: LoadedCircuit },
     onStage: OnStage,
@@ -51,40 +74,43 @@ export const wasmCalls = (thread: WasmThread, witnesses: WitnessProvider) => ({
       const startedAtMs = performance.now();
       onStage('prove');
       const publicSignals = publicSignalsOf(prepared, witness);
-      const proof = thread.prove(prepared, witness, call.areaAt);
+      const proof = inMemory(call.memory).prove(prepared, witness, call.areaAt);
       return { proof, publicSignals, proveMs: performance.now() - startedAtMs };
     });
-    return { ...result, verifyMs: await selfCheck(thread, call.circuit, result, onStage) };
+    return { ...result, verifyMs: await selfCheck(finisher, call.circuit, result, onStage) };
   },
 
-  'prove-slice': (call: SliceRequest) => proveSlice(thread, witnesses, call),
+  'prove-slice': (call: SliceRequest & InMemory) => proveSlice(inMemory(call.memory), witnesses, call),
 
-  // The remaining calls are the steps of a proof that is split across threads. See parallel-proof.ts.
+  // The remaining calls are the steps of a proof that is split across threads. See split-proof.ts.
 
   'write-witness': (call: ProofRequest & InArea, onStage: OnStage) =>
     withWitness(witnesses, call, onStage, (witness) => {
       const { header } = call.circuit.key;
-      writeWitness(thread.kernels, header, witness, call.areaAt);
+      writeWitness(inMemory(call.memory).kernels, header, witness, call.areaAt);
       return { publicSignals: publicSignalsOf(header, witness) };
     }),
 
-  partition: ({ prepared, areaAt, initialCosts }: Step & { readonly initialCosts: readonly number[] }) =>
-    partitionMsms(thread.kernels, prepared, areaAt, initialCosts),
+  'estimate-msms': ({ memory, prepared, areaAt }: Step) => estimateMsms(inMemory(memory).kernels, prepared, areaAt),
 
   /** Runs one thread's share of the given quotient stages. */
-  quotient({ prepared, areaAt, stages, share, workAt }: QuotientStep): void {
-    const addresses = { witness: areaAt, out: areaAt + prepared.proof.quotient, work: workAt };
-    for (const stage of stages) runQuotientStage(thread.kernels, prepared.quotient, stage, share, addresses);
+  quotient({ memory, prepared, areaAt, stages, share }: QuotientStep): void {
+    const addresses = { witness: areaAt, out: areaAt + prepared.proof.quotient, work: areaAt + prepared.proof.work };
+    for (const stage of stages) runQuotientStage(inMemory(memory).kernels, prepared.quotient, stage, share, addresses);
   },
 
-  /** Returns the result of a part of an MSM. `workAt` is the address of scratch space. */
-  msm: ({ prepared, areaAt, part, workAt }: Step & { readonly part: MsmPart; readonly workAt: number }) =>
-    computeMsm(thread.kernels, prepared, part, areaAt + scalarsOffset(prepared, part.name), workAt).point,
+  /** Returns the result of a part of an MSM. */
+  msm({ memory, prepared, areaAt, part, workAt, wipeBytes }: MsmStep) {
+    const { kernels } = inMemory(memory);
+    const { point } = computeMsm(kernels, prepared, part, areaAt + scalarsOffset(prepared, part.name), workAt);
+    wipeMemory(kernels.memory, workAt, wipeBytes);
+    return point;
+  },
 
   /** Sums the parts, and blinds and verifies the proof. */
   async finish({ circuit, parts, publicSignals }: FinishStep, onStage: OnStage) {
-    const proof = thread.blind(circuit.prepared, sumParts(parts));
-    return { proof, verifyMs: await selfCheck(thread, circuit, { proof, publicSignals }, onStage) };
+    const proof = finisher.blind(circuit.prepared, sumParts(parts));
+    return { proof, verifyMs: await selfCheck(finisher, circuit, { proof, publicSignals }, onStage) };
   },
 });
 

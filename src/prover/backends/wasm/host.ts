@@ -1,11 +1,10 @@
 /**
- * Manages, on the main thread, the shared memory that holds the loaded keys and the working memory (area) of each call.
+ * Manages, on the main thread, one shared WebAssembly memory with its loaded keys and the areas of its proofs.
  *
- * A key is loaded on first use. The host evicts keys that no caller is using, in the order of `chooseEviction`, when too
- * many keys are loaded or when an allocation needs more memory.
+ * A key is loaded on first use. Keys that no caller is using are evicted in the order of `chooseEviction`, when too many
+ * keys are loaded or when the scheduler needs their memory.
  */
-import { totalmem } from 'node:os';
-import { chooseEviction, readCgroupLimits, ZkraftError } from '../../../common/index.ts';
+import { chooseEviction } from '../../../common/index.ts';
 import { fileVersionOf, type VerificationKey, type ZkeyFile } from '../../formats/index.ts';
 import {
   createKernelMemory,
@@ -14,10 +13,10 @@ import {
   RESERVED_BYTES,
   type SelectedKernels,
 } from '../../kernels/index.ts';
-import type { MemoryBudget } from '../memory-budget.ts';
+import { type FreeSpace, fits, type MemoryState, type Room } from '../policy.ts';
 import { type KeyPlan, type MemoryLimits, planKey } from './groth16/index.ts';
 import { type KeyEnvironment, LoadedKey, type PrepareRunner } from './loaded-key.ts';
-import { MemoryRegions, type Region } from './memory-regions.ts';
+import { aligned, MemoryRegions, type Region } from './memory-regions.ts';
 import type { WasmThreadData } from './thread.ts';
 
 /** The part of WebAssembly's 4 GiB address space that can be allocated, in bytes. */
@@ -27,13 +26,15 @@ export const TABLE_BYTES_MAX = 2 ** 30;
 
 export interface HostOptions extends Pick<MemoryLimits, 'isLoadOnly'> {
   readonly selected: SelectedKernels;
+  /** Limit on the number of distinct keys in all memories together, unless more are in use. */
   readonly circuitsMax: number;
   readonly tableBytesMax?: number | undefined;
-  /**
-   * Memory limit in bytes. Defaults to the memory of the machine or container. The effective limit never exceeds 4 GiB.
-   */
+  /** Limit on all memories together. Default: none. */
   readonly memoryBytesMax?: number | undefined;
-  readonly budget?: MemoryBudget | undefined;
+  /** Limit on one memory. Default: nearly 4 GiB. Tests lower it, so that small keys fill several memories. */
+  readonly addressSpaceBytes?: number | undefined;
+  /** Returns the room for growth that other memories and witness calculators leave. */
+  readonly room?: () => Room;
   readonly cacheDir?: string | undefined;
   readonly onWarning?: ((message: string) => void) | undefined;
 }
@@ -74,97 +75,125 @@ interface Entry extends Pick<KeyUse, 'plan' | 'ready'>, Pick<KeyRequest, 'digest
 
 const bytesOf = ({ loaded }: Entry): number => loaded?.bytes ?? 0;
 
+const isIdle = ({ users }: Entry): boolean => users.size === 0;
+
+/** Returns the keys of several memories, from least to most recently used. */
+const keysOf = (hosts: readonly WasmHost[]): Entry[] =>
+  hosts.flatMap(({ keys }) => [...keys.values()]).sort((a, b) => a.usedMs - b.usedMs);
+
+/** Keeps only the most recently used copy of each key. */
+const distinct = (keys: readonly Entry[]): Entry[] =>
+  keys.filter((key) => key === keys.findLast(({ digest }) => digest === key.digest));
+
+/** Returns the digests of the keys that are loaded in any of the memories, from least to most recently used. */
+export const loadedDigests = (hosts: readonly WasmHost[]): string[] =>
+  distinct(keysOf(hosts).filter(({ loaded }) => loaded)).map(({ digest }) => digest);
+
+/** Chooses a candidate of the owner whose `keys` have the largest total `sizeOf`. */
+const chooseVictim = (candidates: Entry[], keys: readonly Entry[], sizeOf: (entry: Entry) => number) =>
+  chooseEviction(candidates, performance.now(), ({ owner }) =>
+    keys.reduce((sum, entry) => sum + (entry.owner === owner ? sizeOf(entry) : 0), 0),
+  );
+
 export class WasmHost {
   readonly kernels: Kernels;
+  /** Size to which this memory can grow. */
+  readonly capacityBytes: number;
+  /** Loaded and loading keys by digest, from least to most recently used. Only this module may use the map. */
+  readonly keys = new Map<string, Entry>();
   readonly #options: HostOptions;
   readonly #limits: MemoryLimits;
   readonly #regions: MemoryRegions;
-  /** Loaded and loading keys by digest, from least to most recently used. */
-  readonly #keys = new Map<string, Entry>();
+  readonly #all: readonly WasmHost[];
 
-  /** Creates a host that allocates from `memory`. Nothing else may allocate from that memory. */
-  static async create(options: HostOptions, memory = createKernelMemory()): Promise<WasmHost> {
-    return new WasmHost(options, await instantiateKernels(options.selected.kernel, memory));
+  static async create(options: HostOptions): Promise<WasmHost> {
+    return new WasmHost(options, await instantiateKernels(options.selected.kernel, createKernelMemory()));
   }
 
-  constructor(options: HostOptions, kernels: Kernels) {
-    const { tableBytesMax = TABLE_BYTES_MAX, memoryBytesMax = Math.min(totalmem(), readCgroupLimits().memoryBytes) } =
-      options;
+  /** Nothing else may allocate from the memory of `kernels`. `all` lists the hosts of the prover, including this one. */
+  constructor(options: HostOptions, kernels: Kernels, all?: readonly WasmHost[]) {
+    const { tableBytesMax = TABLE_BYTES_MAX, addressSpaceBytes = ADDRESS_SPACE_BYTES, isLoadOnly } = options;
     this.kernels = kernels;
+    this.capacityBytes = Math.min(options.memoryBytesMax ?? addressSpaceBytes, addressSpaceBytes);
     this.#options = options;
-    this.#limits = {
-      tableBytesMax,
-      memoryBytesMax: Math.min(memoryBytesMax, ADDRESS_SPACE_BYTES),
-      isLoadOnly: options.isLoadOnly,
-    };
-    this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, this.#limits.memoryBytesMax);
+    this.#limits = { tableBytesMax, memoryBytesMax: this.capacityBytes, isLoadOnly };
+    this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, this.capacityBytes);
+    this.#all = all ?? [this];
   }
 
-  get threadData(): WasmThreadData {
-    const { selected } = this.#options;
-    return { kernel: selected.kernel, verifying: selected.verifying, memory: this.kernels.memory };
+  get threadData(): WasmThreadData & Pick<Kernels, 'memory'> {
+    return { ...this.#options.selected, memory: this.kernels.memory };
   }
 
-  get loadedDigests(): string[] {
-    return [...this.#keys].flatMap(([digest, { loaded }]) => (loaded === undefined ? [] : [digest]));
+  /** Size to which the memory has grown. */
+  get sizeBytes(): number {
+    return this.#regions.end - RESERVED_BYTES;
   }
 
-  /** Total size in bytes of the loaded keys and allocated areas. */
+  /** Total size of the loaded keys and allocated areas. */
   get usedBytes(): number {
     return this.#regions.usedBytes;
   }
 
-  /**
-   * Allocates working memory for a call. Evicts idle keys to make room, and throws `overloaded` if
-   * there is still not enough memory.
-   */
-  allocateArea(bytes: number): Region {
-    const { budget } = this.#options;
-    while (this.#wouldGrowBeyond(budget?.cacheBytesMax, bytes) && this.#evict(bytesOf));
-    if (this.#wouldGrowBeyond(budget?.kernelBytesMax, bytes)) {
-      const message = `prover memory limit reached: the running witness calculators leave no room for ${bytes} more bytes; run fewer proofs at once`;
-      throw new ZkraftError('overloaded', message);
-    }
-    for (;;) {
-      try {
-        return this.#regions.allocate(bytes);
-      } catch (error) {
-        const idleBytes = this.#idleKeys().reduce((sum, entry) => sum + bytesOf(entry), 0);
-        if (idleBytes + this.#regions.freeBytes < bytes || !this.#evict(bytesOf)) throw error;
-      }
-    }
+  /** Total size of the keys that no caller is using. */
+  get idleBytes(): number {
+    return this.#idleKeys().reduce((sum, entry) => sum + bytesOf(entry), 0);
   }
 
-  /** Allocates optional working memory without evicting any key. Returns undefined if not enough memory is free. */
-  tryAllocateArea(bytes: number): Region | undefined {
-    if (this.#wouldGrowBeyond(this.#options.budget?.cacheBytesMax, bytes)) return undefined;
+  /** Plans a key's memory use. Throws `circuit_too_large` if the key and one proof cannot fit in an empty memory. */
+  plan(key: ZkeyFile): KeyPlan {
+    return planKey(this.kernels, key, this.#limits);
+  }
+
+  /** Describes this memory to the policy that places a job with the requested key. */
+  stateFor(request: KeyRequest): MemoryState {
+    this.#dropIfFileReplaced(request);
+    return {
+      hasKey: this.keys.has(request.digest),
+      free: this.#freeSpace(),
+      freeAfterEviction: this.#freeSpace(this.#idleKeys(request.digest).flatMap(({ loaded }) => loaded?.regions ?? [])),
+    };
+  }
+
+  #freeSpace(freed?: readonly Region[]): FreeSpace {
+    return { ...this.#regions.freeRanges(freed), growthMax: this.capacityBytes - this.sizeBytes };
+  }
+
+  /** Allocates memory for which the caller has found room. */
+  allocate(bytes: number): Region {
+    return this.#regions.allocate(bytes);
+  }
+
+  /** Allocates optional memory. Returns undefined if it is not to spare. */
+  tryAllocate(bytes: number): Region | undefined {
+    if (!fits(aligned(bytes || 1), this.#freeSpace(), this.#options.room?.().spareBytes ?? this.capacityBytes))
+      return undefined;
     try {
-      return this.#regions.allocate(bytes);
+      return this.allocate(bytes);
     } catch {
       return undefined;
     }
   }
 
-  #wouldGrowBeyond(sizeMax: number | undefined, bytes: number): boolean {
-    return (
-      sizeMax !== undefined && this.#regions.endOfNext(bytes) > Math.max(sizeMax, this.kernels.memory.buffer.byteLength)
-    );
+  /** Frees a region that holds no secret, and to which no thread can still write. */
+  free(region: Region): void {
+    this.#regions.free(region, { wipe: false });
   }
 
-  /** Wipes and frees a call's working memory. Call this method only when no thread can still write to the region. */
-  freeArea(region: Region): void {
-    this.#regions.free(region, { wipe: true });
+  /** Frees one idle key other than `keptDigest`, if there is one. */
+  evict(keptDigest: string): void {
+    this.#drop(chooseVictim(this.#idleKeys(keptDigest), keysOf(this.#all), bytesOf));
   }
 
   /**
    * Starts loading a key if necessary, and keeps the key in memory until the caller releases the returned `KeyUse`.
-   * `onProgress` receives the completed fraction of the load. If the key cannot fit in the memory limit, throws
-   * `circuit_too_large` before loading starts.
+   * `onProgress` receives the completed fraction of the load. A load allocates the plan's `loadBytes` and `keyBytes`,
+   * which defaults to the plan's estimate. Throws as `plan` does.
    */
-  use(request: KeyRequest, runner: PrepareRunner, onProgress?: (fraction: number) => void): KeyUse {
+  use(request: KeyRequest, runner: PrepareRunner, onProgress?: (fraction: number) => void, keyBytes?: number): KeyUse {
     const { digest } = request;
     this.#dropIfFileReplaced(request);
-    const entry = this.#keys.get(digest) ?? this.#startLoading(request, runner);
+    const entry = this.keys.get(digest) ?? this.#startLoading(request, runner, keyBytes);
     const user: User = { onProgress, reject: () => {} };
     const ready = new Promise<LoadedKey>((resolve, reject) => {
       user.reject = reject;
@@ -174,12 +203,12 @@ export class WasmHost {
     ready.catch(() => {});
     entry.users.add(user);
     entry.usedMs = performance.now();
-    this.#keys.delete(digest);
-    this.#keys.set(digest, entry);
+    this.keys.delete(digest);
+    this.keys.set(digest, entry);
     const release = async (): Promise<void> => {
       entry.users.delete(user);
       if (entry.users.size === 0 && entry.loaded === undefined) this.#abandon(digest, entry);
-      while (this.#keys.size > this.#options.circuitsMax && this.#evict(() => 1));
+      this.#evictSurplus();
       if (entry.cancel.signal.aborted) await entry.ready.catch(() => {});
     };
     return { plan: entry.plan, ready, release };
@@ -187,14 +216,18 @@ export class WasmHost {
 
   /** Frees an idle key that was loaded from another copy of its file, because that copy may no longer exist. */
   #dropIfFileReplaced({ digest, key }: KeyRequest): void {
-    const entry = this.#keys.get(digest);
-    if (entry === undefined || entry.users.size > 0 || entry.fileVersion === fileVersionOf(key.file)) return;
-    this.#keys.delete(digest);
+    const entry = this.keys.get(digest);
+    if (entry && isIdle(entry) && entry.fileVersion !== fileVersionOf(key.file)) this.#drop(entry);
+  }
+
+  #drop(entry: Entry | undefined): void {
+    if (entry === undefined) return;
+    this.keys.delete(entry.digest);
     entry.loaded?.free();
   }
 
-  #startLoading({ digest, owner, key, verificationKey }: KeyRequest, runner: PrepareRunner): Entry {
-    const plan = planKey(this.kernels, key, this.#limits);
+  #startLoading({ digest, owner, key, verificationKey }: KeyRequest, runner: PrepareRunner, keyBytes?: number): Entry {
+    const plan = { ...this.plan(key), ...(keyBytes && { keyBytes }) };
     const [users, cancel] = [new Set<User>(), new AbortController()];
     const onProgress = (fraction: number): void => {
       for (const user of users) {
@@ -226,7 +259,7 @@ export class WasmHost {
    */
   #abandon(digest: string, entry: Entry): void {
     entry.cancel.abort();
-    if (this.#keys.get(digest) === entry) this.#keys.delete(digest);
+    if (this.keys.get(digest) === entry) this.keys.delete(digest);
   }
 
   #environment(runner: PrepareRunner, signal: AbortSignal): KeyEnvironment {
@@ -238,27 +271,30 @@ export class WasmHost {
       tableBytesMax,
       cacheDir: this.#options.cacheDir,
       onWarning: this.#options.onWarning,
-      allocate: (bytes) => this.allocateArea(bytes),
+      allocate: (bytes) => this.allocate(bytes),
+      tryAllocate: (bytes) => this.tryAllocate(bytes),
       // Leave half of the memory for proofs and for other keys.
-      allocateSpare: (bytes) =>
-        this.usedBytes + bytes <= memoryBytesMax / 2 ? this.tryAllocateArea(bytes) : undefined,
+      allocateSpare: (bytes) => (this.usedBytes + bytes <= memoryBytesMax / 2 ? this.tryAllocate(bytes) : undefined),
+      shrink: (region, bytes) => this.#regions.shrink(region, bytes),
       // A proving key is public, so its memory needs no wiping.
-      free: (region) => this.#regions.free(region, { wipe: false }),
+      free: (region) => this.free(region),
     };
   }
 
-  #idleKeys(): Entry[] {
-    return [...this.#keys.values()].filter(({ users }) => users.size === 0);
+  #idleKeys(exceptDigest?: string): Entry[] {
+    return [...this.keys.values()].filter((entry) => isIdle(entry) && entry.digest !== exceptDigest);
   }
 
-  /** Frees an idle key of the owner whose keys have the largest total `sizeOf`. Returns false if no key is idle. */
-  #evict(sizeOf: (entry: Entry) => number): boolean {
-    const heldBy = ({ owner }: Entry): number =>
-      [...this.#keys.values()].reduce((sum, entry) => sum + (entry.owner === owner ? sizeOf(entry) : 0), 0);
-    const entry = chooseEviction(this.#idleKeys(), performance.now(), heldBy);
-    if (entry === undefined) return false;
-    this.#keys.delete(entry.digest);
-    entry.loaded?.free();
-    return true;
+  /** Evicts all copies of idle keys until at most `circuitsMax` keys remain. */
+  #evictSurplus(): void {
+    for (;;) {
+      const copies = keysOf(this.#all);
+      const keys = distinct(copies);
+      if (keys.length <= this.#options.circuitsMax) return;
+      const idle = keys.filter(({ digest }) => copies.every((copy) => copy.digest !== digest || isIdle(copy)));
+      const victim = chooseVictim(idle, keys, () => 1);
+      if (victim === undefined) return;
+      for (const host of this.#all) host.#drop(host.keys.get(victim.digest));
+    }
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Loads one proving key into the prover's shared memory, and adds precomputed tables to a small key once it has been
+ * Loads one proving key into a shared memory, and adds precomputed tables to a small key once it has been
  * used enough to justify their cost. This code runs on the main thread and delegates the arithmetic to threads
  * (groth16/prepare.ts). See docs/design/kernels.md.
  */
@@ -9,6 +9,8 @@ import type { Kernels } from '../../kernels/index.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
 import {
   type KeyPlan,
+  LOAD_SLICE_POINTS,
+  loadWork,
   MSM_NAMES,
   type MsmName,
   type PrepareCalls,
@@ -24,15 +26,11 @@ import {
   plainShape,
   planTable,
   precomputeWorkBytes,
-  readWorkBytes,
   sliceTable,
-  subgroupWorkBytes,
   tableBytes,
 } from './msm/index.ts';
 import { planWorkBytes, type QuotientPlan } from './quotient/index.ts';
 
-/** Number of source points per loading call. The subgroup cache has one entry for each such slice of B2. */
-const LOAD_SLICE_POINTS = 2 ** 16;
 /** Number of points per precomputation call. Each point takes up to 250 doublings. */
 const PRECOMPUTE_SLICE_POINTS = 1024;
 /**
@@ -59,10 +57,13 @@ export interface KeyEnvironment extends PrepareRunner {
   readonly tableBytesMax: number;
   readonly cacheDir: string | undefined;
   readonly onWarning: ((message: string) => void) | undefined;
-  /** Allocates memory that the key requires. Throws `overloaded` if not enough memory is available. */
+  /** Allocates memory that is known to be available. */
   allocate(bytes: number): Region;
-  /** Allocates memory for an optimization. Returns undefined if memory is scarce. */
+  /** Returns undefined if the memory is not to spare. */
+  tryAllocate(bytes: number): Region | undefined;
+  /** Like `tryAllocate`, for a precomputed table. */
   allocateSpare(bytes: number): Region | undefined;
+  shrink(region: Region, bytes: number): Region;
   free(region: Region): void;
 }
 
@@ -98,8 +99,9 @@ export class LoadedKey {
   #isFreed = false;
 
   /**
-   * Reads and validates a key. Rejects with `zkey_invalid`, `key_refused`, `overloaded`, `prover_aborted` or an error
-   * of the runner, after freeing the key's memory.
+   * Reads and validates a key. Allocates `plan.loadBytes` and `plan.keyBytes` at once, and later frees what the key
+   * does not need. Rejects with `zkey_invalid`, `key_refused`, `prover_aborted`, an error of the runner, or `overloaded`
+   * if the key needs more and that does not fit, after freeing the key's memory.
    */
   static async load(
     environment: KeyEnvironment,
@@ -108,18 +110,34 @@ export class LoadedKey {
     options: PrepareOptions,
   ): Promise<LoadedKey> {
     const regions: Region[] = [];
-    const allocate = (bytes: number): number => {
-      const region = environment.allocate(bytes);
-      regions.push(region);
-      return region.at;
-    };
+    const scratch = environment.allocate(plan.loadBytes);
     try {
+      const reserved = environment.allocate(plan.keyBytes);
+      regions.push(reserved);
+      let usedBytes = 0;
+      const allocate = (bytes: number): number => {
+        const at = reserved.at + usedBytes;
+        if (usedBytes + bytes <= reserved.bytes) {
+          usedBytes += aligned(bytes);
+          return at;
+        }
+        const region = environment.tryAllocate(bytes);
+        if (region === undefined) {
+          const message = `prover memory limit reached: the key needs up to ${bytes} more bytes; raise worker.memory_mb (library: memoryBytesMax)`;
+          throw new ZkraftError('overloaded', message);
+        }
+        regions.push(region);
+        return region.at;
+      };
       const usage = new BigUint64Array(new SharedArrayBuffer(8 * MSM_NAMES.length));
-      const loaded = await loadSections(environment, plan, verificationKey, allocate, options);
+      const loaded = await loadSections(environment, plan, verificationKey, { allocate, scratch }, options);
+      regions[0] = environment.shrink(reserved, usedBytes);
       return new LoadedKey(environment, { ...plan, ...loaded, usage }, regions);
     } catch (error) {
       for (const region of regions) environment.free(region);
       throw error;
+    } finally {
+      environment.free(scratch);
     }
   }
 
@@ -135,6 +153,16 @@ export class LoadedKey {
    */
   get circuit(): PreparedCircuit {
     return this.#circuit;
+  }
+
+  get regions(): readonly Region[] {
+    return this.#regions;
+  }
+
+  /** Size that the points would take in memory, if the key is streamed. Otherwise 0. */
+  get streamedBytes(): number {
+    const tables = this.#circuit.isStreamed ? Object.values(this.#circuit.tables) : [];
+    return tables.reduce((sum, table) => sum + tableBytes(this.#environment.kernels, table, table.points), 0);
   }
 
   get bytes(): number {
@@ -214,7 +242,9 @@ export class LoadedKey {
       }
     }
     if (steps.length === 0) return;
-    this.#building = runSteps(environment, steps, options);
+    const scratch = environment.tryAllocate(precomputeWorkBytes(kernels, 'g2'));
+    if (scratch === undefined) return;
+    this.#building = runSteps(environment, steps, scratch, options).finally(() => environment.free(scratch));
     try {
       await this.#building;
     } finally {
@@ -244,7 +274,7 @@ async function loadSections(
   environment: KeyEnvironment,
   { key, isStreamed }: KeyPlan,
   verificationKey: VerificationKey,
-  allocate: (bytes: number) => number,
+  { allocate, scratch }: { readonly allocate: (bytes: number) => number; readonly scratch: Region },
   options: PrepareOptions,
 ): Promise<Pick<PreparedCircuit, 'tables' | 'quotient'>> {
   const { kernels, cacheDir } = environment;
@@ -260,7 +290,7 @@ async function loadSections(
   // Checking the header prepares the thread's verifier. As the first call, it goes to the pool's first idle thread, as
   // does the self-check of the proof.
   const header: Step = { workBytes: 0, run: () => environment.run({ kind: 'check-header', key, verificationKey }) };
-  await runSteps(environment, [header, ...counting], { signal: options.signal });
+  await runSteps(environment, [header, ...counting], scratch, { signal: options.signal });
 
   let quotient: QuotientPlan | undefined;
   let warning: string | undefined;
@@ -278,8 +308,7 @@ async function loadSections(
   for (const { name, sources, counts } of sections) {
     const shape = plainShape(pointSource(key, name).group);
     const points = counts.reduce((sum, count) => sum + count, 0);
-    // The points of a streamed key, and the B1 points of any key, are validated in scratch space and then discarded.
-    const isDiscarded = isStreamed || name === 'b1';
+    const { isDiscarded } = loadWork(kernels, isStreamed, name, 0);
     const at = isDiscarded ? 0 : allocate(tableBytes(kernels, shape, points));
     const section = { ...shape, points, at, indicesAt: allocate(4 * points) };
     if (name !== 'b1') tables[name] = section;
@@ -288,11 +317,9 @@ async function loadSections(
     for (const [i, source] of sources.entries()) {
       const slice = sliceTable(kernels, section, entries, entries + (counts[i] as number));
       entries += slice.points;
-      const checkBytes = aligned(
-        Math.max(readWorkBytes(kernels), checksSubgroup ? subgroupWorkBytes(kernels, slice.points) : 0),
-      );
+      const { checkBytes, bytes: workBytes } = loadWork(kernels, isStreamed, name, slice.points);
       steps.push({
-        workBytes: checkBytes + (isDiscarded ? tableBytes(kernels, shape, slice.points) : 0),
+        workBytes,
         run: async (workAt) => {
           const table = isDiscarded ? { ...slice, at: workAt + checkBytes } : slice;
           const result = await environment.run({
@@ -308,7 +335,7 @@ async function loadSections(
       });
     }
   }
-  await runSteps(environment, steps, options);
+  await runSteps(environment, steps, scratch, options);
   if (warning !== undefined) environment.onWarning?.(warning);
   invariant(quotient !== undefined, 'loading a key must write its quotient tables');
   return { tables, quotient };
@@ -330,37 +357,33 @@ interface Step {
 
 /**
  * Runs steps in order, one per thread at a time, so that other requests need not wait until the whole key is prepared.
- * After a failure, starts no further step, waits for the running steps, and throws the first error. A step that cannot
- * allocate memory is retried, and fails only if the allocation also fails while no other step is running.
+ * After a failure, starts no further step, waits for the running steps, and throws the first error. One thread uses
+ * `scratch`, which suffices for any step. The others take part as long as there is memory to spare.
  */
 async function runSteps(
   environment: KeyEnvironment,
   steps: readonly Step[],
+  scratch: Region,
   { signal, onProgress }: PrepareOptions,
 ): Promise<void> {
   const errors: unknown[] = [];
   const pending = [...steps];
   let finished = 0;
-  const loop = async (isAlone: boolean): Promise<void> => {
+  const loop = async (isFirst: boolean): Promise<void> => {
     while (pending.length > 0 && errors.length === 0) {
       if (signal?.aborted) throw new ZkraftError('prover_aborted', 'preparing the proving key was cancelled');
-      const step = pending.shift() as Step;
-      try {
-        const work = environment.allocate(step.workBytes);
-        await step.run(work.at).finally(() => environment.free(work));
-      } catch (error) {
-        if (isAlone || ZkraftError.from(error).code !== 'overloaded') throw error;
-        // Other steps may hold the missing memory, so continue with one thread fewer.
-        pending.unshift(step);
-        return;
-      }
+      const step = pending[0] as Step;
+      invariant(step.workBytes <= scratch.bytes, 'the scratch space must suffice for every step');
+      const work = isFirst || step.workBytes === 0 ? scratch : environment.tryAllocate(step.workBytes);
+      if (work === undefined) return;
+      pending.shift();
+      await step.run(work.at).finally(() => work === scratch || environment.free(work));
       finished += 1;
       onProgress?.(finished / steps.length);
     }
   };
   await Promise.all(
-    Array.from({ length: environment.concurrency }, () => loop(false).catch((error) => errors.push(error))),
+    Array.from({ length: environment.concurrency }, (_, i) => loop(i === 0).catch((error) => errors.push(error))),
   );
   if (errors.length > 0) throw errors[0];
-  await loop(true);
 }

@@ -1,7 +1,7 @@
 /**
  * A first-fit allocator for kernel memory. The allocator grows the memory on demand.
  *
- * Only one thread may allocate from a memory. In the prover's shared memory, only the main thread allocates.
+ * Only one thread may allocate from a memory. In the prover's shared memories, only the main thread allocates.
  * WebAssembly memory never shrinks, so freed regions are reused. The caller specifies whether a region must be wiped.
  */
 import { allocationError, ZkraftError } from '../../../common/core.ts';
@@ -21,6 +21,8 @@ interface Gap {
 }
 
 export const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
+
+export const alignedDown = (bytes: number): number => Math.floor(bytes / ALIGNMENT) * ALIGNMENT;
 
 export class MemoryRegions {
   readonly #memory: WebAssembly.Memory;
@@ -42,9 +44,23 @@ export class MemoryRegions {
     return this.#used;
   }
 
-  /** Number of bytes that can still be allocated within the limit. These bytes are not necessarily contiguous. */
-  get freeBytes(): number {
-    return this.#bytesMax - this.#used;
+  /** The address after the highest one that has ever been allocated. */
+  get end(): number {
+    return this.#end;
+  }
+
+  /**
+   * Returns the sizes of the largest free range below `end`, and of the free range that ends there, as they would be if
+   * the regions `freed` were freed.
+   */
+  freeRanges(freed: readonly Region[] = []): { gapBytes: number; tailBytes: number } {
+    let [from, to, gapBytes] = [0, 0, 0];
+    for (const { at, bytes } of [...this.#gaps, ...freed].sort((a, b) => a.at - b.at)) {
+      if (at !== to) from = at;
+      to = at + bytes;
+      gapBytes = Math.max(gapBytes, to - from);
+    }
+    return { gapBytes, tailBytes: to === this.#end ? to - from : 0 };
   }
 
   /**
@@ -121,6 +137,16 @@ export class MemoryRegions {
     this.#gaps.splice(index, 0, { at: region.at, bytes });
     this.#coalesce(index);
     this.#coalesce(index - 1);
+  }
+
+  /** Frees all but the first `bytes` bytes of a region, without wiping, and returns the rest. */
+  shrink(region: Region, bytes: number): Region {
+    const kept = { at: region.at, bytes: Math.max(ALIGNMENT, aligned(bytes)) };
+    if (kept.bytes >= region.bytes) return region;
+    const freed = { at: kept.at + kept.bytes, bytes: region.bytes - kept.bytes };
+    this.#allocated.set(kept.at, kept.bytes).set(freed.at, freed.bytes);
+    this.free(freed, { wipe: false });
+    return kept;
   }
 
   #coalesce(i: number): void {

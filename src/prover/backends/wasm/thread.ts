@@ -1,5 +1,5 @@
 /**
- * The kernels and the verifier of one thread. The kernels work on the memory that all threads share. Each call includes
+ * The kernels and the verifier of one thread. The kernels work on a memory that all threads share. Each call includes
  * the addresses of its data, so the thread keeps no state for proving keys.
  */
 import type { Groth16Proof, VerificationKey, Witness } from '../../formats/index.ts';
@@ -25,7 +25,6 @@ export interface WasmThreadData {
   readonly kernel: KernelModule;
   /** The kernel module used for verification. This module must have exactly two SIMD lanes. */
   readonly verifying: KernelModule;
-  readonly memory: WebAssembly.Memory;
 }
 
 /** A circuit whose proving key has been loaded into the shared memory. */
@@ -33,50 +32,59 @@ export interface LoadedCircuit extends SharedCircuit {
   readonly prepared: PreparedCircuit;
 }
 
-export class WasmThread implements ThreadVerifier {
+/** Blinds and verifies proofs, which needs only the verifier's own memory. */
+export class ProofFinisher implements ThreadVerifier {
+  readonly verifier: Verifier;
+
+  constructor(verifier: Verifier) {
+    this.verifier = verifier;
+  }
+
+  /** Builds an unverified proof from unblinded MSM results. */
+  blind(circuit: PreparedCircuit, msms: WitnessMsms): Groth16Proof {
+    return blindMsms(circuit, msms, { curve: this.verifier });
+  }
+
+  async warm(verificationKey: VerificationKey): Promise<void> {
+    this.verifier.prepare(verificationKey);
+  }
+
+  async verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean> {
+    return verifyWithRecheck((...claim) => this.verifier.verify(...claim), verificationKey, proof, publicSignals);
+  }
+
+  async verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]> {
+    return verifyBatchWithRecheck((...claims) => this.verifier.verifyBatch(...claims), verificationKey, items);
+  }
+}
+
+/** One thread's kernels for one shared memory. */
+export class WasmThread extends ProofFinisher {
   readonly kernels: Kernels;
   /** The handlers that load and precompute proving keys. */
   readonly prepareCalls: PrepareCalls;
   /** Loads proving keys directly on this thread, for `WasmHost.use`. */
   readonly runner: PrepareRunner = { concurrency: 1, run: (call) => handleCall(this.prepareCalls, call) };
-  readonly #verifier: Verifier;
 
-  static async create(data: WasmThreadData): Promise<WasmThread> {
+  static async create(data: WasmThreadData & Pick<Kernels, 'memory'>): Promise<WasmThread> {
     const kernels = await instantiateKernels(data.kernel, data.memory);
     return new WasmThread(kernels, await Verifier.create(data.verifying));
   }
 
   constructor(kernels: Kernels, verifier: Verifier) {
+    super(verifier);
     this.kernels = kernels;
     this.prepareCalls = prepareCalls(kernels, verifier);
-    this.#verifier = verifier;
   }
 
   /** Returns an unverified proof, computed in the proof area at address `areaAt`. */
   prove(circuit: PreparedCircuit, witness: Witness, areaAt: number): Groth16Proof {
-    return proveGroth16(this.kernels, circuit, witness, areaAt, { curve: this.#verifier });
+    return proveGroth16(this.kernels, circuit, witness, areaAt, { curve: this.verifier });
   }
 
   /** Returns an incremental prover that continues from the state at address `stateAt`. */
   incremental(circuit: PreparedCircuit, stateAt: number): { reset(): void; prove(witness: Witness): IncrementalProof } {
     const prover = new IncrementalProver(this.kernels, circuit, stateAt);
-    return { reset: () => prover.reset(), prove: (witness) => prover.prove(witness, { curve: this.#verifier }) };
-  }
-
-  /** Builds an unverified proof from unblinded MSM results. */
-  blind(circuit: PreparedCircuit, msms: WitnessMsms): Groth16Proof {
-    return blindMsms(circuit, msms, { curve: this.#verifier });
-  }
-
-  async warm(verificationKey: VerificationKey): Promise<void> {
-    this.#verifier.prepare(verificationKey);
-  }
-
-  async verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean> {
-    return verifyWithRecheck((...claim) => this.#verifier.verify(...claim), verificationKey, proof, publicSignals);
-  }
-
-  async verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]> {
-    return verifyBatchWithRecheck((...claims) => this.#verifier.verifyBatch(...claims), verificationKey, items);
+    return { reset: () => prover.reset(), prove: (witness) => prover.prove(witness, { curve: this.verifier }) };
   }
 }

@@ -11,8 +11,8 @@ import type { WasmCalls } from '../wasm/calls.ts';
 import {
   type LoadedCircuit,
   type PlainPoint,
+  type ProofFinisher,
   publicSignalsOf,
-  type WasmThread,
   type WitnessMsms,
 } from '../wasm/index.ts';
 
@@ -37,7 +37,7 @@ type BlindSlice = {
   readonly gpuMs: number;
 };
 
-export const gpuAssistCalls = (thread: WasmThread, witnesses: WitnessProvider) => ({
+export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider) => ({
   /** Generates and concatenates witnesses. An input that fails gets an error entry and adds no witness bytes. */
   async 'witness-slice'({ circuit, inputs, target }: WitnessSlice) {
     const generated: (WitnessItem | { readonly error: ErrorJson })[] = [];

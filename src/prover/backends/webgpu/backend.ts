@@ -6,14 +6,13 @@
  */
 import { LRUCache } from 'lru-cache';
 import { type ErrorCode, invariant, messageOf, timerMs, ZkraftError } from '../../../common/index.ts';
-import { throwIfAborted, unlessAborted } from '../../threads/executor.ts';
+import { throwIfAborted, timeoutError } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
 import {
   type Backend,
   type BackendContext,
   type BatchInput,
   type ProverSettings,
-  type ProvingThreads,
   readNext,
   type TimedProveOptions,
 } from '../backend.ts';
@@ -41,14 +40,14 @@ export async function describe(settings: ProverSettings): Promise<string> {
 }
 
 export async function create(context: BackendContext<AssistedCalls>): Promise<Backend> {
-  const { settings, threads } = context;
+  const { settings } = context;
   const cpu = await createWasmBackend(context);
   const gpu = await openGpu(settings).catch((cause: unknown) => {
     const text = `backend webgpu cannot run here: ${messageOf(cause)}`;
     throw new ZkraftError('backend_unavailable', text, { field: 'backend', cause });
   });
   const device = { name: gpu.device, computeMsms: computeMsmsIn(gpu), close: () => gpu.close() };
-  return new WebGpuBackend(device, cpu, threads, settings.onWarning);
+  return new WebGpuBackend(device, cpu, context, settings.onWarning);
 }
 
 /** Starts the GPU process and waits until it has opened a device. */
@@ -82,7 +81,7 @@ export class WebGpuBackend implements Backend {
   readonly verifiesProofs = true;
   readonly #gpu: MsmDevice;
   readonly #cpu: WasmBackend;
-  readonly #threads: ProvingThreads<AssistedCalls>;
+  readonly #context: Pick<BackendContext<AssistedCalls>, 'threads' | 'scheduler'>;
   readonly #onWarning: (message: string) => void;
   /** Digests of the circuits that the GPU cannot prove, for example because the key does not fit in its memory. */
   readonly #excluded = new LRUCache<string, true>({ max: EXCLUDED_CIRCUITS_MAX });
@@ -91,12 +90,12 @@ export class WebGpuBackend implements Backend {
   constructor(
     gpu: MsmDevice,
     cpu: WasmBackend,
-    threads: ProvingThreads<AssistedCalls>,
+    context: Pick<BackendContext<AssistedCalls>, 'threads' | 'scheduler'>,
     onWarning = (message: string): void => process.emitWarning(message),
   ) {
     this.#gpu = gpu;
     this.#cpu = cpu;
-    this.#threads = threads;
+    this.#context = context;
     this.#onWarning = onWarning;
   }
 
@@ -117,12 +116,10 @@ export class WebGpuBackend implements Backend {
   async prove(circuit: SharedCircuit, input: ProofInput, options: TimedProveOptions): Promise<ProveResult> {
     if (!this.#usesGpu(circuit)) return await this.#cpu.prove(circuit, input, options);
     const { signal, timeoutMs } = options;
-    const use = this.#cpu.acquireKey(circuit, options);
+    await this.#cpu.withKey(circuit, options, (loading) => loading);
     const timeout = new AbortController();
-    let timer: NodeJS.Timeout | undefined;
+    const timer = setTimeout(() => timeout.abort(), timerMs(timeoutMs));
     try {
-      await unlessAborted(use.ready, signal);
-      timer = setTimeout(() => timeout.abort(), timerMs(timeoutMs));
       options.onStage?.('prove');
       for await (const item of this.proveBatch(circuit, [input], { signal: eitherSignal(timeout.signal, signal) })) {
         if ('error' in item) throw item.error;
@@ -130,10 +127,9 @@ export class WebGpuBackend implements Backend {
       }
     } catch (error) {
       if (!timeout.signal.aborted || signal?.aborted) throw error;
-      throw new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`);
+      throw timeoutError(timeoutMs);
     } finally {
       clearTimeout(timer);
-      await use.release();
     }
     invariant(false, 'a one-item batch must produce a result');
   }
@@ -146,9 +142,9 @@ export class WebGpuBackend implements Backend {
     const iterator = inputs[Symbol.iterator]();
     const stop = new AbortController();
     const signal = eitherSignal(stop.signal, options.signal);
-    const use = this.#cpu.acquireKey(circuit);
     try {
-      const { circuit: prepared } = await unlessAborted(use.ready, signal);
+      // The threads need only the validated header, so the key may be evicted from their memory during the batch.
+      const { circuit: prepared } = await this.#cpu.withKey(circuit, { signal }, (loading) => loading);
       const batch: Batch = { circuit: { ...circuit, prepared }, signal, hasFailed: false };
       const groupItems = Math.min(GROUP_ITEMS_MAX, Math.floor(GROUP_WITNESS_BYTES_MAX / (32 * prepared.wires)) || 1);
       const running: Promise<(ProveResult | ZkraftError)[]>[] = [];
@@ -175,7 +171,6 @@ export class WebGpuBackend implements Backend {
       }
     } finally {
       stop.abort();
-      await use.release();
     }
   }
 
@@ -187,7 +182,7 @@ export class WebGpuBackend implements Backend {
   async #proveGroup(batch: Batch, group: readonly BatchInput[]): Promise<(ProveResult | ZkraftError)[]> {
     const { circuit, signal } = batch;
     const inputs = group.filter((input): input is ProofInput => !(input instanceof ZkraftError));
-    const context = { threads: this.#threads, circuit, signal, computeMsms: this.#computeMsms };
+    const context = { ...this.#context, circuit, signal, computeMsms: this.#computeMsms };
     const fromGpu = await proveWithGpu(context, inputs).catch(() => {
       throwIfAborted(signal);
       batch.hasFailed = true;

@@ -8,6 +8,7 @@ import { G1_BYTES, G2_BYTES, readRange } from '../../formats/index.ts';
 import type { ProveResult } from '../../types.ts';
 import { divide, PROVE_TIMEOUT_MS, type ProvingThreads } from '../backend.ts';
 import type { ProofInput } from '../proof-steps.ts';
+import type { Scheduler } from '../scheduler.ts';
 import type { LoadedCircuit } from '../wasm/index.ts';
 import type { AssistedCalls } from './assist-calls.ts';
 import { MSM_RESULT_BYTES, type WitnessItem } from './assist-calls.ts';
@@ -29,6 +30,7 @@ export type ComputeMsms = (
 
 export interface GpuProvingContext {
   readonly threads: ProvingThreads<AssistedCalls>;
+  readonly scheduler: Scheduler;
   readonly circuit: LoadedCircuit;
   readonly signal: AbortSignal;
   readonly computeMsms: ComputeMsms;
@@ -39,7 +41,7 @@ export interface GpuProvingContext {
  * verification. Rejects without partial results if the GPU or a thread fails.
  */
 export async function proveWithGpu(
-  { threads, circuit, signal, computeMsms }: GpuProvingContext,
+  { threads, scheduler, circuit, signal, computeMsms }: GpuProvingContext,
   inputs: readonly ProofInput[],
 ): Promise<(ProveResult | ZkraftError | undefined)[]> {
   const limits = { signal, job: signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true };
@@ -49,6 +51,7 @@ export async function proveWithGpu(
   const released: Promise<void>[] = [];
   let generated: (WitnessItem | { readonly error: ErrorJson })[];
   let witnesses: Buffer;
+  const { release } = await scheduler.admit({ circuit, allocate: () => null }, { signal, accepted: true });
   try {
     const results = await Promise.all(
       slices.map((inputs, i) => {
@@ -65,6 +68,7 @@ export async function proveWithGpu(
   } finally {
     // After a failure, other threads can still write witnesses until their calls are released.
     await Promise.all(released);
+    release();
     for (const { buffer } of targets) new BigUint64Array(buffer).fill(0n);
   }
 

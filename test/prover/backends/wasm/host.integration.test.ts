@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { R } from '../../../../src/common/index.ts';
+import { fits } from '../../../../src/prover/backends/policy.ts';
 import {
   computeMsm,
   entireTable,
@@ -24,6 +25,7 @@ import {
 } from '../../../../src/prover/formats/index.ts';
 import { checkProvingKey } from '../../../../src/prover/setup/index.ts';
 import { withoutFolded } from '../../../support/folded-points.ts';
+import { keyRequest } from '../../../support/key-request.ts';
 import { chainCase } from '../../../support/proof-cases.ts';
 import { twistPointOutsideG2 } from '../../../support/twist-point.ts';
 import { fixedBlinding } from '../../../support/wasm-proofs.ts';
@@ -33,9 +35,9 @@ const { zkey, wtns } = await chainCase(20, 7n);
 
 /** Computes a proof with fixed blinding factors. */
 function prove({ host }: HostFixture, circuit: PreparedCircuit): unknown {
-  const area = host.allocateArea(circuit.proof.bytes);
+  const area = host.allocate(circuit.proof.bytes);
   const proof = proveGroth16(host.kernels, circuit, parseWtns(wtns), area.at, fixedBlinding({ r: 5n, s: R / 3n }));
-  host.freeArea(area);
+  host.free(area);
   return proof;
 }
 
@@ -75,19 +77,21 @@ describe('WasmHost', () => {
     assert.equal(await fixture.load('first', zkey), false);
   });
 
-  it('when memory runs out, WasmHost evicts a key only if the key is idle and a required allocation would then fit', async () => {
+  it('WasmHost evicts only an idle key of another circuit, and never for an optional allocation', async () => {
     const memoryBytesMax = 32 << 20;
     const { host, use, load } = await hostFixture({ memoryBytesMax });
+    const canEmpty = () => fits(memoryBytesMax, host.stateFor(keyRequest('other', zkey)).freeAfterEviction, 2 ** 32);
     const { ready, release } = use('key', zkey);
     await ready;
-    assert.throws(() => host.allocateArea(memoryBytesMax), { code: 'overloaded' });
-    release();
-    assert.throws(() => host.allocateArea(memoryBytesMax + 1), { code: 'overloaded' });
-    assert.equal(host.tryAllocateArea(memoryBytesMax), undefined);
+    host.evict('other');
+    assert.equal(canEmpty(), false);
+    await release();
+    assert.equal(canEmpty(), true);
+    host.evict('key');
+    assert.equal(host.tryAllocate(memoryBytesMax), undefined);
     assert.equal(await load('key', zkey), false);
-    const everything = host.allocateArea(memoryBytesMax);
-    await assert.rejects(load('key', zkey), { code: 'overloaded' });
-    host.freeArea(everything);
+    host.evict('other');
+    host.free(host.tryAllocate(memoryBytesMax) ?? assert.fail('the memory must be empty'));
     assert.equal(await load('key', zkey), true);
   });
 
@@ -224,7 +228,7 @@ describe('precomputed tables', () => {
     const { host, use } = await hostFixture();
     const key = await use('key', zkey).ready;
     const { circuit } = key;
-    const { at } = host.allocateArea(circuit.proof.bytes);
+    const { at } = host.allocate(circuit.proof.bytes);
     for (const [name, byte] of [
       ['a', 0x17],
       ['c', 0],
@@ -255,10 +259,10 @@ describe('precomputed tables', () => {
   it('precomputeAll builds no tables while memory is scarce', async () => {
     const { host, use } = await hostFixture({ memoryBytesMax: 32 << 20 });
     const key = await use('key', zkey).ready;
-    const area = host.allocateArea(30 << 20);
+    const area = host.allocate(30 << 20);
     await key.precomputeAll();
     assert.deepEqual(precomputed(key), []);
-    host.freeArea(area);
+    host.free(area);
     await key.precomputeAll();
     assert.deepEqual(precomputed(key), MSM_NAMES);
   });

@@ -60,7 +60,7 @@ async function tiled(name: string, tiling: Tiling): Promise<{ path: string; wtns
 }
 
 function prove(host: WasmHost, circuit: PreparedCircuit, wtns: Uint8Array): unknown {
-  const { at } = host.allocateArea(circuit.proof.bytes);
+  const { at } = host.allocate(circuit.proof.bytes);
   return proveGroth16(host.kernels, circuit, parseWtns(wtns), at, fixedBlinding(BLINDING));
 }
 
@@ -165,7 +165,7 @@ describe('large keys', () => {
 
   it('three threads compute a valid proof from a streamed key, and report the error if the key file then changes', async (t) => {
     const { path, wtns } = await tiled('threads', { tiles: 1024, wirePairs: 100 });
-    const prover = await createProver({ backend: 'wasm', threads: 3, mode: 'latency', tableBytesMax: 1 << 20 });
+    const prover = await createProver({ backend: 'wasm', threads: 3, tableBytesMax: 1 << 20 });
     t.after(() => prover.close());
     const circuit = await circuitFromFiles({ zkey: path });
     const { proof, publicSignals } = await prover.proveWitness(circuit, wtns);

@@ -2,16 +2,17 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { R } from '../../../../src/common/index.ts';
 import {
+  estimateMsms,
   MSM_NAMES,
   type MsmName,
   type PreparedCircuit,
-  partitionMsms,
   plainShape,
   type ScheduledPart,
 } from '../../../../src/prover/backends/wasm/index.ts';
 import { THREADS_MAX } from '../../../../src/prover/threads/thread-count.ts';
 import { fc } from '../../../support/fast-check.ts';
 import { TestMemory, testKernels } from '../../../support/kernels.ts';
+import { allParts } from '../../../support/msm-parts.ts';
 
 const WIRES = 20_000;
 const kernels = await testKernels('int2', 1 << 20);
@@ -29,7 +30,7 @@ const WITNESSES = {
   zero: putWitness(() => 0n),
 };
 
-/** Returns the fields of a circuit that `partitionMsms` reads. A table is empty unless `points` gives its size. */
+/** Returns the fields of a circuit that `estimateMsms` reads. A table is empty unless `points` gives its size. */
 function circuitOf(points: Partial<Record<MsmName, number>>, isStreamed = false): PreparedCircuit {
   const tables = MSM_NAMES.map((name) => [
     name,
@@ -39,6 +40,8 @@ function circuitOf(points: Partial<Record<MsmName, number>>, isStreamed = false)
 }
 
 const FULL = circuitOf({ a: WIRES, b2: WIRES, c: WIRES, h: WIRES });
+const partsOf = (circuit: PreparedCircuit, at: number, initialCosts: readonly number[]): ScheduledPart[] =>
+  allParts(estimateMsms(kernels, circuit, at), initialCosts);
 const idle = (threads: number): number[] => new Array<number>(threads).fill(0);
 
 /** Gives each part to the thread that is free first, and returns the ratio of the largest load to the mean load. */
@@ -49,7 +52,7 @@ function imbalance(parts: readonly ScheduledPart[], initialCosts: readonly numbe
 }
 
 describe('partitionMsms', () => {
-  it('partitionMsms assigns every table entry exactly once, and makes at most one split per thread', () => {
+  it('partitionMsms assigns every table entry exactly once, and makes at most two splits per thread', () => {
     const count = fc.oneof(fc.nat(3), fc.nat(WIRES));
     fc.assert(
       fc.property(
@@ -59,14 +62,14 @@ describe('partitionMsms', () => {
         fc.nat(1e6),
         fc.boolean(),
         (points, at, others, firstCost, isStreamed) => {
-          const parts = partitionMsms(kernels, circuitOf(points, isStreamed), at, [firstCost, ...idle(others)]);
+          const parts = partsOf(circuitOf(points, isStreamed), at, [firstCost, ...idle(others)]);
           const reached = { a: 0, b2: 0, c: 0, h: 0 };
           for (const { name, from, to, cost } of parts) {
             assert.ok(from === reached[name] && to > from && cost >= 0);
             reached[name] = to;
           }
           assert.deepEqual(reached, { ...points });
-          assert.ok(parts.length <= MSM_NAMES.length + others + 1);
+          assert.ok(parts.length <= MSM_NAMES.length + 2 * (others + 1));
         },
       ),
       { seed: 1 },
@@ -75,7 +78,7 @@ describe('partitionMsms', () => {
 
   it('partitionMsms does not split any MSM for a single thread', () => {
     assert.deepEqual(
-      partitionMsms(kernels, FULL, WITNESSES.dense, [0]).map(({ name }) => name),
+      partsOf(FULL, WITNESSES.dense, [0]).map(({ name }) => name),
       MSM_NAMES,
     );
   });
@@ -83,28 +86,28 @@ describe('partitionMsms', () => {
   it('partitionMsms keeps the estimated load of the busiest thread within 35% of the mean', () => {
     for (const [kind, at] of Object.entries(WITNESSES)) {
       for (const threads of [2, 3, 8, 32]) {
-        const ratio = imbalance(partitionMsms(kernels, FULL, at, idle(threads)), idle(threads));
+        const ratio = imbalance(partsOf(FULL, at, idle(threads)), idle(threads));
         assert.ok(ratio < 1.35, `${kind} witness, ${threads} threads: ${ratio}`);
       }
     }
   });
 
-  it('partitionMsms assigns most threads to the MSM over H for a witness of bits, but not for a dense witness', () => {
-    const partsOfH = (at: number): number =>
-      partitionMsms(kernels, FULL, at, idle(16)).filter(({ name }) => name === 'h').length;
-    assert.ok(partsOfH(WITNESSES.bits) > 8);
-    assert.ok(partsOfH(WITNESSES.dense) < 8);
+  it('the MSM over H has most of the estimated cost for a witness of bits, but not for a dense witness', () => {
+    const excessOfH = (at: number): number =>
+      partsOf(FULL, at, idle(16)).reduce((sum, { name, cost }) => sum + (name === 'h' ? cost : -cost), 0);
+    assert.ok(excessOfH(WITNESSES.bits) > 0);
+    assert.ok(excessOfH(WITNESSES.dense) < 0);
   });
 
   it('partitionMsms splits an MSM for two threads in the middle of its nonzero scalars', () => {
-    const [first] = partitionMsms(kernels, circuitOf({ a: WIRES }), WITNESSES.skewed, idle(2));
+    const [first] = partsOf(circuitOf({ a: WIRES }), WITNESSES.skewed, idle(2));
     assert.ok(first && Math.abs(first.to / WIRES - 0.875) < 0.03, JSON.stringify(first));
   });
 
   it('partitionMsms gives a smaller part to a thread that has other work', () => {
     const circuit = circuitOf({ h: WIRES });
-    const [{ cost }] = partitionMsms(kernels, circuit, WITNESSES.dense, [0]) as [ScheduledPart];
+    const [{ cost }] = partsOf(circuit, WITNESSES.dense, [0]) as [ScheduledPart];
     const initialCosts = [cost / 2, 0];
-    assert.ok(imbalance(partitionMsms(kernels, circuit, WITNESSES.dense, initialCosts), initialCosts) < 1.15);
+    assert.ok(imbalance(partsOf(circuit, WITNESSES.dense, initialCosts), initialCosts) < 1.15);
   });
 });

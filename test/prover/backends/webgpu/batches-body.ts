@@ -3,14 +3,11 @@
  * verifies the proofs. If `kills` is set, this module kills the GPU process in the middle of a batch.
  */
 import { setTimeout as wait } from 'node:timers/promises';
-import { WasmBackend } from '../../../../src/prover/backends/wasm/backend.ts';
-import { WasmHost } from '../../../../src/prover/backends/wasm/index.ts';
-import { type MsmDevice, WebGpuBackend } from '../../../../src/prover/backends/webgpu/backend.ts';
+import type { MsmDevice } from '../../../../src/prover/backends/webgpu/backend.ts';
 import { type ComputeMsms, computeMsmsIn } from '../../../../src/prover/backends/webgpu/gpu-proving.ts';
 import { GpuHost } from '../../../../src/prover/backends/webgpu/host/index.ts';
 import { type BatchItem, type CircuitArtifacts, MerkleTree, type Prover } from '../../../../src/prover/index.ts';
-import { selectKernels } from '../../../../src/prover/kernels/index.ts';
-import { PooledProver, startThreads } from '../../../../src/prover/prover.ts';
+import { proverOnDevice } from '../../../support/fake-accelerator.ts';
 import { makeMerkleKeys } from '../../../support/merkle-circuits.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 
@@ -77,11 +74,7 @@ export default async ({ seed, depths, sizes, kills = 0 }: BatchesRequest): Promi
   const failures: string[] = [];
   const gpu = new GpuHost({ backoff: { initialMs: 0, capMs: 0 } });
   const killable = new KillableGpu(gpu, random);
-  const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: depths.length });
-  const threads = await startThreads(2, 1_000, { kernels: host.threadData });
-  const cpu = new WasmBackend(host, threads, 'throughput');
-  const backend = new WebGpuBackend(killable, cpu, threads, (message) => warnings.push(message));
-  const prover: Prover = new PooledProver('webgpu', backend, threads);
+  const prover = await proverOnDevice(killable, 2, warnings);
   for (const [i, size] of sizes.entries()) {
     // Start the GPU process first, so that a kill interrupts proving.
     await gpu.run('report', null);

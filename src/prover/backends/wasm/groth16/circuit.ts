@@ -18,10 +18,11 @@ import {
   type PointTable,
   plainShape,
   readWorkBytes,
+  subgroupWorkBytes,
   tableBytes,
   widestShape,
 } from '../msm/index.ts';
-import { type QuotientPlan, quotientWorkBytes } from '../quotient/index.ts';
+import { planWorkBytes, type QuotientPlan, quotientWorkBytes } from '../quotient/index.ts';
 
 export const WORDS_BYTES = 32;
 
@@ -38,6 +39,9 @@ export type SectionName = (typeof SECTION_NAMES)[number];
  */
 const PART_POINTS = { resident: 2 ** 20, streamed: 2 ** 19 };
 
+/** Number of source points per loading call. The subgroup cache has one entry for each such slice of B2. */
+export const LOAD_SLICE_POINTS = 2 ** 16;
+
 /** The plan for a key's memory use. `planKey` derives the plan from the key's header before the key is loaded. */
 export interface KeyPlan {
   readonly key: ZkeyFile;
@@ -48,6 +52,10 @@ export interface KeyPlan {
   readonly isStreamed: boolean;
   /** Maximum number of points that an MSM processes at a time, which bounds the size of its scratch space. */
   readonly partPoints: number;
+  /** Estimated size of the loaded key. It is an upper bound, unless the key has very many distinct coefficients. */
+  readonly keyBytes: number;
+  /** Size of the scratch space that suffices for any one step of loading the key. */
+  readonly loadBytes: number;
   readonly proof: ProofArea;
 }
 
@@ -67,7 +75,7 @@ export interface PreparedCircuit extends KeyPlan {
  * Byte offsets within a proof area, the working memory of one proof. The area starts with the wire values.
  *
  * - `quotient`: the scalars of the key's H points.
- * - `work`: scratch space for a single-threaded proof. A proof on several threads allocates scratch space separately.
+ * - `work`: scratch space for the quotient, and afterwards for the MSMs.
  * - `bytes`: the size of the whole area.
  */
 export interface ProofArea {
@@ -79,7 +87,7 @@ export interface ProofArea {
 export interface MemoryLimits {
   /** Budget in bytes for one key's points and their precomputed multiples. */
   readonly tableBytesMax: number;
-  /** Limit in bytes on the total memory of all loaded keys and running proofs. */
+  /** Limit in bytes on the memory of one key and one proof. */
   readonly memoryBytesMax: number;
   /** If true, the key is only validated, so a proof need not fit. */
   readonly isLoadOnly?: boolean | undefined;
@@ -133,6 +141,17 @@ export function partWorkBytes(
 }
 
 /**
+ * Returns the layout of the scratch space for loading `points` points of a section. The points of a streamed key, and the
+ * B1 points of any key, are validated there, after `checkBytes` bytes, and then discarded.
+ */
+export function loadWork(kernels: Kernels, isStreamed: boolean, name: SectionName, points: number) {
+  const isDiscarded = isStreamed || name === 'b1';
+  const checkBytes = aligned(Math.max(readWorkBytes(kernels), name === 'b2' ? subgroupWorkBytes(kernels, points) : 0));
+  const pointBytes = isDiscarded ? tableBytes(kernels, plainShape(name === 'b2' ? 'g2' : 'g1'), points) : 0;
+  return { isDiscarded, checkBytes, bytes: checkBytes + pointBytes };
+}
+
+/**
  * Decides whether a key's points stay in memory or are streamed from the file. Throws `circuit_too_large` if even a
  * streamed proof is estimated to exceed `limits.memoryBytesMax`.
  */
@@ -141,7 +160,10 @@ export function planKey(kernels: Kernels, key: ZkeyFile, limits: MemoryLimits): 
   // The number of points at infinity is not known yet, so assume that there are none.
   const tables = MSM_NAMES.map((name) => pointSource(key, name)).map(({ group, to }) => ({ group, points: to }));
   const pointBytes = tables.reduce((sum, { group, points }) => sum + tableBytes(kernels, plainShape(group), points), 0);
-  const fixedBytes = tables.reduce((sum, { points }) => sum + 4 * points, estimateQuotientBytes(kernels, key));
+  const fixedBytes = tables.reduce(
+    (sum, { points }) => sum + 4 * points,
+    4 * wires + estimateQuotientBytes(kernels, key),
+  );
   const plan = (isStreamed: boolean): KeyPlan => {
     const parts = { isStreamed, partPoints: isStreamed ? PART_POINTS.streamed : PART_POINTS.resident };
     const quotient = aligned(wires * WORDS_BYTES);
@@ -151,13 +173,25 @@ export function planKey(kernels: Kernels, key: ZkeyFile, limits: MemoryLimits): 
       quotientWorkBytes(kernels, key.header, key.isFolded),
       ...tables.map((table) => partWorkBytes(kernels, parts, table)),
     );
-    return { key, wires, publics, domainSize, ...parts, proof: { quotient, work, bytes: work + aligned(workBytes) } };
+    const loadSteps = SECTION_NAMES.map(
+      (name) => loadWork(kernels, isStreamed, name, Math.min(LOAD_SLICE_POINTS, pointSource(key, name).to)).bytes,
+    );
+    return {
+      key,
+      wires,
+      publics,
+      domainSize,
+      ...parts,
+      keyBytes: aligned(fixedBytes + (isStreamed ? 0 : pointBytes)),
+      loadBytes: aligned(Math.max(planWorkBytes(kernels), ...loadSteps)),
+      proof: { quotient, work, bytes: work + aligned(workBytes) },
+    };
   };
   const resident = plan(false);
-  const residentBytes = fixedBytes + pointBytes + resident.proof.bytes;
+  const residentBytes = resident.keyBytes + resident.loadBytes + resident.proof.bytes;
   if (pointBytes <= limits.tableBytesMax && residentBytes <= limits.memoryBytesMax) return resident;
   const streamed = plan(true);
-  const streamedBytes = fixedBytes + (limits.isLoadOnly ? 0 : streamed.proof.bytes);
+  const streamedBytes = streamed.keyBytes + streamed.loadBytes + (limits.isLoadOnly ? 0 : streamed.proof.bytes);
   if (streamedBytes <= limits.memoryBytesMax) return streamed;
   throw new ZkraftError(
     'circuit_too_large',
@@ -176,5 +210,7 @@ function estimateQuotientBytes({ packBytes, lanes }: Kernels, { header, ranges, 
   // stay below 4 MiB.
   const programs = 8 * Math.ceil(ranges.coefficients.length / COEFFICIENT_BYTES) + 2 * 8 * header.domainSize;
   const twiddles = Math.min(2 ** 22, 512 * header.domainSize);
-  return programs + twiddles + (isFolded ? (header.domainSize * packBytes) / lanes : 0);
+  // The coefficients of a Poseidon hash that circom has simplified take a few hundred KiB.
+  const coefficients = Math.min(2 ** 20, 4096 + ranges.coefficients.length);
+  return programs + twiddles + coefficients + (isFolded ? (header.domainSize * packBytes) / lanes : 0);
 }

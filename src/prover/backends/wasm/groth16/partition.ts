@@ -2,82 +2,141 @@
  * Divides the MSMs of one proof among threads, according to the actual sizes of the scalars. In a circuit whose wires
  * are mostly 0 or 1, such as SHA-256, nearly all of the work is in the MSM over H.
  *
- * Each part of a split MSM needs its own bucket reduction, so an MSM is split only if assigning the whole MSM to one
- * thread would exceed that thread's share of the total work.
+ * Each part of a split MSM needs its own bucket reduction, so an MSM is split only where a thread's share of the work is
+ * full. All costs in this file are in units of one G1 addition.
  */
 import type { Kernels } from '../../../kernels/index.ts';
 import { costOf, countFullScalars, planMsm, sliceTable } from '../msm/index.ts';
-import { MSM_NAMES, type PreparedCircuit, scalarsOffset } from './circuit.ts';
+import { MSM_NAMES, type MsmName, type PreparedCircuit, scalarsOffset } from './circuit.ts';
 import type { MsmPart } from './prove.ts';
 
-/** Measured cost of a G2 addition. All costs in this file are in units of one G1 addition. */
+/** Measured cost of a G2 addition. */
 const G2_COST = 2.4;
 /** Cost of reading and validating one G1 point of a streamed key. */
 const READ_COST = 1.2;
-/** Maximum number of blocks into which a point table is divided. An MSM is split only at block boundaries. */
-const BLOCKS = 256;
+/** Cost of examining one scalar, whatever its value. */
+const SCAN_COST = 0.1;
+/** Maximum number of blocks of a table whose costs are estimated separately. */
+const BLOCKS = 128;
+/** Approximate number of a block's scalars from which its cost is estimated. */
+const SAMPLES = 128;
 /** Fraction by which a thread's work may exceed its share in order to avoid a split. */
 const OVERHANG = 0.03;
+/** A smaller part would spend most of its time in the call and the bucket reduction. */
+const PART_COST_MIN = 10_000;
+/**
+ * Limit on the additions of one part, which are those of about 2^19 scalars. A thread can move to another proof only
+ * between parts. Halving the limit would add 5% to the work.
+ */
+const PART_ADDITIONS_MAX = 10_000_000;
+
+export interface MsmCost {
+  readonly points: number;
+  readonly blockPoints: number;
+  /** Element i is the cost of the first i blocks. The elements are strictly increasing. */
+  readonly cumulative: readonly number[];
+}
+
+export type MsmCosts = Readonly<Record<MsmName, MsmCost>>;
 
 export interface ScheduledPart extends MsmPart {
   /** Estimated cost in G1 additions. */
   readonly cost: number;
 }
 
-/**
- * Returns parts that cover all MSMs of the witness in the proof area at address `at`. The threads finish at about the
- * same time if each takes the next part in the list whenever it is free. `initialCosts` has one entry per thread: the
- * cost of any other work that the thread does first.
- */
-export function partitionMsms(
-  kernels: Kernels,
-  circuit: PreparedCircuit,
-  at: number,
-  initialCosts: readonly number[],
-): ScheduledPart[] {
-  const msms = MSM_NAMES.map((name) => {
+const additionCost = (name: MsmName): number => (name === 'b2' ? G2_COST : 1);
+
+/** Estimates the costs of the MSMs for the witness in the proof area at address `at`. */
+export function estimateMsms(kernels: Kernels, circuit: PreparedCircuit, at: number): MsmCosts {
+  const estimate = (name: MsmName): MsmCost => {
     const table = circuit.tables[name];
     const blockPoints = Math.ceil(table.points / BLOCKS);
-    const blocks: { readonly to: number; readonly scalars: number; readonly points: number }[] = [];
+    // Circuits repeat patterns whose lengths are powers of two, which an odd stride does not follow.
+    const stride = Math.floor(blockPoints / SAMPLES) | 1;
+    const blocks: { readonly scalars: number; readonly points: number }[] = [];
     for (let from = 0; from < table.points; from += blockPoints) {
-      const to = Math.min(table.points, from + blockPoints);
+      const block = sliceTable(kernels, table, from, Math.min(table.points, from + blockPoints));
       // The H scalars may not have been computed yet. Assume that they are full-size, as they are in practice.
       const scalars =
-        name === 'h'
-          ? to - from
-          : countFullScalars(kernels, sliceTable(kernels, table, from, to), at + scalarsOffset(circuit, name));
-      blocks.push({ to, scalars, points: to - from });
+        name === 'h' ? block.points : countFullScalars(kernels, block, at + scalarsOffset(circuit, name), stride);
+      blocks.push({ scalars, points: block.points });
     }
     const scalars = Math.max(1, sum(blocks.map((block) => block.scalars)));
-    const scalarCost = costOf(planMsm(table, scalars), scalars) / scalars;
-    const [factor, readCost] = [table.group === 'g2' ? G2_COST : 1, circuit.isStreamed ? READ_COST : 0];
-    return {
-      name,
-      blocks: blocks.map((block) => ({
-        to: block.to,
-        cost: factor * (block.scalars * scalarCost + block.points * readCost),
-      })),
-    };
-  });
+    const scalarCost = (additionCost(name) * costOf(planMsm(table, scalars), scalars)) / scalars;
+    const pointCost = SCAN_COST + (circuit.isStreamed ? additionCost(name) * READ_COST : 0);
+    const cumulative = [0];
+    for (const block of blocks)
+      cumulative.push((cumulative.at(-1) as number) + block.scalars * scalarCost + block.points * pointCost);
+    return { points: table.points, blockPoints, cumulative };
+  };
+  return { b2: estimate('b2'), a: estimate('a'), c: estimate('c'), h: estimate('h') };
+}
 
-  const loads = [...initialCosts];
-  const share = sum([...loads, ...msms.flatMap(({ blocks }) => blocks.map(({ cost }) => cost))]) / loads.length;
+/**
+ * Returns the next parts of the MSMs, in the order of `MSM_NAMES`, after the first `started` entries of each. The threads
+ * finish at about the same time if each takes the next part whenever it is free. `initialCosts` has one entry per
+ * thread: the cost of any other work that the thread does first.
+ *
+ * For more than two threads, the parts of H are left to a later call, so that every thread gets a part of H and of the
+ * other MSMs. Otherwise, some threads would only wait for the quotient, and a poor estimate would delay the whole proof.
+ */
+export function partitionMsms(
+  costs: MsmCosts,
+  started: Readonly<Record<MsmName, number>>,
+  initialCosts: readonly number[],
+): ScheduledPart[] {
+  let names = MSM_NAMES.filter((name) => started[name] < costs[name].points);
+  if (initialCosts.length > 2 && names.length > 1) names = names.filter((name) => name !== 'h');
+  const costFrom = (name: MsmName, from: number): number =>
+    (costs[name].cumulative.at(-1) as number) - costBefore(costs[name], from);
+  const loads = initialCosts.toSorted((a, b) => a - b);
+  // Find the load at which the threads finish. A thread whose other work exceeds that load gets no part.
+  let [work, level] = [sum(names.map((name) => costFrom(name, started[name]))), Number.POSITIVE_INFINITY];
+  for (const [i, load] of loads.entries()) {
+    work += load;
+    level = Math.min(level, work / (i + 1));
+  }
   const parts: ScheduledPart[] = [];
-  for (const { name, blocks } of msms) {
-    let remaining = sum(blocks.map(({ cost }) => cost));
-    let [from, cost] = [0, 0];
-    for (const block of blocks) {
-      const load = Math.min(...loads);
-      cost += block.cost;
-      const mustSplit = load + cost >= share && load + remaining > share * (1 + OVERHANG);
-      if (!mustSplit && block !== blocks.at(-1)) continue;
-      parts.push({ name, from, to: block.to, cost });
+  for (const name of names) {
+    const msm = costs[name];
+    for (let from = started[name]; from < msm.points; ) {
+      const [load, remaining] = [Math.min(...loads), costFrom(name, from)];
+      const room = Math.max(PART_COST_MIN, level - load);
+      const share = remaining <= room + Math.max(OVERHANG * level, PART_COST_MIN / 2) ? remaining : room;
+      const cost = share / Math.ceil(share / (PART_ADDITIONS_MAX * additionCost(name)));
+      const to = cost === remaining ? msm.points : Math.max(from + 1, entryAt(msm, costBefore(msm, from) + cost));
+      parts.push({ name, from, to, cost: remaining - costFrom(name, to) });
       loads[loads.indexOf(load)] = load + cost;
-      remaining -= cost;
-      [from, cost] = [block.to, 0];
+      from = to;
     }
   }
   return parts;
+}
+
+/** Returns the start of a block, the cost of the entries before it, and the cost of each of its entries. */
+function blockOf({ points, blockPoints, cumulative }: MsmCost, block: number) {
+  const [from, before] = [block * blockPoints, cumulative[block] as number];
+  return {
+    from,
+    before,
+    entryCost: ((cumulative[block + 1] as number) - before) / Math.min(blockPoints, points - from),
+  };
+}
+
+/** Returns the cost of the first `entries` entries. */
+function costBefore(msm: MsmCost, entries: number): number {
+  if (entries === msm.points) return msm.cumulative.at(-1) as number;
+  const { from, before, entryCost } = blockOf(msm, Math.floor(entries / msm.blockPoints));
+  return before + (entries - from) * entryCost;
+}
+
+/** The inverse of `costBefore`, for less than the cost of the whole MSM. */
+function entryAt(msm: MsmCost, cost: number): number {
+  const { from, before, entryCost } = blockOf(
+    msm,
+    msm.cumulative.findLastIndex((each) => each <= cost),
+  );
+  return from + Math.round((cost - before) / entryCost);
 }
 
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);

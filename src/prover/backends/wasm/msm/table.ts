@@ -38,16 +38,17 @@ const SHORT_SCALAR_BITS = 20;
 /**
  * Estimates the work of an MSM over `table`, as an equivalent number of full-size scalars. `scalarsAt` is the address
  * of the scalar array. A zero scalar is not counted, and a short scalar counts as a fraction of a full-size scalar.
+ * The estimate examines every `stride`th entry.
  */
-export function countFullScalars({ memory }: Kernels, table: PointTable, scalarsAt: number): number {
+export function countFullScalars({ memory }: Kernels, table: PointTable, scalarsAt: number, stride = 1): number {
   const indices = new Uint32Array(memory.buffer, table.indicesAt, table.points);
   const scalars = new Uint32Array(memory.buffer, scalarsAt);
   let total = 0;
-  for (let entry = 0; entry < indices.length; entry++) {
+  for (let entry = 0; entry < indices.length; entry += stride) {
     const bits = magnitudeBits(scalars, 8 * (indices[entry] as number));
     if (bits > 0) total += Math.max(bits, SHORT_SCALAR_BITS);
   }
-  return total / SCALAR_BITS;
+  return (stride * total) / SCALAR_BITS;
 }
 
 /** Returns the size in bytes of the scratch space that `precomputeMultiples` needs. */

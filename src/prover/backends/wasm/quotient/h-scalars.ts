@@ -100,7 +100,7 @@ export interface QuotientOptions extends Pick<DomainOptions, 'rowMax'> {
 }
 
 /** Maximum number of shares into which a stage can be divided. Each share has its own scratch space. */
-const SHARES_MAX = 64;
+export const SHARES_MAX = 64;
 /** Number of scratch packs per share: enough for an NTT with four SIMD lanes, and for evaluating a matrix. */
 const SCRATCH_PACKS = nttWorkPacks(4);
 /** Number of packs that the stages between rows process at a time, so that the data stays in the CPU's cache. */
