@@ -125,7 +125,7 @@ function fromScheduler(): number | undefined {
 }
 
 /** Returns this thread's CPU time in milliseconds, from Node or from Linux's /proc. Falls back to wall-clock time. */
-function threadCpuMs(): number {
+export function threadCpuMs(): number {
   const { threadCpuUsage } = process as { threadCpuUsage?: ThreadUsage };
   if (threadCpuUsage !== undefined) {
     const { user, system } = threadCpuUsage.call(process);
