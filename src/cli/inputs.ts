@@ -97,7 +97,7 @@ export function parseDepth(text: string, flag: string, kind?: string): number {
 export function parseThreads(text: string | number | undefined): number | undefined {
   if (text === undefined) return undefined;
   if (/^\d{1,3}$/.test(String(text))) return Number(text);
-  throw usageError(`--threads must be an integer from 0 to 64, got ${text}`, 'threads');
+  throw usageError(`--threads must be an integer from 0 to 256, got ${text}`, 'threads');
 }
 
 /** Parses a list such as `8,16` into distinct depths from 1 to 32. */

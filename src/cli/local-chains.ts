@@ -56,7 +56,7 @@ export const localChainFlags = <T>(yargs: Argv<T>) =>
     )
     .option('sequence', stringOption('Number of leaves plus all earlier updates [default: the number of leaves]'))
     .option('circuits', stringOption('Comma-separated IDs of the circuits to use [default: all that have keys]'))
-    .option('threads', stringOption('Number of threads, 0 to 64 [default: all cores]'));
+    .option('threads', stringOption('Number of threads, 0 to 256 [default: all cores]'));
 
 export const verifyChain = defineCommand(
   'verify',

@@ -38,7 +38,7 @@ export interface TreeProgress {
 
 export interface GrowOptions extends GpuOptions {
   /**
-   * Maximum number of temporary threads, from 0 to 64, that hash complete blocks of 4,096 leaves. The calling thread
+   * Maximum number of temporary threads, from 0 to 256, that hash complete blocks of 4,096 leaves. The calling thread
    * hashes the rest. Default: the value given to `build`, or else the number of available CPUs.
    */
   readonly threads?: number | undefined;

@@ -187,6 +187,7 @@ class SetupExecutor {
         : new ThreadPool({
             file,
             threads,
+            threadsMin: 2,
             queueMax,
             workerData: { kernel, memory: kernels.memory } satisfies ThreadKernels,
           });

@@ -52,7 +52,7 @@ export interface SetUpOptions {
    */
   readonly ptauPath?: string;
   /**
-   * Number of threads for key generation, from 0 to 64. Not used if `ptauPath` is set. Default: the number of CPUs
+   * Number of threads for key generation, from 0 to 256. Not used if `ptauPath` is set. Default: the number of CPUs
    * available to the process.
    */
   readonly threads?: number;

@@ -33,7 +33,7 @@ export interface SinglePartyOptions {
   readonly signal?: AbortSignal;
   readonly onProgress?: (progress: SetupProgress) => void;
   /**
-   * Number of threads, from 0 to 64. With 0, the calling thread does the work. Default: the number of available CPUs,
+   * Number of threads, from 0 to 256. With 0, the calling thread does the work. Default: the number of available CPUs,
    * but at most 8.
    */
   readonly threads?: number;

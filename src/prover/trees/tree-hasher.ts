@@ -29,7 +29,7 @@ const zeroRootsByValue = new Map<bigint, readonly bigint[]>();
 
 export interface TreeHasherOptions {
   /**
-   * Maximum number of hashing threads, from 0 to 64. Threads start when they are needed. With 0, hashing runs on the
+   * Maximum number of hashing threads, from 0 to 256. Threads start when they are needed. With 0, hashing runs on the
    * calling thread. Default: the number of available CPUs, at most 64.
    */
   readonly threads?: number | undefined;
