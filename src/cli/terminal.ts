@@ -157,18 +157,7 @@ function timeLeft(seconds: number): string {
   return seconds < 7_200 ? `${Math.round(seconds / 60)} min left` : `${(seconds / 3_600).toFixed(1)} h left`;
 }
 
-/** Joins `parts` with spaces into lines of at most `columns` characters, without splitting a part. */
-export function fill(parts: readonly string[], columns: number): string[] {
-  const lines: string[] = [];
-  for (const part of parts) {
-    const last = lines.at(-1);
-    if (last !== undefined && last.length + 1 + part.length <= columns) lines[lines.length - 1] = `${last} ${part}`;
-    else lines.push(part);
-  }
-  return lines;
-}
-
-export const wrapText = (text: string, columns: number): string[] => fill(text.split(' '), columns);
+export { fill, wrapText } from '../common/index.ts';
 
 /** A table cell. Null and undefined leave it empty. */
 type Cell = string | number | null | undefined;

@@ -19,3 +19,4 @@ export * from './package.ts';
 export * from './row-file.ts';
 export * from './rows.ts';
 export * from './worker-id.ts';
+export * from './wrap.ts';
