@@ -3,7 +3,7 @@
  * benchmark runs. See README.md.
  */
 import { type Benchmark, benchmark } from './harness/benchmark.ts';
-import { OPTIONS } from './options.ts';
+import { OPTIONS, WORKER_SETTINGS } from './options.ts';
 
 export type { Benchmark } from './harness/benchmark.ts';
 export type { Report } from './harness/report.ts';
@@ -18,6 +18,13 @@ export const BENCHMARKS: readonly Benchmark[] = [
     summary: 'Compare whole commands, witnesses and proofs of real circuits with other provers',
     options: OPTIONS.circuits,
     load: async () => (await import('./circuits/index.ts')).circuits,
+  }),
+  benchmark({
+    name: 'worker',
+    summary: "Measure this host's proofs per second, and choose a worker's threads and backend",
+    options: OPTIONS.worker,
+    settings: WORKER_SETTINGS,
+    load: async () => (await import('./worker/index.ts')).worker,
   }),
   benchmark({
     name: 'prove',
@@ -69,7 +76,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   }),
   benchmark({
     name: 'cluster',
-    summary: 'Measure the throughput, failover and fairness of a local cluster',
+    summary: 'Measure the throughput, failover and fairness of a local cluster, or the speed of a deployed network',
     options: OPTIONS.cluster,
     load: async () => (await import('./cluster/index.ts')).cluster,
   }),

@@ -28,11 +28,20 @@ export const CIRCUIT_NAMES = [
   'dense-19',
   'dense-20',
 ] as const;
-const CIRCUIT_MEASURES = ['first', 'repeat', 'witness', 'warm', 'task'] as const;
+const CIRCUIT_MEASURES = ['task', 'first', 'repeat', 'witness', 'warm'] as const;
 export const TREE_MEASURES = ['local', 'library', 'path', 'update', 'rollback', 'task', 'queue', 'references'] as const;
 
+/** The settings of a worker that affect its speed, besides the two that `bench worker` varies. */
+export const WORKER_SETTINGS = [
+  'worker.memory_mb',
+  'zkp.kernel',
+  'zkp.rewrite_calculators',
+  'zkp.gpu_adapter',
+  'zkp.command',
+] as const;
+
 /** The prover's thread limit. */
-const THREADS_MAX = 64;
+const THREADS_MAX = 256;
 const WORKERS_MAX = 64;
 const LOG_LEAVES_MAX = 24;
 const ROWS_MAX = 10_000_000;
@@ -62,13 +71,26 @@ const ownCircuit = (input: string) => ({
   'cache-dir': optional('Directory for the built-in circuits [default: bench in the data directory]', text),
 });
 
+const circuitSelection = (fallback: string) => ({
+  circuits: optional(
+    `List of merkle-20, semaphore-20, sha256, rsa, email and dense-16 to dense-20 [default: ${fallback}, unless --zkey is set]`,
+    names(CIRCUIT_NAMES),
+  ),
+  ...ownCircuit('JSON input for your own circuit'),
+});
+
 export const OPTIONS = {
-  circuits: {
-    circuits: optional(
-      'List of merkle-20, semaphore-20, sha256, rsa, email and dense-16 to dense-20 [default: the first four, unless --zkey is set]',
-      names(CIRCUIT_NAMES),
+  worker: {
+    ...circuitSelection('merkle-20'),
+    threads: optional(
+      "Numbers of threads, such as 8,16,32 [default: 1, and each quarter of a worker's default]",
+      ascending(THREADS_MAX),
     ),
-    ...ownCircuit('JSON input for your own circuit'),
+    backends: optional('List of backends [default: those available, except a software GPU]', text),
+    seconds: option('Least duration of the backlog in each step', 5, count(600)),
+  },
+  circuits: {
+    ...circuitSelection('the first four'),
     measures: option('Timings to take', CIRCUIT_MEASURES, names(CIRCUIT_MEASURES)),
     contenders: option('JavaScript provers to measure', 'zkraft,snarkjs', names(['zkraft', 'snarkjs'])),
     rapidsnark: optional(
@@ -116,23 +138,31 @@ export const OPTIONS = {
     threads,
   },
   cluster: {
+    url: {
+      ...optional('Measure real tasks on the network of this gateway, instead of starting a cluster', text),
+      conflicts: ['measures', 'workers', 'rate', 'history', 'threads', 'zkey', 'wasm', 'cache-dir'],
+    },
+    circuit: optional('With --url: ID of the circuit [default: the Merkle circuit nearest to depth 20]', text),
     measures: option(
       'List of throughput, failover, fairness, isolation and proving',
       'throughput',
       names(['throughput', 'failover', 'fairness', 'isolation', 'proving']),
     ),
-    seconds: optional('Duration of each step [default: throughput 15, fairness 60, isolation 90]', count(600)),
+    seconds: optional(
+      'Duration of each step [default: throughput and --url 15, fairness 60, isolation 90]',
+      count(600),
+    ),
     workers: option('throughput: numbers of workers', '1,8,64', ascending(WORKERS_MAX)),
     rate: optional('throughput: tasks/s in the latency steps [default: half the peak rate]', count(100_000)),
     history: optional('throughput: numbers of stored tasks to test with, such as 1000,5000', ascending(ROWS_MAX)),
     tasks: optional(
-      'throughput: tasks in an extra long run that records memory use; fairness: size of each backlog [default: 20000]',
+      'throughput: tasks in an extra long run that records memory use; fairness: size of each backlog [default: 20000]; with --url: size of the only backlog',
       count(ROWS_MAX),
     ),
-    runs: optional('Samples [default: failover 10, fairness and isolation 5, proving 3]', smallCount),
+    runs: optional('Samples [default: failover 10, fairness, isolation and --url 5, proving 3]', smallCount),
     threads,
-    batch: option('proving: proofs per batch', 100, smallCount),
-    ...ownCircuit('JSON array of at least --batch inputs for your own circuit'),
+    batch: option('proving and --url: proofs per batch', 100, smallCount),
+    ...ownCircuit('JSON array of different inputs for your own circuit: at least --batch, or 2 with --url'),
   },
 };
 

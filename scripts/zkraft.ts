@@ -9,7 +9,7 @@ const DATA_DIRECTORIES = {
 
 const command = process.argv.slice(2).join(' ');
 const match = Object.entries(DATA_DIRECTORIES).find(([name]) => `${command} `.startsWith(`${name} `));
-if (match && !/--(help|print-config)\b/.test(command)) {
+if (match && !/--(help|print-config|url)\b/.test(command)) {
   const { ensurePostgres } = await import('./setup/postgres.ts');
   // Continue if the download fails, because the command then explains how to install PostgreSQL.
   await ensurePostgres(match[1]).catch((error: Error) => console.error(error.message));

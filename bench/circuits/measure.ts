@@ -10,7 +10,7 @@ import type { Options } from '../options.ts';
 import { type RunningContender, startContender } from '../prover/compare.ts';
 import { loadSnarkjs, snarkjsCli, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import type { CircuitPaths } from './files.ts';
-import { type CircuitSample, MEASURES, type Measure, type ProverName } from './report.ts';
+import { type CircuitSample, type Claim, MEASURES, type Measure, type ProverName } from './report.ts';
 
 type CircuitsOptions = Options<'circuits'>;
 type MeasureContext = Pick<BenchContext, 'main' | 'workDir' | 'signal' | 'onProgress'>;
@@ -84,7 +84,7 @@ export async function measureCircuit(
   }
   context.onProgress(1, 'verifying the proofs');
   const proofs = samples.filter(({ measures }) => !measures.includes('witness'));
-  await checkProofs(await readJson(paths.verificationKey), proofs);
+  await checkProofs(paths, proofs);
   return samples;
 }
 
@@ -178,7 +178,8 @@ export async function sampleAfterWarmUp(contender: Pick<RunningContender, 'sampl
 }
 
 /** Throws `bench_failed` unless snarkjs accepts every proof and all proofs have the same public signals. */
-async function checkProofs(verificationKey: unknown, samples: readonly CircuitSample[]): Promise<void> {
+export async function checkProofs(paths: CircuitPaths, samples: readonly (Claim & { name: string })[]): Promise<void> {
+  const verificationKey = await readJson(paths.verificationKey);
   const { snarkjs } = await loadSnarkjs(1);
   for (const { name, proof, publicSignals } of samples) {
     // rapidsnark writes null for a circuit without public signals.

@@ -1,6 +1,7 @@
 /** Turns the samples of `zkraft bench circuits` into results, one for each circuit and measure. */
-import type { Result } from '../harness/report.ts';
-import { median, type Sample, significant, timingOf } from '../harness/statistics.ts';
+import { stallWarnings } from '../harness/machine.ts';
+import type { Findings, Headline, Result, Row } from '../harness/report.ts';
+import { comparisonText, median, type Sample, significant, timingOf } from '../harness/statistics.ts';
 
 /** The measures. All rows of a measure do the same work. */
 export const MEASURES = {
@@ -11,7 +12,7 @@ export const MEASURES = {
   warm: { title: 'warm proof', note: 'A warm proof excludes the witness, and the key is already loaded.' },
   task: {
     title: 'warm task',
-    note: 'A warm task is a witness and its proof. Ready is the time to prepare the prover.',
+    note: 'A warm task is a witness and its proof in a running process that has the key loaded, as on a worker.',
   },
 } as const;
 export type Measure = keyof typeof MEASURES;
@@ -65,4 +66,41 @@ export function circuitResult(run: CircuitRun, measure: Measure, all: readonly C
     return { name: own[0].name, baseline, figures };
   });
   return { title: `${MEASURES[measure].title} of ${run.circuit}`, params: { measure, ...run }, rows };
+}
+
+/** Builds the findings from the results of each circuit, which are in the order of `measures`. */
+export function circuitFindings(node: string, measures: readonly Measure[], circuits: readonly Result[][]): Findings {
+  const headlines = circuits[0]?.map(({ title, rows }) => ({ subject: title, figure: comparisonText(rows) })) ?? [];
+  const summary = circuits.flatMap((results): Row[] => {
+    const [task, first] = [results[measures.indexOf('task')], results[measures.indexOf('first')]];
+    if (task?.rows[0]?.baseline !== false) return [];
+    const speedupOf = (result?: Result) =>
+      result?.rows.find(({ name }) => name.startsWith('snarkjs'))?.figures.ratio_wall;
+    const taskMs = task.rows[0].figures.wall_ms;
+    const figures = {
+      warm_task_ms: taskMs,
+      warm_task_speedup: speedupOf(task),
+      proofs_per_s: taskMs && significant(1_000 / taskMs),
+      first_call_ms: first?.rows[0]?.figures.wall_ms,
+      first_call_speedup: speedupOf(first),
+    };
+    return [{ name: `${task.params.circuit}`, figures }];
+  });
+  const results = circuits.flat();
+  const notes: string[] = measures.map((measure) => MEASURES[measure].note);
+  if (summary.length > 0) {
+    results.unshift({ title: 'summary for zkraft', params: {}, rows: summary });
+    notes.push(
+      "Speedup: snarkjs's time divided by zkraft's.",
+      'Proofs/s: warm tasks, one at a time. To size a host, run zkraft bench worker.',
+    );
+  }
+  return {
+    node,
+    headline: headlines[0] as Headline,
+    beside: measures[0] === 'first' ? undefined : headlines[measures.indexOf('first')],
+    results,
+    notes,
+    warnings: stallWarnings(results),
+  };
 }

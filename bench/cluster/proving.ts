@@ -133,12 +133,18 @@ export async function semaphoreWorkload(count: number, cacheDir: string, context
  * because repeating an input would make proving unrealistically fast.
  */
 async function ownWorkload(count: number, { zkey, wasm, input }: OwnCircuit): Promise<Workload> {
-  // Discard the parser's message, because that message can quote private input.
-  const inputs: unknown = await readFile(input, 'utf8')
-    .then(JSON.parse)
-    .catch(() => undefined);
-  if (!Array.isArray(inputs) || inputs.length < count) {
+  const inputs = await readInputs(input);
+  if (inputs.length < count) {
     throw usage('input', `must contain a JSON array of at least ${count} inputs; add inputs or lower --batch`);
   }
   return { name: basename(zkey, '.zkey'), zkey, wasm, inputs: inputs.slice(0, count) };
+}
+
+/** Reads a JSON array of inputs. Returns an empty array if the file holds anything else. */
+export async function readInputs(path: string): Promise<CircuitInput[]> {
+  // Discard the parser's message, because that message can quote private input.
+  const inputs: unknown = await readFile(path, 'utf8')
+    .then(JSON.parse)
+    .catch(() => undefined);
+  return Array.isArray(inputs) ? inputs : [];
 }

@@ -13,7 +13,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
-import { type Findings, formatNumber, type Result, type Row } from '../harness/report.ts';
+import { asSimulated, type Findings, formatNumber, type Result, type Row } from '../harness/report.ts';
 import { quantile, significant } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
 import type { Percentiles } from './database.ts';
@@ -25,6 +25,7 @@ const SECONDS = 15;
 const WARM_UP_SECONDS = 5;
 /** Number of times that the long run records memory use. */
 const SAMPLES = 10;
+const SIMULATED = 'The workers return precomputed proofs, so the marked figures exclude proving.';
 
 export function throughput(options: Options<'cluster'>, context: BenchContext): Promise<Findings> {
   return withCluster({ depths: [DEPTH] }, context, async (cluster) => {
@@ -32,7 +33,7 @@ export function throughput(options: Options<'cluster'>, context: BenchContext): 
     try {
       context.onProgress(0, 'precomputing proofs');
       await load.prepare(Math.max(...options.workers));
-      return await new Throughput(cluster, load, options, context).run();
+      return asSimulated(SIMULATED, await new Throughput(cluster, load, options, context).run());
     } finally {
       await load.close();
     }

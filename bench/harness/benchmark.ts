@@ -1,9 +1,12 @@
 /** The interface of a benchmark, and the work that all benchmarks share: flags, clean-up, cancellation and the report. */
 import { mkdtemp, rm } from 'node:fs/promises';
-import { arch, availableParallelism, cpus, platform, tmpdir, totalmem } from 'node:os';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { Client } from '../../src/client/index.ts';
 import { ZkraftError } from '../../src/common/index.ts';
+import type { Config, SettingKey } from '../../src/config/index.ts';
 import { type OptionTable, parseFlags, type ValuesOf } from './flags.ts';
+import { describeMachine, loadWarnings, otherLoadPercent } from './machine.ts';
 import type { Findings, Report } from './report.ts';
 
 export interface Environment {
@@ -11,6 +14,9 @@ export interface Environment {
   readonly main: { readonly command: string; readonly args: readonly string[] };
   /** Directory in which keys and circuits are kept between runs. */
   readonly dataDir: string;
+  readonly config: Config;
+  /** Creates a client for a gateway, with the user's API key and CA. */
+  readonly connect: (url: string) => Promise<Client>;
   readonly signal: AbortSignal;
   /** `fraction` runs from 0 to 1. `stage` tells a person what is happening, as in "starting the cluster". */
   readonly onProgress: (fraction: number, stage: string) => void;
@@ -19,7 +25,10 @@ export interface Environment {
 export interface BenchContext extends Environment {
   /** Temporary directory, which the harness removes after the run. */
   readonly workDir: string;
-  /** Saves the findings so far, so that an interrupted run keeps them. */
+  /**
+   * Saves the findings so far, so that an interrupted run keeps them. It also samples the machine's load, so none of
+   * the benchmark's processes may be running.
+   */
   readonly save: (findings: Findings) => Promise<void>;
 }
 
@@ -27,6 +36,8 @@ export interface Benchmark {
   readonly name: string;
   readonly summary: string;
   readonly options: OptionTable;
+  /** The settings that the benchmark reads, besides the data directory. Each gets its usual flag. */
+  readonly settings?: readonly SettingKey[];
   /**
    * Runs the benchmark. Calls `onReport` with any partial reports, and then with the whole report. Rejects with `usage`
    * for an invalid flag, `cancelled` after the signal aborts, and `bench_failed` if a process fails or a result is wrong.
@@ -38,33 +49,36 @@ export interface Benchmark {
   ): Promise<Report>;
 }
 
-interface Definition<Table extends OptionTable> extends Pick<Benchmark, 'name' | 'summary'> {
+interface Definition<Table extends OptionTable> extends Pick<Benchmark, 'name' | 'summary' | 'settings'> {
   readonly options: Table;
   /** Imports the function that takes the measurements. */
   load(): Promise<(options: ValuesOf<Table>, context: BenchContext) => Promise<Findings>>;
 }
 
 export function benchmark<Table extends OptionTable>({ load, ...definition }: Definition<Table>): Benchmark {
-  const reportOf = (findings: Findings): Report => ({
-    bench: definition.name,
-    machine: {
-      cpu: cpus()[0]?.model.trim() ?? 'unknown',
-      cores: availableParallelism(),
-      memory_gb: Math.round(totalmem() / 2 ** 30),
-      platform: `${platform()}-${arch()}`,
-    },
-    node: process.versions.node,
-    ...findings,
-  });
   return {
     ...definition,
     async run(flags, environment, onReport) {
       const options = parseFlags(definition.options, flags);
       const measure = await load();
+      const date = new Date().toISOString();
+      const loads = [await otherLoadPercent()];
+      const reportOf = async (findings: Findings): Promise<Report> => {
+        loads.push(await otherLoadPercent());
+        const other_load_percent = Math.round(loads.reduce((sum, percent) => sum + percent) / loads.length);
+        return {
+          bench: definition.name,
+          date,
+          machine: { ...describeMachine(), other_load_percent },
+          node: process.versions.node,
+          ...findings,
+          warnings: [...loadWarnings(other_load_percent), ...(findings.warnings ?? [])],
+        };
+      };
       const workDir = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
       try {
-        const save = (findings: Findings) => onReport(reportOf(findings));
-        const report = reportOf(await measure(options, { ...environment, workDir, save }));
+        const save = async (findings: Findings) => onReport(await reportOf(findings));
+        const report = await reportOf(await measure(options, { ...environment, workDir, save }));
         await onReport(report);
         return report;
       } catch (error) {

@@ -86,6 +86,9 @@ function childrenTicks(): number | undefined {
   return fields && Number(fields[13]) + Number(fields[14]);
 }
 
+/** Returns the peak memory of this process. On Linux, `maxRSS` would be at least the size of the parent at the fork. */
+export const ownPeakRssMb = (): number => (peakKbOf(process.pid) ?? process.resourceUsage().maxRSS) / 1024;
+
 function peakKbOf(pid: number): number | undefined {
   const found = /^VmHWM:\s*(\d+) kB/m.exec(tryReadFile(`/proc/${pid}/status`) ?? '');
   return found ? Number(found[1]) : undefined;

@@ -6,6 +6,8 @@ import { ZkraftError } from '../../src/common/index.ts';
 export interface Option<Value> {
   /** Help text, including the default. */
   readonly describe: string;
+  /** Flags that cannot be combined with this one. */
+  readonly conflicts?: readonly string[];
   /** Parses the flag's value, which is undefined if the flag is absent. */
   parse(value: string | undefined, flag: string): Value;
 }
@@ -37,6 +39,10 @@ export function parseFlags<Table extends OptionTable>(
   table: Table,
   flags: Readonly<Record<string, unknown>>,
 ): ValuesOf<Table> {
+  for (const [flag, { conflicts }] of Object.entries(table)) {
+    const other = flags[flag] !== undefined && conflicts?.find((name) => flags[name] !== undefined);
+    if (other) throw usage(other, `does not apply with --${flag}; remove one of them`);
+  }
   const values = Object.entries(table).map(([flag, { parse }]) => [flag, parse(flags[flag]?.toString(), flag)]);
   return Object.fromEntries(values);
 }

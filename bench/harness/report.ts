@@ -1,4 +1,5 @@
 /** The report of every benchmark, which is also the JSON output, and the formatting that its two renderers share. */
+import { formatBytes, plural } from '../../src/common/index.ts';
 
 export type Params = Readonly<Record<string, string | number>>;
 
@@ -12,6 +13,8 @@ export interface Row {
   readonly name: string;
   /** True if the row is what zkraft is compared with. */
   readonly baseline?: boolean;
+  /** The line of the chart that the row belongs to, if the result has an `axis`. */
+  readonly series?: string;
   /** The first figure is the main one, which the HTML report draws as a bar. */
   readonly figures: Figures;
 }
@@ -22,30 +25,59 @@ export interface Result {
   readonly title: string;
   readonly params: Params;
   readonly rows: readonly Row[];
+  /** Key of the figure against which a chart plots the main figure. It has no column, so the row names must give it. */
+  readonly axis?: string;
+  readonly simulated?: boolean;
+}
+
+/** A main result, such as "395 tasks/s", and a phrase that says what it measures. */
+export interface Headline {
+  readonly figure: string;
+  readonly subject: string;
+  readonly simulated?: boolean;
 }
 
 /** What a benchmark returns. */
 export interface Findings {
   /** Node version of the measured processes, if it can differ from that of the CLI. */
   readonly node?: string;
-  /** The main result, such as "395 tasks/s", and a phrase that says what it measures. */
-  readonly headline: { readonly figure: string; readonly subject: string };
+  readonly headline: Headline;
+  /** A second result, without which the headline could mislead. */
+  readonly beside?: Headline | undefined;
   readonly results: readonly Result[];
   /** Conditions that a reader needs to interpret the results. */
   readonly notes: readonly string[];
+  /** Reasons to doubt the results. */
+  readonly warnings?: readonly string[];
+  /** What was replaced by a stand-in, if anything was. `asSimulated` sets this field. */
+  readonly simulated?: string | undefined;
+  /** The command line that the results recommend. */
+  readonly command?: string | undefined;
 }
 
 export interface Report extends Findings {
   readonly bench: string;
+  /** Start of the run, in ISO 8601 and UTC. Some saved reports have none. */
+  readonly date?: string;
   /** The hardware. Host and user names are deliberately omitted. */
   readonly machine: {
     readonly cpu: string;
     readonly cores: number;
     readonly memory_gb: number;
     readonly platform: string;
+    /** Mean share of the CPUs that other processes used before, between and after the steps. */
+    readonly other_load_percent?: number;
   };
   readonly node: string;
 }
+
+/** Marks the report, its headline and each table, so that no figure can be quoted without the mark. */
+export const asSimulated = (reason: string, findings: Omit<Findings, 'beside'>): Findings => ({
+  simulated: reason,
+  ...findings,
+  headline: { ...findings.headline, simulated: true },
+  results: findings.results.map((result) => ({ simulated: true, ...result })),
+});
 
 /** Column titles that do not follow from the key. */
 const TITLES: Readonly<Record<string, string>> = {
@@ -58,11 +90,22 @@ const TITLES: Readonly<Record<string, string>> = {
   ratio_wall: 'Time ratio',
   ratio_cpu: 'CPU ratio',
   wal_bytes: 'WAL',
+  warm_task_speedup: 'Speedup',
+  first_call_speedup: 'Speedup',
 };
 /** Figures that only the JSON report contains, so that a table fits on a terminal. */
 const DETAILS = /^(q[13]|(submit|assign|total)_max)_ms$/;
 
 export const capitalized = (text: string): string => text.replace(/^./, (letter) => letter.toUpperCase());
+
+export const headingOf = (title: string, simulated = false): string =>
+  `${capitalized(title)}${simulated ? ' [simulated]' : ''}`;
+
+/** Returns what a reader must know before using the figures. */
+export const cautionsOf = ({ simulated, warnings = [] }: Findings): string[] => [
+  ...(simulated === undefined ? [] : [`Simulated: ${simulated}`]),
+  ...warnings.map((warning) => `Warning: ${warning}`),
+];
 
 export const formatNumber = (value: number): string =>
   value.toLocaleString('en', value >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 });
@@ -81,7 +124,8 @@ export function duration(ms: number): string {
 
 function formatFigure(key: string, value: number): string {
   if (key.endsWith('_ms')) return duration(value);
-  const unit = { mb: ' MiB', bytes: ' B', percent: '%' }[key.slice(key.lastIndexOf('_') + 1)] ?? '';
+  if (key.endsWith('_bytes')) return formatBytes(value);
+  const unit = { mb: ' MiB', percent: '%' }[key.slice(key.lastIndexOf('_') + 1)] ?? '';
   return `${formatNumber(value)}${unit}`;
 }
 
@@ -92,10 +136,10 @@ const wordsOf = (key: string): string =>
     .replaceAll('_', ' ');
 
 /** Returns the columns of a result, each with one cell of text per row. Omits figures that no row has. */
-export function columnsOf({ rows }: Result): { key: string; title: string; cells: string[] }[] {
-  const keys = rows.flatMap(({ figures }) => Object.keys(figures).filter((key) => figures[key] !== undefined));
+export function columnsOf({ rows, axis }: Result): { key: string; title: string; cells: string[] }[] {
+  const keys = rows.flatMap(({ figures }) => Object.keys(figures));
   return [...new Set(keys)]
-    .filter((key) => !DETAILS.test(key))
+    .filter((key) => !DETAILS.test(key) && key !== axis && rows.some(({ figures }) => figures[key] !== undefined))
     .map((key) => ({
       key,
       title: TITLES[key] ?? capitalized(wordsOf(key)),
@@ -103,10 +147,22 @@ export function columnsOf({ rows }: Result): { key: string; title: string; cells
     }));
 }
 
+/** Returns the main figure of each row as a part of the largest, from 0 to 1. */
+export function sharesOf(result: Result): number[] {
+  const key = columnsOf(result)[0]?.key ?? '';
+  const values = result.rows.map(({ figures }) => figures[key] ?? 0);
+  return values.map((value) => value / (Math.max(...values) || 1));
+}
+
+/** Formats the parameters, except those that the title of a result already gives. */
 export const paramsText = (params: Params): string =>
   Object.entries(params)
+    .filter(([key]) => key !== 'measure' && key !== 'circuit')
     .map(([key, value]) => `${wordsOf(key)} ${typeof value === 'number' ? formatFigure(key, value) : value}`)
     .join(', ');
 
 export const machineText = ({ machine, node }: Report): string =>
-  `${machine.cpu}, ${machine.cores} cores, ${machine.platform}, Node ${node}`;
+  `${machine.cpu}, ${plural(machine.cores, 'core')}, ${machine.memory_gb} GiB, ${machine.platform}, Node ${node}`;
+
+export const dateText = ({ date }: Report): string =>
+  date === undefined ? 'date not recorded' : `${date.slice(0, 10)} ${date.slice(11, 16)} UTC`;

@@ -48,13 +48,13 @@ export function timingOf(samples: readonly Sample[], reference?: readonly Sample
   const peak = over(samples, 'peakRssMb', 1);
   return {
     wall_ms: significant(median(samples.map(({ wallMs }) => wallMs))),
+    ratio_wall: ratioOf('wallMs'),
     min_ms: over(samples, 'wallMs', 0),
     q1_ms: over(samples, 'wallMs', 0.25),
     q3_ms: over(samples, 'wallMs', 0.75),
     max_ms: over(samples, 'wallMs', 1),
     cpu_ms: over(samples, 'cpuMs', 0.5),
     peak_rss_mb: peak && Math.round(peak),
-    ratio_wall: ratioOf('wallMs'),
     ratio_cpu: ratioOf('cpuMs'),
   };
 }

@@ -5,6 +5,7 @@
  * time includes all threads, and peak memory includes start-up and warm-up.
  */
 import { serve } from '../harness/child.ts';
+import { ownPeakRssMb } from '../harness/external-process.ts';
 import type { Sample } from '../harness/statistics.ts';
 import type { Contender, ContenderFactory, ContenderSpec } from './contender.ts';
 
@@ -64,7 +65,7 @@ async function timed(contender: Contender, sample: number, operations: number): 
   return {
     wallMs: wallMs / operations,
     cpuMs: cpuMs === undefined ? undefined : cpuMs / operations,
-    peakRssMb: external === undefined ? process.resourceUsage().maxRSS / 1024 : external.peakRssMb,
+    peakRssMb: external === undefined ? ownPeakRssMb() : external.peakRssMb,
   };
 }
 

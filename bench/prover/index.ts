@@ -6,6 +6,7 @@ import { GpuHost } from '../../src/prover/backends/webgpu/index.ts';
 import { builtInCircuit, KERNEL_CHOICES, merkleCircuitId } from '../../src/prover/index.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { oneOf, usage } from '../harness/flags.ts';
+import { stallWarnings } from '../harness/machine.ts';
 import type { Findings, Params, Result } from '../harness/report.ts';
 import { comparisonText, significant, timingOf } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
@@ -203,6 +204,8 @@ async function measure(
     node: [...versions].join(', '),
     headline: { subject: title, figure: comparisonText(rows) },
     results,
-    notes: ["A ratio is the baseline's median divided by that of the first row.", ...notes],
+    notes,
+    // A process that waits for a GPU uses little CPU time on an idle machine too.
+    warnings: cases.some(({ sides }) => sides[0].startsWith('gpu')) ? [] : stallWarnings(results),
   };
 }

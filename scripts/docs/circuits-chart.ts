@@ -66,7 +66,8 @@ export function circuitsChart(report: Report, circuits: readonly string[]): stri
     });
   }
 
-  const [first] = report.results;
+  if (report.simulated !== undefined) throw new Error('the README must not show simulated figures');
+  const first = report.results.find(({ params }) => params.measure === 'task');
   const notes = [
     `Medians of ${first?.rows[0]?.figures.runs} interleaved runs; shorter is better. Each pair has its own scale. zkraft uses its WebAssembly kernels.`,
     `${machineText(report)}, ${first?.params.threads} threads.`,

@@ -7,6 +7,7 @@ import { deriveFiles } from '../../bench/circuits/fixtures.ts';
 import { measureCircuit } from '../../bench/circuits/measure.ts';
 import { parseFlags } from '../../bench/harness/flags.ts';
 import { OPTIONS } from '../../bench/options.ts';
+import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
@@ -25,7 +26,7 @@ function fakeRapidsnark(script: string): string {
   return path;
 }
 
-describe('bench circuits', { skip: process.platform === 'win32' }, () => {
+describe('bench circuits and bench worker', { skip: process.platform === 'win32' }, () => {
   /** JSON proofs for the squaring circuit, keyed by the value of the public signal. */
   const proofs = new Map<number, string>();
   /** Returns a script that pads the proof with NUL bytes, as some releases of rapidsnark do. */
@@ -65,7 +66,34 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
     });
   }
 
+  const worker = ['worker', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--seconds', '1'];
+
+  it('bench worker measures the rate, latency and memory with real proofs, and recommends a measured setup', async () => {
+    const report = await benchReport(...worker, '--threads', '2', '--backends', 'wasm');
+    const rows = rowsOf(report, /worker that proves circuit/);
+    for (const key of ['proofs_per_s', 'loaded_ms', 'alone_ms', 'peak_rss_mb']) assertAbove(rows, key, 0);
+    assert.deepEqual([rows.length, report.command], [1, 'zkraft worker --threads 2 --backend wasm']);
+  });
+
   if (FULL_SIZE) {
+    it("bench worker counts the calculator's memory limit against the worker's, and names the step that fails", async () => {
+      const { code, stderr } = await zkraft(['bench', ...worker, '--threads', '1', '--worker-memory-mb', '48']);
+      assert.notEqual(code, 0);
+      assert.match(stderr, /circuit failed with wasm, 1 thread: .*memory/);
+    });
+
+    it('bench worker warns of a backend that writes wrong proofs, and fails if that backend was requested', async () => {
+      const command = `${fakeRapidsnark(writesProof(16))},{zkey},{wtns},{proof},{public}`;
+      const args = [...worker, '--threads', '1', '--zkp-command', command];
+      const report = await benchReport(...args);
+      assert.match(`${report.warnings}`, /failed with command, 1 thread/);
+      assert.deepEqual(
+        rowsOf(report, /worker/).filter(({ series }) => series === 'command'),
+        [],
+      );
+      assert.notEqual((await zkraft(['bench', ...args, '--backends', 'command'])).code, 0);
+    });
+
     it('bench circuits reports every measurement of every prover for a circuit given with --zkey, --wasm and --input', async () => {
       const out = join(directory, 'report.json');
       const report = await benchReport(
@@ -74,20 +102,19 @@ describe('bench circuits', { skip: process.platform === 'win32' }, () => {
       );
       assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), report);
       assert.deepEqual(
-        report.results.map(({ params, rows }) => [
-          params.measure,
-          ...rows.map(({ name }) => name.replace(/ \d.*/, '')),
-        ]),
+        report.results
+          .slice(1)
+          .map(({ params, rows }) => [params.measure, ...rows.map(({ name }) => name.replace(/ \d.*/, ''))]),
         [
+          ['task', 'zkraft', 'snarkjs', 'without tables'],
           ['first', 'zkraft', 'snarkjs'],
           ['repeat', 'zkraft', 'snarkjs'],
           ['witness', 'zkraft', 'original calculator'],
           ['warm', 'zkraft', 'snarkjs'],
-          ['task', 'zkraft', 'snarkjs', 'without tables'],
           ['wtns', 'zkraft', 'rapidsnark'],
         ],
       );
-      for (const { params } of report.results)
+      for (const { params } of report.results.slice(1))
         assert.deepEqual([params.constraints, params.zkey_bytes], [1, readFileSync(paths.zkey).length]);
       const ourTasks = rowsOf(report, /task/).filter(({ name }) => !name.startsWith('snarkjs'));
       for (const key of ['ready_ms', 'peak_rss_mb']) assertAbove(ourTasks, key, 0);

@@ -1,9 +1,17 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { sampleAfterWarmUp } from '../../bench/circuits/measure.ts';
-import { type CircuitSample, circuitResult, type Measure, type ProverName } from '../../bench/circuits/report.ts';
+import { measuresOf, sampleAfterWarmUp } from '../../bench/circuits/measure.ts';
+import {
+  type CircuitSample,
+  circuitFindings,
+  circuitResult,
+  type Measure,
+  type ProverName,
+} from '../../bench/circuits/report.ts';
 import { runMeasured } from '../../bench/harness/external-process.ts';
-import type { Report } from '../../bench/index.ts';
+import { parseFlags } from '../../bench/harness/flags.ts';
+import { type Report, reportLines } from '../../bench/index.ts';
+import { OPTIONS } from '../../bench/options.ts';
 import { circuitsChart } from '../../scripts/docs/circuits-chart.ts';
 
 it('the warm-up ends after 12 proofs or 3 s, and a proof that takes 20 s is used as a sample without a warm-up', async () => {
@@ -80,6 +88,33 @@ describe('circuits reports', () => {
     );
   });
 
+  function findingsOf(taken: readonly CircuitSample[]) {
+    const measures = measuresOf(parseFlags(OPTIONS.circuits, { measures: 'first,task', rapidsnark: process.execPath }));
+    const run = { circuit: 'c', constraints: 1, zkey_bytes: 1, threads: 2 };
+    return circuitFindings('20.19.0', measures, [measures.map((measure) => circuitResult(run, measure, taken))]);
+  }
+
+  it('the summary and the headline give the warm task, and then the first call', () => {
+    const whole = { ...report, ...findingsOf(samples) };
+    const lines = reportLines(whole);
+    assert.deepEqual(
+      [...lines.slice(4, 6), ...lines.slice(-2)],
+      [
+        '     Warm task  Speedup  Proofs/s  First call  Speedup',
+        '  c      30 ms       10      33.3      200 ms        2',
+        'Warm task of c: 30 ms, 10 times as fast as snarkjs',
+        'First call of c: 200 ms, 2 times as fast as snarkjs',
+      ],
+    );
+    assert.match(circuitsChart(whole, ['c']), /Medians of 1 .* 2 threads/s);
+  });
+
+  it('the report warns if the elapsed time far exceeds the CPU time', () => {
+    const warnings = (ratio: number) => findingsOf(samples.map((s) => ({ ...s, cpuMs: s.wallMs / ratio }))).warnings;
+    assert.deepEqual(warnings(1.1), []);
+    assert.match(`${warnings(6)}`, /busy: elapsed time was up to 6 times the CPU time/);
+  });
+
   it('circuitsChart compares like with like, and marks the fastest prover even if that prover is not zkraft', () => {
     const svg = circuitsChart(report, ['a<b']);
     const headingAt = (x?: string) => new RegExp(`<text class="bold" x="${x}" y="26">(.*)<`).exec(svg)?.[1];
@@ -98,6 +133,7 @@ describe('circuits reports', () => {
       ],
     );
     assert.match(svg, />a&lt;b</);
+    assert.throws(() => circuitsChart({ ...report, simulated: 'No proving.' }, ['a<b']), /simulated/);
     assert.throws(() => circuitsChart(report, ['rsa']), /lacks zkraft's time for task on rsa/);
   });
 });

@@ -30,6 +30,11 @@ describe('bench cluster: throughput', () => {
     assert.equal(rowsOf(report, /long run/).at(-1)?.name, 'after 200 tasks');
   });
 
+  it('the report marks all its figures as simulated', () => {
+    assert.match(report.simulated ?? '', /precomputed proofs/);
+    assert.ok([report.headline, ...report.results].every(({ simulated }) => simulated));
+  });
+
   it('the report gives the CPU time per task and the memory use of each process', {
     skip: process.platform !== 'linux',
   }, () => {

@@ -1,5 +1,10 @@
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { syncBuiltinESMExports } from 'node:module';
+import os from 'node:os';
 import { describe, it } from 'node:test';
+import { nextBacklog } from '../../bench/cluster/deployed.ts';
+import { benchmark, type Environment } from '../../bench/harness/benchmark.ts';
 import { comparisonText, quantile, type Sample, timingOf } from '../../bench/harness/statistics.ts';
 import { compare, type RunningContender } from '../../bench/prover/compare.ts';
 import { fc } from '../support/fast-check.ts';
@@ -124,4 +129,46 @@ describe('quantile', () => {
   it('quantile throws for an empty list or a non-finite sample', () => {
     for (const samples of [[], [1, Number.NaN]]) assert.throws(() => quantile(samples, 0.5), { code: 'internal' });
   });
+});
+
+it('a report has the date of its run, and warns only if other processes use the CPUs', async (t) => {
+  let [nowMs, busyCores] = [0, 0];
+  t.mock.method(performance, 'now', () => nowMs);
+  // This process keeps one of four cores busy.
+  t.mock.method(process, 'cpuUsage', () => {
+    nowMs += 100;
+    return { user: 1_000 * nowMs, system: 0 };
+  });
+  const times = (core: number) => ({ user: core <= busyCores ? nowMs : 0, nice: 0, sys: 0, irq: 0 });
+  t.mock.method(os, 'cpus', () => [0, 1, 2, 3].map((core) => ({ model: 'CPU', times: times(core) })));
+  syncBuiltinESMExports();
+  t.after(() => {
+    t.mock.restoreAll();
+    syncBuiltinESMExports();
+  });
+  const findings = { headline: { subject: '', figure: '' }, results: [], notes: [] };
+  const { run } = benchmark({ name: '', summary: '', options: {}, load: async () => async () => findings });
+  const report = () => run({}, { signal: t.signal } as Environment, async () => {});
+  const startMs = Date.now();
+  const idle = await report();
+  assert.ok(Date.parse(idle.date ?? '') >= startMs);
+  assert.deepEqual(idle.warnings, []);
+  busyCores = 2;
+  assert.match(`${(await report()).warnings}`, /other processes used 50% of its CPUs/);
+});
+
+it("the peak memory of a measured process excludes its parent's", () => {
+  const ballast = Buffer.alloc(200 * 2 ** 20, 1);
+  const module = new URL('../../bench/harness/external-process.js', import.meta.url);
+  const script = `import('${module}').then((m) => process.stdout.write(String(m.ownPeakRssMb())))`;
+  const peakMb = Number(execFileSync(process.execPath, ['-e', script]));
+  assert.ok(peakMb > 10 && peakMb < ballast.length / 2 ** 20, `${peakMb}`);
+});
+
+it('the backlog on a deployed network grows until it lasts long enough, or reaches its limit', () => {
+  const sizes = (perSecond: number, count = 8): number[] => {
+    const next = nextBacklog(count, (1_000 * count) / perSecond, 16_000);
+    return [count, ...(next === undefined ? [] : sizes(perSecond, next))];
+  };
+  assert.deepEqual([sizes(0.1), sizes(8), sizes(1e6)], [[8], [8, 64, 192], [8, 64, 512, 4_096, 20_000]]);
 });

@@ -3,6 +3,7 @@ import { it } from 'node:test';
 import { parseFlags } from '../../bench/harness/flags.ts';
 import { BENCHMARKS } from '../../bench/index.ts';
 import { OPTIONS } from '../../bench/options.ts';
+import { loadConfig } from '../../src/config/index.ts';
 
 it('absent flags take their defaults', () => {
   const { threads, ...prove } = parseFlags(OPTIONS.prove, {});
@@ -22,7 +23,7 @@ it('flags are parsed as integers and comma-separated lists', () => {
 /** Each entry is a benchmark, a flag, invalid values, and the error code if it is not `usage`. */
 const INVALID: readonly (readonly [string, string, readonly string[], string?])[] = [
   ['prove', 'depth', ['0', '33', '8,16'], 'invalid_depth'],
-  ['prove', 'threads', ['0', '65', '2.5']],
+  ['prove', 'threads', ['0', '257', '2.5']],
   ['prove', 'kernel', ['fast']],
   ['prove', 'runs', ['-1', '1e3']],
   ['prove', 'launches', ['1001', 'many']],
@@ -34,6 +35,8 @@ const INVALID: readonly (readonly [string, string, readonly string[], string?])[
   ['circuits', 'measures', ['']],
   ['circuits', 'contenders', ['gnark']],
   ['circuits', 'rapidsnark', ['/no/such/file'], 'file_not_found'],
+  ['worker', 'threads', ['0', '4,2', '257']],
+  ['cluster', 'circuit', ['claim']],
   ['trees', 'sizes', ['25']],
   ['trees', 'depth', ['19']],
   ['trees', 'depth', ['33', '255'], 'invalid_depth'],
@@ -48,6 +51,8 @@ function run(name: string, flags: Record<string, string>): Promise<unknown> {
   const environment = {
     main: { command: '', args: [] },
     dataDir: '',
+    config: loadConfig(),
+    connect: () => assert.fail('the benchmark connected'),
     signal: new AbortController().signal,
     onProgress,
   };
@@ -70,4 +75,8 @@ it('bench trees --kind sparse rejects too many entries, a depth at which random 
   for (const [field, value] of Object.entries({ sizes: '23', depth: '59', measures: 'references' })) {
     await assert.rejects(run('trees', { kind: 'sparse', [field]: value }), { code: 'usage', field });
   }
+});
+
+it('bench cluster --url rejects the measures of a local cluster', async () => {
+  await assert.rejects(run('cluster', { url: 'http://a', measures: 'failover' }), { code: 'usage', field: 'measures' });
 });

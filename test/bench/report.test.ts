@@ -2,12 +2,13 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { duration } from '../../bench/harness/report.ts';
+import { asSimulated, columnsOf, duration } from '../../bench/harness/report.ts';
 import { type Report, reportHtml, reportLines } from '../../bench/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
 const report: Report = {
   bench: 'prove',
+  date: '2001-02-03T04:05:06.000Z',
   machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
   node: '20.0.0',
   headline: { subject: 'one proof', figure: '300 ms' },
@@ -26,14 +27,16 @@ const report: Report = {
 
 it('the text report aligns the figures, gives each its unit, and omits those that were not measured', () => {
   assert.deepEqual(reportLines(report), [
-    'CPU, 2 cores, linux-x64, Node 20.0.0',
+    'zkraft bench prove, 2001-02-03 04:05 UTC',
+    'CPU, 2 cores, 8 GiB, linux-x64, Node 20.0.0',
     '',
-    'One proof (depth 2, zkey 4,096 B)',
+    'One proof (depth 2, zkey 4 KiB)',
     '            Median  Tasks/s  Share  Peak memory',
     '  <script>  300 ms    1,235',
     '  other      1.2 s           12.3%      102 MiB',
     '',
     'A note.',
+    'Peak memory: the largest resident size of the process, including Node.',
     '',
     'One proof: 300 ms',
   ]);
@@ -42,6 +45,7 @@ it('the text report aligns the figures, gives each its unit, and omits those tha
 it('the HTML report starts with the headline, shows markup as text, and draws bars in proportion', () => {
   const page = reportHtml(report);
   assert.doesNotMatch(page, /<script/);
+  assert.match(page, /2001-02-03 04:05 UTC · CPU, 2 cores, 8 GiB/);
   assert.match(page, /class="headline">300 ms<.*"bar" style="width:25\.0%.*"bar baseline" style="width:100\.0%/s);
 });
 
@@ -52,13 +56,49 @@ it("the HTML report uses the console's colours", () => {
   for (const colour of colours) assert.ok(sheet.includes(colour), colour);
 });
 
-it('every saved report has the current format', () => {
-  const directory = join(PACKAGE_ROOT, 'bench/results');
-  for (const file of readdirSync(directory)) {
-    const saved: Report = JSON.parse(readFileSync(join(directory, file), 'utf8'));
-    assert.match(reportHtml(saved), /class="bar"/, file);
-    assert.doesNotMatch(reportLines(saved).join('\n'), /undefined|NaN/, file);
+const RESULTS = join(PACKAGE_ROOT, 'bench/results');
+const readSaved = (file: string): Report => JSON.parse(readFileSync(join(RESULTS, file), 'utf8'));
+/** Returns the text and the HTML of a report, without the JSON that the page embeds. */
+const rendered = (of: Report): string[] => [reportLines(of).join('\n'), reportHtml(of).replace(/<details>.*/s, '')];
+
+it('every saved report has the current format, and fits 80 columns without losing a figure', () => {
+  const longName = { title: 'long', params: {}, rows: [{ name: 'a long name '.repeat(9), figures: { runs: 987 } }] };
+  for (const file of readdirSync(RESULTS)) {
+    const results = [...readSaved(file).results, longName];
+    const [text = '', page = ''] = rendered({ ...readSaved(file), results });
+    assert.match(page, /class="bar"/, file);
+    assert.doesNotMatch(text, /undefined|NaN|.{81}/, file);
+    for (const cell of results.flatMap(columnsOf).flatMap(({ cells }) => cells)) assert.ok(text.includes(cell), cell);
   }
+});
+
+it('a report explains the terms that it uses, shows its warnings, and says if it has no date', () => {
+  const rows = ['zkraft (fma2)', 'zkraft (rewritten)', 'without tables'].map((name) => ({
+    name,
+    figures: { runs: 1 },
+  }));
+  const results = [{ title: '', params: {}, rows }];
+  for (const text of rendered({ ...report, results, date: undefined, warnings: ['Busy.'] })) {
+    assert.match(text, /date not recorded.*fma2, fma4, int2: .*rewritten: .*without tables: /s);
+    assert.match(text, /Warning: Busy/);
+    assert.doesNotMatch(text, /Peak memory/);
+  }
+});
+
+it('a simulated headline and table are marked, and a measured table of the same report is not', () => {
+  const marked = asSimulated('No proving.', report);
+  for (const text of rendered({ ...report, ...marked, results: [...marked.results, ...report.results] })) {
+    assert.match(text, /Simulated: No proving/);
+    assert.deepEqual([text.match(/One proof/g)?.length, text.match(/One proof \[simulated\]/g)?.length], [3, 2]);
+  }
+});
+
+it('the README neither links to a simulated report nor quotes its headline', () => {
+  const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8');
+  const simulated = readdirSync(RESULTS).filter((file) => readSaved(file).simulated);
+  assert.ok(simulated.includes('cluster.json'));
+  for (const file of simulated)
+    assert.ok(!readme.includes(file) && !readme.includes(readSaved(file).headline.figure), file);
 });
 
 it('duration() selects a unit from nanoseconds to seconds', () => {

@@ -5,6 +5,10 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
+import { deployed } from '../../bench/cluster/deployed.ts';
+import type { BenchContext } from '../../bench/harness/benchmark.ts';
+import { parseFlags } from '../../bench/harness/flags.ts';
+import { OPTIONS } from '../../bench/options.ts';
 import { ProofCollector } from '../../src/cli/proof-collector.ts';
 import { Terminal } from '../../src/cli/terminal.ts';
 import { type Client, createClient, exportCircuit, proveRows, readExport, rowRef } from '../../src/client/node.ts';
@@ -225,6 +229,41 @@ describe('registered circuits', () => {
     const job = () => proveRows(client, { circuit_id: 'wide', template, rows, out: join(dir, 'wide') });
     assert.deepEqual([(await job()).proved, (await job()).proved], [5, 5]);
     await client.deleteCircuit('wide');
+  });
+
+  it('bench cluster --url proves and verifies real tasks of a registered circuit', async () => {
+    writeJson('different.json', [BENIGN_INPUT, { ...BENIGN_INPUT, a: 5 }]);
+    const report = await cli('bench cluster --circuit product --input different.json --runs 1 --tasks 5 --batch 2');
+    assert.match(`${report.notes}`, /verified all 7 proofs/);
+    const { proofs_per_s, elapsed_ms } = report.results[0].rows[0].figures;
+    assert.deepEqual([Math.round((proofs_per_s * elapsed_ms) / 1_000), report.simulated], [5, undefined]);
+  });
+
+  it('bench cluster --url rejects a repeated input and an invalid proof, and cancels its tasks if it is interrupted', async () => {
+    const abort = new AbortController();
+    const context: Partial<BenchContext> = { signal: abort.signal, onProgress: () => {} };
+    const bench = (overrides: Partial<Client>, flags: object) =>
+      deployed(
+        { ...client, ...overrides },
+        parseFlags(OPTIONS.cluster, { runs: 1, ...flags }),
+        context as BenchContext,
+      );
+    writeJson('same.json', [BENIGN_INPUT, BENIGN_INPUT]);
+    await assert.rejects(bench({}, { circuit: 'product', input: join(dir, 'same.json') }), { field: 'input' });
+
+    const waitForTask = async (id: string) =>
+      ({ ...(await client.waitForTask(id)), public_signals: ['1', '2'] }) as never;
+    await assert.rejects(bench({ waitForTask }, { tasks: 1 }), /has an invalid proof/);
+
+    let batchId = '';
+    const submitMerkleBatch: Client['submitMerkleBatch'] = async (request) => {
+      const batch = await client.submitMerkleBatch(request);
+      batchId = batch.task_id;
+      abort.abort();
+      return batch;
+    };
+    await assert.rejects(bench({ submitMerkleBatch }, { tasks: 600, batch: 300 }));
+    assert.equal((await client.waitForTask(batchId)).status, 'cancelled');
   });
 
   it('a circuit with 4,097 public signals is refused', async () => {

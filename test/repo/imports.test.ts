@@ -19,7 +19,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   launch: ['gateway', 'worker', 'coordinator', 'store', 'raft', 'prover', 'config', 'common'],
   dev: ['launch', 'store', 'raft', 'prover', 'config', 'common'],
   backup: ['dev', 'launch', 'store', 'raft', 'config', 'common'],
-  bench: ['dev', 'client', 'worker', 'store', 'prover', 'config', 'common'],
+  bench: ['dev', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
   cli: ['backup', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
 };
 
@@ -176,7 +176,9 @@ describe('imports', () => {
     const isShared = (path = ''): boolean => /^bench\/(harness\/|(index|options)\.ts)/.test(path);
     const loaded = files
       .filter(({ path }) => isShared(path))
-      .flatMap(({ imports }) => imports.filter(({ target, dynamic }) => isShipped(target) && !dynamic))
+      .flatMap(({ imports }) =>
+        imports.filter(({ target, dynamic, typeOnly }) => isShipped(target) && !dynamic && !typeOnly),
+      )
       .filter(({ target }) => !isShared(target) && target !== 'src/common/index.ts');
     assert.deepEqual(loaded, []);
   });

@@ -3,6 +3,7 @@ import { access, constants, writeFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines } from '../../../bench/index.ts';
+import { connect } from '../gateway-calls.ts';
 import { writeJson, writeOut } from '../inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
@@ -17,12 +18,13 @@ interface Args {
 
 export const bench: CommandModule = {
   command: 'bench',
-  describe: 'Benchmark this machine against a baseline such as snarkjs',
+  describe: 'Measure this machine or a network, or compare with snarkjs',
   builder: (yargs) => {
     for (const benchmark of BENCHMARKS) yargs.command(commandOf(benchmark));
     return yargs
       .option('json', JSON_OPTION)
       .demandCommand(1, `name a benchmark: ${BENCHMARKS.map(({ name }) => name).join(', ')}`)
+      .example('$0 bench worker --circuits rsa', "Choose a worker's threads and backend")
       .example('$0 bench prove --depth 20', 'Compare one proof with snarkjs')
       .example('$0 bench batch --html report.html', 'Also write a report with charts');
   },
@@ -34,7 +36,7 @@ const commandOf = (benchmark: Benchmark): CommandModule<object, Args> => ({
   describe: benchmark.summary,
   builder: (yargs) => {
     for (const [flag, { describe }] of Object.entries(benchmark.options)) yargs.option(flag, stringOption(describe));
-    return settingsFlags(yargs, ['data'])
+    return settingsFlags(yargs, ['data', ...(benchmark.settings ?? [])])
       .option('out', stringOption('Write the JSON report to this file'))
       .option('html', stringOption('Write a self-contained HTML report with charts to this file'))
       .option('json', JSON_OPTION);
@@ -52,7 +54,8 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
     if (out !== undefined) await writeOut(out, (path) => writeJson(path, report, 2));
     if (html !== undefined) await writeOut(html, (path) => writeFile(path, reportHtml(report)), 'html');
   };
-  const dataDir = resolve(settingsOf(argv).get('data.dir'));
+  const config = settingsOf(argv);
+  const dataDir = resolve(config.get('data.dir'));
   const progress = terminal.progress(`Bench ${benchmark.name}`);
   let lastStage = '';
   const onProgress = (fraction: number, stage: string): void => {
@@ -62,10 +65,10 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
     lastStage = stage;
   };
   const report = await benchmark
-    .run(argv, { main: cliCommand(), dataDir, signal, onProgress }, save)
+    .run(argv, { main: cliCommand(), dataDir, config, connect: (url) => connect({ url }), signal, onProgress }, save)
     .finally(() => progress.stop());
-  terminal.result(report, reportLines(report));
   if (out !== undefined) terminal.note(`JSON report: ${resolve(out)}`);
   if (html !== undefined) terminal.note(`HTML report: ${resolve(html)}`);
+  terminal.result(report, reportLines(report));
   return 0;
 }

@@ -1,0 +1,52 @@
+/** Prepares the circuits that `--circuits`, `--zkey`, `--wasm` and `--input` select. */
+import { createReadStream } from 'node:fs';
+import { basename, join } from 'node:path';
+import { finished } from 'node:stream/promises';
+import {
+  COEFFICIENT_BYTES,
+  openFile,
+  openZkey,
+  readRange,
+  viewOf,
+  type ZkeyFile,
+} from '../../src/prover/formats/index.ts';
+import { type BenchContext, partOf } from '../harness/benchmark.ts';
+import { type Options, ownCircuitOf } from '../options.ts';
+import { pathsIn } from './files.ts';
+import { builtInCircuit, type CircuitName, deriveFiles } from './fixtures.ts';
+
+/** Yields each circuit's files, its facts for the report, and the context for its part of the run. */
+export async function* selectedCircuits(
+  options: Options<'circuits'> | Options<'worker'>,
+  defaults: readonly CircuitName[],
+  context: BenchContext,
+) {
+  const { signal, workDir } = context;
+  const cacheDir = options['cache-dir'] ?? join(context.dataDir, 'bench');
+  const own = ownCircuitOf(options);
+  const sources = own ? [...(options.circuits ?? []), own] : (options.circuits ?? defaults);
+  for (const [i, source] of sources.entries()) {
+    const isBuiltIn = typeof source === 'string';
+    const circuit = isBuiltIn ? source : basename(source.zkey, '.zkey');
+    const onProgress = (fraction: number, stage: string): void =>
+      partOf(context, i, sources.length).onProgress(fraction, `${circuit}: ${stage}`);
+    const preparation = { signal, onStage: (stage: string) => onProgress(0, stage) };
+    const paths = isBuiltIn ? await builtInCircuit(source, cacheDir, preparation) : { ...pathsIn(workDir), ...source };
+    const zkey = openZkey(openFile(paths.zkey, 'zkey'));
+    const facts = { circuit, constraints: countConstraints(zkey), zkey_bytes: zkey.file.length };
+    if (!isBuiltIn) await deriveFiles(paths, preparation);
+    // Read the whole key into the page cache. Otherwise, only the first prover would wait for the disk.
+    await finished(createReadStream(paths.zkey, { signal, highWaterMark: 2 ** 20 }).resume());
+    yield { paths, facts, part: { ...context, onProgress } };
+  }
+}
+
+/**
+ * Returns the number of constraints, which the zkey header does not contain. The setup appends a row for the constant
+ * wire and for each public signal, so the last coefficient is in row `constraints + publics`.
+ */
+function countConstraints({ file, header, ranges: { coefficients } }: ZkeyFile): number {
+  const offset = coefficients.offset + coefficients.length - COEFFICIENT_BYTES;
+  const lastRow = viewOf(readRange(file, { offset, length: COEFFICIENT_BYTES })).getUint32(4, true);
+  return lastRow - header.publics;
+}

@@ -1,0 +1,39 @@
+/** Explains the terms of row names and column titles. A report lists those that its tables use. */
+import { columnsOf, type Findings } from './report.ts';
+
+/** Each entry is a pattern for a row's name or a figure's key, and the explanation. */
+const TERMS: readonly (readonly [RegExp, string])[] = [
+  [
+    /\((fma|int)\d/,
+    'fma2, fma4, int2: the WebAssembly arithmetic that zkraft used: fused multiply-add on two or four numbers at once, or portable integers. A suffix names a variant.',
+  ],
+  [/rewritten\)/, "rewritten: zkraft replaced the witness calculator's field routines with faster ones."],
+  [/^original calculator$/, 'original calculator: the .wasm file as circom compiled it.'],
+  [
+    /^without tables$/,
+    "without tables: zkraft with the least memory. It precomputes no multiples of the key's points, and reads the key from its file for each proof.",
+  ],
+  [/^cpu_ms$/, 'CPU time: the sum over all threads. Other times are elapsed times.'],
+  [/^peak_rss_mb$/, 'Peak memory: the largest resident size of the process, including Node.'],
+  [/^ratio_/, "Ratio: the row's median over that of the row without a ratio. Above 1, it is the slower of the two."],
+  [/^key_load_ms$/, 'Key load: the part of a call until the proving key is read and checked.'],
+  [/^ready_ms$/, 'Ready: the time to start a prover, load the key and build its tables.'],
+  [/_p\d\d_ms$/, 'p50, p99: the time within which 50% and 99% of the samples ended.'],
+  [
+    /^submit_p50_ms$/,
+    "Submit, Assign, Total: the time from submission until the gateway's response, the assignment to a worker, and the accepted proof.",
+  ],
+  [/^longest_gap_ms$/, 'Longest gap: the longest time in which no proof was accepted.'],
+  [/^longest_delay_ms$/, 'Longest delay: the slowest sample, less the median on the idle cluster (Idle).'],
+  [/^documented_mb$/, 'Documented: the memory that the capacity guide allows for the process.'],
+  [/^wal_bytes$/, "Tables, WAL: the growth of PostgreSQL's tables and of its write-ahead log."],
+];
+
+/** Returns the notes of a report, followed by the explanations of its terms. */
+export function explanationsOf({ results, notes }: Findings): string[] {
+  const used = results.flatMap((result) => [
+    ...result.rows.map(({ name }) => name),
+    ...columnsOf(result).map(({ key }) => key),
+  ]);
+  return [...notes, ...TERMS.filter(([pattern]) => used.some((word) => pattern.test(word))).map(([, text]) => text)];
+}
