@@ -41,8 +41,9 @@ export async function deployed(client: Client, options: Options<'cluster'>, cont
 
   /** Submits `count` tasks, and returns the time until all are proved. */
   async function prove(count: number, fraction: number, stage: string): Promise<number> {
+    // The reason for the first wait tells if the network cannot prove at all. Later waits are the benchmark's own doing.
     const onUpdate = ({ waiting_reason: reason }: TaskOrBatch): void =>
-      onProgress(fraction, reason ? `${stage}: ${reason}` : stage);
+      onProgress(fraction, reason && completed.length === 0 ? `${stage}: ${reason}` : stage);
     const wait = async (taskId: string): Promise<void> => {
       const timeout = count > 1 && { timeoutMs: BACKLOG_MS_MAX };
       const task = await client.waitForTask<TaskOrBatch>(taskId, { signal, onUpdate, ...timeout });

@@ -14,7 +14,7 @@ const TERMS: readonly (readonly [RegExp, string])[] = [
     "without tables: zkraft with the least memory. It precomputes no multiples of the key's points, and reads the key from its file for each proof.",
   ],
   [/^cpu_ms$/, 'CPU time: the sum over all threads. Other times are elapsed times.'],
-  [/^peak_rss_mb$/, 'Peak memory: the largest resident size of the process, including Node.'],
+  [/^peak_rss_mb$/, 'Peak memory: the largest resident size of the process.'],
   [/^ratio_/, "Ratio: the row's median over that of the row without a ratio. Above 1, it is the slower of the two."],
   [/^key_load_ms$/, 'Key load: the part of a call until the proving key is read and checked.'],
   [/^ready_ms$/, 'Ready: the time to start a prover, load the key and build its tables.'],

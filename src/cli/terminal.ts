@@ -5,6 +5,7 @@
  * progress bars appear only on a terminal.
  */
 import { createRequire } from 'node:module';
+import { fill, wrapText } from '../common/index.ts';
 
 export interface Progress {
   /** Sets the completed `fraction` (0 to 1) and a short `stage` label. The bar adds the time remaining. */
@@ -157,7 +158,7 @@ function timeLeft(seconds: number): string {
   return seconds < 7_200 ? `${Math.round(seconds / 60)} min left` : `${(seconds / 3_600).toFixed(1)} h left`;
 }
 
-export { fill, wrapText } from '../common/index.ts';
+export { fill, wrapText };
 
 /** A table cell. Null and undefined leave it empty. */
 type Cell = string | number | null | undefined;

@@ -36,7 +36,7 @@ it('the text report aligns the figures, gives each its unit, and omits those tha
     '  other      1.2 s           12.3%      102 MiB',
     '',
     'A note.',
-    'Peak memory: the largest resident size of the process, including Node.',
+    'Peak memory: the largest resident size of the process.',
     '',
     'One proof: 300 ms',
   ]);
