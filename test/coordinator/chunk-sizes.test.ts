@@ -1,6 +1,7 @@
 /** Tests how the scheduler groups tasks into chunks (tasks leased together) and estimates each worker's speed. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { plannedSize } from '../../src/coordinator/scheduler/chunks.ts';
 import {
   ChunkPlan,
   chunkSize,
@@ -9,7 +10,7 @@ import {
   type WorkerView,
   workersWanted,
 } from '../../src/coordinator/scheduler/index.ts';
-import type { ReadyTask } from '../../src/store/index.ts';
+import type { ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
 
 const worker: WorkerView = {
   id: 'w1',
@@ -170,4 +171,13 @@ test('workersWanted counts the workers needed to run the current leases and clea
   assert.equal(workersWanted([], 7, 2), 4, 'busy workers are wanted even if the queue is empty');
   assert.equal(workersWanted([{ tasks: 600, proofMs: 1_000 }], 8, 2), 9, '600 s of work takes ten more slots');
   assert.equal(workersWanted([{ tasks: 1, proofMs: 600_000 }], 0, 1), 1, 'one slow proof can use only one slot');
+});
+
+test('a chunk stays short on one thread, although the worker was fast while one proof had all its threads', () => {
+  const sizeFor = (proveMs: number): number => {
+    const cost = { measured: true, witnessMs: 0, proveMs, keyBytes: 1, proofBytes: 1 };
+    const circuit = { cost, manifest: { publicSignals: [] } } as unknown as ScheduledVersion;
+    return plannedSize(row(1), circuit, { ...worker, slots: 64 }, 1_000);
+  };
+  assert.deepEqual([1_000, 8_000, 30_000].map(sizeFor), [6, 3, 1]);
 });

@@ -20,6 +20,11 @@ const CHUNK_MS = 2_000;
 const EFFICIENT_CHUNK_SIZE = 16;
 const SLOW_CHUNK_MS = 6_000;
 /**
+ * Limit on the work of a chunk on one thread, by the circuit's measured cost. A large worker's speed may have been
+ * observed while one proof had all its threads, and a chunk must also meet its deadline when all slots are full.
+ */
+const ONE_THREAD_CHUNK_MS = 24_000;
+/**
  * Number of tasks per chunk for a worker of unknown speed. Such a chunk is large enough to measure the speed, but small
  * enough for a slow worker.
  */
@@ -77,7 +82,8 @@ export function plannedSize(
   const { cost } = circuit;
   const byTime = chunkSize(worker, msPerProof ?? cost.witnessMs + cost.proveMs);
   const byBytes = Math.floor(CHUNK_BYTES_MAX / Math.max(roundedInputBytes(row), resultBytes(circuit)));
-  let size = Math.min(byTime, byBytes, cost.measured ? byTime : chunkSize(worker, msPerProof));
+  const byCost = Math.floor(ONE_THREAD_CHUNK_MS / (cost.witnessMs + cost.proveMs));
+  let size = Math.min(byTime, byBytes, cost.measured ? byCost : chunkSize(worker, msPerProof));
   while (size > 1 && bytesToAdd(worker, { circuitDigest: row.circuitDigest, cost }, size) > worker.freeBytes) size -= 1;
   return Math.max(1, size);
 }
