@@ -32,9 +32,17 @@ const workerFields = {
     description:
       "the name in the worker's certificate, or its ID without mutual TLS; trust, pauses and quarantine apply to the identity",
   }),
-  state: Type.Enum(['active', 'suspect', 'dead', 'unregistered', 'paused', 'drained', 'quarantined'], {
-    description: 'quarantined, drained or paused if the worker is, and otherwise its liveness',
-  }),
+  state: Type.Enum(
+    ['active', 'suspect', 'dead', 'unregistered', 'paused', 'stopping', 'drained', 'incompatible', 'quarantined'],
+    {
+      description:
+        'the first of quarantined, incompatible, drained, stopping and paused that applies, and otherwise its liveness',
+    },
+  ),
+  reason: nullable(
+    Type.String(),
+    'a sentence that explains the state, or why an active worker is idle; null while it is working',
+  ),
   liveness: Type.Enum(['active', 'suspect', 'dead', 'unregistered'], {
     description:
       'an unregistered worker is not connected, but joined with a token, or is drained, quarantined or known for invalid proofs',
@@ -42,7 +50,7 @@ const workerFields = {
   host: Type.String(),
   software_version: Type.String(),
   backends: Type.Array(Type.String()),
-  slots: count('number of assignments that the worker can run at once'),
+  slots: count('number of assignments that the worker can hold'),
   owners: ownersLimit,
   slots_max: slotsLimit,
   used: count('occupied slots'),
@@ -54,7 +62,10 @@ const workerFields = {
   ),
   drained: Type.Boolean(),
   quarantined: Type.Boolean(),
-  unschedulable_reason: nullable(Type.String(), 'why the worker receives no tasks; null if it is eligible'),
+  unschedulable_reason: nullable(
+    Type.String(),
+    'every restriction on the worker, in brief; null if it is eligible for tasks',
+  ),
   bad_proofs: count('invalid proofs that the worker has sent since it was last released'),
   cached_circuits: count('circuits that the worker had on disk when it registered'),
   session_id: nullable(Type.Integer(), "identifies the worker's registration; null if it is not registered"),
@@ -95,6 +106,21 @@ export const workerResponse = successResponse(
     worker: Type.Object(
       {
         ...workerFields,
+        remedy: nullable(Type.String(), 'what to do about the reason; null if no action is needed'),
+        command: nullable(Type.String(), 'a command line that belongs to the remedy; null if there is none'),
+        memory_bytes: count('memory that the worker offers for keys and running proofs'),
+        usage: nullable(
+          Type.Object({
+            threads: count('threads that can compute'),
+            busy_threads: count('threads that are computing'),
+            memory_used_bytes: count('memory reserved for loaded keys and running proofs'),
+            proofs_completed: count("proofs that were accepted since the worker's process started"),
+            proofs_failed: count('attempts that failed in that time, including those with a wrong input'),
+            proofs_per_minute: Type.Number({ description: 'the rate since the first work in the last 5 minutes' }),
+            uptime_seconds: count("time since the worker's process started"),
+          }),
+          "the worker's own figures from its last heartbeat, which the leader does not check; null unless it is connected",
+        ),
         leases: Type.Array(
           Type.Object({
             task_id: Type.String({ format: 'uuid' }),

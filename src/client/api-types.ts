@@ -474,8 +474,14 @@ export interface ClusterWorker {
    * to the identity.
    */
   identity: string;
-  /** Quarantined, drained or paused if the worker is, and otherwise its liveness. */
-  state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'drained' | 'quarantined';
+  /**
+   * The first of quarantined, incompatible, drained, stopping and paused that applies, and otherwise its
+   * liveness.
+   */
+  state:
+    'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'stopping' | 'drained' | 'incompatible' | 'quarantined';
+  /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
+  reason: null | string;
   /**
    * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
    * for invalid proofs.
@@ -484,7 +490,7 @@ export interface ClusterWorker {
   host: string;
   software_version: string;
   backends: readonly string[];
-  /** Number of assignments that the worker can run at once. */
+  /** Number of assignments that the worker can hold. */
   slots: number;
   /** The only owners whose tasks the worker receives; null for a shared worker. */
   owners: null | readonly string[];
@@ -503,7 +509,7 @@ export interface ClusterWorker {
   };
   drained: boolean;
   quarantined: boolean;
-  /** Why the worker receives no tasks; null if it is eligible. */
+  /** Every restriction on the worker, in brief; null if it is eligible for tasks. */
   unschedulable_reason: null | string;
   /** Invalid proofs that the worker has sent since it was last released. */
   bad_proofs: number;
@@ -2066,8 +2072,14 @@ export interface WorkerDetails {
    * to the identity.
    */
   identity: string;
-  /** Quarantined, drained or paused if the worker is, and otherwise its liveness. */
-  state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'drained' | 'quarantined';
+  /**
+   * The first of quarantined, incompatible, drained, stopping and paused that applies, and otherwise its
+   * liveness.
+   */
+  state:
+    'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'stopping' | 'drained' | 'incompatible' | 'quarantined';
+  /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
+  reason: null | string;
   /**
    * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
    * for invalid proofs.
@@ -2076,7 +2088,7 @@ export interface WorkerDetails {
   host: string;
   software_version: string;
   backends: readonly string[];
-  /** Number of assignments that the worker can run at once. */
+  /** Number of assignments that the worker can hold. */
   slots: number;
   /** The only owners whose tasks the worker receives; null for a shared worker. */
   owners: null | readonly string[];
@@ -2095,7 +2107,7 @@ export interface WorkerDetails {
   };
   drained: boolean;
   quarantined: boolean;
-  /** Why the worker receives no tasks; null if it is eligible. */
+  /** Every restriction on the worker, in brief; null if it is eligible for tasks. */
   unschedulable_reason: null | string;
   /** Invalid proofs that the worker has sent since it was last released. */
   bad_proofs: number;
@@ -2105,6 +2117,32 @@ export interface WorkerDetails {
   session_id: null | number;
   /** Null unless the worker joined with a token, or is connected with a client certificate. */
   certificate_expires_at: null | string;
+  /** What to do about the reason; null if no action is needed. */
+  remedy: null | string;
+  /** A command line that belongs to the remedy; null if there is none. */
+  command: null | string;
+  /** Memory that the worker offers for keys and running proofs. */
+  memory_bytes: number;
+  /**
+   * The worker's own figures from its last heartbeat, which the leader does not check; null unless it is
+   * connected.
+   */
+  usage: null | {
+    /** Threads that can compute. */
+    threads: number;
+    /** Threads that are computing. */
+    busy_threads: number;
+    /** Memory reserved for loaded keys and running proofs. */
+    memory_used_bytes: number;
+    /** Proofs that were accepted since the worker's process started. */
+    proofs_completed: number;
+    /** Attempts that failed in that time, including those with a wrong input. */
+    proofs_failed: number;
+    /** The rate since the first work in the last 5 minutes. */
+    proofs_per_minute: number;
+    /** Time since the worker's process started. */
+    uptime_seconds: number;
+  };
   /** The tasks that are assigned to the worker. */
   leases: {
     task_id: string;

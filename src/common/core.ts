@@ -14,3 +14,4 @@ export * from './poseidon.ts';
 export type * from './snarkjs-json.ts';
 export * from './sorted-entries.ts';
 export * from './sym-file.ts';
+export * from './worker-facts.ts';

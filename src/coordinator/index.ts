@@ -373,6 +373,7 @@ class CoordinatorNode implements Coordinator {
       scheduler,
       policy,
       reports,
+      status: leader.status,
       get blockedBy() {
         return leader.blockedBy;
       },

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
 import { capacityKey, type DatabaseClock, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
+import { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { CoordinatorMetrics, LeaderGauges } from './metrics.ts';
 import type { LeaderLimits } from './options.ts';
@@ -57,10 +58,10 @@ export interface LeaderOptions {
 
 const DATABASE_GRACE_MS = 800;
 /**
- * Interval for counting pending tasks, unless `coordinator.cleanup_interval` is shorter. It equals the interval at which
- * the Kubernetes autoscaler reads its metrics.
+ * Bounds of the interval for counting pending tasks, unless `coordinator.cleanup_interval` is shorter. Between them, the
+ * interval is `pauseFactor` times the duration of a count. The Kubernetes autoscaler reads its metrics every 15 s.
  */
-const QUEUE_COUNT_MS = 15_000;
+const QUEUE_COUNT = { msMin: 3_000, msMax: 15_000, pauseFactor: 100 };
 
 export class Leader {
   readonly heartbeats: HeartbeatTable;
@@ -71,11 +72,11 @@ export class Leader {
   readonly policy: SchedulingPolicy;
   readonly speeds = new WorkerSpeeds();
   readonly suspender: CircuitSuspender;
+  readonly status: StatusPublisher;
   readonly #cancellations: Cancellations;
   readonly #database: DatabaseOwnership;
   readonly #monitor: LivenessMonitor;
   readonly #preemptor: Preemptor;
-  readonly #status: StatusPublisher;
   readonly #admin: WorkerAdmin;
   readonly #options: LeaderOptions;
   readonly #evicted = new EvictedTasks();
@@ -86,6 +87,7 @@ export class Leader {
   #closed = false;
   #queueDepth = 0;
   #queuedWork: QueuedWork[] = [];
+  #backlog: Backlog | null | undefined;
   #isRaising = false;
   #isPublishing = false;
   /** The JSON of the last value that `#publishCapacity` wrote. */
@@ -181,7 +183,7 @@ export class Leader {
         this.#cancellations.wake();
       },
     });
-    this.#status = new StatusPublisher({
+    this.status = new StatusPublisher({
       replica,
       store: store.leaderStatus,
       streams,
@@ -189,6 +191,7 @@ export class Leader {
       heartbeats: this.heartbeats,
       policy: this.policy,
       allowances: this.fleet.allowances,
+      backlog: () => this.#backlog,
       speeds: this.speeds,
       ownsDatabase,
       logger,
@@ -198,7 +201,7 @@ export class Leader {
     this.#admin = new WorkerAdmin({
       replica,
       requests: store.workerRequests,
-      status: this.#status,
+      status: this.status,
       caFingerprint: options.caFingerprint,
       ownsDatabase,
       logger,
@@ -258,13 +261,12 @@ export class Leader {
     this.#subscriptions.push(store.onCancelRequested(() => this.#cancellations.wake()));
     this.scheduler.start();
     this.#cancellations.start();
-    this.#status.start();
+    this.status.start();
     this.#admin.start();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
     this.#every(PREEMPTION_INTERVAL_MS, () => this.#database.isOwned && void this.#preemptor.run());
     this.#every(limits['coordinator.cleanup_interval'], () => void this.#cleanUp());
-    this.#every(Math.min(QUEUE_COUNT_MS, limits['coordinator.cleanup_interval']), () => void this.#countQueue());
-    void this.#countQueue();
+    void this.#countQueueUntilClosed();
   }
 
   /**
@@ -279,7 +281,7 @@ export class Leader {
 
   async close(): Promise<void> {
     this.#closed = true;
-    this.#status.close();
+    this.status.close();
     this.#admin.close();
     for (const timer of this.#timers) clearInterval(timer);
     // Limit the waits below, so that a hung database cannot block shutdown. Task changes that are not yet in the
@@ -351,7 +353,7 @@ export class Leader {
       case 'worker_removed': {
         this.heartbeats.forget(event.workerId);
         this.fleet.forget(event.workerId);
-        this.#status.forget(event.workerId);
+        this.status.forget(event.workerId);
         this.speeds.forget(event.workerId);
         logger.warn({ worker_id: event.workerId, reason: event.reason }, 'worker removed');
         const removed = new ZkraftError(
@@ -517,7 +519,7 @@ export class Leader {
     metrics.add('coordinator_tasks_total', { outcome: 'completed' });
     this.leases.end(lease);
     this.fleet.recordSuccess(lease.workerId, circuitDigest);
-    this.#status.recordProof(lease.workerId, circuitDigest);
+    this.status.recordProof(lease.workerId, circuitDigest);
     const { provingMs, failures } = replica.state.tasks.get(lease.taskId) ?? {};
     this.scheduler.settle(lease.taskId, provingMs);
     if (failures !== undefined) {
@@ -585,23 +587,37 @@ export class Leader {
     await this.#database.recheck();
   }
 
-  async #countQueue(): Promise<void> {
+  async #countQueueUntilClosed(): Promise<void> {
+    const { limits, now } = this.#options;
+    const { msMin, msMax, pauseFactor } = QUEUE_COUNT;
+    while (!this.#closed) {
+      const startMs = now();
+      await this.#countQueue(startMs);
+      await delay(
+        Math.min(msMax, limits['coordinator.cleanup_interval'], Math.max(msMin, pauseFactor * (now() - startMs))),
+      );
+    }
+  }
+
+  async #countQueue(startMs: number): Promise<void> {
     const { store, catalog } = this.#options;
     try {
-      const pending = await store.countPendingByCircuit();
-      await catalog.refresh([...pending.keys()]);
+      const pending = await store.countPending();
+      await catalog.refresh([...new Set(pending.map(({ circuitDigest }) => circuitDigest))]);
+      this.#backlog = new Backlog(pending, catalog, startMs);
       this.#queueDepth = 0;
       this.#queuedWork = [];
       // Without workers, their size is unknown. Every task then counts, so that an autoscaler starts the first worker.
       const bytesMax = this.fleet.index.sharedMemoryBytesMax ?? Number.POSITIVE_INFINITY;
-      for (const [digest, { tasks, dedicated }] of pending) {
+      for (const { circuitDigest: digest, tasks, isDedicated } of pending) {
         const circuit = catalog.cached(digest);
         this.#queueDepth += tasks;
         // More workers would not help a circuit that is suspended or too large for every worker.
         if (circuit?.isSuspended !== false || circuit.cost.keyBytes + circuit.cost.proofBytes > bytesMax) continue;
-        this.#queuedWork.push({ tasks: tasks - dedicated, proofMs: this.speeds.estimateMs(circuit) });
+        if (!isDedicated) this.#queuedWork.push({ tasks, proofMs: this.speeds.estimateMs(circuit) });
       }
     } catch (error) {
+      this.#backlog = null;
       this.#options.logger.debug({ err: error }, 'could not count the pending tasks');
     }
   }

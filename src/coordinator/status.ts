@@ -3,8 +3,16 @@
  * no connection to a coordinator.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Logger } from '../common/index.ts';
+import {
+  type Logger,
+  quarantineAdvice,
+  STOPPING_ADVICE,
+  type WorkerAdvice,
+  type WorkerFigures,
+  workerAdvice,
+} from '../common/index.ts';
 import type { DatabaseClock, PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
+import type { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { Replica } from './replica.ts';
 import type { Allowances, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
@@ -19,14 +27,17 @@ import {
   type Penalty,
   pauseMs,
   standingOf,
+  type Worker,
 } from './state/index.ts';
 
 export interface StatusPublisherOptions {
   readonly replica: Replica;
   readonly heartbeats: HeartbeatTable;
-  readonly streams: Pick<TaskStreams, 'certificateExpiryOf'>;
+  readonly streams: Pick<TaskStreams, 'certificateExpiryOf' | 'isOpen'>;
   readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
   readonly allowances: Pick<Allowances, 'of' | 'pauseOf'>;
+  /** Returns the last count of the pending tasks: undefined before the first, and null if the count failed. */
+  readonly backlog: () => Backlog | null | undefined;
   readonly store: StatusStore;
   readonly catalog: Pick<CircuitCatalog, 'cached'>;
   readonly speeds: Pick<WorkerSpeeds, 'of'>;
@@ -53,12 +64,14 @@ const WINDOWS = 60_000 / WINDOW_MS;
 
 interface Output {
   circuitDigest: string;
+  lastProofMs: number;
   readonly proofsByWindow: Map<number, number>;
 }
 
 export class StatusPublisher {
   readonly #options: StatusPublisherOptions;
   readonly #outputs = new Map<string, Output>();
+  readonly #usages = new WeakMap<Worker, WorkerFigures | undefined>();
   readonly #stop = new AbortController();
   /** The latest publication that was requested, and the same promise for as long as it has not started. */
   #latest = Promise.resolve();
@@ -80,13 +93,27 @@ export class StatusPublisher {
   }
 
   recordProof(workerId: string, circuitDigest: string): void {
-    const output = this.#outputs.get(workerId) ?? { circuitDigest, proofsByWindow: new Map() };
+    const output = this.#outputs.get(workerId) ?? { circuitDigest, lastProofMs: 0, proofsByWindow: new Map() };
     this.#outputs.set(workerId, output);
     output.circuitDigest = circuitDigest;
+    output.lastProofMs = this.#options.now();
     const window = this.#window();
     output.proofsByWindow.set(window, (output.proofsByWindow.get(window) ?? 0) + 1);
     const [oldest = window] = output.proofsByWindow.keys();
     if (oldest <= window - WINDOWS) output.proofsByWindow.delete(oldest);
+  }
+
+  recordUsage(workerId: string, usage: WorkerFigures | undefined): void {
+    const worker = this.#options.replica.state.workers.get(workerId);
+    if (worker !== undefined) this.#usages.set(worker, usage);
+  }
+
+  /** Returns the figures that a worker sent last, or null if it is not connected. */
+  usageOf(workerId: string): WorkerFigures | null {
+    const { replica, streams, heartbeats, now } = this.#options;
+    const worker = replica.state.workers.get(workerId);
+    const isConnected = streams.isOpen(workerId) && heartbeats.liveness(workerId, now()) === 'active';
+    return (isConnected && worker && this.#usages.get(worker)) || null;
   }
 
   forget(workerId: string): void {
@@ -153,6 +180,58 @@ export class StatusPublisher {
     };
   }
 
+  /**
+   * Returns a worker's state, and why it receives no tasks. `isCalling` is true if the result goes to the worker itself,
+   * whose task stream may not be open yet.
+   */
+  conditionOf(workerId: string, isCalling = false): Pick<WorkerStatus, 'state'> & WorkerAdvice {
+    const { replica, heartbeats, streams, policy, allowances, now } = this.#options;
+    const { state } = replica;
+    const worker = state.workers.get(workerId);
+    const identity = identityOf(state, workerId);
+    const standing = standingOf(state, identity);
+    const release = (name: string): string => `zkraft admin workers release ${name}`;
+    if (isQuarantined(state, workerId))
+      return { state: 'quarantined', ...quarantineAdvice(standing.quarantined ? identity : workerId) };
+    const versionProblem = worker && policy.versionProblem(worker.softwareVersion);
+    if (versionProblem !== undefined) {
+      const [problem, remedy] = versionProblem.split(/; (?=[^;]*$)/);
+      return { state: 'incompatible', ...workerAdvice(`The ${problem}.`, `To receive tasks, ${remedy}.`) };
+    }
+    if (isDrained(state, workerId)) {
+      const reason = 'An administrator drained the worker, so it receives no new tasks.';
+      return {
+        state: 'drained',
+        ...workerAdvice(
+          reason,
+          'Release the worker, with an admin key:',
+          release(standing.drained ? identity : workerId),
+        ),
+      };
+    }
+    const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
+    const isConnected = liveness === 'active' && (isCalling || streams.isOpen(workerId));
+    if (worker?.draining && liveness === 'active') return { state: 'stopping', ...STOPPING_ADVICE };
+    if (allowances.pauseOf(worker ?? { identity, invitation: '' }) !== undefined) {
+      const reason = 'The leader paused the worker, for some or all owners, after repeated failures.';
+      const remedy = "Find the cause in the worker's log. Then wait, or release the worker, with an admin key:";
+      return { state: 'paused', ...workerAdvice(reason, remedy, release(identity)) };
+    }
+    if (worker !== undefined && isConnected) return { state: 'active', ...this.#explainIdle(worker) };
+    const remedy = "On the worker's host, run this command in its directory:";
+    return { state: liveness, ...workerAdvice('The worker is not connected to the leader.', remedy, 'zkraft status') };
+  }
+
+  #explainIdle(worker: Worker): WorkerAdvice {
+    const backlog = this.#options.backlog();
+    if (backlog === undefined || loadOf(this.#options.replica.state, worker.id) > 0) return workerAdvice();
+    if (backlog === null)
+      return workerAdvice('The leader cannot read the queue.', "Check PostgreSQL and the leader's log.");
+    // The worker may have proved the very tasks that were counted.
+    const isOutdated = !backlog.isEmpty && (this.#outputs.get(worker.id)?.lastProofMs ?? 0) > backlog.countedAtMs;
+    return isOutdated ? workerAdvice() : backlog.explainIdle(worker);
+  }
+
   /** Describes a worker. An ID that the replicated state does not contain is described as unregistered. */
   describeWorker(workerId: string): WorkerStatus {
     const { replica, heartbeats, policy, allowances, catalog, speeds, now } = this.#options;
@@ -182,10 +261,12 @@ export class StatusPublisher {
     const circuitId = catalog.cached(circuitDigest)?.circuitId;
     const ms = speeds.of(workerId, circuitDigest);
     const expiresAtMs = joined?.expiresAtMs ?? this.#options.streams.certificateExpiryOf(workerId);
+    const condition = this.conditionOf(workerId);
     return {
       worker_id: workerId,
       identity,
-      state: quarantined ? 'quarantined' : drained ? 'drained' : pause === undefined ? liveness : 'paused',
+      state: condition.state,
+      reason: condition.reason,
       liveness,
       host: worker?.host ?? '',
       software_version: worker?.softwareVersion ?? '',

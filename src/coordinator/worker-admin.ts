@@ -39,7 +39,7 @@ import { knownWorkerIds, type StatusPublisher } from './status.ts';
 export interface WorkerAdminOptions {
   readonly replica: Replica;
   readonly requests: WorkerRequestQueue;
-  readonly status: Pick<StatusPublisher, 'describeWorker' | 'publish'>;
+  readonly status: Pick<StatusPublisher, 'describeWorker' | 'conditionOf' | 'usageOf' | 'publish'>;
   /** Fingerprint of the root CA of the coordinators' certificates. Undefined if there is no worker CA. */
   readonly caFingerprint: string | undefined;
   readonly ownsDatabase: () => boolean;
@@ -174,7 +174,13 @@ export class WorkerAdmin {
       epoch: epoch ?? 0,
       started: phase === 'in_progress',
     }));
-    return { ...status.describeWorker(workerId), leases };
+    return {
+      ...status.describeWorker(workerId),
+      ...status.conditionOf(workerId),
+      memory_bytes: replica.state.workers.get(workerId)?.memoryBytes ?? 0,
+      usage: status.usageOf(workerId),
+      leases,
+    };
   }
 
   async #change(workerId: string, to: 'drained' | 'quarantined' | 'released'): Promise<WorkerDetails> {

@@ -110,7 +110,7 @@ function coordinatorProblem({ hasLeader, status }: HealthFacts, live: readonly S
 
 function workerProblem({ capacity, status }: HealthFacts, live: readonly ServiceFacts[]): Problem | undefined {
   const connected = status?.workers.filter(({ liveness }) => liveness === 'active') ?? [];
-  const held = connected.find(({ state }) => state !== 'active');
+  const held = connected.find(({ state }) => ['drained', 'quarantined', 'paused'].includes(state));
   const leader = live.find(({ isLeader }) => isLeader);
   const add = leader?.certificates.some(({ setting }) => setting === 'coordinator.worker_ca_cert_file')
     ? { remedy: 'Start a worker, or invite one and run the printed command.', command: 'zkraft admin workers invite' }

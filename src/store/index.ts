@@ -100,6 +100,7 @@ export {
   type CancelRequest,
   type ClusterRow,
   type LeasedTask,
+  type PendingCount,
   PROJECTION_CONNECTION,
   PROJECTION_ROWS_MAX,
   type ReadyFilter,

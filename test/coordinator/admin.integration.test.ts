@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, test } from 'node:test';
 import { compareVersions } from '../../src/coordinator/scheduler/index.ts';
 import { WORKER_REQUEST_WAIT_MS } from '../../src/store/index.ts';
+import { until } from '../support/polling.ts';
 import { CoordinatorFixture, makeProofs, type Proofs } from './fixture.ts';
 
 describe('worker administration', () => {
@@ -67,6 +68,8 @@ describe('worker administration', () => {
     await worker.start(lease);
     const drained = await send('drain', 'w1');
     assert.deepEqual([drained.state, drained.unschedulable_reason, drained.used], ['drained', 'drained', 1]);
+    const { condition } = await worker.heartbeat([lease]);
+    assert.deepEqual([condition?.state, condition?.command], ['drained', 'zkraft admin workers release w1']);
     const second = fixture.submit();
     await letSchedulerRun();
     const again = await worker.register({ heldLeases: [lease] });
@@ -123,6 +126,10 @@ describe('worker administration', () => {
     const old = fixture.client('old');
     const response = await old.register({ softwareVersion: '0.1.0-rc.1' });
     assert.match(response.notice, /0\.1\.0-rc\.1 is older than coordinator\.min_worker_version 0\.1\.0/);
+    assert.deepEqual(
+      [response.condition?.state, response.condition?.remedy],
+      ['incompatible', 'To receive tasks, upgrade the worker.'],
+    );
     old.receive();
     const { id } = fixture.submit();
     await letSchedulerRun();
@@ -133,6 +140,29 @@ describe('worker administration', () => {
     const current = await fixture.worker('new', 1);
     await current.assignment();
     assert.equal(old.assignments.length, 0);
+  });
+
+  test('a worker and its administrator see the same reason for being idle, and its figures are clamped', async () => {
+    fixture = await CoordinatorFixture.start(proofs, { 'coordinator.cleanup_interval': 50 });
+    const small = fixture.client('small');
+    const totals = { proofsCompleted: 7n, proofsFailed: 2n ** 63n, proofsPerMinute: Number.NaN };
+    await small.register({
+      memoryBytes: 1n,
+      usage: { threads: 4, busyThreads: 0, memoryUsedBytes: 0n, uptimeSeconds: 9, ...totals },
+    });
+    small.receive();
+    small.stopHeartbeats();
+    await until(async () => (await send('show', 'small')).reason === 'No tasks are waiting.');
+    const { usage } = await send('show', 'small');
+    assert.deepEqual(
+      [usage?.proofs_completed, usage?.proofs_failed, usage?.proofs_per_minute],
+      [7, Number.MAX_SAFE_INTEGER, 0],
+    );
+    fixture.submit({ createdAt: new Date(Date.now() - 60_000) });
+    await until(async () => (await small.heartbeat()).condition?.remedy !== '');
+    const { reason } = await send('show', 'small');
+    assert.match(reason ?? '', /need at least .* offers 1 B/);
+    assert.equal((await small.heartbeat()).condition?.reason, reason);
   });
 
   test('compareVersions follows Semantic Versioning and sorts invalid versions lowest', () => {

@@ -347,15 +347,17 @@ export class FakeStore implements SchedulingStore {
     return true;
   }
 
-  async countPendingByCircuit() {
+  async countPending() {
     await this.#roundTrip();
-    const counts = new Map<string, { tasks: number; dedicated: number }>();
-    for (const { status, owner, circuitDigest } of this.rows.values()) {
-      if (status !== 'pending') continue;
-      const { tasks = 0, dedicated = 0 } = counts.get(circuitDigest) ?? {};
-      counts.set(circuitDigest, { tasks: tasks + 1, dedicated: dedicated + Number(this.dedicated.has(owner)) });
-    }
-    return counts;
+    return [...this.rows.values()]
+      .filter(({ status }) => status === 'pending')
+      .map(({ owner, circuitDigest, createdAt }) => ({
+        owner,
+        circuitDigest,
+        isDedicated: this.dedicated.has(owner),
+        tasks: 1,
+        ageMs: Date.now() - createdAt.getTime(),
+      }));
   }
 
   /** The database's clock, which a test that shifts `Date.now` does not affect. */

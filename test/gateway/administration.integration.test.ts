@@ -176,10 +176,11 @@ describe('requests to the leader', () => {
   }
 
   test("a change returns the leader's result or rejection, and is audited", async () => {
+    const details = { ...sampleWorker('w1'), remedy: null, command: null, memory_bytes: 1, usage: null, leases: [] };
     const draining = cli(['admin', 'workers', 'drain', 'w1']);
-    const { action, args } = await respond({ result: { ...sampleWorker('w1'), leases: [] } });
+    const { action, args } = await respond({ result: details });
     assert.deepEqual([action, args], ['drain', { workerId: 'w1' }]);
-    assert.match((await draining).stdout, /state +drained/);
+    assert.match((await draining).stdout, /State +drained/);
     const rejected = assert.rejects(operator.revokeWorker('w1'), { code: 'worker_not_found', message: 'not joined' });
     await respond({ error: { code: 'worker_not_found', message: 'not joined' } });
     await rejected;
@@ -191,7 +192,7 @@ describe('requests to the leader', () => {
     await assert.rejects(operator.quarantineWorker('no name'), { code: 'invalid_worker_id' });
     const headers = { authorization: `Bearer ${operatorKey}` };
     const releasing = fetch(`${url}/api/v1/cluster/workers/w1/release`, { method: 'POST', headers });
-    await respond({ result: { ...sampleWorker('w1'), leases: [] } });
+    await respond({ result: details });
     assert.equal(((await (await releasing).json()) as { worker_id?: string }).worker_id, 'w1');
   });
 

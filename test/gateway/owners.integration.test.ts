@@ -170,5 +170,5 @@ test('only the access scope changes dedicated_workers, which applies at once to 
   assert.deepEqual([await isDedicated(), (await team.usage()).dedicated_workers], [true, true]);
   await assert.rejects(scheduling.inputs([taskId], { isShared: true }), { code: 'forbidden' });
   assert.equal((await scheduling.inputs([taskId])).size, 1);
-  assert.equal([...(await scheduling.countPendingByCircuit()).values()][0]?.dedicated, 3);
+  assert.equal((await scheduling.countPending()).find(({ isDedicated }) => isDedicated)?.tasks, 3);
 });

@@ -236,11 +236,16 @@ describe('SchedulingStore', () => {
     const leased = await find(c);
     assert.deepEqual([leased?.status, leased?.workerId, leased?.attempt], ['assigned', 'gpu-7', 2]);
     assert.equal((await store.scheduling.claimCluster(CLUSTER.clusterId)).cursor, 5);
-    assert.equal((await store.scheduling.countPendingByCircuit()).size, 0);
+    assert.equal((await store.scheduling.countPending()).length, 0);
     await insert('d');
     assert.deepEqual(
-      [...(await store.scheduling.countPendingByCircuit())],
-      [['ab'.repeat(32), { tasks: 1, dedicated: 0 }]],
+      (await store.scheduling.countPending()).map((count) => [
+        count.circuitDigest,
+        count.tasks,
+        count.isDedicated,
+        count.ageMs >= 0,
+      ]),
+      [['ab'.repeat(32), 1, false, true]],
     );
   });
 
@@ -364,7 +369,7 @@ describe('SchedulingStore', () => {
     assert.equal(ready.length, PROJECTION_ROWS_MAX);
     const rows = ready.map(({ id }) => completed(id, 1));
     assert.equal(await store.scheduling.project(CLUSTER, 0, 1, rows), true);
-    assert.equal((await store.scheduling.countPendingByCircuit()).size, 0);
+    assert.equal((await store.scheduling.countPending()).length, 0);
     await assert.rejects(store.scheduling.project(CLUSTER, 1, 2, [...rows, pending('x', 2)]), { code: 'internal' });
   });
 

@@ -32,6 +32,7 @@ import {
   type TaskAssignment,
   toErrorDetail,
   toServiceError,
+  type WorkerCondition,
 } from '../../src/common/rpc/index.ts';
 import { freePort } from './free-port.ts';
 
@@ -76,6 +77,8 @@ export class FakeCoordinator {
   term = 1n;
   clusterId = 'cluster-1';
   heartbeatIntervalMs = 40;
+  /** The view of the worker in responses to registrations and heartbeats. */
+  condition: WorkerCondition = { state: 'active', reason: '', remedy: '', command: '' };
   followerAddresses: string[] = [];
   /** The response to `watchLeader`. Use the fault `hang` for a follower that knows no later leader. */
   nextLeader = '';
@@ -132,12 +135,14 @@ export class FakeCoordinator {
           term: this.term,
           heartbeatIntervalMs: BigInt(this.heartbeatIntervalMs),
           clusterId: this.clusterId,
+          condition: this.condition,
           keep: this.keep?.(request.heldLeases) ?? request.heldLeases,
           followerAddresses: this.followerAddresses,
         })),
         sendHeartbeat: this.#unary('sendHeartbeat', () => ({
           term: this.term,
           drop: this.drop,
+          condition: this.condition,
           followerAddresses: this.followerAddresses,
         })),
         watchLeader: this.#unary('watchLeader', () => ({ leaderGrpcAddress: this.nextLeader })),

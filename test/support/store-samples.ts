@@ -105,6 +105,7 @@ export const sampleWorker = (id: string, changes: Partial<WorkerStatus> = {}): W
   quarantined: false,
   identity: id,
   allowance: null,
+  reason: 'An administrator drained the worker.',
   unschedulable_reason: 'drained',
   bad_proofs: 0,
   cached_circuits: 0,

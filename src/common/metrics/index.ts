@@ -33,7 +33,7 @@ type Named<Table, Type> = { [K in keyof Table]: Table[K] extends { type: Type } 
 /** The metrics that a table of `MetricRow`s declares, by name. */
 export interface Metrics<Table> {
   readonly registry: Registry;
-  set(name: Named<Table, 'gauge'>, value: number): void;
+  set(name: Named<Table, 'gauge'>, value: number, labels?: Labels): void;
   add(name: Named<Table, 'counter'>, labels?: Labels, value?: number): void;
   /** Converts `durationMs` to seconds and records the result in a histogram. */
   time(name: Named<Table, 'histogram'>, durationMs: number, labels?: Labels): void;
@@ -64,7 +64,7 @@ export function registerMetrics<Table extends Readonly<Record<string, MetricRow>
   }
   return {
     registry,
-    set: (name, value) => gauges.get(name)?.set(value),
+    set: (name, value, labels = {}) => gauges.get(name)?.set(labels, value),
     add: (name, labels = {}, value = 1) => counters.get(name)?.inc(labels, value),
     time: (name, durationMs, labels = {}) => histograms.get(name)?.observe(labels, Math.max(0, durationMs) / 1_000),
     observe: (name, value) => histograms.get(name)?.observe(value),

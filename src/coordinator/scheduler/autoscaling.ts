@@ -3,7 +3,7 @@
 /** Time within which `workersWanted` workers would clear the queue. */
 const DRAIN_MS = 60_000;
 
-/** The pending tasks of one circuit, and the estimated time of each. */
+/** The pending tasks of one owner and circuit, and the estimated time of each. */
 export interface QueuedWork {
   readonly tasks: number;
   readonly proofMs: number;

@@ -1,6 +1,6 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
-import { type ErrorCode, toHex, ZkraftError } from '../../common/index.ts';
-import { type Lease, type RegisterWorkerRequest, RemoteError } from '../../common/rpc/index.ts';
+import { type ErrorCode, toHex, type WorkerFigures, ZkraftError } from '../../common/index.ts';
+import { type Lease, type RegisterWorkerRequest, RemoteError, type WorkerUsage } from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import { WORKER_CIRCUITS_MAX } from '../scheduler/index.ts';
 import type { CommandBody, LeaseRef, Worker } from '../state/index.ts';
@@ -125,4 +125,19 @@ export function notLeaderError(status: LogStatus | undefined): RemoteError {
       ...(redirect?.leaderAddress === undefined ? {} : { leaderGrpcAddress: redirect.leaderAddress }),
     },
   );
+}
+
+/** Reads a worker's own figures. They are only displayed, so a value out of range is clamped instead of rejected. */
+export function readUsage(usage: WorkerUsage | undefined): WorkerFigures | undefined {
+  if (usage === undefined) return undefined;
+  const clamp = (value: number | bigint): number => Math.min(Number.MAX_SAFE_INTEGER, Math.max(0, Number(value) || 0));
+  return {
+    threads: usage.threads,
+    busy_threads: usage.busyThreads,
+    memory_used_bytes: clamp(usage.memoryUsedBytes),
+    proofs_completed: clamp(usage.proofsCompleted),
+    proofs_failed: clamp(usage.proofsFailed),
+    proofs_per_minute: clamp(usage.proofsPerMinute),
+    uptime_seconds: usage.uptimeSeconds,
+  };
 }

@@ -5,7 +5,7 @@
  * whereas reports need only a live lease. Every call must carry the key with which the worker registered.
  */
 import type { handleUnaryCall, Metadata, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
-import { fromHex, type Logger, ZkraftError } from '../../common/index.ts';
+import { fromHex, type Logger, type WorkerAdvice, type WorkerFigures, ZkraftError } from '../../common/index.ts';
 import {
   type CoordinatorServiceServer,
   type Lease,
@@ -21,6 +21,7 @@ import {
   toServiceError,
   type WatchLeaderRequest,
   type WatchLeaderResponse,
+  type WorkerCondition,
 } from '../../common/rpc/index.ts';
 import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -41,6 +42,7 @@ import {
   checkRegistration,
   checkWorkerId,
   notLeaderError,
+  readUsage,
 } from './requests.ts';
 import type { TaskStreams } from './task-streams.ts';
 
@@ -54,6 +56,10 @@ export interface LeaderContext {
   readonly fleet: Fleet;
   readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
   readonly reports: Reports;
+  readonly status: {
+    recordUsage(workerId: string, usage: WorkerFigures | undefined): void;
+    conditionOf(workerId: string, isCalling: boolean): WorkerAdvice & { readonly state: string };
+  };
   readonly blockedBy: ZkraftError | undefined;
 }
 
@@ -244,6 +250,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     if (event?.kind === 'worker_refused') throw workerIdTaken(id);
     const kept = event?.kind === 'worker_added' ? event.kept.filter(isListed) : [];
     for (const lease of kept) leader.leases.renew(lease, now());
+    leader.status.recordUsage(id, readUsage(request.usage));
     const { term, clusterId } = replica.status();
     return {
       sessionId: BigInt(index),
@@ -252,6 +259,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       clusterId,
       keep: kept.map(toWire),
       notice: noticeFor(leader, command.worker),
+      condition: conditionFor(leader, id),
       followerAddresses: followerAddresses(replica),
     };
   }
@@ -276,6 +284,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const held = checkLeases(request.heldLeases, worker.id);
     leader.heartbeats.seen(worker.id, now());
     leader.fleet.recordLoaded(worker, checkLoadedCircuits(request.loadedCircuits));
+    leader.status.recordUsage(worker.id, readUsage(request.usage));
     const drop: LeaseRef[] = [];
     for (const lease of held) {
       if (taskUnder(replica.state, lease) === undefined) drop.push(lease);
@@ -290,7 +299,12 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     // Confirm leadership before telling the worker to discard leases, because a deposed leader may not know about
     // leases that its successor granted.
     if (drop.length > 0) await replica.log.readIndex();
-    return { term: replica.term, drop: drop.map(toWire), followerAddresses: followerAddresses(replica) };
+    return {
+      term: replica.term,
+      drop: drop.map(toWire),
+      followerAddresses: followerAddresses(replica),
+      condition: conditionFor(leader, worker.id),
+    };
   }
 
   /** The call names no worker ID to check. The interceptor in joining.ts rejects or ends a revoked worker's call. */
@@ -389,6 +403,11 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     sendReports: createReportStreams({ reports, callerOf, recordError }),
     fetchArtifact,
   };
+}
+
+function conditionFor({ status }: LeaderContext, workerId: string): WorkerCondition {
+  const { state, reason, remedy, command } = status.conditionOf(workerId, true);
+  return { state, reason: reason ?? '', remedy: remedy ?? '', command: command ?? '' };
 }
 
 function followerAddresses(replica: Replica): string[] {

@@ -29,7 +29,7 @@ export interface MemberStatus {
 export interface WorkerStatus {
   readonly worker_id: string;
   readonly identity: string;
-  readonly state: 'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'drained' | 'quarantined';
+  readonly state: WorkerStatus['liveness'] | 'stopping' | 'incompatible' | 'paused' | 'drained' | 'quarantined';
   readonly liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
   readonly host: string;
   readonly software_version: string;
@@ -43,6 +43,7 @@ export interface WorkerStatus {
   readonly speed: { readonly circuit_id: string; readonly ms_per_proof: number } | null;
   readonly drained: boolean;
   readonly quarantined: boolean;
+  readonly reason: string | null;
   readonly unschedulable_reason: string | null;
   readonly bad_proofs: number;
   readonly cached_circuits: number;

@@ -7,14 +7,22 @@
  * without being claimed can therefore never take effect, even if its gateway has crashed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type ErrorJson, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import {
+  type ErrorJson,
+  systemCodeOf,
+  type WorkerAdvice,
+  type WorkerFigures,
+  ZkraftError,
+} from '../../common/index.ts';
 import { type AuditContext, writeAudit } from '../audit.ts';
 import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
 import type { WorkerStatus } from './monitoring.ts';
 
 /** A worker and the tasks that are assigned to it, as the API describes them. */
-export interface WorkerDetails extends WorkerStatus {
+export interface WorkerDetails extends WorkerStatus, WorkerAdvice {
+  readonly memory_bytes: number;
+  readonly usage: WorkerFigures | null;
   readonly leases: { task_id: string; request_id: string; attempt: number; epoch: number; started: boolean }[];
 }
 

@@ -41,6 +41,17 @@ export interface ReadyFilter {
   readonly exceptCircuits?: readonly string[];
 }
 
+/** The pending tasks of one owner and circuit version. */
+export interface PendingCount {
+  readonly owner: string;
+  readonly circuitDigest: string;
+  /** Whether the owner has dedicated workers. */
+  readonly isDedicated: boolean;
+  readonly tasks: number;
+  /** Time since the oldest of the tasks was submitted. */
+  readonly ageMs: number;
+}
+
 export interface ReadyOwners {
   /** The owners that have pending tasks. */
   readonly owners: readonly string[];
@@ -506,23 +517,22 @@ export class PgSchedulingStore {
     );
   }
 
-  /**
-   * Counts pending tasks by circuit digest, and those among them whose owners have dedicated workers. The cost does not
-   * grow with the number of finished tasks.
-   */
-  async countPendingByCircuit(): Promise<ReadonlyMap<string, { tasks: number; dedicated: number }>> {
+  /** Counts pending tasks by owner and circuit. The cost does not grow with the number of finished tasks. */
+  async countPending(): Promise<readonly PendingCount[]> {
     const rows = await this.#database.query(
       'counting pending tasks',
-      `SELECT circuit_digest, count(*) AS tasks,
-              count(*) FILTER (WHERE owner IN (SELECT owner FROM owners WHERE dedicated_workers)) AS dedicated
-       FROM tasks WHERE status = 'pending' GROUP BY circuit_digest`,
+      `SELECT owner, circuit_digest, count(*) AS tasks,
+              owner IN (SELECT owner FROM owners WHERE dedicated_workers) AS is_dedicated,
+              extract(epoch FROM now() - min(created_at)) * 1000 AS age_ms
+       FROM tasks WHERE status = 'pending' GROUP BY owner, circuit_digest`,
     );
-    return new Map(
-      rows.map((row) => [
-        toHex(row.circuit_digest as Buffer),
-        { tasks: Number(row.tasks), dedicated: Number(row.dedicated) },
-      ]),
-    );
+    return rows.map((row) => ({
+      owner: row.owner as string,
+      circuitDigest: toHex(row.circuit_digest as Buffer),
+      isDedicated: row.is_dedicated as boolean,
+      tasks: Number(row.tasks),
+      ageMs: Number(row.age_ms),
+    }));
   }
 
   /**

@@ -70,10 +70,35 @@ export interface Backend {
   device: string;
 }
 
+/** What a worker says about itself. The leader keeps it in memory for display, and does not schedule by it. */
+export interface WorkerUsage {
+  threads: number;
+  busyThreads: number;
+  /** reserved for loaded keys and running proofs */
+  memoryUsedBytes: bigint;
+  /** since the process started */
+  proofsCompleted: bigint;
+  proofsFailed: bigint;
+  proofsPerMinute: number;
+  uptimeSeconds: number;
+}
+
+/** The leader's view of a worker, for the worker's operator. */
+export interface WorkerCondition {
+  /** such as active, drained or incompatible */
+  state: string;
+  /** why the worker receives no tasks; empty if it does */
+  reason: string;
+  /** empty if no action is needed */
+  remedy: string;
+  /** a command line that belongs to the remedy, or empty */
+  command: string;
+}
+
 export interface RegisterWorkerRequest {
   workerId: string;
   softwareVersion: string;
-  /** number of assignments that the worker runs concurrently */
+  /** number of assignments that the worker can hold */
   slots: number;
   backends: Backend[];
   cachedCircuits: CircuitRef[];
@@ -92,6 +117,7 @@ export interface RegisterWorkerRequest {
   taskKinds: string[];
   /** memory that the worker offers for keys and running proofs */
   memoryBytes: bigint;
+  usage?: WorkerUsage | undefined;
 }
 
 export interface RegisterWorkerResponse {
@@ -106,6 +132,7 @@ export interface RegisterWorkerResponse {
   notice: string;
   /** host:port of every other coordinator */
   followerAddresses: string[];
+  condition?: WorkerCondition | undefined;
 }
 
 export interface SendHeartbeatRequest {
@@ -115,6 +142,7 @@ export interface SendHeartbeatRequest {
   draining: boolean;
   /** manifest digests of up to 256 circuits whose keys are in memory */
   loadedCircuits: Uint8Array[];
+  usage?: WorkerUsage | undefined;
 }
 
 export interface SendHeartbeatResponse {
@@ -123,6 +151,7 @@ export interface SendHeartbeatResponse {
   drop: Lease[];
   /** as in RegisterWorkerResponse */
   followerAddresses: string[];
+  condition?: WorkerCondition | undefined;
 }
 
 export interface WatchLeaderRequest {
@@ -506,6 +535,214 @@ export const Backend: MessageFns<Backend> = {
   },
 };
 
+function createBaseWorkerUsage(): WorkerUsage {
+  return {
+    threads: 0,
+    busyThreads: 0,
+    memoryUsedBytes: 0n,
+    proofsCompleted: 0n,
+    proofsFailed: 0n,
+    proofsPerMinute: 0,
+    uptimeSeconds: 0,
+  };
+}
+
+export const WorkerUsage: MessageFns<WorkerUsage> = {
+  encode(message: WorkerUsage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.threads !== 0) {
+      writer.uint32(8).uint32(message.threads);
+    }
+    if (message.busyThreads !== 0) {
+      writer.uint32(16).uint32(message.busyThreads);
+    }
+    if (message.memoryUsedBytes !== 0n) {
+      if (BigInt.asUintN(64, message.memoryUsedBytes) !== message.memoryUsedBytes) {
+        throw new globalThis.Error("value provided for field message.memoryUsedBytes of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.memoryUsedBytes);
+    }
+    if (message.proofsCompleted !== 0n) {
+      if (BigInt.asUintN(64, message.proofsCompleted) !== message.proofsCompleted) {
+        throw new globalThis.Error("value provided for field message.proofsCompleted of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.proofsCompleted);
+    }
+    if (message.proofsFailed !== 0n) {
+      if (BigInt.asUintN(64, message.proofsFailed) !== message.proofsFailed) {
+        throw new globalThis.Error("value provided for field message.proofsFailed of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.proofsFailed);
+    }
+    if (message.proofsPerMinute !== 0) {
+      writer.uint32(49).double(message.proofsPerMinute);
+    }
+    if (message.uptimeSeconds !== 0) {
+      writer.uint32(56).uint32(message.uptimeSeconds);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WorkerUsage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWorkerUsage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.threads = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.busyThreads = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.memoryUsedBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.proofsCompleted = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.proofsFailed = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.proofsPerMinute = reader.double();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.uptimeSeconds = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseWorkerCondition(): WorkerCondition {
+  return { state: "", reason: "", remedy: "", command: "" };
+}
+
+export const WorkerCondition: MessageFns<WorkerCondition> = {
+  encode(message: WorkerCondition, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.state !== "") {
+      writer.uint32(10).string(message.state);
+    }
+    if (message.reason !== "") {
+      writer.uint32(18).string(message.reason);
+    }
+    if (message.remedy !== "") {
+      writer.uint32(26).string(message.remedy);
+    }
+    if (message.command !== "") {
+      writer.uint32(34).string(message.command);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WorkerCondition {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWorkerCondition();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.state = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.remedy = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.command = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 function createBaseRegisterWorkerRequest(): RegisterWorkerRequest {
   return {
     workerId: "",
@@ -519,6 +756,7 @@ function createBaseRegisterWorkerRequest(): RegisterWorkerRequest {
     lostTerm: 0n,
     taskKinds: [],
     memoryBytes: 0n,
+    usage: undefined,
   };
 }
 
@@ -562,6 +800,9 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
         throw new globalThis.Error("value provided for field message.memoryBytes of type uint64 too large");
       }
       writer.uint32(88).uint64(message.memoryBytes);
+    }
+    if (message.usage !== undefined) {
+      WorkerUsage.encode(message.usage, writer.uint32(98).fork()).join();
     }
     return writer;
   },
@@ -667,6 +908,14 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
             message.memoryBytes = reader.uint64() as bigint;
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.usage = WorkerUsage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -689,6 +938,7 @@ function createBaseRegisterWorkerResponse(): RegisterWorkerResponse {
     keep: [],
     notice: "",
     followerAddresses: [],
+    condition: undefined,
   };
 }
 
@@ -723,6 +973,9 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     }
     for (const v of message.followerAddresses) {
       writer.uint32(66).string(v!);
+    }
+    if (message.condition !== undefined) {
+      WorkerCondition.encode(message.condition, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -796,6 +1049,14 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
             message.followerAddresses.push(reader.string());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.condition = WorkerCondition.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -810,7 +1071,7 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
 };
 
 function createBaseSendHeartbeatRequest(): SendHeartbeatRequest {
-  return { workerId: "", sessionId: 0n, heldLeases: [], draining: false, loadedCircuits: [] };
+  return { workerId: "", sessionId: 0n, heldLeases: [], draining: false, loadedCircuits: [], usage: undefined };
 }
 
 export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
@@ -832,6 +1093,9 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
     }
     for (const v of message.loadedCircuits) {
       writer.uint32(42).bytes(v!);
+    }
+    if (message.usage !== undefined) {
+      WorkerUsage.encode(message.usage, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -889,6 +1153,14 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
             message.loadedCircuits.push(reader.bytes());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.usage = WorkerUsage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -903,7 +1175,7 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
 };
 
 function createBaseSendHeartbeatResponse(): SendHeartbeatResponse {
-  return { term: 0n, drop: [], followerAddresses: [] };
+  return { term: 0n, drop: [], followerAddresses: [], condition: undefined };
 }
 
 export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
@@ -919,6 +1191,9 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
     }
     for (const v of message.followerAddresses) {
       writer.uint32(26).string(v!);
+    }
+    if (message.condition !== undefined) {
+      WorkerCondition.encode(message.condition, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -958,6 +1233,14 @@ export const SendHeartbeatResponse: MessageFns<SendHeartbeatResponse> = {
             }
 
             message.followerAddresses.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.condition = WorkerCondition.decode(reader, reader.uint32());
             continue;
           }
         }

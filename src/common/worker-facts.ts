@@ -1,0 +1,73 @@
+/** The facts about a worker that its own host, the leader and the console all show, and their wording. */
+import { formatBytes } from './plural.ts';
+
+/** Why a worker receives no tasks, and what to do about it. Each field is null if it does not apply. */
+export interface WorkerAdvice {
+  readonly reason: string | null;
+  readonly remedy: string | null;
+  /** A command line that belongs to the remedy. */
+  readonly command: string | null;
+}
+
+/** What a worker measures about itself. The totals count from the start of its process. */
+export interface WorkerFigures {
+  readonly threads: number;
+  readonly busy_threads: number;
+  readonly memory_used_bytes: number;
+  readonly proofs_completed: number;
+  readonly proofs_failed: number;
+  readonly proofs_per_minute: number;
+  readonly uptime_seconds: number;
+}
+
+/** The body of a worker's `GET /health`. docs/guides/worker.md describes the fields. */
+export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
+  /** The state in which the leader sees the worker, or `disconnected`. */
+  readonly state: string;
+  readonly worker_id: string;
+  readonly version: string;
+  readonly backend: string;
+  readonly connected: boolean;
+  readonly coordinator: string | null;
+  readonly term: number;
+  readonly draining: boolean;
+  readonly running: number;
+  readonly queued: number;
+  readonly slots: number;
+  readonly memory_bytes: number;
+  readonly reports_pending: number;
+}
+
+/** The states in which a worker receives no tasks. A paused worker still does if no other worker can take them. */
+export const OUT_OF_SERVICE: readonly string[] = ['drained', 'quarantined', 'incompatible', 'stopping', 'disconnected'];
+
+export const workerAdvice = (reason?: string, remedy?: string, command?: string): WorkerAdvice => ({
+  reason: reason || null,
+  remedy: remedy || null,
+  command: command || null,
+});
+
+export const STOPPING_ADVICE = workerAdvice('The worker is shutting down, and only finishes its running tasks.');
+
+/** `name` is the worker ID or the identity that is quarantined. */
+export const quarantineAdvice = (name: string): WorkerAdvice =>
+  workerAdvice(
+    'An administrator quarantined the worker, or the leader did after invalid proofs.',
+    "Find the cause in the leader's log. Then release the worker, with an admin key:",
+    `zkraft admin workers release ${name}`,
+  );
+
+export function formatUptime(seconds: number): string {
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`;
+  return seconds < 172_800 ? `${Math.floor(seconds / 3_600)} h` : `${Math.floor(seconds / 86_400)} days`;
+}
+
+/** Formats a worker's figures by label. `memoryBytes` is the memory that the worker offers. */
+export const describeFigures = (figures: WorkerFigures, memoryBytes: number) => ({
+  Threads: `${figures.busy_threads} of ${figures.threads} busy`,
+  Proofs: `${figures.proofs_completed.toLocaleString('en')} completed, ${figures.proofs_failed.toLocaleString('en')} failed`,
+  Rate: `${figures.proofs_per_minute.toLocaleString('en')} proofs/min`,
+  Memory: `${formatBytes(figures.memory_used_bytes)} of ${formatBytes(memoryBytes)} in use`,
+  Uptime: formatUptime(figures.uptime_seconds),
+});
