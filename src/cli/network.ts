@@ -24,6 +24,7 @@ import {
   readLocalNetwork,
 } from '../dev/local-network.ts';
 import { storedKind } from '../dev/postgres/layout.ts';
+import { isWorkerDirectory } from './local-worker.ts';
 import { CLUSTER_DIR, settingsOf, stringOption, usageError } from './options.ts';
 import { readLogin } from './saved-login.ts';
 import type { Terminal } from './terminal.ts';
@@ -85,6 +86,30 @@ function locateGateway({ url, dir }: NetworkArgs): string | LocalNetwork {
     'no network was found; start one in this directory with zkraft dev, or name one with --url or zkraft login URL',
     { field: 'url' },
   );
+}
+
+/**
+ * Returns the data directory of the worker that `zkraft status` shows instead of a network: the worker of `--dir` or the
+ * working directory. A URL, or a local network that runs there, takes precedence unless `worker` is set. Throws `usage`
+ * if `worker` is set and there is none.
+ */
+export function findWorker({
+  url,
+  dir,
+  worker,
+}: NetworkArgs & { readonly worker?: boolean | undefined }): string | undefined {
+  if (url !== undefined || (!worker && dir === undefined && process.env.ZKRAFT_URL)) return undefined;
+  const candidates =
+    dir === undefined ? candidatesIn('.', process.env.ZKRAFT_DATA_DIR || undefined) : candidatesIn(dir);
+  const found = candidates.find(isWorkerDirectory);
+  if (found === undefined && worker) {
+    throw usageError(
+      `no worker has run in ${resolve(dir ?? '.')}, or you may not read its files; name the worker's data directory with --dir`,
+      'dir',
+    );
+  }
+  if (found === undefined || (!worker && candidates.some((path) => readLocalNetwork(path)?.running))) return undefined;
+  return announce(found, `the worker in ${found} (for a network, give --url)`);
 }
 
 const DATABASE_KEYS = ['url', 'host', 'port', 'database', 'user', 'password'].map(

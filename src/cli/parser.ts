@@ -82,8 +82,17 @@ export function createParser(
 const complete: FallbackCompletionFunction = (current, _, filter, done) =>
   filter((_error, words = []) => done(words.filter((word) => current.startsWith('-') || !word.startsWith('-'))));
 
-/** Replaces `-h` and the command or subcommand `help` with `--help`, and the subcommand `list` with `ls`. */
+/**
+ * Replaces `-h` and the command or subcommand `help` with `--help`, the subcommand `list` with `ls`, and `worker status`
+ * with `status --worker`.
+ */
 export function standardArguments(args: readonly string[]): string[] {
+  if (args[0] === 'worker' && args[1] === 'status')
+    return standardArguments([
+      'status',
+      '--worker',
+      ...args.slice(2).map((word) => word.replace(/^--data-dir/, '--dir')),
+    ]);
   const argv = args.map((word) => (word === '-h' ? '--help' : word));
   const subcommand = argv[0] === 'admin' ? 2 : 1;
   const help = argv.slice(0, subcommand + 1).indexOf('help');

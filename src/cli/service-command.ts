@@ -28,7 +28,13 @@ export function serviceCommand(definition: {
   /** Converts those flags to settings flags. */
   readonly settingsFrom?: (argv: Readonly<Record<string, unknown>>) => Promise<Record<string, unknown>>;
   /** Starts the service. Adds each opened resource to `group`, which closes the resources on shutdown. */
-  readonly start: (config: Config, group: ServiceGroup, logger: Logger, signal: AbortSignal) => Promise<RunningService>;
+  readonly start: (
+    config: Config,
+    group: ServiceGroup,
+    logger: Logger,
+    signal: AbortSignal,
+    terminal: Terminal,
+  ) => Promise<RunningService>;
 }): CommandModule {
   return defineCommand(
     definition.name,
@@ -59,14 +65,14 @@ export function serviceCommand(definition: {
       const { ServiceGroup } = await import('../launch/lifecycle.ts');
       const group = new ServiceGroup(logger);
       try {
-        const service = group.add(await definition.start(config, group, logger, signal));
+        const service = group.add(await definition.start(config, group, logger, signal, events));
         const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
         const announce = (event: string, text: string): void =>
           events.event({ event, service: service.name, ...service.addresses }, [
             `${service.name} ${text}: ${addresses.join(', ')}`,
           ]);
         if (service.ready !== undefined) announce('started', 'has started and is not ready yet');
-        void Promise.resolve(service.ready).then(() => announce('ready', 'is ready'));
+        void Promise.resolve(service.ready).then(() => announce('ready', service.readyText?.() ?? 'is ready'));
         await Promise.race([stopped(signal), service.done ?? stopped(signal)]);
       } catch (thrown) {
         if (!hasJsonLogs || argv.json || !logger.isLevelEnabled('fatal')) throw thrown;

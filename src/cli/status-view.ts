@@ -1,5 +1,13 @@
 /** Formats the text of `zkraft status`, which fits a terminal of 80 columns. */
-import type { ClusterStatus, GatewayHealth, Identity, Problem, Statistics, Usage } from '../client/index.ts';
+import type {
+  ClusterStatus,
+  ClusterWorker,
+  GatewayHealth,
+  Identity,
+  Problem,
+  Statistics,
+  Usage,
+} from '../client/index.ts';
 import { formatBytes, plural } from '../common/index.ts';
 import { table, wrapText } from './terminal.ts';
 
@@ -42,15 +50,20 @@ export function statusLines(status: NetworkStatus, { withDays }: { readonly with
   ];
 }
 
-const fact = (label: string, text: string): string[] =>
+/** Formats a label and a wrapped text. */
+export const fact = (label: string, text: string): string[] =>
   wrapText(text, COLUMNS - LABEL_COLUMNS).map((line, i) => (i === 0 ? label : '').padEnd(LABEL_COLUMNS) + line);
 
 /** A command has a line of its own and is never wrapped, so that it can be copied. */
+export const remedyLines = (remedy: string, command: string | null | undefined): string[] => [
+  ...fact('Remedy', remedy),
+  ...(command ? [`${' '.repeat(LABEL_COLUMNS + 2)}${command}`] : []),
+];
+
 const problemLines = ({ severity, summary, detail = '', remedy, command }: Problem): string[] => [
   '',
   ...fact(severity === 'error' ? 'Error' : 'Warning', `${summary}. ${detail}`.trim()),
-  ...fact('Remedy', remedy),
-  ...(command === undefined ? [] : [`${' '.repeat(LABEL_COLUMNS + 2)}${command}`]),
+  ...remedyLines(remedy, command),
 ];
 
 function statisticsLines({ total, points, step_seconds, queue }: Statistics, status: NetworkStatus): string[] {
@@ -126,7 +139,7 @@ function clusterLines({ members, workers, worker_count }: ClusterStatus): string
     ),
     '',
     ...table(
-      ['WORKER', 'STATE', 'SLOTS', 'PROOFS/MIN', 'MS/PROOF'],
+      ['WORKER', 'STATE', 'SLOTS', 'LAST MINUTE', 'MS/PROOF'],
       shown.map((worker) => [
         shorten(worker.worker_id),
         worker.state,
@@ -136,12 +149,24 @@ function clusterLines({ members, workers, worker_count }: ClusterStatus): string
       ]),
     ),
     ...(worker_count > shown.length ? [`${worker_count - shown.length} more; run zkraft admin workers ls.`] : []),
-    ...shown
-      .filter((worker) => worker.state === 'active' && worker.unschedulable_reason !== null)
-      .flatMap((worker) =>
-        wrapText(`${shorten(worker.worker_id)} receives no tasks: ${worker.unschedulable_reason}`, COLUMNS),
-      ),
+    ...reasonLines(workers),
   ];
+}
+
+/** Says why workers have no tasks. Each reason appears once, because a fleet usually shares it. */
+function reasonLines(workers: readonly ClusterWorker[]): string[] {
+  const groups = new Map<string, { readonly first: string; readonly others: number }>();
+  for (const { worker_id, reason } of workers) {
+    if (reason === null) continue;
+    const { first = worker_id, others = -1 } = groups.get(reason) ?? {};
+    groups.set(reason, { first, others: others + 1 });
+  }
+  const lines = [...groups]
+    .slice(0, WORKERS_SHOWN_MAX)
+    .flatMap(([reason, { first, others }]) =>
+      wrapText(`${shorten(first)}${others > 0 ? ` and ${plural(others, 'other')}` : ''}: ${reason}`, COLUMNS),
+    );
+  return lines.length === 0 ? [] : ['', ...lines, 'For details and remedies, run zkraft admin workers show WORKER.'];
 }
 
 /** Shortens a long name in the middle, because generated worker IDs differ at the end. */

@@ -27,7 +27,7 @@ const MEASURE_MS_MIN = 1_000;
 export class Terminal {
   readonly json: boolean;
   readonly #streams: Streams;
-  readonly #bars = new Set<Progress>();
+  readonly #bars = new Set<Pick<Progress, 'stop'>>();
 
   constructor(json: boolean, streams: Streams = process) {
     this.json = json;
@@ -112,7 +112,31 @@ export class Terminal {
     return { update, stop: progress.stop };
   }
 
-  /** Erases all progress bars. */
+  /**
+   * Returns a line that stays below the other output, or undefined without a terminal. `show` replaces it with as many of
+   * the leading `parts` as fit, because a line that wraps could not be erased.
+   */
+  statusLine(): { show(parts: readonly string[]): void; stop(): void } | undefined {
+    const stream = this.#streams.stderr;
+    if (this.json || stream.isTTY !== true) return undefined;
+    const line = {
+      show: (parts: readonly string[]): void => {
+        const columns = (stream.columns || 80) - 1;
+        const [text = ''] = fill(
+          parts.map((part, i) => (i === 0 ? part : `| ${part}`)),
+          columns,
+        );
+        if (this.#bars.has(line)) stream.write(ERASE_LINE + text.slice(0, columns));
+      },
+      stop: (): void => {
+        if (this.#bars.delete(line)) stream.write(ERASE_LINE);
+      },
+    };
+    this.#bars.add(line);
+    return line;
+  }
+
+  /** Erases all progress bars and status lines. */
   stopProgress(): void {
     for (const bar of this.#bars) bar.stop();
   }

@@ -402,7 +402,7 @@ export const SETTINGS = {
   'worker.concurrency': setting(
     count(0, 256),
     0,
-    'Number of prover threads; 0 chooses the number based on the available CPUs and memory.',
+    'Number of threads that compute, up to 256; 0 chooses the number based on the available CPUs and memory.',
   ),
   'worker.heartbeat_interval': setting(
     timer,
@@ -496,7 +496,11 @@ export const SETTINGS = {
     '127.0.0.1',
     'Listen address for the health and metrics endpoints of a coordinator or worker. A non-loopback address requires worker.token or, on a coordinator, coordinator.private_network.',
   ),
-  'metrics.port': setting(port, 9464, "Port for a worker's health and metrics; 0 selects a free port."),
+  'metrics.port': setting(
+    port,
+    9464,
+    "Port for a worker's health and metrics; 0 selects a free port, as does the default if it is in use.",
+  ),
   'metrics.token': setting(
     textMatching('^([!-~]{16,256})?$'),
     '',

@@ -12,6 +12,8 @@ export interface RunningService {
   readonly addresses: Readonly<Record<string, string>>;
   /** A promise that resolves when the service can do its work. If absent, the service is ready once it has started. */
   readonly ready?: Promise<void>;
+  /** Returns the words to print after `ready`, if "is ready" would mislead. */
+  readonly readyText?: () => string | undefined;
   /** A promise that rejects on a fatal error, after which the process should exit. */
   readonly done?: Promise<void>;
   /** Timeout for `close`. Defaults to 20 s. */

@@ -1,7 +1,7 @@
 /** Starts a worker agent from settings. */
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import {
   checkBindAddress,
   isJoinToken,
@@ -11,6 +11,7 @@ import {
   messageOf,
   parseJoinToken,
   VERSION,
+  type WorkerHealth,
   workerIdPrefix,
   ZkraftError,
 } from '../common/index.ts';
@@ -31,6 +32,7 @@ import {
   readBudget,
   startWorker,
   type WorkerAccess,
+  type WorkerOptions,
 } from '../worker/index.ts';
 import { credentialsOf } from './credentials.ts';
 import type { RunningService } from './lifecycle.ts';
@@ -52,6 +54,8 @@ template Power() {
   signal output y <== s[999] * x;
 }
 component main = Power();`;
+/** A worker that has any of these settings is meant to run without joining. */
+const NETWORK_SETTINGS = ['worker.coordinator_address', 'worker.token', 'tls.cert_file'] as const;
 
 export async function launchWorker(
   config: Config,
@@ -65,8 +69,9 @@ export async function launchWorker(
     joined?: JoinedIdentity | undefined;
     /** Overrides for the worker's shutdown timeouts. */
     limits?: { drainMs: number; flushMs: number };
+    display?: Pick<WorkerOptions, 'onHealth' | 'healthLogger'> | undefined;
   },
-): Promise<RunningService> {
+): Promise<RunningService & { health(): WorkerHealth }> {
   const { joined } = dependencies;
   const identity = readTlsIdentity(config);
   const id =
@@ -76,6 +81,9 @@ export async function launchWorker(
   checkListener(config, joined !== undefined);
   const access = joined === undefined ? accessLoader(config) : () => joined.access();
   const dir = await workerDirectory(config);
+  const hasNetwork =
+    (joined ?? dependencies.coordinatorAddresses) !== undefined ||
+    NETWORK_SETTINGS.some((key) => config.sourceOf(key) !== 'default');
   const worker = await startWorker({
     ...config.settings,
     id,
@@ -89,7 +97,9 @@ export async function launchWorker(
     preloadCircuits: PRELOAD_CIRCUITS,
     keyDir: dir,
     access,
-    httpPort: joined === undefined ? config.get('metrics.port') : await joinedHttpPort(config),
+    httpPort: await httpPortOf(config),
+    unjoinedDir: hasNetwork ? undefined : resolve(config.get('data.dir')),
+    ...dependencies.display,
     ...dependencies.limits,
     softwareVersion: VERSION,
     logger: dependencies.logger.child({ service: 'worker', worker_id: id }),
@@ -100,6 +110,8 @@ export async function launchWorker(
     addresses: { http: worker.httpUrl ?? '' },
     done: worker.done,
     ready: worker.ready,
+    readyText: () => (worker.state().state === 'drained' ? 'has loaded its keys, but is drained' : undefined),
+    health: () => worker.state(),
     closeMsMax: CLOSE_MS_MAX,
     close: () => worker.close(),
   };
@@ -146,8 +158,8 @@ function joinTokenOf(config: Config): string {
   );
 }
 
-/** Returns 0 if the default port is taken, so that the printed join command also works next to another worker. */
-async function joinedHttpPort(config: Config): Promise<number> {
+/** Returns 0 if the default port is taken, so that a worker also starts beside `zkraft dev` or another worker. */
+async function httpPortOf(config: Config): Promise<number> {
   const port = config.get('metrics.port');
   return config.sourceOf('metrics.port') === 'default' && !(await isPortFree(port)) ? 0 : port;
 }

@@ -3,28 +3,15 @@
  *
  * - /livez (from the shared HTTP server) covers only the process. Use /livez for probes that restart the worker,
  *   because a restart does not help when the coordinators are unavailable.
- * - /health succeeds while the worker is registered with a leader and the task stream is open.
- * - /ready additionally requires that the worker has loaded its usual keys and is not draining.
+ * - /health succeeds while the worker is registered with a leader that responds. Its `status` is `ok` only if the worker
+ *   can receive tasks.
+ * - /ready succeeds if the worker can receive tasks and has loaded its usual keys.
+ * - / has the body of /health, and always succeeds.
  */
 
 import type { Registry } from 'prom-client';
 import { createHttpServer, type HttpServer } from '../common/http/index.ts';
-import type { Logger } from '../common/index.ts';
-
-export interface WorkerState {
-  readonly workerId: string;
-  readonly connected: boolean;
-  /** Whether the worker has finished loading its usual keys. */
-  readonly preloaded: boolean;
-  /** Address of the connected coordinator. */
-  readonly coordinator: string | undefined;
-  readonly term: bigint;
-  readonly draining: boolean;
-  readonly running: number;
-  readonly queued: number;
-  readonly slots: number;
-  readonly reportsPending: number;
-}
+import { type Logger, OUT_OF_SERVICE, type WorkerHealth } from '../common/index.ts';
 
 export interface WorkerHttpOptions {
   readonly logger: Logger;
@@ -32,10 +19,13 @@ export interface WorkerHttpOptions {
   readonly isLocal: boolean;
   readonly registry: Registry | undefined;
   readonly metricsPath: string | undefined;
-  readonly state: () => WorkerState;
+  readonly health: () => WorkerHealth;
+  /** Returns whether the worker has finished loading its usual keys. */
+  readonly isPreloaded: () => boolean;
 }
 
-export function createWorkerHttp({ logger, isLocal, registry, metricsPath, state }: WorkerHttpOptions): HttpServer {
+export function createWorkerHttp(options: WorkerHttpOptions): HttpServer {
+  const { logger, isLocal, registry, metricsPath, health, isPreloaded } = options;
   const app = createHttpServer({
     logger,
     service: 'worker',
@@ -44,34 +34,27 @@ export function createWorkerHttp({ logger, isLocal, registry, metricsPath, state
     ...(metricsPath === undefined ? {} : { metricsPath }),
     bodyLimitBytes: 1024,
   });
+  const describe = () => {
+    const current = health();
+    return { status: statusOf(current), ...current };
+  };
+  app.get('/', async () => ({ service: 'worker', ...describe() }));
   app.get('/health', async (_request, reply) => {
-    const current = state();
-    reply.code(current.connected ? 200 : 503);
-    return { status: current.connected ? 'ok' : 'no coordinator', ...describe(current) };
+    const body = describe();
+    reply.code(body.connected ? 200 : 503);
+    return body;
   });
   app.get('/ready', async (_request, reply) => {
-    const current = state();
-    const status = readiness(current);
-    reply.code(status === 'ok' ? 200 : 503);
-    return { status, ...describe(current) };
+    const body = describe();
+    if (body.status === 'ok' && !isPreloaded()) body.status = 'loading keys';
+    reply.code(body.status === 'ok' ? 200 : 503);
+    return body;
   });
   return app;
 }
 
-function readiness({ draining, connected, preloaded }: WorkerState): string {
-  if (draining) return 'draining';
-  if (!connected) return 'no coordinator';
-  return preloaded ? 'ok' : 'loading keys';
+function statusOf({ state }: WorkerHealth): string {
+  if (state === 'disconnected') return 'no coordinator';
+  if (state === 'stopping') return 'draining';
+  return OUT_OF_SERVICE.includes(state) ? state : 'ok';
 }
-
-const describe = (current: WorkerState): Record<string, unknown> => ({
-  worker_id: current.workerId,
-  connected: current.connected,
-  coordinator: current.coordinator ?? null,
-  term: Number(current.term),
-  draining: current.draining,
-  running: current.running,
-  queued: current.queued,
-  slots: current.slots,
-  reports_pending: current.reportsPending,
-});

@@ -51,7 +51,7 @@ export class AssignmentIntake {
     const { workerId, tasks, logger } = this.#options;
     const key = leaseKey(lease);
     if (lease.workerId === workerId && tasks.revoke(key, outcome)) {
-      logger.info({ lease: key, outcome, reason: reason.slice(0, 200) }, 'the coordinator revoked the lease');
+      logger.debug({ lease: key, outcome, reason: reason.slice(0, 200) }, 'the coordinator revoked the lease');
     }
   }
 
@@ -72,7 +72,7 @@ export class AssignmentIntake {
     };
     const fresh = chunk.filter(({ lease }) => !tasks.has(leaseKey(lease)) && !reporter.isFinished(leaseKey(lease)));
     if (fresh.length === 0) {
-      logger.info(fields, 'received a duplicate assignment');
+      logger.debug(fields, 'received a duplicate assignment');
       acknowledge(first);
       return;
     }
@@ -124,7 +124,7 @@ export class AssignmentIntake {
         accepted.push({ lease, ...checkItem(assignment, item), requestId, timeoutMs, preparationMs, witnessLimits });
         // Consecutive tasks of one request share a log line.
         if (requestId === accepted.at(-2)?.requestId) continue;
-        logger.info({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
+        logger.debug({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
       } catch (thrown) {
         const { code, message } = ZkraftError.from(thrown);
         logger.error({ ...fields, code }, message);

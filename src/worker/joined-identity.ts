@@ -37,6 +37,7 @@ import {
   type WorkerCertificate,
 } from '../common/rpc/index.ts';
 import { keyFingerprint } from '../common/x509/index.ts';
+import { describeFault } from './connection-faults.ts';
 import type { WorkerAccess } from './options.ts';
 
 export interface JoinOptions {
@@ -236,6 +237,7 @@ async function callLeader<T>(
   call: (address: string) => Promise<T>,
 ): Promise<T> {
   const failures: RemoteError[] = [];
+  let remedy = '';
   const candidates = new Set(addresses);
   for (const address of candidates) {
     signal.throwIfAborted();
@@ -246,11 +248,15 @@ async function callLeader<T>(
       const error = fromServiceError(thrown);
       if (error.isTyped && !error.retryable && !['not_leader', 'outcome_unknown'].includes(error.code)) throw error;
       if (error.leaderGrpcAddress && candidates.size < 2 * addresses.length) candidates.add(error.leaderGrpcAddress);
-      failures.push(new RemoteError(error.code, `${address}: ${error.message}`));
+      const fault = describeFault(address, error);
+      remedy = fault.remedy;
+      failures.push(
+        new RemoteError(error.code, error.code === 'join_ca_mismatch' ? `${address}: ${error.message}` : fault.problem),
+      );
     }
   }
   if (failures[0] !== undefined && failures.every(({ code }) => code === 'join_ca_mismatch')) throw failures[0];
-  throw new ZkraftError('coordinator_unavailable', failures.map(({ message }) => message).join('; '));
+  throw new ZkraftError('coordinator_unavailable', `${failures.map(({ message }) => message).join('; ')}. ${remedy}`);
 }
 
 /** Returns the certificate with the pinned public key among those that a server presents. Sends no data. */
@@ -263,7 +269,9 @@ function discoverCa(address: string, fingerprint: string, signal: AbortSignal): 
   const timer = setTimeout(cancel, CALL_MS);
   signal.addEventListener('abort', cancel);
   return new Promise<string>((resolve, reject) => {
-    socket.on('error', (error) => reject(new ZkraftError('coordinator_unavailable', error.message)));
+    socket.on('error', (error) =>
+      reject(new ZkraftError('coordinator_unavailable', `${systemCodeOf(error)} ${error.message}`)),
+    );
     socket.once('secureConnect', () => {
       let presented = socket.getPeerCertificate(true);
       for (let depth = 0; presented?.raw !== undefined && depth < CERTIFICATES_MAX; depth += 1) {

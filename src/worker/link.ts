@@ -10,7 +10,15 @@
  *   coordinator that accepts and then drops connections does not cause a tight loop.
  * - Messages from an older term than the highest seen since registration are ignored.
  */
-import { type BackoffOptions, backoffMs, type Logger, ZkraftError } from '../common/index.ts';
+import {
+  type BackoffOptions,
+  backoffMs,
+  type Logger,
+  STOPPING_ADVICE,
+  type WorkerFigures,
+  workerAdvice,
+  ZkraftError,
+} from '../common/index.ts';
 import {
   type Backend,
   type CircuitRef,
@@ -20,10 +28,20 @@ import {
   RemoteError,
   type TaskAssignment,
   type TaskCancellation,
+  type WorkerCondition,
+  type WorkerUsage,
 } from '../common/rpc/index.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
 import { type Clock, sleep } from './clock.ts';
 import { Connection } from './connection.ts';
+import {
+  CHECK_NETWORK,
+  type Condition,
+  ConnectionFaults,
+  describeFault,
+  type Fault,
+  printable,
+} from './connection-faults.ts';
 import { LeaderWatch } from './leader-watch.ts';
 import type { WorkerAccess } from './options.ts';
 import { leaseKey } from './report.ts';
@@ -34,6 +52,7 @@ export interface LinkHost {
   cachedCircuits(): CircuitRef[];
   /** Returns the manifest digests of the circuits whose keys are in memory. */
   loadedCircuits(): Uint8Array[];
+  figures(): WorkerFigures;
   onAssignment(assignment: TaskAssignment, connection: Connection): void;
   onCancellation(cancellation: TaskCancellation): void;
   /** Called with the leases that the worker must give up, according to a registration or heartbeat response. */
@@ -50,6 +69,8 @@ export interface LinkHost {
 export interface LinkOptions {
   readonly workerId: string;
   readonly addresses: readonly string[];
+  /** See `WorkerOptions.unjoinedDir`. */
+  readonly unjoinedDir: string | undefined;
   readonly slots: number;
   readonly memoryBytes: number;
   readonly chunkMax: number;
@@ -79,6 +100,13 @@ const HEARTBEAT_MS_MIN = 20;
 const HEARTBEAT_MS_MAX = 60_000;
 const HEARTBEAT_DEADLINE_MS_MIN = 500;
 const HEARTBEAT_DEADLINE_MS_MAX = 5_000;
+/**
+ * Time without a response to a heartbeat after which the worker tells its operator that it is disconnected. It keeps the
+ * connection until two heartbeats have failed, because the leader may only be busy.
+ */
+const SILENCE_MS = 3_000;
+
+const WORKING: Condition = { state: 'active', ...workerAdvice() };
 
 export class Link {
   readonly #options: LinkOptions;
@@ -86,6 +114,10 @@ export class Link {
   readonly #book: AddressBook;
   readonly #stop = new AbortController();
   readonly #waiters = new Set<() => void>();
+  readonly #faults = new ConnectionFaults();
+  #leaderView = WORKING;
+  /** Time at which the oldest unanswered heartbeat of this connection was sent. */
+  #silentSinceMs: number | undefined;
   #connection: Connection | undefined;
   #watch: LeaderWatch | undefined;
   #everRegistered = false;
@@ -113,6 +145,22 @@ export class Link {
   /** The registered connection, or undefined while disconnected. */
   get current(): Connection | undefined {
     return this.#connection;
+  }
+
+  /** The leader's latest view of this worker, or why there is none. */
+  get condition(): Condition {
+    const { workerId, unjoinedDir, clock } = this.#options;
+    if (this.#draining) return { state: 'stopping', ...STOPPING_ADVICE };
+    if (this.#connection === undefined)
+      return this.#faults.explain(workerId, this.#everRegistered ? undefined : unjoinedDir);
+    if (this.#silentSinceMs === undefined || clock.nowMs() - this.#silentSinceMs < SILENCE_MS) return this.#leaderView;
+    const reason = `The leader at ${this.#connection.address} does not respond to heartbeats.`;
+    return { state: 'disconnected', ...workerAdvice(reason, CHECK_NETWORK) };
+  }
+
+  /** The memory that the worker offers the leader. */
+  get memoryBytes(): number {
+    return this.#options.memoryBytes;
   }
 
   get term(): bigint {
@@ -163,7 +211,8 @@ export class Link {
       const address = this.#book.current;
       this.#registered = false;
       this.#heartbeatAcknowledged = false;
-      const error = await this.#attempt(address);
+      const access = this.#options.access();
+      const error = await this.#attempt(address, access);
       if (this.#stop.signal.aborted) return;
       // A redirect to the leader does not count as a failed registration.
       const isRedirect = !this.#registered && Boolean(error.leaderGrpcAddress);
@@ -172,8 +221,12 @@ export class Link {
       const timing = this.#retryTiming(error, this.#heartbeatAcknowledged);
       const waitMs = timing === 'now' ? 0 : backoffMs(this.#retries++, this.#options.backoff, this.#options.random());
       const details = { coordinator: address, code: error.code, retry_in_ms: Math.round(waitMs) };
-      logger[isRedirect ? 'info' : 'warn'](details, error.message);
-      this.#throwIfFatal(error);
+      const fault = describeFault(address, error, this.#registered ? undefined : access.credentials !== undefined);
+      this.#faults.record(address, error, fault, clock.nowMs());
+      // The monitor warns of a fault that lasts, once instead of at every attempt.
+      if (this.#registered) logger.info(details, `lost the leader: ${fault.problem}`);
+      logger.debug(details, error.message);
+      this.#throwIfFatal(error, fault);
       if (this.#registered && error.code === 'worker_id_taken') this.#recordEviction();
       await sleep(clock, waitMs, this.#stop.signal);
     }
@@ -207,7 +260,7 @@ export class Link {
     );
   }
 
-  #throwIfFatal(error: RemoteError): void {
+  #throwIfFatal(error: RemoteError, { problem, remedy }: Fault): void {
     const { registerRetries } = this.#options;
     // Treat a code in `FATAL_CODES` as fatal only if the error has an `ErrorDetail` (`isTyped`), which shows that a
     // coordinator sent the error. A proxy can return the same gRPC status codes.
@@ -216,7 +269,7 @@ export class Link {
     if (registerRetries > 0 && this.#failures >= registerRetries) {
       throw new ZkraftError(
         'coordinator_unavailable',
-        `the worker could not register with a coordinator and gave up after ${this.#failures} consecutive failed registrations (worker.register_retries); last error: ${error.message}`,
+        `the worker could not register with a coordinator and gave up after ${this.#failures} consecutive failed registrations (worker.register_retries); last error: ${problem}. ${remedy}`,
         { cause: error, field: 'worker.coordinator_address' },
       );
     }
@@ -225,8 +278,7 @@ export class Link {
   /**
    * Connects, registers and receives tasks until the connection closes. Resolves with the error that ended the attempt.
    */
-  async #attempt(address: string): Promise<RemoteError> {
-    const access = this.#options.access();
+  async #attempt(address: string, access: WorkerAccess): Promise<RemoteError> {
     const connection = this.#connect(address, access);
     const stop = (): void => connection.end(new RemoteError('shutting_down', 'the worker is stopping'));
     this.#stop.signal.addEventListener('abort', stop, { once: true });
@@ -242,8 +294,7 @@ export class Link {
       if (this.#draining) this.#heartbeatNow();
       return await connection.ended;
     } catch (thrown) {
-      if (!(thrown instanceof RemoteError)) return new RemoteError('internal', String(thrown), { cause: thrown });
-      return this.#everRegistered ? thrown : withTlsHint(thrown, access.credentials !== undefined);
+      return thrown instanceof RemoteError ? thrown : new RemoteError('internal', String(thrown), { cause: thrown });
     } finally {
       stopHeartbeats();
       this.#watch?.follow([]);
@@ -291,6 +342,7 @@ export class Link {
       host: hostName,
       chunkMax,
       taskKinds: [...TASK_KINDS],
+      usage: toUsage(this.#host.figures()),
       lostTerm: this.#leaderLost ? this.#term : 0n,
     });
     if (response.term > this.#term) this.#resetBackoff();
@@ -306,13 +358,19 @@ export class Link {
       { coordinator: connection.address, term: String(response.term), held: held.length, kept: response.keep.length },
       'registered with the leader',
     );
-    if (response.notice !== '')
-      logger.warn(`the coordinator will not assign tasks to this worker: ${response.notice.slice(0, 300)}`);
+    this.#faults.clear();
+    this.#recordResponse(response.condition);
     const kept = new Set(response.keep.map(leaseKey));
     this.#host.onDrop(held.filter((lease) => !kept.has(leaseKey(lease))));
     const requestedMs = Number(response.heartbeatIntervalMs);
     const intervalMs = requestedMs > 0 ? requestedMs : this.#options.heartbeatIntervalMs;
     return Math.min(HEARTBEAT_MS_MAX, Math.max(HEARTBEAT_MS_MIN, intervalMs));
+  }
+
+  #recordResponse(condition: WorkerCondition | undefined): void {
+    this.#silentSinceMs = undefined;
+    const { state = 'active', reason = '', remedy = '', command = '' } = condition ?? {};
+    this.#leaderView = { state: printable(state), ...workerAdvice(...[reason, remedy, command].map(printable)) };
   }
 
   /**
@@ -345,6 +403,8 @@ export class Link {
 
   #onMessage({ term, event }: ReceiveTasksResponse, connection: Connection): void {
     if (connection.isClosed || this.#isStale(term)) return;
+    // An assignment ends the reason for which the worker was idle.
+    if (event?.$case === 'assignment' && this.#leaderView.state === 'active') this.#leaderView = WORKING;
     if (event?.$case === 'assignment') this.#host.onAssignment(event.value, connection);
     else if (event?.$case === 'cancellation') this.#host.onCancellation(event.value);
     else
@@ -391,11 +451,14 @@ export class Link {
           heldLeases: this.#host.heldLeases(),
           draining: this.#draining,
           loadedCircuits: this.#host.loadedCircuits(),
+          usage: toUsage(this.#host.figures()),
         };
-        const { term, drop, followerAddresses } = await connection.heartbeat(status, deadlineMs);
+        this.#silentSinceMs ??= this.#options.clock.nowMs();
+        const { term, drop, followerAddresses, condition } = await connection.heartbeat(status, deadlineMs);
         this.#host.onHeartbeat(lagMs, true);
         if (connection.isClosed || this.#isStale(term)) return;
         this.#heartbeatAcknowledged = true;
+        this.#recordResponse(condition);
         this.#resetBackoff();
         this.#setFollowers(followerAddresses);
         if (drop.length > 0) this.#host.onDrop(drop);
@@ -419,17 +482,15 @@ export class Link {
   }
 }
 
-/** Transport errors that occur before a TLS handshake could begin. */
-const UNREACHABLE = /ECONNREFUSED|ENOTFOUND|EHOSTUNREACH|ENETUNREACH|ETIMEDOUT|Name resolution/;
-
-/** Names the TLS settings if the coordinator accepted the TCP connection and then dropped it. */
-function withTlsHint(error: RemoteError, usesTls: boolean): RemoteError {
-  if (error.isTyped || error.code !== 'coordinator_unavailable' || UNREACHABLE.test(error.message)) return error;
-  const hint = usesTls
-    ? "this worker uses TLS: check that the coordinator does too, and that each side trusts the other's certificate"
-    : 'this worker does not use TLS: if the coordinator requires it, set tls.ca_file';
-  return new RemoteError(error.code, `${error.message.trim()} (${hint})`, { cause: error });
-}
+const toUsage = (figures: WorkerFigures): WorkerUsage => ({
+  threads: figures.threads,
+  busyThreads: figures.busy_threads,
+  memoryUsedBytes: BigInt(figures.memory_used_bytes),
+  proofsCompleted: BigInt(figures.proofs_completed),
+  proofsFailed: BigInt(figures.proofs_failed),
+  proofsPerMinute: figures.proofs_per_minute,
+  uptimeSeconds: figures.uptime_seconds,
+});
 
 const REDIRECTS_MAX = 3;
 

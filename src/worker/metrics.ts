@@ -48,11 +48,24 @@ export const WORKER_METRICS = {
   },
   worker_tasks_queued: {
     type: 'gauge',
-    help: 'Assignments waiting because this worker is at its concurrency limit. Batch tasks that are assigned together count as one assignment.',
+    help: 'Assignments waiting for a free slot. Batch tasks that are assigned together count as one assignment.',
   },
   worker_slots: {
     type: 'gauge',
-    help: 'Maximum number of assignments that this worker proves concurrently.',
+    help: 'Number of assignments that this worker can hold.',
+  },
+  worker_threads: {
+    type: 'gauge',
+    help: 'Number of threads with which this worker can compute.',
+  },
+  worker_threads_busy: {
+    type: 'gauge',
+    help: 'Threads that are computing.',
+  },
+  worker_state: {
+    type: 'gauge',
+    labels: ['state'],
+    help: '1 for the state in which the leader sees this worker (active, paused, drained, quarantined, incompatible or stopping) or for disconnected, and 0 for the other states.',
   },
   worker_reports_pending: {
     type: 'gauge',

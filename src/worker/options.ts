@@ -5,6 +5,7 @@ import type { Settings } from '../config/index.ts';
 import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
 import type { Clock } from './clock.ts';
+import type { HealthListener } from './monitor.ts';
 
 export type LoadCircuit = (artifacts: ArtifactStore, circuit: PinnedCircuit) => Promise<CircuitArtifacts>;
 
@@ -51,6 +52,12 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly httpPort?: number;
   /** Host name shown to operators. Default: `os.hostname()`. */
   readonly hostName?: string;
+  /** The data directory, if the worker has neither joined a network nor been given one. It says so if it cannot connect. */
+  readonly unjoinedDir?: string | undefined;
+  /** Receives the worker's health twice a second. */
+  readonly onHealth?: HealthListener | undefined;
+  /** Logger for the changes of state and the summaries. Default: `logger`. */
+  readonly healthLogger?: Logger | undefined;
   readonly clock?: Clock;
   /** Source of backoff jitter, in [0, 1). */
   readonly random?: () => number;

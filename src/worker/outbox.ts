@@ -103,7 +103,7 @@ export class Outbox {
       try {
         const connection = await connected(signal);
         await (report.kind === 'completion' ? sendCompletion(connection, report) : sendFailure(connection, report));
-        logger.info({ report: report.kind, ...taskLogFields(report) }, 'the coordinator acknowledged the task result');
+        logger.debug({ report: report.kind, ...taskLogFields(report) }, 'the coordinator acknowledged the task result');
         return 'acknowledged';
       } catch (thrown) {
         if (signal.aborted) return undefined;

@@ -27,6 +27,8 @@ export interface ReporterOptions extends Omit<OutboxOptions, 'onSettled'> {
 
 export class Reporter {
   readonly outbox: Outbox;
+  /** Accepted proofs and failed attempts. A task that was revoked or returned is in neither count. */
+  readonly totals = { completed: 0, failed: 0 };
   readonly #options: ReporterOptions;
   readonly #finished = new LRUCache<string, true>({ max: FINISHED_LEASES_MAX });
 
@@ -90,7 +92,10 @@ export class Reporter {
     const { circuitId } = task.circuit;
     try {
       const report = completionOf(task.lease, task.requestId, circuitId, result);
-      logger.info({ circuit: circuitId, ...taskLogFields(task), backend, timings }, 'proof generated');
+      if (logger.isLevelEnabled('debug')) {
+        const rounded = Object.fromEntries(Object.entries(timings).map(([name, ms]) => [name, Math.round(ms)]));
+        logger.debug({ circuit: circuitId, ...taskLogFields(task), backend, timings: rounded }, 'proof generated');
+      }
       this.outbox.add(report);
     } catch (thrown) {
       this.#onFailed(task, ZkraftError.from(thrown), 'failed');
@@ -121,6 +126,8 @@ export class Reporter {
   }
 
   #count(circuitId: string, outcome: Outcome): void {
+    if (outcome === 'completed') this.totals.completed += 1;
+    else if (outcome === 'failed' || outcome === 'timeout' || outcome === 'refused') this.totals.failed += 1;
     const circuit = builtInCircuit(circuitId) ? circuitId : 'other';
     this.#options.metrics.add('worker_tasks_total', { circuit, backend: this.#options.prover.backend, outcome });
   }

@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import type { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
-import { fromHex, isLoopback, type Logger, ZkraftError } from '../common/index.ts';
+import { fromHex, isLoopback, type Logger, OUT_OF_SERVICE, type WorkerHealth, ZkraftError } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry, registerMetrics } from '../common/metrics/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { loadCircuit } from '../prover/index.ts';
@@ -10,10 +10,11 @@ import { provingMemoryBytes, readBudget } from './budget.ts';
 import { Circuits } from './circuits.ts';
 import { type Clock, sleep, systemClock } from './clock.ts';
 import type { Connection } from './connection.ts';
-import { createWorkerHttp, type WorkerState } from './http.ts';
+import { createWorkerHttp } from './http.ts';
 import { AssignmentIntake } from './intake.ts';
 import { Link } from './link.ts';
 import { WORKER_METRICS, type WorkerMetrics } from './metrics.ts';
+import { Monitor, SAMPLE_MS } from './monitor.ts';
 import { checkOptions, LIMITS, type WorkerAccess, type WorkerOptions } from './options.ts';
 import { preloadKeys } from './preload.ts';
 import { taskLogFields } from './report.ts';
@@ -43,9 +44,12 @@ export interface Worker extends AsyncDisposable {
    * registered.
    */
   readonly done: Promise<void>;
-  /** Resolves when the worker has registered and loaded its usual keys. Never settles if the worker stops first. */
+  /**
+   * Resolves when the worker has loaded its usual keys and is registered with a leader that accepts its version. A drained
+   * worker counts, because it is released only after its restart. Never settles if the worker stops first.
+   */
   readonly ready: Promise<void>;
-  state(): WorkerState;
+  state(): WorkerHealth;
   /** Updates the certificate expiry metric after a renewal. Open connections keep their certificate. */
   recordCertificate(pem: string): void;
   /**
@@ -86,6 +90,9 @@ class RunningWorker implements Worker {
   readonly #http: HttpServer | undefined;
   readonly #slots: number;
   readonly #registry: Registry = createRegistry('worker');
+  readonly #monitor: Monitor;
+  readonly #startedMs: number;
+  #sampler: NodeJS.Timeout | undefined;
   #listening: Listening | undefined;
   #closing: Promise<void> | undefined;
   #isPreloaded = false;
@@ -109,6 +116,8 @@ class RunningWorker implements Worker {
       this.#resolveReady = resolve;
     });
     const clock = this.#clock;
+    this.#startedMs = clock.nowMs();
+    this.#monitor = new Monitor(options.healthLogger ?? logger, options.onHealth);
     const random = options.random ?? Math.random;
     const backoff = options.backoff;
     const shared = { clock, random, backoff, logger };
@@ -118,7 +127,12 @@ class RunningWorker implements Worker {
       metrics.set('worker_tasks_queued', this.#tasks.queued);
       metrics.set('worker_slots', this.#slots);
       metrics.set('worker_reports_pending', this.#reporter.outbox.size);
-      metrics.set('worker_connected', Number(this.#link.current !== undefined));
+      const health = this.state();
+      metrics.set('worker_connected', Number(health.connected));
+      metrics.set('worker_threads', health.threads);
+      metrics.set('worker_threads_busy', health.busy_threads);
+      for (const state of ['active', 'paused', ...OUT_OF_SERVICE])
+        metrics.set('worker_state', Number(state === health.state), { state });
     });
     this.#link = new Link(
       {
@@ -134,12 +148,14 @@ class RunningWorker implements Worker {
         heartbeatIntervalMs: options['worker.heartbeat_interval'],
         registerRetries: options['worker.register_retries'],
         workerKey,
+        unjoinedDir: options.unjoinedDir,
         access: () => this.#access(),
       },
       {
         heldLeases: () => this.#intake.heldLeases(),
         cachedCircuits: () => this.#circuits.cachedCircuits(),
         loadedCircuits: () => (prover.loadedCircuits ?? []).slice(-LOADED_CIRCUITS_MAX).map(fromHex),
+        figures: () => this.state(),
         onAssignment: (assignment, connection) => this.#intake.receive(assignment, connection),
         onCancellation: ({ lease, reason }) => {
           if (lease !== undefined) this.#intake.revoke(lease, reason === 'preempted' ? reason : 'cancelled', reason);
@@ -180,7 +196,7 @@ class RunningWorker implements Worker {
       circuit: (name, signal) => this.#circuits.get(name, signal),
       clock,
       onStart: (task) =>
-        this.#logger.info({ circuit: task.circuit.circuitId, ...taskLogFields(task) }, 'generating a proof'),
+        this.#logger.debug({ circuit: task.circuit.circuitId, ...taskLogFields(task) }, 'generating a proof'),
       onLongRunning: (task) => this.#reporter.reportStart(task),
       onEnd: (task, result) => this.#reporter.reportResult(task, result),
       onStageMs: (stage, ms) => metrics.time('worker_stage_duration_seconds', ms, { stage }),
@@ -201,7 +217,8 @@ class RunningWorker implements Worker {
             logger,
             registry: options['metrics.enabled'] ? registry : undefined,
             metricsPath: options['metrics.path'],
-            state: () => this.state(),
+            health: () => this.state(),
+            isPreloaded: () => this.#isPreloaded,
           });
   }
 
@@ -232,6 +249,7 @@ class RunningWorker implements Worker {
     this.#logger.info(
       {
         coordinators: coordinatorAddresses,
+        threads: this.#options.prover.threads,
         slots: this.#slots,
         backend: this.#options.prover.backend,
       },
@@ -243,13 +261,21 @@ class RunningWorker implements Worker {
       void this.abort();
     });
     void this.#preload();
+    this.#sample();
+    this.#sampler = setInterval(() => this.#sample(), SAMPLE_MS).unref();
+  }
+
+  #sample(): void {
+    const health = this.state();
+    this.#monitor.sample(health, this.#clock.nowMs());
+    if (this.#isPreloaded && health.connected && !['incompatible', 'stopping'].includes(health.state))
+      this.#resolveReady();
   }
 
   async #preload(): Promise<void> {
     const { prover, preloadCircuits: circuitsMax = 0, memoryBytes = provingMemoryBytes(this.#slots) } = this.#options;
     const stop = this.#stopPreloading;
-    const connected = () => this.#link.connected().catch(() => undefined);
-    const leader = await connected();
+    const leader = await this.#link.connected().catch(() => undefined);
     if (leader === undefined) return;
     if (circuitsMax > 0) {
       const options = { circuitsMax, bytesMax: memoryBytes / 2, circuits: this.#circuits, prover, leader };
@@ -258,21 +284,34 @@ class RunningWorker implements Worker {
       cancelTimeout();
     }
     this.#isPreloaded = true;
-    if ((await connected()) !== undefined && this.#closing === undefined) this.#resolveReady();
+    if (this.#closing === undefined) this.#sample();
   }
 
-  state(): WorkerState {
+  state(): WorkerHealth {
+    const { prover, softwareVersion } = this.#options;
+    const { condition, current, term, memoryBytes } = this.#link;
+    const { usage } = prover;
     return {
-      workerId: this.id,
-      connected: this.#link.current !== undefined,
-      preloaded: this.#isPreloaded,
-      coordinator: this.#link.current?.address,
-      term: this.#link.term,
-      draining: this.#tasks.draining,
+      worker_id: this.id,
+      ...condition,
+      version: softwareVersion,
+      backend: prover.backend,
+      connected: current !== undefined && condition.state !== 'disconnected',
+      coordinator: current?.address ?? null,
+      term: Number(term),
+      draining: this.#tasks.draining || condition.state === 'drained',
       running: this.#tasks.running,
       queued: this.#tasks.queued,
       slots: this.#slots,
-      reportsPending: this.#reporter.outbox.size,
+      threads: prover.threads,
+      busy_threads: usage.busyThreads,
+      memory_bytes: memoryBytes,
+      memory_used_bytes: Math.round(usage.memoryBytes),
+      proofs_completed: this.#reporter.totals.completed,
+      proofs_failed: this.#reporter.totals.failed,
+      proofs_per_minute: this.#monitor.proofsPerMinute,
+      uptime_seconds: Math.floor((this.#clock.nowMs() - this.#startedMs) / 1_000),
+      reports_pending: this.#reporter.outbox.size,
     };
   }
 
@@ -307,7 +346,9 @@ class RunningWorker implements Worker {
     this.#reporter.outbox.close();
     this.#circuits.close();
     this.#link.close();
+    clearInterval(this.#sampler);
     await this.#http?.close();
+    this.#monitor.summarize(this.state());
     this.#logger.info({ unreported: this.#reporter.outbox.size }, 'worker stopped');
     this.#resolveDone();
   }

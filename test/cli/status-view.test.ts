@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type NetworkStatus, statusLines } from '../../src/cli/status-view.ts';
+import { Terminal } from '../../src/cli/terminal.ts';
+import { statusLineParts } from '../../src/cli/worker-view.ts';
 import type { ClusterWorker, Problem } from '../../src/client/index.ts';
 
 const TOTAL = {
@@ -13,7 +15,7 @@ const RESPONSE = { success: true, request_id: 'r' } as const;
 const worker = (worker_id: string, fields: Partial<ClusterWorker> = {}) =>
   ({
     ...{ worker_id, state: 'active', slots: 4, used: 1, proofs_last_minute: 12_000, speed: null },
-    ...{ unschedulable_reason: null },
+    ...{ unschedulable_reason: null, reason: null },
     ...fields,
   }) as ClusterWorker;
 
@@ -57,18 +59,34 @@ test('only the slots of workers that can receive tasks count as capacity', () =>
     worker('b', { state: 'drained' }),
     worker('c', { state: 'quarantined' }),
     worker('d', { state: 'dead' }),
-    worker('e', { unschedulable_reason: 'its version is too old' }),
+    worker('e', { state: 'incompatible', reason: 'Its version is too old.' }),
   ]);
   assert.match(text, /^Capacity +1 of 4 slots in use; workers available: 1 of 5$/m);
-  assert.deepEqual(text.match(/(?<=^[a-e] {2,})\w+/gm), ['active', 'drained', 'quarantined', 'dead', 'active']);
-  assert.match(text, /^e receives no tasks: its version is too old$/m);
+  assert.deepEqual(text.match(/(?<=^[a-e] {2,})\w+/gm), ['active', 'drained', 'quarantined', 'dead', 'incompatible']);
+  assert.match(text, /^e: Its version is too old\.$/m);
+});
+
+test('a reason that a fleet shares is printed once', () => {
+  const text = textOf(Array.from({ length: 1_000 }, (_, i) => worker(`w${i}`, { reason: 'No tasks are waiting.' })));
+  assert.deepEqual(text.match(/.*waiting.*/g), ['w0 and 999 others: No tasks are waiting.']);
+});
+
+test("a worker's live line keeps its state, threads, total and rate within 80 columns", () => {
+  const written: string[] = [];
+  const stream = { isTTY: true, columns: 80, write: (text: string) => written.push(text.replace('\r\u001b[K', '<')) };
+  const terminal = new Terminal(false, { stdout: stream, stderr: stream } as never);
+  const proofs = { proofs_completed: 123_456_789, proofs_failed: 12_345, proofs_per_minute: 123_000 };
+  const health = { state: 'disconnected', threads: 256, busy_threads: 256, memory_used_bytes: 1, ...proofs };
+  terminal.statusLine()?.show(statusLineParts(health as never));
+  terminal.note('note');
+  assert.deepEqual(written, ['<disconnected | 256/256 threads busy | 123,456,789 proofs | 123,000/min', '<', 'note\n']);
 });
 
 test('long names and reasons fit in 80 columns', () => {
   const busy = { slots: 256, used: 256, speed: { circuit_id: 'c', ms_per_proof: 123_456.7 } };
   const text = textOf([
     worker(`${'host'.repeat(20)}-1f2e3d`, { ...busy, state: 'quarantined' }),
-    worker('b', { unschedulable_reason: 'reason '.repeat(30) }),
+    worker('b', { reason: 'reason '.repeat(30) }),
   ]);
   assert.deepEqual(
     text.split('\n').filter((line) => line.length > 80),

@@ -29,7 +29,7 @@ describe('task and worker administration', () => {
   let client: ReturnType<typeof createClient>;
 
   before(async () => {
-    const logging = ['--logging-level', 'info', '--logging-format', 'json', '--logging-output', log];
+    const logging = ['--logging-level', 'debug', '--logging-format', 'json', '--logging-output', log];
     // Use the slow backend, so that commands arrive while a proof is in progress.
     const slow = ['--zkp-backend', 'snarkjs'];
     const flags = [...slow, '--worker-concurrency', '1', '--worker-id', 'worker-1', ...logging];

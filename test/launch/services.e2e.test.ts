@@ -38,8 +38,8 @@ async function startCoordinator(grpcPort: string): Promise<TestProcess> {
 
 async function startWorker(id: string, workerEnv: NodeJS.ProcessEnv = {}): Promise<TestProcess> {
   const where = ['--worker-coordinator-address', coordinator.ready.grpc as string, '--data-dir', join(dir, id)];
-  const args = ['--worker-id', id, '--worker-concurrency', '1', '--metrics-port', '0', ...where, ...logging(id)];
-  const worker = await startService('worker', args, workerEnv);
+  const args = ['--worker-id', id, '--threads', '1', '--metrics-port', '0', ...where, ...logging(id)];
+  const worker = await startService('worker', [...args, '--backend', 'wasm', '--logging-level', 'debug'], workerEnv);
   workers.set(id, worker);
   return worker;
 }
@@ -195,6 +195,17 @@ describe('/livez, /health and /ready', () => {
   let worker: TestProcess;
   before(async () => {
     worker = workers.get('second') ?? (await startWorker('second'));
+  });
+
+  it("zkraft status in a worker's directory shows that worker, or that it has stopped", async () => {
+    const running = await zkraft(['status'], {}, join(dir, 'second'));
+    assert.equal(running.code, 0, running.stderr);
+    assert.match(
+      running.stdout,
+      /^Worker +second\nState +active$.*^Threads +0 of 1 busy\nProofs +1 completed, 0 failed$/ms,
+    );
+    const killed = await zkraft(['worker', 'status', '--data-dir', join(dir, 'first'), '--json']);
+    assert.deepEqual([killed.code, killed.json().state], [4, 'stopped']);
   });
 
   it('/livez, /health and /ready return 200 from every service in a healthy network', async () => {

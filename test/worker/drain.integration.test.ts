@@ -99,10 +99,10 @@ describe('worker shutdown', () => {
     leader.injectFault = (name) => (name === 'reportCompletion' ? new ZkraftError('overloaded', 'busy') : undefined);
     const started = await worker({ flushMs: 100 });
     leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => started.state().reportsPending === 1, 'a report was pending');
+    await leader.until(() => started.state().reports_pending === 1, 'a report was pending');
     leader.stop();
     await started.close();
-    assert.equal(started.state().reportsPending, 1);
+    assert.equal(started.state().reports_pending, 1);
   });
 
   it('Worker.close returns a running task to the leader even if the prover ignores the abort signal', async () => {
@@ -153,6 +153,23 @@ describe('worker HTTP endpoints', () => {
     assert.deepEqual(await statuses(started), [200, 200, 200]);
   });
 
+  it("the endpoints follow the leader's view, and an incompatible worker never announces that it is ready", async () => {
+    leader.condition = { state: 'incompatible', reason: 'Too\u001bold.', remedy: 'Upgrade.', command: '' };
+    const started = await worker({ httpPort: 0 });
+    for (const state of ['incompatible', 'drained']) {
+      leader.condition = { ...leader.condition, state };
+      await leader.until(() => started.state().state === state, `the worker is ${state}`);
+      assert.deepEqual(await statuses(started), [200, 200, 503]);
+      const { status, reason, remedy, draining } = JSON.parse((await get(started, '/health')).text);
+      assert.deepEqual([status, reason, remedy, draining], [state, 'Too old.', 'Upgrade.', state === 'drained']);
+      assert.deepEqual((await get(started, '/metrics')).text.match(/^worker_state.* 1$/gm), [
+        `worker_state{state="${state}"} 1`,
+      ]);
+      if (state === 'incompatible') assert.equal(await Promise.race([started.ready, 'not ready']), 'not ready');
+    }
+    await started.ready;
+  });
+
   it('/ready returns 503 as soon as the worker starts draining, while /health still returns 200', async () => {
     const { prover, open } = gatedProver();
     const started = await worker({ prover, httpPort: 0, drainMs: HOUR_MS });
@@ -173,7 +190,10 @@ describe('worker HTTP endpoints', () => {
       () => leader.completions.length === 1 && leader.failures.length === 1,
       'both tasks are reported',
     );
-    await leader.until(() => started.state().reportsPending === 0, 'all reports are acknowledged');
+    await leader.until(() => started.state().reports_pending === 0, 'all reports are acknowledged');
+    const { proofs_completed, proofs_failed, backend } = JSON.parse((await get(started, '/')).text);
+    assert.deepEqual([proofs_completed, proofs_failed, backend], [1, 1, 'snarkjs']);
+    await leader.until(() => leader.heartbeats.at(-1)?.usage?.proofsCompleted === 1n, 'the leader has the total');
     const { text } = await get(started, '/metrics');
     const declared = new Set(Object.keys(WORKER_METRICS));
     const shown = new Set([...text.matchAll(/^# TYPE (worker_\w+) /gm)].map(([, name]) => name as string));
@@ -183,6 +203,7 @@ describe('worker HTTP endpoints', () => {
       'worker_tasks_total{circuit="merkle-4",backend="snarkjs",outcome="failed"} 1',
       'worker_connected 1',
       'worker_slots 2',
+      'worker_state{state="active"} 1',
       'worker_reports_pending 0',
     ]) {
       assert.ok(text.includes(line), line);

@@ -407,7 +407,7 @@ describe('Raft terms', () => {
     const assignment = assignmentFor('w1', circuit);
     leader.assign(assignment);
     await leader.until(() => leader.of('reportCompletion').length === 1, 'the proof is reported');
-    await leader.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
+    await leader.until(() => started.state().reports_pending === 0, 'the report is acknowledged');
     leader.stop();
     await restored.until(() => restored.streams === 1, 'the worker has registered again');
     restored.assign(assignment);

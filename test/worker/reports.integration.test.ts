@@ -34,10 +34,10 @@ describe('proof reports', () => {
     await leader.until(() => prover.active === 1, 'proving has started');
     leader.stop();
     open();
-    await leader.until(() => started.state().reportsPending === 1, 'the proof is finished');
+    await leader.until(() => started.state().reports_pending === 1, 'the proof is finished');
     // Advance the fake clock by ten minutes, pausing in real time at each step so that connection attempts can fail.
     for (let s = 0; s < 600; s += 10) await clock.advance(10_000, 1);
-    assert.equal(started.state().reportsPending, 1);
+    assert.equal(started.state().reports_pending, 1);
     await leader.start();
     await until(async () => {
       await clock.advance(10_000);
@@ -46,7 +46,7 @@ describe('proof reports', () => {
     assert.deepEqual(leader.completions[0]?.lease, assignment.lease);
     const [, again] = leader.of<RegisterWorkerRequest>('registerWorker');
     assert.deepEqual(again?.heldLeases, [assignment.lease]);
-    await leader.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
+    await leader.until(() => started.state().reports_pending === 0, 'the report is acknowledged');
   });
 
   it('a worker resends a proof to the next leader if the previous leader crashes before acknowledging the proof', async () => {
@@ -60,7 +60,7 @@ describe('proof reports', () => {
     await next.until(() => next.completions.length === 1, 'the next leader receives the proof');
     assert.deepEqual(next.completions[0]?.lease, assignment.lease);
     assert.deepEqual(next.of<RegisterWorkerRequest>('registerWorker')[0]?.heldLeases, [assignment.lease]);
-    await next.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
+    await next.until(() => started.state().reports_pending === 0, 'the report is acknowledged');
   });
 
   it('a proof is resent after the task stream ends with a non-retryable error', async () => {
@@ -71,7 +71,7 @@ describe('proof reports', () => {
     leader.injectFault = () => undefined;
     leader.endStreams(new ZkraftError('foreign_cluster', 'the database belongs to another cluster'));
     await leader.until(() => leader.completions.length === 2, 'the proof is reported again');
-    await leader.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
+    await leader.until(() => started.state().reports_pending === 0, 'the report is acknowledged');
   });
 
   it('a proof is resent to the new leader after a redirect', async () => {
@@ -98,7 +98,7 @@ describe('proof reports', () => {
     const started = await worker();
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => leader.completions.length === 9, 'the report is sent nine times');
-    await leader.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
+    await leader.until(() => started.state().reports_pending === 0, 'the report is acknowledged');
   });
 
   for (const code of ['stale_lease', 'proof_invalid', 'task_cancelled'] as const) {
@@ -107,7 +107,7 @@ describe('proof reports', () => {
       const started = await worker();
       leader.assign(assignmentFor('w1', circuit));
       await leader.until(() => leader.completions.length === 1, 'the proof is reported');
-      await leader.until(() => started.state().reportsPending === 0, 'the report is discarded');
+      await leader.until(() => started.state().reports_pending === 0, 'the report is discarded');
       const before = leader.heartbeats.length;
       await leader.until(() => leader.heartbeats.length > before + 2, 'more heartbeats arrive');
       assert.equal(leader.completions.length, 1);
@@ -149,10 +149,10 @@ describe('proof reports', () => {
     leader.injectFault = (name) => (name === 'reportCompletion' ? new ZkraftError('overloaded', 'busy') : undefined);
     const started = await worker({ concurrency: 1 });
     for (let i = 0; i < 15; i += 1) leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => started.state().reportsPending === 15, 'all tasks are proved');
+    await leader.until(() => started.state().reports_pending === 15, 'all tasks are proved');
     await leader.until(() => leader.completions.length > 30, 'the reports are being retried');
     leader.injectFault = () => undefined;
-    await leader.until(() => started.state().reportsPending === 0, 'all reports are acknowledged');
+    await leader.until(() => started.state().reports_pending === 0, 'all reports are acknowledged');
     process.off('warning', recordWarning);
     assert.deepEqual(warnings, []);
   });
@@ -169,7 +169,7 @@ describe('failure reports', () => {
     const started = await worker({ prover });
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => leader.failures.length === 3, 'the report is sent three times');
-    await leader.until(() => started.state().reportsPending === 0, 'the report is acknowledged');
+    await leader.until(() => started.state().reports_pending === 0, 'the report is acknowledged');
   });
 });
 

@@ -1,11 +1,15 @@
-/** `zkraft status`: diagnoses a network and shows what the caller's API key may see of it, once or repeatedly. */
+/** `zkraft status`: diagnoses a network and shows what the caller's API key may see of it, or shows a worker on this host. */
 import { clearScreenDown, cursorTo } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseDurationMs, ZkraftError } from '../../common/index.ts';
-import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
+import { OUT_OF_SERVICE, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { defineCommand } from '../command.ts';
+import { connect, type GatewayContext, gatewayFlags } from '../gateway-calls.ts';
+import { readLocalWorker } from '../local-worker.ts';
+import { findWorker, type NetworkArgs } from '../network.ts';
 import { stringOption } from '../options.ts';
 import { type NetworkStatus, statusLines } from '../status-view.ts';
 import type { Terminal } from '../terminal.ts';
+import { conditionLines, healthLines } from '../worker-view.ts';
 
 /** The leader publishes its status once a second, so a shorter interval would show nothing new. */
 const INTERVAL_MS = { min: 1_000, max: 3_600_000 };
@@ -20,11 +24,26 @@ interface Selection {
   readonly to: string | undefined;
 }
 
-export const status = gatewayCommand(
+/** One reading of a network or a worker. */
+interface Frame {
+  readonly value: object;
+  readonly lines: readonly string[];
+  readonly canProve: boolean;
+}
+
+type Reader = (signal: AbortSignal) => Promise<Frame>;
+
+export const status = defineCommand(
   'status',
-  'Diagnose the network, and show its queue, its workers and your usage',
+  'Diagnose the network, or the worker of this directory',
   (yargs) =>
     gatewayFlags(yargs)
+      .describe('dir', 'Directory of a local network or a worker [default: the working directory]')
+      .option('worker', {
+        type: 'boolean',
+        conflicts: 'url',
+        describe: "Show this directory's worker, even beside a local network; needs no API key",
+      })
       .option('watch', { type: 'boolean', default: false, describe: 'Refresh until interrupted' })
       .option('interval', { ...stringOption('Time between refreshes'), default: '2s' })
       .option('window', {
@@ -37,20 +56,22 @@ export const status = gatewayCommand(
       .option('to', stringOption('List your usage by day up to this UTC day [default: today]'))
       .example('$0 status', 'Name problems and remedies; exit with 4 if the network cannot prove')
       .example('$0 status --watch', 'Watch the queue and the workers')
+      .example('$0 status --dir /var/lib/zkraft-worker', 'Show a worker; exit with 4 if it cannot receive tasks')
       .example('$0 status --from 2026-01-01 --to 2026-01-31', 'Show your usage on each day of a month')
       .example('$0 status --window 24h --json', 'Print the time series of the last day as JSON'),
   async (argv, context) => {
     const { terminal } = context;
     const intervalMs = parseInterval(argv.interval);
-    const linesOf = (status: NetworkStatus) => statusLines(status, { withDays: (argv.from ?? argv.to) !== undefined });
+    const workerDir = findWorker(argv);
+    const read = workerDir === undefined ? await networkReader(argv, context) : workerReader(workerDir);
     // A failure of the first reading ends the command, because it probably means a wrong key.
-    let last = await readStatus(argv, context);
-    const exitCode = () => (last.can_prove ? 0 : CANNOT_PROVE);
+    let last = await read(context.signal);
+    const exitCode = () => (last.canProve ? 0 : CANNOT_PROVE);
     if (!argv.watch) {
-      terminal.result({ success: true, ...last }, linesOf(last));
+      terminal.result({ success: true, ...last.value }, last.lines);
       return exitCode();
     }
-    showFrame(terminal, { success: true, ...last }, linesOf(last));
+    showFrame(terminal, { success: true, ...last.value }, last.lines);
     // A closed pipe, as with `| head`, also ends the command.
     const closed = new AbortController();
     process.stdout.once('error', () => closed.abort());
@@ -58,8 +79,8 @@ export const status = gatewayCommand(
     while (!signal.aborted) {
       try {
         await sleep(intervalMs, undefined, { signal });
-        last = await readStatus(argv, { ...context, signal });
-        showFrame(terminal, { success: true, ...last }, linesOf(last));
+        last = await read(signal);
+        showFrame(terminal, { success: true, ...last.value }, last.lines);
       } catch (thrown) {
         if (signal.aborted) break;
         const error = ZkraftError.from(thrown);
@@ -69,6 +90,23 @@ export const status = gatewayCommand(
     return exitCode();
   },
 );
+
+function workerReader(dataDir: string): Reader {
+  return async (signal) => {
+    const value = await readLocalWorker(dataDir, signal);
+    if (!('worker_id' in value)) return { value, lines: conditionLines(value), canProve: false };
+    return { value, lines: healthLines(value), canProve: !OUT_OF_SERVICE.includes(value.state) };
+  };
+}
+
+async function networkReader(argv: Selection & NetworkArgs, context: Omit<GatewayContext, 'client'>): Promise<Reader> {
+  const client = await connect(argv);
+  const withDays = (argv.from ?? argv.to) !== undefined;
+  return async (signal) => {
+    const value = await readStatus(argv, { ...context, client, signal });
+    return { value, lines: statusLines(value, { withDays }), canProve: value.can_prove };
+  };
+}
 
 function parseInterval(text: string): number {
   const intervalMs = parseDurationMs(text, 'interval');

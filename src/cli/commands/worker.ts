@@ -1,20 +1,18 @@
 /** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
 import { readFileSync } from 'node:fs';
-import { parseJoinToken, ZkraftError } from '../../common/index.ts';
+import { describeFigures, messageOf, parseJoinToken, type WorkerHealth, ZkraftError } from '../../common/index.ts';
+import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
+import { recordWorker } from '../local-worker.ts';
 import { stringOption, usageError } from '../options.ts';
 import { serviceCommand } from '../service-command.ts';
+import { bannerLines, factLines, newsLines, statusLineParts } from '../worker-view.ts';
+
+const THREADS_MAX = 256;
 
 export const worker = serviceCommand({
   name: 'worker',
   describe: 'Run a proving worker',
-  mainSettings: [
-    'data.dir',
-    'worker.coordinator_address',
-    'worker.concurrency',
-    'worker.token',
-    'zkp.backend',
-    'metrics.port',
-  ],
+  mainSettings: ['data.dir', 'worker.coordinator_address', 'worker.memory_mb'],
   sections: ['worker', 'tls', 'zkp'],
   flags: (yargs) =>
     yargs
@@ -23,30 +21,73 @@ export const worker = serviceCommand({
         stringOption('Join a cluster with a token from zkraft admin workers invite [env: ZKRAFT_WORKER_TOKEN]'),
       )
       .option('join-file', stringOption('Read the join token from a file'))
-      .conflicts('join', 'join-file'),
-  settingsFrom: async ({ join, 'join-file': file }) => {
+      .conflicts('join', 'join-file')
+      .option('threads', {
+        ...stringOption(
+          `Number of threads that compute, up to ${THREADS_MAX}; sets worker.concurrency [default: one for each CPU, if memory allows]`,
+        ),
+        conflicts: 'worker-concurrency',
+      })
+      .option('backend', {
+        ...stringOption(
+          'Prove on the CPU (wasm, which auto selects), on a GPU (webgpu), or with another prover; sets zkp.backend [default: auto]',
+        ),
+        choices: BACKEND_CHOICES,
+        conflicts: 'zkp-backend',
+      })
+      .epilogue('To see the state of a worker, run zkraft status in its directory.'),
+  settingsFrom: async ({ join, 'join-file': file, threads, backend }) => {
+    if (threads !== undefined && !(/^\d+$/.test(String(threads)) && Number(threads) <= THREADS_MAX))
+      throw usageError(`--threads must be from 1 to ${THREADS_MAX}, or 0 for the default; got ${threads}`, 'threads');
+    const settings = {
+      ...(threads !== undefined && { 'worker-concurrency': threads }),
+      ...(backend !== undefined && { 'zkp-backend': backend }),
+    };
     const token = typeof file === 'string' ? readToken(file) : join;
     if (token === '') throw usageError('the join token is empty', 'join');
-    if (typeof token !== 'string') return {};
+    if (typeof token !== 'string') return settings;
     // A malformed token would otherwise be taken for the shared secret.
     parseJoinToken(token);
-    return { 'worker-token': token };
+    return { ...settings, 'worker-token': token };
   },
   examples: [
     ['$0 worker --join TOKEN', 'Join a cluster over mutual TLS'],
     ['$0 worker --worker-coordinator-address 127.0.0.1:9090', 'Connect to a local coordinator'],
-    [
-      'ZKRAFT_WORKER_TOKEN_FILE=/run/secrets/worker $0 worker --worker-concurrency 4',
-      'Use four threads and read the worker token from a file',
-    ],
+    ['$0 worker --threads 4 --worker-memory-mb 8192', 'Leave CPUs and memory to other programs'],
   ],
-  start: async (config, group, logger, signal) => {
+  start: async (config, group, logger, signal, terminal) => {
+    const line = terminal.statusLine();
+    const output = config.get('logging.output');
+    const logsToTerminal = line !== undefined && (output === 'stdout' || output === 'stderr') && process[output].isTTY;
+    // The terminal shows in a shorter form what the log would say at the info level.
+    if (logsToTerminal && config.sourceOf('logging.level') === 'default') logger.level = 'warn';
     const { createWorkerProver, launchWorker, openJoinedIdentity } = await import('../../launch/worker.ts');
     const joined = await openJoinedIdentity(config, logger, signal);
     if (joined !== undefined) group.addClosable('certificate renewal', () => joined.close());
     const prover = await createWorkerProver(config, logger, signal);
     group.addClosable('prover', () => prover.close());
-    return launchWorker(config, { prover, logger, joined });
+    const display = line && {
+      healthLogger: logsToTerminal ? logger.child({}, { level: 'silent' }) : undefined,
+      onHealth: (health: WorkerHealth, isNews: boolean): void => {
+        if (isNews) terminal.note(newsLines(health, new Date()).join('\n'));
+        line.show(statusLineParts(health));
+      },
+    };
+    const service = await launchWorker(config, { prover, logger, joined, display });
+    if (line !== undefined) {
+      terminal.note(bannerLines(service.health()).join('\n'));
+      group.addClosable('status line', async () => {
+        line.stop();
+        const health = service.health();
+        const { Proofs, Rate, Uptime } = describeFigures(health, health.memory_bytes);
+        terminal.note(factLines({ Proofs, Rate, Uptime }).join('\n'));
+      });
+    }
+    await recordWorker(config.get('data.dir'), service.health().worker_id, service.addresses.http ?? '').catch(
+      (error) =>
+        logger.warn(`zkraft status will not find this worker, because data.dir is not writable: ${messageOf(error)}`),
+    );
+    return service;
   },
 });
 

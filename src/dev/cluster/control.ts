@@ -150,7 +150,7 @@ function describeActivity(kind: RecordedProcess['kind'], body: Fields): string {
     return `${raft.state}, term ${raft.term}, applied ${raft.applied_index}, ${plural(Number(workers.total), 'worker')}${leases}`;
   }
   if (kind === 'worker')
-    return `${body.running} of ${body.slots} slots in use, coordinator ${body.coordinator ?? 'none'}`;
+    return `${body.state}, ${body.running} of ${body.slots} slots in use, coordinator ${body.coordinator ?? 'none'}`;
   return '';
 }
 

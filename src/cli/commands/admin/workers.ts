@@ -2,11 +2,12 @@
 import { writeFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
-import { diskFailure, hideFromGit, plural, systemCodeOf } from '../../../common/index.ts';
+import { describeFigures, diskFailure, hideFromGit, plural, systemCodeOf } from '../../../common/index.ts';
 import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { argument, stringOption } from '../../options.ts';
-import { facts, table } from '../../terminal.ts';
+import { table } from '../../terminal.ts';
+import { conditionLines, factLines } from '../../worker-view.ts';
 
 const PAGE_WORKERS = 1_000;
 
@@ -123,7 +124,7 @@ const revoke = gatewayCommand(
 
 const ls = gatewayCommand(
   'ls',
-  'List workers with their state, load and version',
+  'List workers with their state, slots and version',
   (yargs) => gatewayFlags(yargs).example('$0 admin workers ls --json', 'Print every field of every worker'),
   async (_argv, { client, terminal, signal }) => {
     const all: ClusterWorker[] = [];
@@ -144,7 +145,7 @@ const ls = gatewayCommand(
     ]);
     terminal.result(
       { success: true, workers: all },
-      table(['WORKER', 'STATE', 'LOAD', 'VERSION', 'BACKENDS', 'HOST', 'NOTE'], rows),
+      table(['WORKER', 'STATE', 'SLOTS', 'VERSION', 'BACKENDS', 'HOST', 'NOTE'], rows),
     );
   },
 );
@@ -171,26 +172,27 @@ const workerCommand = (
   );
 
 function linesOf(worker: WorkerDetails): string[] {
-  const { state, liveness } = worker;
+  const { state, liveness, usage, speed } = worker;
   return [
-    ...facts({
-      worker: worker.worker_id,
-      identity: worker.identity,
-      state,
-      liveness: liveness === state ? undefined : liveness,
-      load: `${worker.used} of ${worker.slots}`,
-      allowance: worker.allowance === null ? 'unlimited' : `${worker.allowance} tasks`,
-      version: worker.software_version,
-      backends: worker.backends.join(', '),
-      host: worker.host,
-      'certificate expires': worker.certificate_expires_at,
-      limits: limitsText(worker.owners, worker.slots_max),
-      'bad proofs': worker.bad_proofs,
-      'receives no tasks': noteOf(worker),
+    ...factLines({ Worker: worker.worker_id }),
+    ...conditionLines(worker),
+    ...factLines({
+      Note: state === 'incompatible' && !worker.drained ? undefined : noteOf(worker),
+      ...(usage && describeFigures(usage, worker.memory_bytes)),
+      Slots: `${worker.used} of ${worker.slots} in use`,
+      Speed: speed && `${speed.ms_per_proof.toLocaleString('en')} ms per proof of ${speed.circuit_id}`,
+      Backend: worker.backends.join(', '),
+      Version: worker.software_version,
+      Host: worker.host,
+      Liveness: liveness === state ? undefined : liveness,
+      Identity: worker.identity,
+      Expires: worker.certificate_expires_at && `${worker.certificate_expires_at} (certificate)`,
+      Limits: limitsText(worker.owners, worker.slots_max),
+      Allowance: worker.allowance === null ? 'unlimited' : `${worker.allowance} tasks`,
+      Invalid: plural(worker.bad_proofs, 'proof'),
     }),
-    ...worker.leases.map(
-      ({ task_id, attempt, started, request_id }) =>
-        `task ${task_id}, attempt ${attempt}, ${started ? 'started' : 'assigned'}, request ${request_id}`,
+    ...worker.leases.flatMap(({ task_id, attempt, started, request_id }) =>
+      factLines({ Task: `${task_id}, attempt ${attempt}, ${started ? 'started' : 'assigned'}, request ${request_id}` }),
     ),
   ];
 }
@@ -198,7 +200,7 @@ function linesOf(worker: WorkerDetails): string[] {
 const show = workerCommand(
   'show',
   'getWorker',
-  'Show a worker and the tasks assigned to it',
+  "Show a worker's state, totals, speed, memory and tasks",
   'See what worker-1 is proving',
 );
 const drain = workerCommand(

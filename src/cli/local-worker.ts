@@ -1,0 +1,47 @@
+/** Lets `zkraft status` reach a worker on this host, through a record that `zkraft worker` leaves in its data directory. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { replaceFile, tryReadFile, type WorkerAdvice, type WorkerHealth, workerAdvice } from '../common/index.ts';
+
+const RECORD_FILE = 'endpoint.json';
+const RESPONSE_MS_MAX = 5_000;
+
+/** Returns whether `zkraft worker` has run with this data directory, or has begun to join with it. */
+export const isWorkerDirectory = (dataDir: string): boolean =>
+  [RECORD_FILE, 'joining.key', 'identity.json'].some((file) => existsSync(join(dataDir, 'worker', file)));
+
+/** Records where a worker serves HTTP. The record stays after the worker has stopped, and still identifies the directory. */
+export function recordWorker(dataDir: string, workerId: string, httpUrl: string): Promise<void> {
+  const url = httpUrl.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
+  return replaceFile(join(dataDir, 'worker', RECORD_FILE), `${JSON.stringify({ worker_id: workerId, url })}\n`);
+}
+
+/** Asks the worker that last started in `dataDir` for its health. Rejects only if `signal` is aborted. */
+export async function readLocalWorker(
+  dataDir: string,
+  signal: AbortSignal,
+): Promise<WorkerHealth | (WorkerAdvice & { readonly state: 'stopped' | 'unknown' })> {
+  const timeout = AbortSignal.timeout(RESPONSE_MS_MAX);
+  try {
+    const record = JSON.parse(tryReadFile(join(dataDir, 'worker', RECORD_FILE)) ?? '');
+    const response = await fetch(`${record.url}/health`, { signal: AbortSignal.any([signal, timeout]) });
+    const health = (await response.json()) as WorkerHealth;
+    // Another worker may have taken the port since.
+    if (health.worker_id === record.worker_id) return health;
+  } catch {
+    signal.throwIfAborted();
+  }
+  if (timeout.aborted) {
+    const reason = `The worker in ${dataDir} did not respond within ${RESPONSE_MS_MAX / 1_000} s.`;
+    return {
+      state: 'unknown',
+      ...workerAdvice(reason, 'Check whether its process is suspended, or the host is out of memory.'),
+    };
+  }
+  const advice = workerAdvice(
+    `The worker in ${dataDir} is not running, or is still starting or joining.`,
+    'Read its log. Start its service, or run this command with your usual options:',
+    `zkraft worker --data-dir ${/^[\w./-]+$/.test(dataDir) ? dataDir : JSON.stringify(dataDir)}`,
+  );
+  return { state: 'stopped', ...advice };
+}

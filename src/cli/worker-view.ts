@@ -1,0 +1,53 @@
+/** Formats a worker for `zkraft worker`, `zkraft status` and `zkraft admin workers show`, within 80 columns. */
+import { describeFigures, formatBytes, plural, type WorkerAdvice, type WorkerHealth } from '../common/index.ts';
+import { fact, remedyLines } from './status-view.ts';
+
+/** Formats labelled values, without those that are absent or empty. */
+export const factLines = (values: Readonly<Record<string, string | null | undefined>>): string[] =>
+  Object.entries(values).flatMap(([label, value]) => (value ? fact(label, value) : []));
+
+export const conditionLines = ({
+  state,
+  reason,
+  remedy,
+  command,
+}: WorkerAdvice & { readonly state: string }): string[] => [
+  ...factLines({ State: state, Reason: reason }),
+  ...(remedy === null ? [] : remedyLines(remedy, command)),
+];
+
+/** Formats what a worker says about itself. */
+export const healthLines = (health: WorkerHealth): string[] => [
+  ...fact('Worker', health.worker_id),
+  ...conditionLines(health),
+  ...factLines({
+    ...describeFigures(health, health.memory_bytes),
+    Slots: `${health.running + health.queued} of ${health.slots} in use`,
+    Backend: health.backend,
+    Version: health.version,
+    Leader: health.coordinator,
+  }),
+];
+
+/** Formats the lines with which a worker starts on a terminal. */
+export const bannerLines = ({ worker_id, version, threads, memory_bytes, backend }: WorkerHealth): string[] =>
+  factLines({
+    Worker: `${worker_id}, version ${version}`,
+    Offers: `${plural(threads, 'thread')} and ${formatBytes(memory_bytes)} of memory, with the ${backend} backend`,
+  });
+
+/** Formats a change of state that happened at `time`. */
+export const newsLines = ({ state, reason, remedy, command }: WorkerHealth, time: Date): string[] => [
+  ...fact(time.toLocaleTimeString('en-GB'), reason === null ? state : `${state}: ${reason}`),
+  ...(remedy === null ? [] : remedyLines(remedy, command)),
+];
+
+/** Returns the parts of the live line, the most important first. */
+export const statusLineParts = (health: WorkerHealth): string[] => [
+  health.state === 'active' && health.reason !== null ? 'active, idle' : health.state,
+  `${health.busy_threads}/${health.threads} threads busy`,
+  plural(health.proofs_completed, 'proof'),
+  `${health.proofs_per_minute.toLocaleString('en')}/min`,
+  `${health.proofs_failed.toLocaleString('en')} failed`,
+  formatBytes(health.memory_used_bytes),
+];

@@ -1,0 +1,81 @@
+/** Samples a worker's health to measure its rate, and logs each change of its state and a periodic summary. */
+import type { Logger, WorkerHealth } from '../common/index.ts';
+
+export const SAMPLE_MS = 500;
+const SUMMARY_MS = 60_000;
+/** The window of the rate. It holds ten rounds of proofs that take 30 s. */
+const RATE_WINDOW_MS = 300_000;
+
+/** Receives each sample. `isNews` is true if the state or its reason has changed. */
+export type HealthListener = (health: WorkerHealth, isNews: boolean) => void;
+
+interface Sample {
+  readonly atMs: number;
+  readonly completed: number;
+  readonly isBusy: boolean;
+}
+
+export class Monitor {
+  readonly #logger: Logger;
+  readonly #listener: HealthListener | undefined;
+  /** The samples of the window, starting with the last one before any work. */
+  readonly #samples: Sample[] = [];
+  #announced: Pick<WorkerHealth, 'state' | 'reason'> | undefined;
+  #summaryMs: number | undefined;
+
+  constructor(logger: Logger, listener?: HealthListener) {
+    this.#logger = logger;
+    this.#listener = listener;
+  }
+
+  /** The rate since the first work in the window, so that the idle time before a job does not lower it. */
+  get proofsPerMinute(): number {
+    const [first, last] = [this.#samples[0], this.#samples.at(-1)];
+    if (first === undefined || last === undefined || first.atMs === last.atMs) return 0;
+    return Number((((last.completed - first.completed) * 60_000) / (last.atMs - first.atMs)).toPrecision(3));
+  }
+
+  sample(health: WorkerHealth, nowMs: number): void {
+    this.#measure({ atMs: nowMs, completed: health.proofs_completed, isBusy: health.running > 0 });
+    const isNews = this.#isNews(health);
+    if (isNews) {
+      const { state, reason, remedy, command } = health;
+      this.#announced = health;
+      const fields = { state, ...(reason && { reason }), ...(remedy && { remedy }), ...(command && { command }) };
+      const word = state === 'active' && reason !== null ? 'idle' : state;
+      this.#logger[state !== 'active' && remedy !== null ? 'warn' : 'info'](fields, `the worker is ${word}`);
+    }
+    this.#listener?.(health, isNews);
+    this.#summaryMs ??= nowMs;
+    if (nowMs - this.#summaryMs < SUMMARY_MS) return;
+    this.#summaryMs = nowMs;
+    this.summarize(health);
+  }
+
+  summarize(health: WorkerHealth): void {
+    const { state, reason, threads, busy_threads, memory_used_bytes, uptime_seconds } = health;
+    const { proofs_completed, proofs_failed, proofs_per_minute } = health;
+    const proofs = { proofs_completed, proofs_failed, proofs_per_minute };
+    this.#logger.info(
+      { state, ...(reason && { reason }), threads, busy_threads, ...proofs, memory_used_bytes, uptime_seconds },
+      'worker summary',
+    );
+  }
+
+  #measure(sample: Sample): void {
+    const samples = this.#samples;
+    samples.push(sample);
+    for (let [first, next] = samples; first !== undefined && next !== undefined; [first, next] = samples) {
+      const wasIdle = !next.isBusy && next.completed === first.completed;
+      if (!wasIdle && sample.atMs - first.atMs <= RATE_WINDOW_MS) return;
+      samples.shift();
+    }
+  }
+
+  #isNews({ state, reason, remedy }: WorkerHealth): boolean {
+    // A search for the leader is news only once an attempt has failed.
+    if (state === 'disconnected' && remedy === null) return false;
+    // A lightly used worker alternates between work and the same reason for being idle.
+    return state !== this.#announced?.state || (reason !== null && reason !== this.#announced.reason);
+  }
+}
