@@ -14,6 +14,7 @@ import { TaskView } from './views/task.tsx';
 import { TasksView } from './views/tasks.tsx';
 import { TreeView } from './views/tree.tsx';
 import { TreesView } from './views/trees.tsx';
+import { WorkerView } from './views/worker.tsx';
 
 const SECTIONS = [
   { path: '/', label: 'Overview', icon: 'overview' },
@@ -82,6 +83,7 @@ export function App() {
             <Route path="/trees/:id">{({ id }) => <TreeView treeId={id} />}</Route>
             <Route path="/circuits" component={CircuitsView} />
             <Route path="/circuits/:id">{({ id }) => <CircuitView circuitId={id} />}</Route>
+            <Route path="/workers/:id">{({ id }) => <WorkerView workerId={id} />}</Route>
             <Route>
               <Page title="Page not found">
                 <Card>

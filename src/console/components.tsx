@@ -189,6 +189,8 @@ const STATUS_TONES: Readonly<Record<string, Tone>> = {
   suspended: 'warning',
   suspect: 'warning',
   drained: 'warning',
+  stopping: 'warning',
+  incompatible: 'bad',
   paused: 'bad',
   quarantined: 'bad',
   failed: 'bad',

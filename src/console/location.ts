@@ -19,6 +19,7 @@ export const usePath = (): [string, typeof navigate] => [useFragment()[0] || '/'
 export const useQueryString = (): string => useFragment()[1] ?? '';
 
 export const taskPath = (taskId: string): string => `/tasks/${encodeURIComponent(taskId)}`;
+export const workerPath = (workerId: string): string => `/workers/${encodeURIComponent(workerId)}`;
 export const treePath = (treeId: string): string => `/trees/${encodeURIComponent(treeId)}`;
 export const circuitPath = (circuitId: string, version?: string): string =>
   `/circuits/${encodeURIComponent(circuitId)}${version === undefined ? '' : `?version=${version}`}`;

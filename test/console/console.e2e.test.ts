@@ -210,6 +210,11 @@ const filterTasks: Step = async (tab, { client }) => {
 
 const killLeader: Step = async (tab, { network }) => {
   await changeWorkers(tab, 'Drain', 'Drained');
+  await tab.follow('worker-1');
+  await seeStatus(tab, 'Drained');
+  await tab.see('zkraft admin workers release worker-1');
+  await tab.see(/^0 \/ [1-9]/, tab.page.locator('.figures > div').filter({ hasText: 'Busy threads' }));
+  await tab.inspect('worker');
   await changeWorkers(tab, 'Release', 'Active');
   await tab.see(String(ITEMS + 1), tab.page.locator('.figures > div').filter({ hasText: 'Completed' }));
   await tab.see(/^[\d.]+ (ms|s|min)$/, tab.page.locator('.figures > div').filter({ hasText: 'p95' }));

@@ -1,10 +1,12 @@
 /** The workers and the Raft members, which only administrators see. */
 import { useContext, useState } from 'react';
+import { Link } from 'wouter';
 import type { ClusterMember, ClusterStatus, ClusterWorker } from '../../client/index.ts';
 import { POLL_MS, StaleContext, useIsLive, useReading } from '../api.ts';
 import { Badge, Bar, Card, Empty, Loaded, Stale, Status, Table } from '../components.tsx';
 import { formatCount, formatMs, labelOf, plural } from '../format.ts';
 import { ActionButton, Field } from '../forms.tsx';
+import { workerPath } from '../location.ts';
 
 const WORKERS_SHOWN = 25;
 
@@ -50,7 +52,9 @@ function Workers({ workers, worker_count: workerCount, is_stale: isStale }: Clus
             {
               title: 'Worker',
               cell: ({ worker_id: workerId, host, software_version: softwareVersion }) => (
-                <b title={`${host}, version ${softwareVersion}`}>{workerId}</b>
+                <Link href={workerPath(workerId)} title={`${host}, version ${softwareVersion}`}>
+                  {workerId}
+                </Link>
               ),
             },
             {
@@ -98,13 +102,13 @@ function WorkerStatus({ state, unschedulable_reason: reason, owners }: ClusterWo
   return (
     <>
       <Status status={state} />
-      {(state === 'active' || state === 'paused') && reason !== null && <small>{reason}</small>}
+      {(state === 'incompatible' || state === 'paused') && reason !== null && <small>{reason}</small>}
       {owners !== null && <small>only for {owners.join(', ')}</small>}
     </>
   );
 }
 
-function WorkerAction({ worker_id: workerId, state, drained, quarantined }: ClusterWorker) {
+export function WorkerAction({ worker_id: workerId, state, drained, quarantined }: ClusterWorker) {
   const verb = drained || quarantined || state === 'paused' ? 'release' : 'drain';
   return (
     <ActionButton action={({ client, signal }) => client[`${verb}Worker`](workerId, { signal })}>
