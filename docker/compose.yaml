@@ -88,7 +88,7 @@ x-worker: &worker
   cpu_shares: 320
   deploy:
     resources:
-      # These limits determine concurrency: each proof needs one CPU and 768 MiB, after a base of 384 MiB.
+      # These limits determine the threads: each needs one CPU and 768 MiB, after a base of 384 MiB.
       limits:
         cpus: '2.0'
         memory: 2g

@@ -63,7 +63,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
-          # The limits determine concurrency: each proof needs one CPU and 768 MiB, after a base of 384 MiB.
+          # The limits determine the threads: each needs one CPU and 768 MiB, after a base of 384 MiB.
           resources:
             requests: { cpu: '2', memory: 2Gi }
             limits: { cpu: '2', memory: 2Gi }

@@ -28,7 +28,7 @@ import {
 import {
   checkOptions,
   JoinedIdentity,
-  provingMemoryBytes,
+  offeredMemoryBytes,
   readBudget,
   startWorker,
   type WorkerAccess,
@@ -190,7 +190,7 @@ function checkListener(config: Config, isJoined: boolean): void {
 const threadsOf = (config: Config): number => config.get('worker.concurrency') || readBudget().concurrency;
 
 const memoryBytesOf = (config: Config): number =>
-  config.get('worker.memory_mb') * 2 ** 20 || provingMemoryBytes(threadsOf(config));
+  offeredMemoryBytes(config.get('worker.memory_mb') * 2 ** 20, threadsOf(config));
 
 /** Returns a function that reloads the worker's TLS files and token, so that they can be rotated without a restart. */
 function accessLoader(config: Config): () => WorkerAccess {
@@ -220,6 +220,12 @@ export async function createWorkerProver(
   signal: AbortSignal = new AbortController().signal,
 ): Promise<Prover> {
   requireDeadlines();
+  const [configuredMb, offeredMb] = [config.get('worker.memory_mb'), Math.floor(memoryBytesOf(config) / 2 ** 20)];
+  if (offeredMb < configuredMb) {
+    logger.warn(
+      `worker.memory_mb is ${configuredMb}, but the worker offers only the ${offeredMb} MiB that its container or machine has room for; lower the setting or add memory`,
+    );
+  }
   const prover = await createProver({
     backend: config.get('zkp.backend'),
     kernel: config.get('zkp.kernel'),

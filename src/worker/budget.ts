@@ -1,4 +1,4 @@
-/** Derives the worker's default concurrency from the CPUs and memory that its container or machine provides. */
+/** Derives the worker's threads and its memory offer from the CPUs and memory that its container or machine provides. */
 import { availableParallelism, totalmem } from 'node:os';
 import { type ReadTextFile, readCgroupLimits } from '../common/index.ts';
 
@@ -7,7 +7,7 @@ export interface Budget {
   readonly memoryBytes: number;
   /** Number of CPUs, at least 1. A fractional quota is rounded down, because the main thread also needs CPU time. */
   readonly cpus: number;
-  /** Number of proofs to generate concurrently, at least 1. */
+  /** Number of threads, at least 1. */
   readonly concurrency: number;
 }
 
@@ -21,7 +21,7 @@ const THREAD_BYTES = 64 * MIB;
  * witness calculator a large WebAssembly memory regardless of the circuit.
  */
 const PER_PROOF_BYTES = 768 * MIB;
-const CONCURRENCY_MAX = 64;
+const CONCURRENCY_MAX = 256;
 
 export interface Machine {
   readonly memoryBytes: number;
@@ -52,3 +52,10 @@ export const provingMemoryBytes = (
   slots: number,
   { memoryBytes }: Pick<Budget, 'memoryBytes'> = readBudget(),
 ): number => Math.floor(Math.max(memoryBytes - RESERVED_BYTES - (slots - 1) * THREAD_BYTES, memoryBytes / 2));
+
+/**
+ * Returns the memory that a worker offers, given `worker.memory_mb` in bytes or 0. It never offers more than the default,
+ * because its container or machine could not hold the tasks.
+ */
+export const offeredMemoryBytes = (configuredBytes: number, slots: number, budget = readBudget()): number =>
+  Math.min(configuredBytes || Number.POSITIVE_INFINITY, provingMemoryBytes(slots, budget));

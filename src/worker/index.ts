@@ -1,5 +1,5 @@
 /** The worker: receives tasks from the coordinator, proves them and reports the results. See README.md. */
-export { provingMemoryBytes, readBudget } from './budget.ts';
+export { offeredMemoryBytes, provingMemoryBytes, readBudget } from './budget.ts';
 export type { Clock } from './clock.ts';
 export { JoinedIdentity } from './joined-identity.ts';
 export { WORKER_METRICS } from './metrics.ts';

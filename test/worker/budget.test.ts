@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { readBudget } from '../../src/worker/budget.ts';
+import { offeredMemoryBytes, readBudget } from '../../src/worker/budget.ts';
 
 const GIB = 1024 ** 3;
 const machine = { memoryBytes: 64 * GIB, cpus: 32 };
@@ -89,6 +89,17 @@ describe('readBudget', () => {
       '/sys/fs/cgroup/cpu.max': '0 0',
     });
     assert.equal(readBudget(read, machine).memoryBytes, machine.memoryBytes);
+  });
+
+  it('readBudget gives a large host one thread for each CPU, up to 256', () => {
+    const threadsFor = (cpus: number) => readBudget(files({}), { cpus, memoryBytes: 2 * cpus * GIB }).concurrency;
+    assert.deepEqual([128, 384].map(threadsFor), [128, 256]);
+  });
+
+  it("a worker offers no more memory than its cgroup's limit leaves, whatever is configured", () => {
+    const read = files({ '/proc/self/cgroup': '0::/\n', '/sys/fs/cgroup/memory.max': `${8 * GIB}\n` });
+    const offerFor = (gib: number) => offeredMemoryBytes(gib * GIB, 3, readBudget(read, machine)) / GIB;
+    assert.deepEqual([0, 2, 32].map(offerFor), [7.5, 2, 7.5]);
   });
 
   it('on this machine, readBudget allows at least one CPU, one concurrent proof and 64 MiB of memory', () => {
