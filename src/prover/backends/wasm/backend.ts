@@ -4,7 +4,7 @@
  * A single proof runs on the threads that the scheduler gives it (split-proof.ts). A batch derives each proof from the
  * previous one (batch-run.ts).
  */
-import { invariant, ZkraftError } from '../../../common/index.ts';
+import { invariant } from '../../../common/index.ts';
 import { selectKernels } from '../../kernels/index.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
@@ -24,7 +24,7 @@ import type { SharedCircuit } from '../shared-circuits.ts';
 import { BatchRun } from './batch-run.ts';
 import type { WasmCalls } from './calls.ts';
 import type { HostOptions } from './host.ts';
-import type { LoadedKey } from './loaded-key.ts';
+import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
 import { KernelMemories, type Space } from './memories.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
 import type { LoadedCircuit } from './thread.ts';
@@ -61,19 +61,17 @@ export class WasmBackend implements Backend {
     circuit: SharedCircuit,
     options: WarmOptions,
     use: (loading: Promise<LoadedKey>) => Promise<T>,
-    needsWholeMemory = false,
   ): Promise<T> {
     const { memories } = this.#context;
-    const reservation = await memories.admit(circuit, { ...options, areaBytes: () => 0, threads: 1, needsWholeMemory });
+    const reservation = await memories.admit(circuit, { ...options, areaBytes: () => 0, threads: 1 });
     try {
       return await use(unlessAborted(reservation.space.key.ready, options.signal));
     } catch (error) {
-      if (needsWholeMemory || ZkraftError.from(error).code !== 'overloaded') throw error;
+      if (!(error instanceof KeyOverflowError)) throw error;
     } finally {
       await memories.release(reservation);
     }
-    // The key has so many distinct coefficients that it exceeds its estimate, and the excess did not fit.
-    return await this.withKey(circuit, options, use, true);
+    return await this.withKey(circuit, options, use);
   }
 
   async warm(circuit: SharedCircuit, options: WarmOptions & { readonly precompute?: boolean }): Promise<void> {
@@ -122,9 +120,12 @@ export class WasmBackend implements Backend {
             options,
           );
       return { ...result, timings: { loadMs, ...result.timings, queueMs: job.queueMs } };
+    } catch (error) {
+      if (!(error instanceof KeyOverflowError)) throw error;
     } finally {
       await memories.release(reservation);
     }
+    return await this.prove(circuit, input, options);
   }
 
   async #proveInOneCall(

@@ -17,7 +17,7 @@ import { usefulThreads } from '../policy.ts';
 import type { Job, Reservation } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { incrementalBytes } from './incremental-prover.ts';
-import type { LoadedKey } from './loaded-key.ts';
+import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
 import type { Space } from './memories.ts';
 import type { SliceItem, SliceOutcome } from './slice.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
@@ -163,7 +163,7 @@ export class BatchRun {
         else if (!this.#isExhausted && scheduler.waiting === 0) await job.changed();
       } while (!this.#isExhausted && scheduler.waiting === 0 && this.#loops <= job.threads);
     } catch (error) {
-      this.#fail(error);
+      if (!(error instanceof KeyOverflowError)) this.#fail(error);
     }
     this.#loops -= 1;
     await memories.release(reservation);

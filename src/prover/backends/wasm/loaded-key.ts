@@ -88,6 +88,17 @@ interface Upgrade {
   built: number;
 }
 
+/** A load that failed because the key exceeds the memory reserved for it. The job should queue again. */
+export class KeyOverflowError extends ZkraftError {
+  /** A lower bound on the size of the loaded key. */
+  readonly keyBytes: number;
+
+  constructor(keyBytes: number) {
+    super('overloaded', `prover memory limit reached: the key needs at least ${keyBytes} bytes`);
+    this.keyBytes = keyBytes;
+  }
+}
+
 export class LoadedKey {
   readonly #environment: KeyEnvironment;
   readonly #regions: Region[];
@@ -100,8 +111,8 @@ export class LoadedKey {
 
   /**
    * Reads and validates a key. Allocates `plan.loadBytes` and `plan.keyBytes` at once, and later frees what the key
-   * does not need. Rejects with `zkey_invalid`, `key_refused`, `prover_aborted`, an error of the runner, or `overloaded`
-   * if the key needs more and that does not fit, after freeing the key's memory.
+   * does not need. Rejects with `zkey_invalid`, `key_refused`, `prover_aborted`, an error of the runner, or
+   * `KeyOverflowError` if the key needs more and that does not fit, after freeing the key's memory.
    */
   static async load(
     environment: KeyEnvironment,
@@ -114,18 +125,16 @@ export class LoadedKey {
     try {
       const reserved = environment.allocate(plan.keyBytes);
       regions.push(reserved);
-      let usedBytes = 0;
+      let [usedBytes, neededBytes] = [0, 0];
       const allocate = (bytes: number): number => {
+        neededBytes += aligned(bytes);
         const at = reserved.at + usedBytes;
         if (usedBytes + bytes <= reserved.bytes) {
           usedBytes += aligned(bytes);
           return at;
         }
         const region = environment.tryAllocate(bytes);
-        if (region === undefined) {
-          const message = `prover memory limit reached: the key needs up to ${bytes} more bytes; raise worker.memory_mb (library: memoryBytesMax)`;
-          throw new ZkraftError('overloaded', message);
-        }
+        if (region === undefined) throw new KeyOverflowError(neededBytes);
         regions.push(region);
         return region.at;
       };

@@ -15,7 +15,7 @@ import type { SharedCircuit } from '../shared-circuits.ts';
 import type { WasmCalls } from './calls.ts';
 import type { KeyPlan, PrepareCalls } from './groth16/index.ts';
 import { type HostOptions, type KeyUse, loadedDigests, WasmHost } from './host.ts';
-import type { PrepareRunner } from './loaded-key.ts';
+import { KeyOverflowError, type PrepareRunner } from './loaded-key.ts';
 import { aligned, alignedDown, type Region, wipeMemory } from './memory-regions.ts';
 
 /** Size up to which the main thread wipes a region itself, because a call to another thread would take it longer. */
@@ -39,8 +39,6 @@ export interface SpaceRequest extends WaitOptions, Pick<WarmOptions, 'onProgress
   readonly areaBytes: (plan: KeyPlan) => number;
   /** See `JobRequest.threads`. */
   readonly threads: number;
-  /** If true, a key that must be loaded gets a whole memory instead of its estimated size. */
-  readonly needsWholeMemory?: boolean;
 }
 
 export class KernelMemories implements Memories {
@@ -49,6 +47,8 @@ export class KernelMemories implements Memories {
   readonly #scheduler: Scheduler;
   #hosts: WasmHost[] = [];
   readonly #ids = new WeakMap<WasmHost, number>();
+  /** Lower bounds on the sizes of the keys whose loads have overflowed. */
+  readonly #keyBytesMin = new WeakMap<SharedCircuit['key'], number>();
 
   constructor(options: HostOptions, threads: ProvingThreads<WasmCalls>, scheduler: Scheduler) {
     this.#options = { ...options, memoryBytesMax: scheduler.memoryBytesMax, room: () => scheduler.room() };
@@ -79,7 +79,8 @@ export class KernelMemories implements Memories {
 
   /**
    * Waits for the scheduler to admit a job, and starts loading its key if necessary. Rejects with `circuit_too_large`,
-   * or as `Scheduler.admit` does. Pass each reservation of the job to `release`.
+   * or as `Scheduler.admit` does. Pass each reservation of the job to `release`. If the load fails with
+   * `KeyOverflowError`, call this again: the next reservation is larger.
    */
   async admit(circuit: SharedCircuit, request: SpaceRequest): Promise<Reservation<Space>> {
     const plan = this.#host(0).plan(circuit.key);
@@ -120,11 +121,9 @@ export class KernelMemories implements Memories {
     const areaBytes = aligned(request.areaBytes(plan));
     // The plan overestimates most keys, so a key whose estimate would never fit gets all the room that there can be.
     const keyBytesMax = alignedDown(Math.min(capacityBytes, bytesMax)) - areaBytes;
-    if (keyBytesMax <= plan.loadBytes) return undefined;
-    const reservedBytes = Math.min(
-      keyBytesMax,
-      request.needsWholeMemory ? keyBytesMax : plan.loadBytes + plan.keyBytes,
-    );
+    const keyBytesMin = this.#keyBytesMin.get(circuit.key) ?? 1;
+    if (keyBytesMax < plan.loadBytes + keyBytesMin) return undefined;
+    const reservedBytes = Math.min(keyBytesMax, plan.loadBytes + Math.max(plan.keyBytes, keyBytesMin));
     // Load a key only into a memory that also has room for its first proof.
     const keyBytes = Math.min(keyBytesMax, reservedBytes + (areaBytes === 0 ? plan.proof.bytes : 0));
     const empty = { gapBytes: 0, tailBytes: 0, growthMax: capacityBytes };
@@ -143,6 +142,9 @@ export class KernelMemories implements Memories {
       const area = areaBytes === 0 ? { at: 0, bytes: 0 } : host.allocate(areaBytes);
       const onProgress = (fraction: number) => request.onProgress?.('load', fraction);
       const key = host.use(circuit, this.#runner(memory, plan), onProgress, reservedBytes - plan.loadBytes);
+      key.ready.catch(
+        (error) => error instanceof KeyOverflowError && this.#keyBytesMin.set(circuit.key, error.keyBytes),
+      );
       // A finished load frees its scratch space and the unused part of its estimate.
       if (!states[choice.index]?.hasKey) void Promise.allSettled([key.ready]).then(() => this.#scheduler.schedule());
       return { host, memory, key, area, isDirty: false };
