@@ -99,8 +99,10 @@ export class WasmBackend implements Backend {
     const { job, space } = reservation;
     const startedAtMs = performance.now();
     let loadMs = 0;
+    let precomputing: Promise<void> | undefined;
     const loading = space.key.ready.then(async (key) => {
-      await key.precomputeIfDue(signal);
+      precomputing = key.precomputeIfDue(signal);
+      await precomputing;
       loadMs = performance.now() - startedAtMs;
       return key.circuit;
     });
@@ -123,6 +125,8 @@ export class WasmBackend implements Backend {
     } catch (error) {
       if (!(error instanceof KeyOverflowError)) throw error;
     } finally {
+      // The scheduler assumes that it can evict an idle key, or replace its memory, at once.
+      await precomputing;
       await memories.release(reservation);
     }
     return await this.prove(circuit, input, options);
