@@ -475,6 +475,85 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'failed-area-not-wiped',
+    description: 'The area of a failed or cancelled proof is freed with its witness.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/memories.ts',
+        find: 'if (space.isDirty) await this.wipe(space, space.area);',
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'failed-scratch-not-wiped',
+    description: 'The scratch space of a failed part of an MSM is freed with its scalars.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/split-proof.ts',
+        find: 'if (!isInArea) await this.#context.memories.wipe(this.#space, work);',
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'msm-scratch-not-wiped',
+    description: 'A thread does not wipe the scratch space of a finished part of an MSM.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/calls.ts',
+        find: 'wipeMemory(kernels.memory, workAt, wipeBytes);',
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'area-freed-before-exit',
+    description: 'A failed split proof frees its area while its other threads can still write to it.',
+    edits: [
+      { file: 'src/prover/backends/wasm/split-proof.ts', find: 'await Promise.all(this.#started);', replace: '' },
+    ],
+  },
+  {
+    id: 'released-before-exit',
+    description: 'A cancelled call is released before its thread has exited.',
+    edits: [
+      {
+        file: 'src/prover/threads/thread-pool.ts',
+        find: 'entry.settle({ error }); this.#watchExits();',
+        replace: 'entry.settle({ error });',
+      },
+    ],
+  },
+  {
+    id: 'large-job-starved',
+    description: 'The small proofs of other owners can overtake a large proof forever.',
+    edits: [{ file: 'src/prover/backends/policy.ts', find: 'number < job.number', replace: 'number !== job.number' }],
+  },
+  {
+    id: 'stalled-batch-keeps-memory',
+    description: 'A batch that waits for its consumer does not make way for another job.',
+    edits: [
+      {
+        file: 'src/prover/backends/scheduler.ts',
+        find: 'for (const other of this.#running) other.notify();',
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'freed-threads-unused',
+    description: 'A running proof is not told that it has gained threads.',
+    edits: [
+      { file: 'src/prover/backends/scheduler.ts', find: '> job.threads) job.notify();', replace: '< 0) job.notify();' },
+    ],
+  },
+  {
+    id: 'kept-calculator-not-counted',
+    description: 'A large calculator that stays compiled does not count toward the memory limit.',
+    edits: [{ file: 'src/prover/backends/scheduler.ts', find: 'paid.has(other) ? 0 : bytes', replace: '0' }],
+  },
+  {
     id: 'zero-leaf-provable',
     description: 'The circuit accepts the zero padding as a leaf.',
     edits: [{ file: 'circuits/merkle/merkle-inclusion.circom', find: 'NonZero()(leaf);', replace: '' }],

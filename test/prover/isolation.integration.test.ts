@@ -43,7 +43,7 @@ async function startEndless(prover: Prover, tasks: number, mib: number) {
   };
 }
 
-it('a batch of endless calculators leaves the second thread to other work [mutant:chunk-takes-all-threads]', async () => {
+it('a batch of endless calculators leaves the second thread to other work', async () => {
   await using prover = await createProver({ threads: 2 });
   const cancel = await startEndless(prover, 4, 16);
   await proveHonestly(prover, 16).finally(cancel);

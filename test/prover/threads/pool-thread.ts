@@ -4,7 +4,14 @@ import { threadId } from 'node:worker_threads';
 import { ZkraftError } from '../../../src/common/index.ts';
 import { serveCalls } from '../../../src/prover/threads/index.ts';
 
+let shared: ReadonlyMap<number, unknown>;
+
 const handlers = {
+  read: ({ id }: { readonly id: number }) => shared.get(id),
+  /** Writes this thread's ID to the shared array `cell`, and never returns. */
+  occupy({ cell }: { readonly cell: Int32Array }) {
+    for (;;) Atomics.store(cell, 0, threadId);
+  },
   echo: ({ value }: { readonly value: unknown }) => ({ value, threadId }),
   wait: ({ ms }: { readonly ms: number }) => wait(ms, threadId),
   /** Posts each event as a message, except for the last `withheld` events. The response contains all events. */
@@ -37,7 +44,10 @@ const handlers = {
 
 export type TestCalls = typeof handlers;
 
-const serve = serveCalls(() => handlers);
+const serve = serveCalls((_, values) => {
+  shared = values;
+  return handlers;
+});
 
 const serveWithAllEvents: typeof serve = async (request) => {
   const response = await serve(request);

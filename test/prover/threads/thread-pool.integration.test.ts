@@ -5,8 +5,10 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
+import type { Worker } from 'node:worker_threads';
 import { ThreadPool } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
+import { until } from '../../support/polling.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import type { TestCalls } from './pool-thread.ts';
 
@@ -211,6 +213,51 @@ describe('ThreadPool', () => {
     }
     await Promise.all([1, 2, 3].map(() => pool.run({ kind: 'echo', value: 1 }, LONG)));
     assert.equal(pool.alive, 2);
+  });
+});
+
+describe('ThreadPool with threads on demand', () => {
+  it('ThreadPool starts a thread only for a call that finds none free, and releases a cancelled call after its thread has exited [mutant:released-before-exit]', async (t) => {
+    const started: Worker[] = [];
+    const record = (thread: Worker) => started.push(thread);
+    process.on('worker', record);
+    const pool = new ThreadPool<TestCalls>({ file: FILE, threads: 64, threadsMin: 1, queueMax: 0 });
+    t.after(() => pool.close().finally(() => process.off('worker', record)));
+    for (const value of [1, 2, 3]) await pool.run({ kind: 'echo', value }, LONG);
+    assert.equal(started.length, 1);
+    void settled([pool.run({ kind: 'wait', ms: LONG.timeoutMs }, LONG)]);
+    const [cell, stop] = [new Int32Array(new SharedArrayBuffer(4)), new AbortController()];
+    const isAliveAtRelease = new Promise((resolve) => {
+      const onReleased = () => resolve(started.some(({ threadId }) => threadId === cell[0]));
+      void settled([pool.run({ kind: 'occupy', cell }, { ...LONG, signal: stop.signal, onReleased })]);
+    });
+    await until(() => Atomics.load(cell, 0) !== 0);
+    assert.deepEqual(
+      started.map(({ threadId }) => threadId === cell[0]),
+      [false, true],
+    );
+    stop.abort();
+    assert.equal(await isAliveAtRelease, false);
+  });
+
+  it('old and new threads receive the shared values, which replaceThreads() frees after the running calls', async (t) => {
+    const pool = new ThreadPool<TestCalls>({ file: FILE, threads: 2, threadsMin: 1, queueMax: 9 });
+    t.after(() => pool.close());
+    const read = (id: number) => pool.run({ kind: 'read', id }, LONG);
+    const first = pool.share('first');
+    assert.equal(await read(first), 'first');
+    const second = pool.share('second');
+    assert.equal(await read(second), 'second');
+    const gate = new Int32Array(new SharedArrayBuffer(4));
+    const blocked = pool.run({ kind: 'block', gate }, LONG);
+    assert.deepEqual([await read(first), await read(second)], ['first', 'second']);
+    const [replaced, later] = [pool.replaceThreads(), read(first)];
+    await nextTurn();
+    assert.deepEqual([pool.running, pool.waiting], [1, 1]);
+    Atomics.store(gate, 0, 1);
+    Atomics.notify(gate, 0);
+    await Promise.all([blocked, replaced]);
+    assert.deepEqual([await later, await read(pool.share('third')), pool.alive], [undefined, 'third', 1]);
   });
 });
 

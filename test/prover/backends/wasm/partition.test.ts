@@ -6,6 +6,7 @@ import {
   MSM_NAMES,
   type MsmName,
   type PreparedCircuit,
+  partitionMsms,
   plainShape,
   type ScheduledPart,
 } from '../../../../src/prover/backends/wasm/index.ts';
@@ -73,6 +74,44 @@ describe('partitionMsms', () => {
         },
       ),
       { seed: 1 },
+    );
+  });
+
+  it('partitionMsms covers MSMs of any size and their whole cost, if the number of threads changes between parts', () => {
+    const msm = fc
+      .tuple(
+        fc.array(fc.integer({ min: 1, max: 5e6 }), { minLength: 1 }),
+        fc.integer({ min: 1, max: 2 ** 16 }),
+        fc.nat(),
+      )
+      .map(([blocks, blockPoints, missing]) => ({
+        points: blocks.length * blockPoints - (missing % blockPoints),
+        blockPoints,
+        cumulative: [0, ...blocks].map((_, i) => blocks.slice(0, i).reduce((sum, cost) => sum + cost, 0)),
+      }));
+    const threadCounts = fc.array(fc.integer({ min: 1, max: THREADS_MAX }));
+    fc.assert(
+      fc.property(fc.record({ a: msm, b2: msm, c: msm, h: msm }), threadCounts, (costs, counts) => {
+        const started = { a: 0, b2: 0, c: 0, h: 0 };
+        const spent = { ...started };
+        for (const threads of [...counts, 1]) {
+          const parts = partitionMsms(costs, started, idle(threads));
+          for (const { name, from, to, cost } of threads === 1 ? parts : parts.slice(0, parts.length / 2)) {
+            assert.equal(
+              name,
+              MSM_NAMES.find((each) => started[each] < costs[each].points),
+            );
+            assert.ok(from === started[name] && to > from && Number.isInteger(to));
+            started[name] = to;
+            spent[name] += cost;
+          }
+        }
+        for (const name of MSM_NAMES)
+          assert.deepEqual(
+            [started[name], Math.round(spent[name])],
+            [costs[name].points, costs[name].cumulative.at(-1)],
+          );
+      }),
     );
   });
 
