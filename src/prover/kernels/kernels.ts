@@ -264,6 +264,8 @@ export function instantiateKernelsSync(kernel: KernelModule, memory: WebAssembly
 }
 
 function kernelsOf(kernel: KernelModule, memory: WebAssembly.Memory, instance: WebAssembly.Instance): Kernels {
+  // If a shared memory grew while this thread was receiving it, V8 shows the old size here until the next growth.
+  memory.grow(0);
   return {
     ...kernel,
     memory,

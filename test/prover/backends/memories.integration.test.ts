@@ -1,6 +1,7 @@
 /** Tests real proofs in several WebAssembly memories, at tight memory limits, and what they leave in memory. */
 import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { estimateCost, witnessBytesMax } from '../../../src/prover/artifacts/cost.ts';
 import { incrementalBytes, WasmHost } from '../../../src/prover/backends/wasm/index.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
@@ -12,6 +13,8 @@ import {
   type ProveResult,
   selectKernels,
 } from '../../../src/prover/index.ts';
+import { createKernelMemory } from '../../../src/prover/kernels/index.ts';
+import { startThreads } from '../../../src/prover/prover.ts';
 import { CALCULATOR_CACHE_BYTES, isLargeCalculator } from '../../../src/prover/witness/limits.ts';
 import { leb128 } from '../../../src/prover/witness/module.ts';
 import { type Row, writeR1cs } from '../../support/chain-circuit.ts';
@@ -57,6 +60,29 @@ it('snarkjs accepts the proofs that threads compute in several memories at once'
   );
   for (const { proof, publicSignals } of results.flat())
     assert.ok(await snarkjsVerify(merkle.verificationKey, publicSignals, proof));
+});
+
+it('a thread can use all of a memory that grew while the thread was receiving it', async (t) => {
+  const threads = await startThreads(1, 0, { kernels: await selectKernels('auto') });
+  t.after(() => threads.close());
+  // A long message takes milliseconds to receive, so that the growth often falls in that time.
+  let onSent = (): void => {};
+  threads.share({
+    get padding() {
+      onSent();
+      return Array(300_000).fill('12');
+    },
+  });
+  for (const delayMs of [1, 2, 4, 8, 12, 16]) {
+    const memory = createKernelMemory();
+    const call = { kind: 'wipe', memory: threads.share(memory), at: memory.buffer.byteLength, bytes: 8 } as const;
+    const receiving = threads.run({ ...call, bytes: 0 }, { timeoutMs: 600_000 });
+    await new Promise<void>((resolve) => (onSent = resolve));
+    await sleep(delayMs);
+    memory.grow(1);
+    await receiving;
+    await threads.run(call, { timeoutMs: 600_000 });
+  }
 });
 
 it('a split proof leaves only zeros where it has written, even if it is cancelled [mutant:msm-scratch-not-wiped]', async () => {
