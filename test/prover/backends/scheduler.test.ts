@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { BATCH_WINDOW } from '../../../src/prover/backends/backend.ts';
 import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
 import type { SharedCircuit } from '../../../src/prover/backends/shared-circuits.ts';
-import { withCodeBytes } from '../../../src/prover/witness/limits.ts';
+import { collectGarbage, withCodeBytes } from '../../../src/prover/witness/limits.ts';
 import { inputOf, ModelThreads, modelCircuit, needsOf } from './model-threads.ts';
 
 const MIB = 2 ** 20;
@@ -114,6 +114,29 @@ it('a cancelled proof keeps its key until the tables that it was building are no
   assert.equal(model.scheduler.memories.idleBytes, 0);
   await finish(model, cancelled);
 });
+
+const dense = modelCircuit('dense', { domainSize: 1024, coefficientBytes: 200 * MIB });
+for (const [name, start] of Object.entries({
+  batch: (model: ModelThreads) => proveBatch(model, small, 100),
+  proof: (model: ModelThreads) => prove(model, dense),
+  load: ({ backend }: ModelThreads) => backend.warm(dense, {}),
+})) {
+  it(`a ${name} that queues again does not keep a replaced memory alive`, async () => {
+    const memoryBytesMax = needsOf(dense).totalBytes;
+    const model = new ModelThreads({ threads: 1, memoryBytesMax });
+    const calculatorBytes = memoryBytesMax - needsOf(small).totalBytes - 32 * 64;
+    const greedy = modelCircuit('greedy', { domainSize: 64, calculatorBytes });
+    // This leaves no spare room for the dense key, and a memory that is too large for the calculator.
+    await finish(model, prove(model, greedy), prove(model, modelCircuit('other', { domainSize: 2 ** 13 })));
+    const old = Array.from(model.memories.values(), ({ memory }) => new WeakRef(memory));
+    const jobs = [start(model), prove(model, greedy)];
+    await model.runExcept(() => model.replacements > 0);
+    collectGarbage();
+    const outcome = [model.replacements, model.scheduler.waiting, old.some((memory) => memory.deref())];
+    await finish(model, ...jobs);
+    assert.deepEqual(outcome, [1, 1, false]);
+  });
+}
 
 const admit = (scheduler: Scheduler, circuit: SharedCircuit, options = {}) =>
   scheduler.admit({ circuit, allocate: () => null }, options);

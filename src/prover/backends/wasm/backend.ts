@@ -71,7 +71,8 @@ export class WasmBackend implements Backend {
     } finally {
       await memories.release(reservation);
     }
-    return await this.withKey(circuit, options, use);
+    // With `await`, this call would keep its memory alive, although the scheduler may replace that.
+    return this.withKey(circuit, options, use);
   }
 
   async warm(circuit: SharedCircuit, options: WarmOptions & { readonly precompute?: boolean }): Promise<void> {
@@ -129,7 +130,8 @@ export class WasmBackend implements Backend {
       await precomputing;
       await memories.release(reservation);
     }
-    return await this.prove(circuit, input, options);
+    // No `await`, as in `withKey`.
+    return this.prove(circuit, input, options);
   }
 
   async #proveInOneCall(

@@ -100,26 +100,28 @@ export class BatchRun {
     }
   }
 
-  /** Queues for a job whenever there are items to prove, and starts the loops that the job has threads for. */
+  /** Queues for a job whenever there are items to prove. */
   async #runJobs(): Promise<void> {
+    while (!this.#isExhausted) {
+      if (this.#hasPending()) await this.#runJob();
+      else if (!this.#isExhausted) await this.#waitForChange();
+    }
+  }
+
+  /** Starts the loops that one job has threads for. No reference to its memory may outlast it, or a replacement frees nothing. */
+  async #runJob(): Promise<void> {
     const { memories, scheduler } = this.#context;
     const { signal } = this.#stop;
-    while (!this.#isExhausted) {
-      if (!this.#hasPending()) {
-        if (!this.#isExhausted) await this.#waitForChange();
-        continue;
-      }
-      const request = { signal, areaBytes: incrementalBytes, threads: this.#demand, accepted: this.#job !== undefined };
-      const first = await memories.admit(this.#circuit, request);
-      const { job } = first;
-      this.#job = job;
-      void this.#runLoop(first);
-      while (job.reservations > 0) {
-        scheduler.demand(job, this.#demand);
-        const more = this.#reserveLoop(job);
-        if (more) void this.#runLoop(more);
-        else await job.changed();
-      }
+    const request = { signal, areaBytes: incrementalBytes, threads: this.#demand, accepted: this.#job !== undefined };
+    const first = await memories.admit(this.#circuit, request);
+    const { job } = first;
+    this.#job = job;
+    void this.#runLoop(first);
+    while (job.reservations > 0) {
+      scheduler.demand(job, this.#demand);
+      const more = this.#reserveLoop(job);
+      if (more) void this.#runLoop(more);
+      else await job.changed();
     }
   }
 

@@ -116,7 +116,7 @@ export class WebGpuBackend implements Backend {
   async prove(circuit: SharedCircuit, input: ProofInput, options: TimedProveOptions): Promise<ProveResult> {
     if (!this.#usesGpu(circuit)) return await this.#cpu.prove(circuit, input, options);
     const { signal, timeoutMs } = options;
-    await this.#cpu.withKey(circuit, options, (loading) => loading);
+    await this.#validateKey(circuit, options);
     const timeout = new AbortController();
     const timer = setTimeout(() => timeout.abort(), timerMs(timeoutMs));
     try {
@@ -143,8 +143,7 @@ export class WebGpuBackend implements Backend {
     const stop = new AbortController();
     const signal = eitherSignal(stop.signal, options.signal);
     try {
-      // The threads need only the validated header, so the key may be evicted from their memory during the batch.
-      const { circuit: prepared } = await this.#cpu.withKey(circuit, { signal }, (loading) => loading);
+      const prepared = await this.#validateKey(circuit, { signal });
       const batch: Batch = { circuit: { ...circuit, prepared }, signal, hasFailed: false };
       const groupItems = Math.min(GROUP_ITEMS_MAX, Math.floor(GROUP_WITNESS_BYTES_MAX / (32 * prepared.wires)) || 1);
       const running: Promise<(ProveResult | ZkraftError)[]>[] = [];
@@ -172,6 +171,11 @@ export class WebGpuBackend implements Backend {
     } finally {
       stop.abort();
     }
+  }
+
+  /** The threads need only the validated header, so the key may be evicted, or its memory replaced, during a batch. */
+  #validateKey(circuit: SharedCircuit, options: WarmOptions): Promise<LoadedCircuit['prepared']> {
+    return this.#cpu.withKey(circuit, options, async (loading) => (await loading).circuit);
   }
 
   #usesGpu({ digest }: SharedCircuit): boolean {
