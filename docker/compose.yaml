@@ -92,7 +92,7 @@ x-worker: &worker
       limits:
         cpus: '2.0'
         memory: 2g
-        pids: 256
+        pids: 1024
 
 x-worker-settings: &worker-settings
   WORKER_COORDINATOR_ADDRESS: coordinator-1:9090,coordinator-2:9090,coordinator-3:9090

@@ -263,7 +263,17 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
 
   async #post({ id, call, stop: { signal } }: Queued<Calls, Event>): Promise<CallResponse<Event>> {
     const request: CallRequest<Calls> = { id, call, sharedId: this.#sharedId };
-    const run = (message: CallRequest<Calls>) => this.#piscina.run(message, { signal });
+    const run = (message: CallRequest<Calls>) => {
+      try {
+        return this.#piscina.run(message, { signal });
+      } catch (error) {
+        // The operating system refused a thread. Piscina keeps the message, and would run it after the call's release,
+        // so make it require a shared value that no thread has.
+        Object.assign(message, { sharedId: 0 });
+        this.#piscina.options.maxThreads = this.alive;
+        throw error;
+      }
+    };
     return (await run(request)) ?? (await run({ ...request, shared: this.#shared }));
   }
 

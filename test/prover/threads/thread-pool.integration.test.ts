@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
-import type { Worker } from 'node:worker_threads';
+import workerThreads, { type Worker } from 'node:worker_threads';
 import { ThreadPool } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { until } from '../../support/polling.ts';
@@ -238,6 +238,20 @@ describe('ThreadPool with threads on demand', () => {
     );
     stop.abort();
     assert.equal(await isAliveAtRelease, false);
+  });
+
+  it('a call whose thread the operating system refuses does not run after its release', async (t) => {
+    const pool = new ThreadPool<TestCalls>({ file: FILE, threads: 2, threadsMin: 1, queueMax: 0 });
+    t.after(() => pool.close());
+    await nextTurn();
+    t.mock.method(workerThreads, 'Worker', function refuse() {
+      throw new Error('EAGAIN');
+    });
+    const first = pool.run({ kind: 'wait', ms: 1 }, LONG);
+    await assert.rejects(pool.run({ kind: 'exit' }, LONG), { code: 'prover_crashed', message: /EAGAIN/ });
+    t.mock.restoreAll();
+    const threadId = await first;
+    await until(async () => (await pool.run({ kind: 'wait', ms: 1 }, LONG)) === threadId);
   });
 
   it('old and new threads receive the shared values, which replaceThreads() frees after the running calls', async (t) => {
