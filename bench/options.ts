@@ -1,6 +1,6 @@
 /** The flags of each benchmark. */
 import { availableParallelism } from 'node:os';
-import { SPARSE_DEPTH_MAX } from '../src/common/index.ts';
+import { SPARSE_DEPTH_MAX, THREADS_MAX } from '../src/common/index.ts';
 import {
   ascending,
   count,
@@ -40,8 +40,6 @@ export const WORKER_SETTINGS = [
   'zkp.command',
 ] as const;
 
-/** The prover's thread limit. */
-const THREADS_MAX = 256;
 const WORKERS_MAX = 64;
 const LOG_LEAVES_MAX = 24;
 const ROWS_MAX = 10_000_000;

@@ -9,6 +9,7 @@ import {
   parseElement,
   SPARSE_DEPTH_MAX,
   sha256Hex,
+  THREADS_MAX,
   ZkraftError,
 } from '../common/index.ts';
 import { usageError } from './options.ts';
@@ -96,8 +97,8 @@ export function parseDepth(text: string, flag: string, kind?: string): number {
 /** Parses `--threads`, if it is present. */
 export function parseThreads(text: string | number | undefined): number | undefined {
   if (text === undefined) return undefined;
-  if (/^\d{1,3}$/.test(String(text))) return Number(text);
-  throw usageError(`--threads must be an integer from 0 to 256, got ${text}`, 'threads');
+  if (/^\d+$/.test(String(text)) && Number(text) <= THREADS_MAX) return Number(text);
+  throw usageError(`--threads must be an integer from 0 to ${THREADS_MAX}, got ${text}`, 'threads');
 }
 
 /** Parses a list such as `8,16` into distinct depths from 1 to 32. */

@@ -2,7 +2,7 @@
 import { appendFile, writeFile } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Argv } from 'yargs';
-import { describeJsonError, plural, ZkraftError } from '../common/index.ts';
+import { describeJsonError, plural, THREADS_MAX, ZkraftError } from '../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/index.ts';
 import { defineCommand } from './command.ts';
 import { integerFlag } from './gateway-calls.ts';
@@ -56,7 +56,7 @@ export const localChainFlags = <T>(yargs: Argv<T>) =>
     )
     .option('sequence', stringOption('Number of leaves plus all earlier updates [default: the number of leaves]'))
     .option('circuits', stringOption('Comma-separated IDs of the circuits to use [default: all that have keys]'))
-    .option('threads', stringOption('Number of threads, 0 to 256 [default: all cores]'));
+    .option('threads', stringOption(`Number of threads, 0 to ${THREADS_MAX} [default: all cores]`));
 
 export const verifyChain = defineCommand(
   'verify',

@@ -1,6 +1,9 @@
 /** The facts about a worker that its own host, the leader and the console all show, and their wording. */
 import { formatBytes } from './plural.ts';
 
+/** Maximum number of threads of a prover, and therefore of slots of a worker. */
+export const THREADS_MAX = 256;
+
 /** Why a worker receives no tasks, and what to do about it. Each field is null if it does not apply. */
 export interface WorkerAdvice {
   readonly reason: string | null;

@@ -6,6 +6,7 @@
  * `coordinator.raft.node_id` becomes `--coordinator-raft-node-id` and `ZKRAFT_COORDINATOR_RAFT_NODE_ID`.
  */
 
+import { THREADS_MAX } from '../common/index.ts';
 import { BACKEND_CHOICES } from '../prover/backends/registry.ts';
 import { DEFAULT_CIRCUITS_MAX, DEFAULT_DEPTH } from '../prover/types.ts';
 import type { Duration, JsonSchema } from './schema.ts';
@@ -400,9 +401,9 @@ export const SETTINGS = {
     'gRPC addresses (host:port) of the coordinators. The worker connects to whichever coordinator is the leader.',
   ),
   'worker.concurrency': setting(
-    count(0, 256),
+    count(0, THREADS_MAX),
     0,
-    'Number of threads that compute, up to 256; 0 chooses the number based on the available CPUs and memory.',
+    `Number of threads that compute, up to ${THREADS_MAX}; 0 chooses the number based on the available CPUs and memory.`,
   ),
   'worker.heartbeat_interval': setting(
     timer,

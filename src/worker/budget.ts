@@ -1,6 +1,6 @@
 /** Derives the worker's threads and its memory offer from the CPUs and memory that its container or machine provides. */
 import { availableParallelism, totalmem } from 'node:os';
-import { type ReadTextFile, readCgroupLimits } from '../common/index.ts';
+import { type ReadTextFile, readCgroupLimits, THREADS_MAX } from '../common/index.ts';
 
 export interface Budget {
   /** Memory available to the process. */
@@ -21,7 +21,6 @@ const THREAD_BYTES = 64 * MIB;
  * witness calculator a large WebAssembly memory regardless of the circuit.
  */
 const PER_PROOF_BYTES = 768 * MIB;
-const CONCURRENCY_MAX = 256;
 
 export interface Machine {
   readonly memoryBytes: number;
@@ -43,7 +42,7 @@ export function readBudget(
   return {
     memoryBytes,
     cpus,
-    concurrency: Math.max(1, Math.min(cpus, proofsInMemory, CONCURRENCY_MAX)),
+    concurrency: Math.max(1, Math.min(cpus, proofsInMemory, THREADS_MAX)),
   };
 }
 

@@ -1,6 +1,6 @@
 /** Worker options, the limits that are not settings, and validation. */
 import type { ChannelCredentials } from '@grpc/grpc-js';
-import { type BackoffOptions, COORDINATOR_ADDRESS, type Logger, ZkraftError } from '../common/index.ts';
+import { type BackoffOptions, COORDINATOR_ADDRESS, type Logger, THREADS_MAX, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
@@ -101,10 +101,10 @@ export function checkOptions(options: Pick<WorkerOptions, 'id' | 'coordinatorAdd
     );
   }
   const { concurrency = 1 } = options;
-  if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 256) {
+  if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > THREADS_MAX) {
     throw new ZkraftError(
       'config_invalid',
-      `worker.concurrency is ${concurrency}; it must be an integer from 1 to 256`,
+      `worker.concurrency is ${concurrency}; it must be an integer from 1 to ${THREADS_MAX}`,
       {
         field: 'worker.concurrency',
       },

@@ -1,13 +1,19 @@
 /** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
 import { readFileSync } from 'node:fs';
-import { describeFigures, messageOf, parseJoinToken, type WorkerHealth, ZkraftError } from '../../common/index.ts';
+import {
+  describeFigures,
+  messageOf,
+  parseJoinToken,
+  THREADS_MAX,
+  type WorkerHealth,
+  ZkraftError,
+} from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
+import { parseThreads } from '../inputs.ts';
 import { recordWorker } from '../local-worker.ts';
 import { stringOption, usageError } from '../options.ts';
 import { serviceCommand } from '../service-command.ts';
 import { bannerLines, factLines, newsLines, statusLineParts } from '../worker-view.ts';
-
-const THREADS_MAX = 256;
 
 export const worker = serviceCommand({
   name: 'worker',
@@ -37,10 +43,8 @@ export const worker = serviceCommand({
       })
       .epilogue('To see the state of a worker, run zkraft status in its directory.'),
   settingsFrom: async ({ join, 'join-file': file, threads, backend }) => {
-    if (threads !== undefined && !(/^\d+$/.test(String(threads)) && Number(threads) <= THREADS_MAX))
-      throw usageError(`--threads must be from 1 to ${THREADS_MAX}, or 0 for the default; got ${threads}`, 'threads');
     const settings = {
-      ...(threads !== undefined && { 'worker-concurrency': threads }),
+      ...(threads !== undefined && { 'worker-concurrency': parseThreads(String(threads)) }),
       ...(backend !== undefined && { 'zkp-backend': backend }),
     };
     const token = typeof file === 'string' ? readToken(file) : join;

@@ -1,5 +1,5 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
-import { type ErrorCode, toHex, type WorkerFigures, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, THREADS_MAX, toHex, type WorkerFigures, ZkraftError } from '../../common/index.ts';
 import { type Lease, type RegisterWorkerRequest, RemoteError, type WorkerUsage } from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import { WORKER_CIRCUITS_MAX } from '../scheduler/index.ts';
@@ -10,7 +10,6 @@ const WORKER_ID = /^(?!\.\.?$)[A-Za-z0-9._-]{1,128}$/;
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/;
 const TEXT_CHARS_MAX = 128;
 const UNPRINTABLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
-const SLOTS_MAX = 256;
 const BACKENDS_MAX = 8;
 const TASK_KINDS_MAX = 16;
 const LEASES_MAX = 1_024;
@@ -70,7 +69,7 @@ export function checkRegistration(
 ): Extract<CommandBody, { kind: 'worker_added' }> {
   const id = checkWorkerId(request.workerId);
   const { slots } = request;
-  if (slots < 1 || slots > SLOTS_MAX) rejectField('slots', `must be 1 to ${SLOTS_MAX}`);
+  if (slots < 1 || slots > THREADS_MAX) rejectField('slots', `must be 1 to ${THREADS_MAX}`);
   if (request.backends.length < 1 || request.backends.length > BACKENDS_MAX) {
     rejectField('backends', `must have 1 to ${BACKENDS_MAX} entries`);
   }

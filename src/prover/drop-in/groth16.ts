@@ -3,7 +3,7 @@
  * start on first use. Settings come from the environment, because snarkjs's signatures have no parameter for these
  * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
-import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
+import { formatCalldata, THREADS_MAX, toCalldata, ZkraftError } from '../../common/index.ts';
 import {
   isMalformedClaim,
   isOnDisk,
@@ -13,7 +13,6 @@ import {
 } from '../formats/index.ts';
 import { checkVerificationKey } from '../formats/verification-key.ts';
 import { createProver } from '../index.ts';
-import { THREADS_MAX } from '../threads/thread-count.ts';
 import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKeyLike } from '../types.ts';
 import { createVerifier } from '../verifier/node.ts';
 import { cloneableInput } from '../witness/input.ts';

@@ -1,9 +1,6 @@
 /** The default thread count, and validation of configured thread counts. */
 import { availableParallelism } from 'node:os';
-import { type ErrorCode, readCgroupLimits, ZkraftError } from '../../common/index.ts';
-
-/** Maximum thread count. It is also the most slots that a coordinator accepts from a worker. */
-export const THREADS_MAX = 256;
+import { type ErrorCode, readCgroupLimits, THREADS_MAX, ZkraftError } from '../../common/index.ts';
 
 /** Throws an error with `code` unless `threads` is an integer from 0 to `THREADS_MAX`. */
 export function checkThreads(threads: number, code: ErrorCode = 'config_invalid'): void {

@@ -30,7 +30,7 @@ const zeroRootsByValue = new Map<bigint, readonly bigint[]>();
 export interface TreeHasherOptions {
   /**
    * Maximum number of hashing threads, from 0 to 256. Threads start when they are needed. With 0, hashing runs on the
-   * calling thread. Default: the number of available CPUs, at most 64.
+   * calling thread. Default: the number of available CPUs.
    */
   readonly threads?: number | undefined;
   /** Kernel module for hashing. Default: `auto`. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { R } from '../../../../src/common/index.ts';
+import { R, THREADS_MAX } from '../../../../src/common/index.ts';
 import {
   estimateMsms,
   MSM_NAMES,
@@ -10,7 +10,6 @@ import {
   plainShape,
   type ScheduledPart,
 } from '../../../../src/prover/backends/wasm/index.ts';
-import { THREADS_MAX } from '../../../../src/prover/threads/thread-count.ts';
 import { fc } from '../../../support/fast-check.ts';
 import { TestMemory, testKernels } from '../../../support/kernels.ts';
 import { allParts } from '../../../support/msm-parts.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { R } from '../../../../src/common/index.ts';
+import { R, THREADS_MAX } from '../../../../src/common/index.ts';
 import {
   computeHScalars,
   planWorkBytes,
@@ -21,7 +21,6 @@ import {
 } from '../../../../src/prover/formats/index.ts';
 import type { Kernels } from '../../../../src/prover/kernels/index.ts';
 import { coefficientSection, domainSizeOf } from '../../../../src/prover/setup/qap.ts';
-import { THREADS_MAX } from '../../../../src/prover/threads/thread-count.ts';
 import { chainCircuit } from '../../../support/chain-circuit.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
 import { allKernels, TestMemory } from '../../../support/kernels.ts';
