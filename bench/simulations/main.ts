@@ -2,8 +2,8 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import yargs from 'yargs';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { builtInCircuit, type CircuitName } from '../circuits/fixtures.ts';
 import { significant } from '../harness/statistics.ts';
 import { CIRCUIT_NAMES } from '../options.ts';
@@ -66,7 +66,7 @@ if (options._[0] === 'replay') {
   const profile = await measureProfile(paths);
   for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => stop.abort());
   const workDir = await mkdtemp(join(tmpdir(), 'zkraft-simulation-'));
-  const main = { command: process.execPath, args: [fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))] };
+  const main = { command: process.execPath, args: [join(PACKAGE_ROOT, 'dist/src/cli/main.js')] };
   const context = { workDir, main, signal: stop.signal, onProgress: (_: number, stage = '') => onStage(stage) };
   const running = network(paths, profile, { cores: cores?.[0] ?? 64, gibPerCore }, context);
   print(await running.finally(() => rm(workDir, { recursive: true, force: true })));

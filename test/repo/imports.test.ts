@@ -157,6 +157,8 @@ describe('imports', () => {
         .filter((target) => !/^src\/(launch|dev)\//.test(target))
         // The schemas of each feature are a module of their own.
         .filter((target) => !target.startsWith('src/api/'))
+        // The simulations replace the prover's threads, and are not part of the package.
+        .filter((target) => !(file.path.startsWith('bench/simulations/') && target.startsWith('src/prover/')))
         // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.
         .filter((target) => !(file.path.startsWith('bench/') && /^src\/prover\/[a-z0-9/]+\/index\.ts$/.test(target)))
         .map((target) => `${file.path} -> ${target}`),
