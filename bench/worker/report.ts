@@ -23,7 +23,7 @@ const TOLERANCE_PERCENT = 5;
 const NOTES = [
   'Proofs/s, Loaded: the rate, and the median time of a task, with one task in progress for each thread. Alone: the time of a task on an idle worker.',
   'A task is a witness, its proof and the verification, for a registered circuit whose key is loaded. Batches of similar inputs and built-in circuits can be faster. The network is not included.',
-  `The recommendation has the fewest threads within ${TOLERANCE_PERCENT}% of the best rate.`,
+  `The recommendation has the fewest threads within ${TOLERANCE_PERCENT}% of the best rate. On a host that has not joined a network, add --join TOKEN.`,
 ];
 
 export const nameOf = ({ backend, threads }: Setup): string => `${backend}, ${plural(threads, 'thread')}`;

@@ -116,7 +116,9 @@ export const workerResponse = successResponse(
             memory_used_bytes: count('memory reserved for loaded keys and running proofs'),
             proofs_completed: count("proofs that were accepted since the worker's process started"),
             proofs_failed: count('attempts that failed in that time, including those with a wrong input'),
-            proofs_per_minute: Type.Number({ description: 'the rate since the first work in the last 5 minutes' }),
+            proofs_per_minute: Type.Number({
+              description: 'the rate over up to 5 minutes, or 0 after 15 s without work',
+            }),
             uptime_seconds: count("time since the worker's process started"),
           }),
           "the worker's own figures from its last heartbeat, which the leader does not check; null unless it is connected",

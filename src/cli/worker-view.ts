@@ -49,5 +49,5 @@ export const statusLineParts = (health: WorkerHealth): string[] => [
   plural(health.proofs_completed, 'proof'),
   `${health.proofs_per_minute.toLocaleString('en')}/min`,
   `${health.proofs_failed.toLocaleString('en')} failed`,
-  formatBytes(health.memory_used_bytes),
+  `${formatBytes(health.memory_used_bytes)} reserved`,
 ];

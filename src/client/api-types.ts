@@ -2138,7 +2138,7 @@ export interface WorkerDetails {
     proofs_completed: number;
     /** Attempts that failed in that time, including those with a wrong input. */
     proofs_failed: number;
-    /** The rate since the first work in the last 5 minutes. */
+    /** The rate over up to 5 minutes, or 0 after 15 s without work. */
     proofs_per_minute: number;
     /** Time since the worker's process started. */
     uptime_seconds: number;

@@ -12,7 +12,7 @@ export interface WorkerAdvice {
   readonly command: string | null;
 }
 
-/** What a worker measures about itself. The totals count from the start of its process. */
+/** What a worker measures about itself. The totals count from the start of the worker. */
 export interface WorkerFigures {
   readonly threads: number;
   readonly busy_threads: number;
@@ -71,6 +71,6 @@ export const describeFigures = (figures: WorkerFigures, memoryBytes: number) => 
   Threads: `${figures.busy_threads} of ${figures.threads} busy`,
   Proofs: `${figures.proofs_completed.toLocaleString('en')} completed, ${figures.proofs_failed.toLocaleString('en')} failed`,
   Rate: `${figures.proofs_per_minute.toLocaleString('en')} proofs/min`,
-  Memory: `${formatBytes(figures.memory_used_bytes)} of ${formatBytes(memoryBytes)} in use`,
+  Memory: `${formatBytes(figures.memory_used_bytes)} of ${formatBytes(memoryBytes)} for keys and proofs`,
   Uptime: formatUptime(figures.uptime_seconds),
 });

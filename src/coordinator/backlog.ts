@@ -51,9 +51,10 @@ export class Backlog {
       );
     }
     if (bytes > memoryBytes) {
+      const mib = Math.ceil(bytes / 2 ** 20);
       return workerAdvice(
-        `The waiting tasks need at least ${formatBytes(bytes)} of memory, and the worker offers ${formatBytes(memoryBytes)}.`,
-        `Restart the worker with --worker-memory-mb ${Math.ceil(bytes / 2 ** 20)} or more, if its host has that much.`,
+        `The waiting tasks need at least ${mib} MiB of memory, and the worker offers ${formatBytes(memoryBytes)}.`,
+        `Restart the worker with --worker-memory-mb ${mib} or more. If it already offers all that its host has, use fewer threads or a larger host.`,
       );
     }
     return workerAdvice(

@@ -5,6 +5,8 @@ export const SAMPLE_MS = 500;
 const SUMMARY_MS = 60_000;
 /** The window of the rate. It holds ten rounds of proofs that take 30 s. */
 const RATE_WINDOW_MS = 300_000;
+/** Time without work after which the window starts again, so that the rate describes the current job. */
+const RATE_RESET_MS = 15_000;
 
 /** Receives each sample. `isNews` is true if the state or its reason has changed. */
 export type HealthListener = (health: WorkerHealth, isNews: boolean) => void;
@@ -21,6 +23,7 @@ export class Monitor {
   /** The samples of the window, starting with the last one before any work. */
   readonly #samples: Sample[] = [];
   #announced: Pick<WorkerHealth, 'state' | 'reason'> | undefined;
+  #workedMs = 0;
   #summaryMs: number | undefined;
 
   constructor(logger: Logger, listener?: HealthListener) {
@@ -64,6 +67,8 @@ export class Monitor {
 
   #measure(sample: Sample): void {
     const samples = this.#samples;
+    if (sample.isBusy || sample.completed !== samples.at(-1)?.completed) this.#workedMs = sample.atMs;
+    if (sample.atMs - this.#workedMs >= RATE_RESET_MS) samples.length = 0;
     samples.push(sample);
     for (let [first, next] = samples; first !== undefined && next !== undefined; [first, next] = samples) {
       const wasIdle = !next.isBusy && next.completed === first.completed;

@@ -28,8 +28,10 @@ test('the rate of 30 s proofs ignores earlier idle time, is steady between proof
     run(1, { running: 64, proofs_completed: 64 * (round + 1) });
     assert.equal(monitor.proofsPerMinute, 128);
   }
-  run(301, { proofs_completed: 64 * 20 });
+  run(15, { proofs_completed: 64 * 20 });
   assert.equal(monitor.proofsPerMinute, 0);
+  run(30, { running: 1, proofs_completed: 64 * 20 + 1 });
+  assert.equal(monitor.proofsPerMinute, 2);
 });
 
 test('each change is logged once, and a summary every minute', () => {

@@ -184,7 +184,7 @@ function linesOf(worker: WorkerDetails): string[] {
       Backend: worker.backends.join(', '),
       Version: worker.software_version,
       Host: worker.host,
-      Liveness: liveness === state ? undefined : liveness,
+      Liveness: liveness === state || liveness === 'active' ? undefined : liveness,
       Identity: worker.identity,
       Expires: worker.certificate_expires_at && `${worker.certificate_expires_at} (certificate)`,
       Limits: limitsText(worker.owners, worker.slots_max),
