@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { R, THREADS_MAX } from '../../../../src/common/index.ts';
+import { R } from '../../../../src/common/index.ts';
 import {
   computeHScalars,
   planWorkBytes,
   QUOTIENT_STAGES,
   QuotientBuilder,
   runQuotientStage,
+  SHARES_MAX,
 } from '../../../../src/prover/backends/wasm/index.ts';
 import { Fr, rootOfUnity } from '../../../../src/prover/bn254/index.ts';
 import {
@@ -119,7 +120,7 @@ function hScalars(
   assert.deepEqual(memory.words(out, domainSize), first, 'a second run with the same plan must give the same scalars');
   const bytesAt = (at: number, length: number): Buffer => Buffer.from(kernels.memory.buffer, at, length);
   const expected = Buffer.from(bytesAt(out, 32 * domainSize));
-  for (const count of [2, 3, 4 + random.below(THREADS_MAX - 4), THREADS_MAX]) {
+  for (const count of [2, 3, 4 + random.below(SHARES_MAX - 4), SHARES_MAX]) {
     bytesAt(work, plan.workBytes).fill(0xa5);
     bytesAt(out, expected.length).fill(0xa5);
     for (const stage of QUOTIENT_STAGES) {
