@@ -4,6 +4,7 @@ import dns from 'node:dns';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
+import { VERSION } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Config, loadConfig } from '../../src/config/index.ts';
 import { withDefaults } from '../../src/coordinator/options.ts';
@@ -126,7 +127,11 @@ describe('coordinators that share a settings file', () => {
     );
     const states = () => raftStates(nodes.map(({ addresses }) => addresses.http as string));
     await eventually(async () => String((await states()).sort()) === 'Follower,Follower,Leader');
-    const worker = await startTestWorker({ coordinatorAddresses: [`coordinator-1:${grpcPorts[0]}`], flushMs: 0 });
+    const worker = await startTestWorker({
+      coordinatorAddresses: [`coordinator-1:${grpcPorts[0]}`],
+      flushMs: 0,
+      softwareVersion: VERSION,
+    });
     group.addClosable('worker', () => worker.abort());
     await worker.ready;
     await nodes[0]?.close();
