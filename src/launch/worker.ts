@@ -234,6 +234,7 @@ export async function createWorkerProver(
     command: config.get('zkp.command'),
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: threadsOf(config),
+    hasSpareThread: config.get('zkp.backend') !== 'command',
     memoryBytesMax: memoryBytesOf(config),
     cacheDir: join(config.get('data.dir'), 'key-checks'),
     onWarning: (message) => logger.warn(message),

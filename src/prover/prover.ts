@@ -99,11 +99,17 @@ export async function createProverOn(start: typeof startThreads, config: ProverC
       field: 'circuitsMax',
     });
   }
+  const { hasSpareThread = false } = config;
   const settings = { ...config, circuitsMax, queueMax };
   const { name, module } = await loadBackend(config.backend ?? 'auto');
   const kernels = module.usesKernels === false ? undefined : await selectKernels(config.kernel);
-  const threads = await start(count, queueMax, { kernels, rewriteCalculators: config.rewriteCalculators });
-  const scheduler = new Scheduler(threads, { queueMax, memoryBytesMax });
+  const threads = await start(
+    count,
+    queueMax,
+    { kernels, rewriteCalculators: config.rewriteCalculators },
+    hasSpareThread,
+  );
+  const scheduler = new Scheduler(threads, { queueMax, memoryBytesMax, hasSpareThread });
   try {
     const context = { settings, threads, kernels, scheduler };
     return new PooledProver(name, await module.create(context), context);
@@ -124,11 +130,12 @@ export async function startThreads(
   threads: number,
   queueMax: number,
   data: ProvingThreadData,
+  hasSpareThread = false,
 ): Promise<ProvingThreads<ThreadCalls>> {
   const shared = new Map<number, unknown>();
   if (threads === 0) return new InlineExecutor({ handlers: await createProvingCalls(data, shared), shared, queueMax });
   const file = new URL('../../bundles/proving-thread.cjs', import.meta.url);
-  return new ThreadPool({ file, threads, threadsMin: THREADS_MIN, queueMax, workerData: data });
+  return new ThreadPool({ file, threads, threadsMin: THREADS_MIN, hasSpareThread, queueMax, workerData: data });
 }
 
 export class PooledProver implements Prover {

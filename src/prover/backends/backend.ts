@@ -65,6 +65,11 @@ export interface ProverSettings {
    */
   readonly threads?: number;
   /**
+   * Whether one more proof than `threads` may run, so that a short proof need not wait for long ones. It shares their CPUs.
+   * Default: false.
+   */
+  readonly hasSpareThread?: boolean;
+  /**
    * Limit on the number of proofs and batches that wait for a thread or for memory, and separately on waiting
    * verifications. At the limit, new requests reject with `overloaded`. Default: 1,024.
    */

@@ -4,8 +4,8 @@
  */
 
 /**
- * Divides threads among at most as many jobs by max-min fairness: a job gets its demand or an equal share of what the
- * smaller demands leave, whichever is less. Each demand is at least 1. Earlier jobs get the remainder.
+ * Divides threads among jobs by max-min fairness: a job gets its demand or an equal share of what the
+ * smaller demands leave, whichever is less. Each job gets at least 1. Earlier jobs get the remainder.
  */
 export function divideThreads(demands: readonly number[], threads: number): number[] {
   const shares = demands.map(() => 1);

@@ -97,6 +97,7 @@ export class Scheduler {
   /** Set by a backend that has WebAssembly memories. */
   memories: Memories = { sizeBytes: 0, usedBytes: 0, idleBytes: 0, clear() {} };
   readonly #executor: Threads;
+  readonly #jobsMax: number;
   readonly #queueMax: number;
   /** The waiting jobs in order of arrival, each with the function that ends its wait. */
   readonly #waiting = new Map<Job, (outcome: Reservation<unknown> | ZkraftError) => void>();
@@ -111,9 +112,13 @@ export class Scheduler {
   #isReplacing = false;
   #isClosed = false;
 
-  constructor(executor: Threads, limits: { readonly queueMax: number; readonly memoryBytesMax: number }) {
+  constructor(
+    executor: Threads,
+    limits: { readonly queueMax: number; readonly memoryBytesMax: number; readonly hasSpareThread?: boolean },
+  ) {
     this.#executor = executor;
     this.threads = Math.max(1, executor.threads);
+    this.#jobsMax = this.threads + Number(limits.hasSpareThread === true);
     this.#queueMax = limits.queueMax;
     this.memoryBytesMax = limits.memoryBytesMax;
   }
@@ -187,7 +192,7 @@ export class Scheduler {
 
   /** Starts the waiting jobs that fit. Call this after freeing memory other than with `Reservation.release`. */
   schedule(): void {
-    while (!this.#isReplacing && this.running < this.threads && this.waiting > 0 && this.#startNext());
+    while (!this.#isReplacing && this.running < this.#jobsMax && this.waiting > 0 && this.#startNext());
     this.#divide();
   }
 
@@ -253,7 +258,7 @@ export class Scheduler {
   /** The scheduler does not know which calculators the threads have kept, so it assumes the largest. */
   #noteCompiled(digest: string, bytes: number): void {
     const largestFirst = [...this.#compiled.set(digest, bytes)].sort(([, a], [, b]) => b - a);
-    for (const [other] of largestFirst.slice(this.threads)) this.#compiled.delete(other);
+    for (const [other] of largestFirst.slice(this.#jobsMax)) this.#compiled.delete(other);
   }
 
   /** Returns the size of the kept calculators, except those for which a running job or the circuit `digest` pays. */

@@ -6,7 +6,8 @@
  * thread crashes, only that thread's call fails. Threads start when calls need them, and do not keep the process alive.
  *
  * A job can borrow all idle threads, but the other jobs get them back: a job without a running call starts first, and
- * on an additional thread if the borrowed ones stay busy. A pool of n threads therefore has at most 2n - 1.
+ * on an additional thread if the borrowed ones stay busy. A pool of n threads therefore has at most 2n - 1, and one more
+ * with `hasSpareThread`.
  */
 import type { Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
@@ -57,6 +58,8 @@ export interface PoolOptions {
   readonly threads: number;
   /** Number of threads that start at once and stay. Default: `threads`. */
   readonly threadsMin?: number;
+  /** Whether one more job may run while all running calls are slow. */
+  readonly hasSpareThread?: boolean | undefined;
   readonly queueMax: number;
   /** Value passed to each thread as `workerData` when it starts. */
   readonly workerData?: unknown;
@@ -71,7 +74,7 @@ interface Queued<Calls, Event> {
   readonly settle: (outcome: { readonly ok: unknown } | { readonly error: ZkraftError }) => void;
   /** Number of events already delivered to `onEvent`. */
   eventsDelivered: number;
-  /** True once a call of a job has run for `BORROW_MS`. */
+  /** True once the call has run for `BORROW_MS`. */
   isSlow?: boolean;
 }
 
@@ -203,8 +206,9 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   #takeNext(): Queued<Calls, Event> | undefined {
     if (this.#waiting.length === 0 || this.#onDrained) return undefined;
     const running = [...this.#running.values()];
+    const limit = this.threads + Number(this.#options.hasSpareThread === true && running.every(({ isSlow }) => isSlow));
     // The slow calls of one job count as one thread.
-    if (new Set(running.map((entry) => (entry.isSlow ? jobOf(entry) : entry))).size >= this.threads) return undefined;
+    if (new Set(running.map((entry) => (entry.isSlow ? jobOf(entry) : entry))).size >= limit) return undefined;
     const jobs = new Set(running.map(jobOf));
     const at = this.#waiting.findIndex((entry) => !jobs.has(jobOf(entry)));
     if (at >= 0) return this.#waiting.splice(at, 1)[0];
@@ -229,7 +233,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
         next.isSlow = true;
         this.#dispatch();
       };
-      const slowTimer = next.options.job && setTimeout(onSlow, BORROW_MS);
+      const slowTimer = next.options.job || this.#options.hasSpareThread ? setTimeout(onSlow, BORROW_MS) : undefined;
       // Piscina starts a thread for each call that finds none ready, even if enough threads are already starting.
       this.#piscina.options.maxThreads = Math.max(this.#piscina.minThreads, this.#running.size);
       this.#post(next)
