@@ -129,12 +129,12 @@ groups:
         annotations:
           summary: 'Worker {{ $labels.instance }} is not connected to a coordinator'
           description: Check the worker's log for an invalid token, certificate or address.
-      - alert: ZkraftWorkerPaused
-        expr: max(coordinator_workers_paused) > 0
+      - alert: ZkraftWorkerEjected
+        expr: sum(increase(coordinator_ejections_total[30m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: '{{ $value }} workers are paused after failing tasks that other workers then proved'
-          description: Find them with `zkraft admin workers ls`. Repair and release a broken worker, or revoke a hostile one.
+          summary: The leader has ejected a worker after repeated failures
+          description: The leader's log and `zkraft admin workers ls` name it. Repair a broken worker, or revoke a hostile one.
       - alert: ZkraftProofsUnacknowledged
         expr: worker_reports_pending > 0 unless on (instance) increase(worker_tasks_total[5m]) > 0
         for: 15m

@@ -30,13 +30,13 @@ const workerFields = {
   worker_id: Type.String(),
   identity: Type.String({
     description:
-      "the name in the worker's certificate, or its ID without mutual TLS; trust, pauses and quarantine apply to the identity",
+      "the name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity",
   }),
   state: Type.Enum(
-    ['active', 'suspect', 'dead', 'unregistered', 'paused', 'stopping', 'drained', 'incompatible', 'quarantined'],
+    ['active', 'suspect', 'dead', 'unregistered', 'ejected', 'stopping', 'drained', 'incompatible', 'quarantined'],
     {
       description:
-        'the first of quarantined, incompatible, drained, stopping and paused that applies, and otherwise its liveness',
+        'the first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its liveness',
     },
   ),
   reason: nullable(
@@ -53,8 +53,7 @@ const workerFields = {
   slots: count('number of assignments that the worker can hold'),
   owners: ownersLimit,
   slots_max: slotsLimit,
-  used: count('occupied slots'),
-  allowance: nullable(Type.Integer(), 'tasks that the identity may hold at once; null if it is fully trusted'),
+  used: count('occupied slots; one more than slots while the spare slot is in use'),
   proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
   speed: nullable(
     Type.Object({ circuit_id: Type.String(), ms_per_proof: Type.Number() }),

@@ -469,17 +469,22 @@ export interface ClusterMember {
 
 export interface ClusterWorker {
   worker_id: string;
-  /**
-   * The name in the worker's certificate, or its ID without mutual TLS; trust, pauses and quarantine apply
-   * to the identity.
-   */
+  /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopping and paused that applies, and otherwise its
+   * The first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its
    * liveness.
    */
   state:
-    'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'stopping' | 'drained' | 'incompatible' | 'quarantined';
+    | 'active'
+    | 'suspect'
+    | 'dead'
+    | 'unregistered'
+    | 'ejected'
+    | 'stopping'
+    | 'drained'
+    | 'incompatible'
+    | 'quarantined';
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
   reason: null | string;
   /**
@@ -496,10 +501,8 @@ export interface ClusterWorker {
   owners: null | readonly string[];
   /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
   slots_max: null | number;
-  /** Occupied slots. */
+  /** Occupied slots; one more than slots while the spare slot is in use. */
   used: number;
-  /** Tasks that the identity may hold at once; null if it is fully trusted. */
-  allowance: null | number;
   /** Proofs that this leader accepted from the worker in about the last minute. */
   proofs_last_minute: number;
   /** Time for which one proof occupied a slot, in the worker's latest circuit; null until measured. */
@@ -2067,17 +2070,22 @@ export interface WorkerResponse {
 
 export interface WorkerDetails {
   worker_id: string;
-  /**
-   * The name in the worker's certificate, or its ID without mutual TLS; trust, pauses and quarantine apply
-   * to the identity.
-   */
+  /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopping and paused that applies, and otherwise its
+   * The first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its
    * liveness.
    */
   state:
-    'active' | 'suspect' | 'dead' | 'unregistered' | 'paused' | 'stopping' | 'drained' | 'incompatible' | 'quarantined';
+    | 'active'
+    | 'suspect'
+    | 'dead'
+    | 'unregistered'
+    | 'ejected'
+    | 'stopping'
+    | 'drained'
+    | 'incompatible'
+    | 'quarantined';
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
   reason: null | string;
   /**
@@ -2094,10 +2102,8 @@ export interface WorkerDetails {
   owners: null | readonly string[];
   /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
   slots_max: null | number;
-  /** Occupied slots. */
+  /** Occupied slots; one more than slots while the spare slot is in use. */
   used: number;
-  /** Tasks that the identity may hold at once; null if it is fully trusted. */
-  allowance: null | number;
   /** Proofs that this leader accepted from the worker in about the last minute. */
   proofs_last_minute: number;
   /** Time for which one proof occupied a slot, in the worker's latest circuit; null until measured. */

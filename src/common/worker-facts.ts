@@ -41,7 +41,7 @@ export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
   readonly reports_pending: number;
 }
 
-/** The states in which a worker receives no tasks. A paused worker still does if no other worker can take them. */
+/** The states in which a worker receives no tasks. An ejected worker still does if no other worker can take them. */
 export const OUT_OF_SERVICE: readonly string[] = ['drained', 'quarantined', 'incompatible', 'stopping', 'disconnected'];
 
 export const workerAdvice = (reason?: string, remedy?: string, command?: string): WorkerAdvice => ({

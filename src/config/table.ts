@@ -118,7 +118,7 @@ export const SETTINGS = {
   'coordinator.stale_task_timeout': setting(
     timer,
     '5m',
-    'Maximum time a worker may hold an assigned task without starting it. After this time, the coordinator revokes the assignment. The limit covers downloading and loading the circuit, and is extended for large circuits.',
+    'Maximum time a worker may hold an assigned task without starting it. After this time, the coordinator revokes the assignment. The limit covers downloading and loading the circuit, and is extended for large circuits. A worker that already has the circuit gets no more time to load it than to prove it.',
   ),
   'coordinator.cleanup_interval': setting(
     timer,

@@ -191,7 +191,7 @@ const STATUS_TONES: Readonly<Record<string, Tone>> = {
   drained: 'warning',
   stopping: 'warning',
   incompatible: 'bad',
-  paused: 'bad',
+  ejected: 'bad',
   quarantined: 'bad',
   failed: 'bad',
   dead: 'bad',

@@ -58,7 +58,7 @@ export class Backlog {
       );
     }
     return workerAdvice(
-      'Tasks are waiting, but the scheduler holds them back, for example until a retry is due or a new worker has proved itself.',
+      'Tasks are waiting, but the scheduler holds them back, for example until a retry is due or another worker has confirmed a fault.',
       "If this lasts, read the leader's log and diagnose the network with zkraft status --url URL.",
     );
   }

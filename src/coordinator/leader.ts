@@ -15,14 +15,17 @@ import type { LeaderLimits } from './options.ts';
 import { DatabaseOwnership } from './projection/index.ts';
 import type { Replica } from './replica.ts';
 import {
+  ALL_OWNERS,
+  type BreakerFailure,
   Cancellations,
+  type CircuitLimits,
   circuitLimits,
   createPolicy,
   Deliveries,
   EncryptionKeyCheck,
   EvictedTasks,
+  type Expectation,
   Fleet,
-  firstProofMs,
   HeartbeatTable,
   LeaseTable,
   LivenessMonitor,
@@ -31,11 +34,24 @@ import {
   type QueuedWork,
   Scheduler,
   type SchedulingPolicy,
+  scopeOf,
   WorkerSpeeds,
   workersWanted,
 } from './scheduler/index.ts';
 import { CircuitSuspender, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
-import { type LeaseRef, loadOf, type StateEvent, slotsUsed, tasksSharingEpoch, taskUnder } from './state/index.ts';
+import {
+  claimsUnprovable,
+  identityOf,
+  type LeaseRef,
+  type LiveTask,
+  loadOf,
+  type StateEvent,
+  slotsUsed,
+  type TaskSpec,
+  tasksOf,
+  tasksSharingEpoch,
+  taskUnder,
+} from './state/index.ts';
 import { StatusPublisher } from './status.ts';
 import { WorkerAdmin } from './worker-admin.ts';
 
@@ -62,6 +78,16 @@ const DATABASE_GRACE_MS = 800;
  * interval is `pauseFactor` times the duration of a count. The Kubernetes autoscaler reads its metrics every 15 s.
  */
 const QUEUE_COUNT = { msMin: 3_000, msMax: 15_000, pauseFactor: 100 };
+
+/** The errors with which a lease ends when its worker's process or prover fails as a whole. */
+const CRASH_CODES: ReadonlySet<string> = new Set([
+  'lease_expired',
+  'delivery_failed',
+  'prover_crashed',
+  'out_of_memory',
+]);
+
+type LeaseEnded = Extract<StateEvent, { kind: 'lease_ended' }>;
 
 export class Leader {
   readonly heartbeats: HeartbeatTable;
@@ -100,6 +126,8 @@ export class Leader {
     this.suspender = new CircuitSuspender(catalog, logger);
     this.heartbeats = new HeartbeatTable(limits['coordinator.heartbeat_timeout']);
     const deadlines = { staleMs: limits['coordinator.stale_task_timeout'], timeoutMs: limits.taskTimeoutMs };
+    const limitsOf = (lease: LeaseRef, circuit: ScheduledVersion): CircuitLimits =>
+      circuitLimits(circuit, deadlines, this.#expectationOf(lease, circuit));
     this.leases = new LeaseTable({
       leaseMs: limits['coordinator.heartbeat_timeout'],
       deliveryMs: limits.deliveryTimeoutMs,
@@ -108,7 +136,7 @@ export class Leader {
       deadlinesOf: (lease) => {
         const task = taskUnder(replica.state, lease);
         const circuit = task && catalog.cached(task.spec.circuitDigest);
-        return circuit && circuitLimits(circuit, deadlines);
+        return circuit && limitsOf(lease, circuit);
       },
     });
     const ownsDatabase = () => this.#database.isOwned;
@@ -121,7 +149,7 @@ export class Leader {
       channel: streams,
       leases: this.leases,
       catalog,
-      deadlines,
+      limitsOf,
       now,
       logger,
     });
@@ -145,8 +173,6 @@ export class Leader {
       channel: streams,
       heartbeats: this.heartbeats,
       reconnectMs: limits['coordinator.heartbeat_timeout'],
-      initialAllowance: limits.initialAllowance,
-      wallNow,
       now,
     });
     this.scheduler = new Scheduler({
@@ -168,7 +194,16 @@ export class Leader {
       logger,
     });
     const { scheduler, policy, fleet, leases, speeds } = this;
-    this.#preemptor = new Preemptor({ ...options, scheduler, policy, fleet, leases, speeds, evicted: this.#evicted });
+    this.#preemptor = new Preemptor({
+      ...options,
+      scheduler,
+      policy,
+      fleet,
+      leases,
+      speeds,
+      wallNow,
+      evicted: this.#evicted,
+    });
     this.#database = new DatabaseOwnership({
       replica,
       store,
@@ -190,7 +225,7 @@ export class Leader {
       catalog,
       heartbeats: this.heartbeats,
       policy: this.policy,
-      allowances: this.fleet.allowances,
+      breaker: fleet.breaker,
       backlog: () => this.#backlog,
       speeds: this.speeds,
       ownsDatabase,
@@ -217,17 +252,7 @@ export class Leader {
       heartbeatTimeoutMs: limits['coordinator.heartbeat_timeout'],
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
       reassignTimeoutMs: limits.reassignTimeoutMs,
-      recallTimeoutMs: limits.recallTimeoutMs,
-      firstProofMs: ({ spec }) => {
-        const circuit = catalog.cached(spec.circuitDigest);
-        return circuit ? firstProofMs(circuit, this.speeds.estimateMs(circuit)) : 0;
-      },
-      ableToRun: ({ spec: { owner, isDedicated, circuitDigest, payload } }) => {
-        const cost = catalog.cached(circuitDigest)?.cost;
-        return cost
-          ? this.fleet.ableToRun({ owner, isDedicated, circuitDigest, cost, kind: payload.kind, failures: [] })
-          : [];
-      },
+      ableToRun: ({ spec }) => fleet.ableToRun(spec),
       now,
       logger,
     });
@@ -244,7 +269,7 @@ export class Leader {
    */
   async start(): Promise<void> {
     const { replica, store, limits } = this.#options;
-    this.#subscriptions.push(replica.subscribe((event) => this.#onEvent(event)));
+    this.#subscriptions.push(replica.subscribe((event, _, entry) => this.#onEvent(event, entry)));
     // Start the heartbeat and lease timeouts. The leader accepts no heartbeats until its first attempt to claim the
     // database ends, so the liveness monitor's first sweep extends the deadlines by that delay.
     this.#monitor.resetDeadlines();
@@ -324,7 +349,7 @@ export class Leader {
     }
   }
 
-  #onEvent(event: StateEvent): void {
+  #onEvent(event: StateEvent, entry: readonly StateEvent[]): void {
     const { replica, streams, metrics, logger, now } = this.#options;
     if ('workerId' in event) this.fleet.touch(event.workerId);
     else if ('lease' in event) this.fleet.touch(event.lease.workerId);
@@ -374,12 +399,12 @@ export class Leader {
             ),
           );
         }
-        if (event.to === 'released' || event.to === 'drained') this.fleet.touchAll();
+        for (const id of replica.state.identities.get(identityOf(replica.state, event.workerId)) ?? [event.workerId]) {
+          if (event.to === 'released') this.fleet.breaker.release(id);
+          this.fleet.touch(id);
+        }
         this.scheduler.wake();
         break;
-      case 'failure_refuted':
-        this.#onRefuted(event);
-        return;
       case 'assigned':
         this.leases.grant(event.lease, now());
         this.speeds.leased(event.lease, now());
@@ -393,15 +418,14 @@ export class Leader {
         this.#onCompleted(event.lease, event.circuitDigest);
         break;
       case 'lease_ended':
-        if (event.isRecalled) this.scheduler.settle(event.lease.taskId, undefined);
-        else this.#accountForFailure(event);
-        this.#onLeaseEnded(event);
+        this.#accountForFailure(event);
+        // The leases that one entry ends have one cause.
+        if (event === entry.find(({ kind }) => kind === 'lease_ended')) this.#attributeFailure(event, entry);
+        this.leases.end(event.lease);
+        if (!event.reported) this.deliveries.cancel(event.lease, event.code);
+        if (event.code === 'preempted') metrics.add('coordinator_preemptions_total');
+        this.scheduler.wake();
         break;
-      case 'recall_ended':
-        // A late proof may have made the whole identity proven.
-        this.fleet.touchAll();
-        this.#onLeaseEnded(event);
-        return;
       case 'retry_scheduled': {
         metrics.add('coordinator_retries_total', { code: isErrorCode(event.code) ? event.code : 'internal' });
         const delayMs = event.notBeforeMs - replica.state.nowMs;
@@ -414,7 +438,6 @@ export class Leader {
         break;
       }
       case 'preempted':
-        metrics.add('coordinator_preemptions_total');
         this.#immediateRetries.add(event.taskId);
         break;
       case 'failed':
@@ -428,7 +451,6 @@ export class Leader {
       case 'cancelled':
         metrics.add('coordinator_tasks_total', { outcome: 'cancelled' });
         logger.info(this.#logFields(event.taskId), 'task cancelled');
-        this.fleet.touchDoubts();
         this.scheduler.ended(event.taskId);
         break;
       case 'projected':
@@ -462,7 +484,7 @@ export class Leader {
   }
 
   /** Charges the owner for a lease that ended without a proof. */
-  #accountForFailure(event: Extract<StateEvent, { kind: 'lease_ended' }>): void {
+  #accountForFailure(event: LeaseEnded): void {
     const { lease, fault } = event;
     const elapsedMs = this.speeds.meter(lease, this.#options.now());
     // The owner does not pay for a lost worker or a failed download, unless its own circuit may be the cause.
@@ -472,29 +494,63 @@ export class Leader {
     if (!isExcused) this.#database.projector.charge(lease.taskId, elapsedMs ?? 0);
   }
 
-  #onLeaseEnded({
-    lease,
-    code,
-    reported,
-    isRecalled,
-  }: Omit<Extract<StateEvent, { kind: 'lease_ended' }>, 'kind'>): void {
-    if (!isRecalled) this.leases.end(lease);
-    if (!isRecalled && !reported) this.deliveries.cancel(lease, code);
-    this.fleet.touchDoubts();
-    this.scheduler.wake();
+  #expectationOf(lease: LeaseRef, circuit: ScheduledVersion): Expectation {
+    const tasks = tasksSharingEpoch(this.#options.replica.state, lease);
+    // A task that has missed a deadline is assigned alone.
+    const { attempt = 1, failures } = tasks[0] ?? {};
+    const isCached = this.fleet.index.get(lease.workerId)?.cachedCircuits.has(circuit.digest) === true;
+    return {
+      tasks: tasks.length,
+      hasCircuit: isCached && failures === undefined,
+      workerMs: this.speeds.of(lease.workerId, circuit.digest),
+      fleetMs: this.speeds.estimateMs(circuit),
+      missedMs: this.speeds.missedMsOf(lease.workerId, circuit.digest),
+      retries: failures?.recent.some(({ code }) => code === 'prover_timeout') ? attempt - 1 - failures.excused : 0,
+    };
   }
 
-  #onRefuted({ identity, owner, strikes, pauseMs }: Extract<StateEvent, { kind: 'failure_refuted' }>): void {
-    const { logger } = this.#options;
-    logger.warn({ identity, owner, strikes }, 'another worker proved tasks that this worker had failed');
-    if (pauseMs > 0) {
-      logger.error(
-        { identity, owner, pause_ms: pauseMs },
-        `worker paused after repeated failures; check its log, then run zkraft admin workers release ${identity}`,
-      );
-    }
-    this.fleet.touchAll();
-    this.scheduler.wake();
+  /** Returns a task whose lease the current log entry has ended. */
+  #taskOf({ taskId }: LeaseRef): LiveTask {
+    return this.#options.replica.state.tasks.get(taskId) as LiveTask;
+  }
+
+  /** Counts a lease that ended without a proof against its worker, unless the task or the leader was the cause. */
+  #attributeFailure({ lease, code, fault, reported }: LeaseEnded, entry: readonly StateEvent[]): void {
+    const { replica, now } = this.#options;
+    const { workerId, epoch } = lease;
+    const { spec, failures } = this.#taskOf(lease);
+    if (code === 'prover_timeout') this.speeds.missed(workerId, spec.circuitDigest, this.leases.ageMs(lease, now()));
+    if (fault !== 'worker' && !(fault === 'infrastructure' && reported)) return;
+    // A crash is attributed to the registered circuits that were running, if they have one owner.
+    const isCrash = CRASH_CODES.has(code);
+    const ended = entry.flatMap((event) => (event.kind === 'lease_ended' ? this.#taskOf(event.lease) : []));
+    const suspects = code === 'shutting_down' ? [] : [...ended, ...(isCrash ? tasksOf(replica.state, workerId) : [])];
+    const owners = new Set(suspects.map((task) => scopeOf(this.fleet.taskViewOf(task.spec))));
+    owners.delete(ALL_OWNERS);
+    const [scope = ALL_OWNERS] = owners;
+    // A task that fails everywhere must not eject one worker after another.
+    const isRepeat = failures?.recent.some((other) => other.workerId !== workerId && other.code === code);
+    if (isCrash || !isRepeat)
+      this.#countFailure(spec, code, {
+        workerId,
+        epoch,
+        isCrash,
+        scope: owners.size > 1 || isRepeat ? undefined : scope,
+      });
+  }
+
+  #countFailure(spec: TaskSpec, code: string, failure: Omit<BreakerFailure, 'index' | 'hasHealthyPeer'>): void {
+    const { replica, metrics, logger } = this.#options;
+    const { workerId, scope } = failure;
+    const hasHealthyPeer = () => this.fleet.hasWorker(this.fleet.taskViewOf(spec), 'healthy');
+    const ms = this.fleet.breaker.recordFailure({ ...failure, index: replica.state.index, hasHealthyPeer });
+    this.fleet.touch(workerId);
+    if (ms === 0) return;
+    metrics.add('coordinator_ejections_total');
+    logger.error(
+      { worker_id: workerId, owner: scope || undefined, code, ejection_ms: ms },
+      'worker ejected after repeated failures; it returns with one trial task, and its log gives the cause',
+    );
   }
 
   /** Counts a circuit fault if a failed task crashed or stalled at least two identities. */
@@ -520,15 +576,14 @@ export class Leader {
     this.leases.end(lease);
     this.fleet.recordSuccess(lease.workerId, circuitDigest);
     this.status.recordProof(lease.workerId, circuitDigest);
-    const { provingMs, failures } = replica.state.tasks.get(lease.taskId) ?? {};
+    const { spec, provingMs, failures } = this.#taskOf(lease);
+    const scope = scopeOf(this.fleet.taskViewOf(spec));
+    this.fleet.breaker.recordProof(lease.workerId, scope);
+    // The proof refutes the faults that other workers reported.
+    for (const { workerId, code } of failures?.recent.filter(claimsUnprovable) ?? [])
+      if (workerId !== null && workerId !== lease.workerId)
+        this.#countFailure(spec, code, { workerId, scope, epoch: replica.state.index });
     this.scheduler.settle(lease.taskId, provingMs);
-    if (failures !== undefined) {
-      // A task that was proved under a recalled lease may have been pending.
-      this.scheduler.ended(lease.taskId);
-      // The proof settles doubts, so slots that no task could use may now be usable.
-      this.fleet.touchDoubts();
-      this.scheduler.wake();
-    }
     this.scheduler.slotFreed();
   }
 
@@ -627,9 +682,9 @@ export class Leader {
     const { state } = replica;
     const count = { active: 0, suspect: 0, dead: 0 };
     let slots = 0;
-    let paused = 0;
+    let ejected = 0;
     for (const worker of state.workers.values()) {
-      if (this.fleet.allowances.pauseOf(worker) !== undefined) paused += 1;
+      if (this.fleet.breaker.isEjected(worker.id)) ejected += 1;
       count[this.heartbeats.liveness(worker.id, now())] += 1;
       slots += worker.slots;
     }
@@ -638,7 +693,7 @@ export class Leader {
       coordinator_workers_active: count.active,
       coordinator_workers_suspect: count.suspect,
       coordinator_workers_dead: count.dead,
-      coordinator_workers_paused: paused,
+      coordinator_workers_ejected: ejected,
       coordinator_capacity_total: slots,
       coordinator_capacity_used: slotsUsed(state),
       coordinator_queue_depth: this.#queueDepth,

@@ -24,9 +24,9 @@ export const COORDINATOR_METRICS = {
     type: 'gauge',
     help: 'Workers that have sent no heartbeat for coordinator.heartbeat_timeout and are about to be removed. Always 0 on a non-leader.',
   },
-  coordinator_workers_paused: {
+  coordinator_workers_ejected: {
     type: 'gauge',
-    help: 'Registered workers that are paused after repeated failures of tasks that other workers then proved. Always 0 on a non-leader.',
+    help: 'Registered workers that the circuit breaker has ejected after repeated failures, for all owners or for one. Always 0 on a non-leader.',
   },
   coordinator_capacity_total: {
     type: 'gauge',
@@ -108,6 +108,7 @@ export const COORDINATOR_METRICS = {
     type: 'counter',
     help: 'Tasks returned to the queue because their owner held more than its share of the workers.',
   },
+  coordinator_ejections_total: { type: 'counter', help: 'Ejections of workers by the circuit breaker.' },
   coordinator_proofs_total: {
     type: 'counter',
     help: 'Proofs accepted, by circuit and backend.',
@@ -140,7 +141,7 @@ export const LEADER_GAUGES = [
   'coordinator_workers_active',
   'coordinator_workers_suspect',
   'coordinator_workers_dead',
-  'coordinator_workers_paused',
+  'coordinator_workers_ejected',
   'coordinator_capacity_total',
   'coordinator_capacity_used',
   'coordinator_queue_depth',

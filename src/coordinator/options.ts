@@ -53,17 +53,10 @@ export const LIMITS = {
    * two heartbeats.
    */
   reassignTimeoutMs: 10_000,
-  /** Tasks that a new worker may hold, and so the private inputs that it can read without proving anything. */
-  initialAllowance: 4,
-  /**
-   * Time after which an unproven worker's task also goes to another identity. With the retry delay and the wait for
-   * a slot, such a worker delays a task by less than 30 s.
-   */
-  recallTimeoutMs: 20_000,
   /** Workers that may register with one certificate: a tenth of the cluster's limit. */
   identityWorkersMax: 1_000,
-  /** Time limit for one proving attempt. The scheduler extends it for slow circuits; see circuit-limits.ts. */
-  taskTimeoutMs: 300_000,
+  /** Shortest deadline of a proving attempt. Slow circuits and workers get more; see circuit-limits.ts. */
+  taskTimeoutMs: 60_000,
   /**
    * Time after which the leader resends an unacknowledged assignment. The lease expires after three such periods
    * without an acknowledgement.

@@ -23,7 +23,7 @@ import {
   upgradePendingError,
 } from './state/index.ts';
 
-export type EventListener = (event: StateEvent, index: number) => void;
+export type EventListener = (event: StateEvent, index: number, entry: readonly StateEvent[]) => void;
 
 export interface Decision {
   readonly index: number;
@@ -157,7 +157,7 @@ export class Replica {
       this.#logger.debug({ index: entry.index, state_sha256: hash }, 'replicated state hash');
     }
     if (events[0]?.kind === 'assigned') this.#announceCircuit(events[0].lease.taskId);
-    for (const event of events) for (const listener of this.#listeners) listener(event, entry.index);
+    for (const event of events) for (const listener of this.#listeners) listener(event, entry.index, events);
     return events;
   }
 }

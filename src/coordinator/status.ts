@@ -15,17 +15,14 @@ import type { DatabaseClock, PublishedStatus, StatusStore, WorkerStatus } from '
 import type { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { Replica } from './replica.ts';
-import type { Allowances, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
+import type { CircuitBreaker, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
 import type { TaskStreams } from './service/index.ts';
 import {
   type CoordinatorState,
   identityOf,
   isDrained,
-  isPaused,
   isQuarantined,
   loadOf,
-  type Penalty,
-  pauseMs,
   standingOf,
   type Worker,
 } from './state/index.ts';
@@ -35,7 +32,7 @@ export interface StatusPublisherOptions {
   readonly heartbeats: HeartbeatTable;
   readonly streams: Pick<TaskStreams, 'certificateExpiryOf' | 'isOpen'>;
   readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
-  readonly allowances: Pick<Allowances, 'of' | 'pauseOf'>;
+  readonly breaker: Pick<CircuitBreaker, 'ejectionsOf' | 'isEjected'>;
   /** Returns the last count of the pending tasks: undefined before the first, and null if the count failed. */
   readonly backlog: () => Backlog | null | undefined;
   readonly store: StatusStore;
@@ -185,7 +182,7 @@ export class StatusPublisher {
    * whose task stream may not be open yet.
    */
   conditionOf(workerId: string, isCalling = false): Pick<WorkerStatus, 'state'> & WorkerAdvice {
-    const { replica, heartbeats, streams, policy, allowances, now } = this.#options;
+    const { replica, heartbeats, streams, policy, breaker, now } = this.#options;
     const { state } = replica;
     const worker = state.workers.get(workerId);
     const identity = identityOf(state, workerId);
@@ -212,10 +209,11 @@ export class StatusPublisher {
     const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
     const isConnected = liveness === 'active' && (isCalling || streams.isOpen(workerId));
     if (worker?.draining && liveness === 'active') return { state: 'stopping', ...STOPPING_ADVICE };
-    if (allowances.pauseOf(worker ?? { identity, invitation: '' }) !== undefined) {
-      const reason = 'The leader paused the worker, for some or all owners, after repeated failures.';
-      const remedy = "Find the cause in the worker's log. Then wait, or release the worker, with an admin key:";
-      return { state: 'paused', ...workerAdvice(reason, remedy, release(identity)) };
+    if (isConnected && breaker.isEjected(workerId)) {
+      const reason = 'The leader ejected the worker, for some or all owners, after repeated failures.';
+      const remedy =
+        "Find the cause in the worker's log. Then wait for its trial task, or release the worker, with an admin key:";
+      return { state: 'ejected', ...workerAdvice(reason, remedy, release(workerId)) };
     }
     if (worker !== undefined && isConnected) return { state: 'active', ...this.#explainIdle(worker) };
     const remedy = "On the worker's host, run this command in its directory:";
@@ -234,25 +232,24 @@ export class StatusPublisher {
 
   /** Describes a worker. An ID that the replicated state does not contain is described as unregistered. */
   describeWorker(workerId: string): WorkerStatus {
-    const { replica, heartbeats, policy, allowances, catalog, speeds, now } = this.#options;
+    const { replica, heartbeats, policy, breaker, catalog, speeds, now } = this.#options;
     const { state } = replica;
     const worker = state.workers.get(workerId);
     const identity = identityOf(state, workerId);
     const standing = standingOf(state, identity);
     const [drained, quarantined] = [isDrained(state, workerId), isQuarantined(state, workerId)];
-    const pause = allowances.pauseOf(worker ?? { identity, invitation: '' });
-    const allowance = allowances.of({ identity });
     const joined = state.joined.get(workerId);
     const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
-    const endOf = (penalty: Penalty): string => new Date(penalty.pausedAtMs + pauseMs(penalty)).toISOString();
     const reasons = [
       quarantined && 'quarantined',
       drained && 'drained',
-      pause === 'identity' && `paused after repeated failures, until ${endOf(standing)}`,
-      ...(standing.authors ?? [])
-        .filter((author) => isPaused(author, this.#options.clock.wallNow()))
-        .map((author) => `paused after repeated failures, for owner ${author.owner} only, until ${endOf(author)}`),
-      pause === 'invitation' && 'paused after repeated failures of unproven workers with the same invitation',
+      ...breaker
+        .ejectionsOf(workerId)
+        .map(
+          ({ scope, remainingMs }) =>
+            remainingMs > 0 &&
+            `ejected after repeated failures${scope && ` from the circuits of owner ${scope}`}, for another ${Math.ceil(remainingMs / 1_000)} s`,
+        ),
       worker?.draining && 'stopping',
       worker && policy.versionProblem(worker.softwareVersion),
     ];
@@ -275,7 +272,6 @@ export class StatusPublisher {
       owners: joined?.limits?.owners?.slice() ?? null,
       slots_max: joined?.limits?.slots ?? null,
       used: loadOf(state, workerId),
-      allowance: Number.isFinite(allowance) ? allowance : null,
       proofs_last_minute: recent.reduce((sum, [, proofs]) => sum + proofs, 0),
       speed:
         circuitId === undefined || ms === undefined ? null : { circuit_id: circuitId, ms_per_proof: Math.round(ms) },

@@ -110,7 +110,7 @@ function coordinatorProblem({ hasLeader, status }: HealthFacts, live: readonly S
 
 function workerProblem({ capacity, status }: HealthFacts, live: readonly ServiceFacts[]): Problem | undefined {
   const connected = status?.workers.filter(({ liveness }) => liveness === 'active') ?? [];
-  const held = connected.find(({ state }) => ['drained', 'quarantined', 'paused'].includes(state));
+  const held = connected.find(({ state }) => ['drained', 'quarantined'].includes(state));
   const leader = live.find(({ isLeader }) => isLeader);
   const add = leader?.certificates.some(({ setting }) => setting === 'coordinator.worker_ca_cert_file')
     ? { remedy: 'Start a worker, or invite one and run the printed command.', command: 'zkraft admin workers invite' }
@@ -119,7 +119,7 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
         command: `zkraft worker --worker-coordinator-address ${leader?.address ?? 'HOST:PORT'}`,
       };
   const release = held && {
-    remedy: 'Release a worker. If it is paused or quarantined, first read its log.',
+    remedy: 'Release a worker. If it is quarantined, first read its log.',
     command: `zkraft admin workers release ${held.worker_id}`,
   };
   const reasons = connected.flatMap(({ worker_id: id, unschedulable_reason: why }) => (why ? `${id} (${why})` : []));
@@ -130,10 +130,7 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
     const detail = "Every available worker is limited to certain owners, so other owners' tasks wait.";
     return { ...problem, summary: 'No shared worker is available', detail };
   }
-  // The leader keeps using paused workers while it has no others.
-  const usable = connected.filter(({ drained, quarantined }) => !drained && !quarantined);
-  const arePaused = usable.length > 0 && usable.every(({ state }) => state === 'paused');
-  return arePaused ? { ...problem, summary: 'Every worker is paused after repeated failures' } : undefined;
+  return undefined;
 }
 
 function masterKeyProblem(live: readonly ServiceFacts[], { keyError }: GatewayFacts): Problem | undefined {

@@ -131,7 +131,7 @@ class RunningWorker implements Worker {
       metrics.set('worker_connected', Number(health.connected));
       metrics.set('worker_threads', health.threads);
       metrics.set('worker_threads_busy', health.busy_threads);
-      for (const state of ['active', 'paused', ...OUT_OF_SERVICE])
+      for (const state of ['active', 'ejected', ...OUT_OF_SERVICE])
         metrics.set('worker_state', Number(state === health.state), { state });
     });
     this.#link = new Link(
@@ -190,7 +190,8 @@ class RunningWorker implements Worker {
       isActive: (key) => this.#tasks.has(key),
     });
     this.#tasks = new TaskRunner({
-      concurrency: this.#slots,
+      // The leader can lend a spare slot to an owner whose task would otherwise wait for long proofs.
+      concurrency: this.#slots + 1,
       queueMax: options.queueMax,
       prover,
       circuit: (name, signal) => this.#circuits.get(name, signal),

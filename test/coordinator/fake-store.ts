@@ -224,7 +224,7 @@ export class FakeStore implements SchedulingStore {
   async readyTasks(
     after: readonly ReadyKey[],
     limit: number,
-    { except = [], exceptCircuits = [] }: ReadyFilter = {},
+    { except = [], exceptCircuits = [], exceptUnconfirmed }: ReadyFilter = {},
   ): Promise<readonly ReadyTask[]> {
     await this.#roundTrip();
     this.reads += 1;
@@ -233,6 +233,10 @@ export class FakeStore implements SchedulingStore {
         (row) => row.status === 'pending' && row.cancelRequestedBy === null && (row.notBeforeMs ?? 0) <= Date.now(),
       )
       .filter(({ id, circuitDigest }) => !except.includes(id) && !exceptCircuits.includes(circuitDigest))
+      .filter(
+        ({ failures }) =>
+          !exceptUnconfirmed || !failures?.recent.some(({ fault }) => fault === 'input' || fault === 'circuit'),
+      )
       .sort(byKey);
     const page = after
       .toSorted((a, b) => b.priority - a.priority)

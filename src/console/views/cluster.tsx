@@ -102,14 +102,14 @@ function WorkerStatus({ state, unschedulable_reason: reason, owners }: ClusterWo
   return (
     <>
       <Status status={state} />
-      {(state === 'incompatible' || state === 'paused') && reason !== null && <small>{reason}</small>}
+      {(state === 'incompatible' || state === 'ejected') && reason !== null && <small>{reason}</small>}
       {owners !== null && <small>only for {owners.join(', ')}</small>}
     </>
   );
 }
 
 export function WorkerAction({ worker_id: workerId, state, drained, quarantined }: ClusterWorker) {
-  const verb = drained || quarantined || state === 'paused' ? 'release' : 'drain';
+  const verb = drained || quarantined || state === 'ejected' ? 'release' : 'drain';
   return (
     <ActionButton action={({ client, signal }) => client[`${verb}Worker`](workerId, { signal })}>
       {labelOf(verb)}

@@ -114,8 +114,6 @@ interface Group {
 const groupOf = (row: ReadyTask): string =>
   `${row.groupKey}/${row.isDedicated}/${row.priority}/${row.payload.kind}/${row.circuitId}/${row.circuitDigest}/${roundedInputBytes(row)}`;
 
-const retryGroupOf = (row: ReadyTask): string => `${groupOf(row)}/retries`;
-
 type WorkerFilter = (workers: readonly WorkerView[]) => readonly WorkerView[];
 
 /** Number of chunks that are considered for a retried task, which not every worker may receive. */
@@ -142,12 +140,9 @@ export class ChunkPlan {
     return (this.#circuitRoom.get(circuitDigest) ?? 0) > 0;
   }
 
-  /**
-   * Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. `isForRetries` keeps
-   * first attempts out of the chunk.
-   */
-  start(row: ReadyTask, worker: WorkerView, size: number, isForRetries = false): void {
-    const key = isForRetries ? retryGroupOf(row) : groupOf(row);
+  /** Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. */
+  start(row: ReadyTask, worker: WorkerView, size: number): void {
+    const key = groupOf(row);
     const group = this.#groups.get(key) ?? { chunks: [], open: new Heap((a, b) => a.position < b.position), rows: [] };
     const chunk = { worker, size, position: group.chunks.length, rows: [] };
     group.chunks.push(chunk);
@@ -162,12 +157,7 @@ export class ChunkPlan {
    * given, it selects the workers that may receive the task from those of the least full chunks.
    */
   join(row: ReadyTask, allow?: WorkerFilter): boolean {
-    const isRetry = row.failures !== undefined;
-    return (isRetry && this.#join(row, retryGroupOf(row), allow)) || this.#join(row, groupOf(row), allow);
-  }
-
-  #join(row: ReadyTask, key: string, allow: WorkerFilter | undefined): boolean {
-    const group = this.#groups.get(key);
+    const group = this.#groups.get(groupOf(row));
     if (group === undefined || runsAlone(row)) return false;
     const chunks = group.open.lowest(allow === undefined ? 1 : RETRY_CHUNKS_MAX);
     const allowed = allow?.(chunks.map(({ worker }) => worker));

@@ -1,4 +1,4 @@
-/** Derives the deadlines and witness calculator limits of an assignment from its circuit's cost. */
+/** Derives the deadlines and witness calculator limits of an assignment from its circuit's cost and its worker's speed. */
 import { type WitnessLimits, witnessBytesMax } from '../../prover/index.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 
@@ -16,8 +16,26 @@ export interface CircuitLimits extends Deadlines {
   readonly witness: WitnessLimits | undefined;
 }
 
-/** Factor by which a worker may be slower than the circuit's cost predicts. */
-const SLOWDOWN_MAX = 10;
+/** What the leader knows about an assignment and its worker. */
+export interface Expectation {
+  readonly tasks: number;
+  /** Whether the worker should need no download. */
+  readonly hasCircuit?: boolean;
+  /** The time per proof that was measured on this worker, and on all workers. */
+  readonly workerMs?: number | undefined;
+  readonly fleetMs?: number;
+  /** Duration of the worker's longest attempt with this circuit that ended at its deadline. */
+  readonly missedMs?: number | undefined;
+  /** Number of failed attempts of a task that has missed a deadline. */
+  readonly retries?: number;
+}
+
+/** Factors by which a worker may be slower than the circuit's cost, before and after its speed is measured. */
+const SLOWDOWN_MAX = { unmeasured: 30, measured: 10 };
+/** Factor by which a worker may be slower than measured. A proof gets fewer threads when its worker fills up. */
+const VARIATION_MAX = 4;
+/** Factors by which a deadline can grow: in all, and by a worker's misses alone, which a stalling worker chooses. */
+const GROWTH_MAX = { total: 16, missed: 4 };
 const DOWNLOAD_BYTES_PER_MS_MIN = 1_000;
 const WITNESS_MS_MIN = 10_000;
 /**
@@ -27,29 +45,30 @@ const WITNESS_MS_MIN = 10_000;
 const SHARING_MS = 30_000;
 
 /**
- * Computes the limits for a circuit version. The deadlines in `defaults` come from the coordinator's settings, and are
- * extended if the circuit needs more time. If the owner registered a timeout, that timeout plus `SHARING_MS` replaces
- * `defaults.timeoutMs`.
+ * Computes the limits of an assignment. The deadlines in `defaults` come from the coordinator's settings, and are
+ * extended if the circuit or the worker needs more time. The calculator's limits are the same on every worker, because
+ * exceeding them is a fault of the circuit.
  */
-export function circuitLimits({ cost, manifest, timeoutMs }: ScheduledVersion, defaults: Deadlines): CircuitLimits {
+export function circuitLimits(
+  { cost, manifest, timeoutMs }: ScheduledVersion,
+  defaults: Deadlines,
+  { tasks, hasCircuit, workerMs, fleetMs = 0, missedMs = 0, retries = 0 }: Expectation,
+): CircuitLimits {
   const { zkey, wasm } = manifest.files;
-  const preparationMs = (zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX * cost.loadMs;
-  const provingMs = Math.max(defaults.timeoutMs, SLOWDOWN_MAX * (cost.witnessMs + cost.proveMs));
+  const slowdown = workerMs === undefined ? SLOWDOWN_MAX.unmeasured : SLOWDOWN_MAX.measured;
+  const registeredMs = timeoutMs === undefined ? 0 : timeoutMs + SHARING_MS;
+  const baseMs = Math.max(defaults.timeoutMs, registeredMs, slowdown * tasks * (cost.witnessMs + cost.proveMs));
+  const grownMs = Math.max(
+    baseMs * 2 ** retries,
+    VARIATION_MAX * tasks * (workerMs ?? fleetMs),
+    Math.min(2 * missedMs, GROWTH_MAX.missed * baseMs),
+  );
+  const preparationMs = (zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX.unmeasured * cost.loadMs;
   const memoryBytes = witnessBytesMax(manifest, cost);
-  const witnessMs = Math.ceil(timeoutMs ?? Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX * cost.witnessMs));
+  const witnessMs = Math.ceil(timeoutMs ?? Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX.unmeasured * cost.witnessMs));
   return {
-    staleMs: Math.ceil(Math.max(defaults.staleMs, preparationMs)),
-    timeoutMs: Math.ceil(timeoutMs === undefined ? provingMs : timeoutMs + SHARING_MS),
+    staleMs: Math.ceil(Math.max(hasCircuit ? Math.min(defaults.staleMs, grownMs) : defaults.staleMs, preparationMs)),
+    timeoutMs: Math.ceil(Math.min(grownMs, GROWTH_MAX.total * baseMs)),
     witness: memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: witnessMs },
   };
-}
-
-/** Factor by which an unproven worker may be slower than expected, and its expected download rate. */
-const UNPROVEN_SLOWDOWN_MAX = 3;
-const DOWNLOAD_BYTES_PER_MS = 30_000;
-
-/** Returns the time that an unproven worker gets to download and load a circuit and make a proof of `proofMs`. */
-export function firstProofMs({ cost, manifest }: ScheduledVersion, proofMs: number): number {
-  const { zkey, wasm } = manifest.files;
-  return UNPROVEN_SLOWDOWN_MAX * ((zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS + cost.loadMs + proofMs);
 }

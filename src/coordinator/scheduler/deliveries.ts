@@ -7,11 +7,11 @@
 import type { Logger } from '../../common/index.ts';
 import { fromHex, SharedResource, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, ReceiveTasksResponse } from '../../common/rpc/index.ts';
-import type { SchedulingStore } from '../../store/index.ts';
+import type { ScheduledVersion, SchedulingStore } from '../../store/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import { type LeaseRef, liveLease, tasksSharingEpoch, taskUnder } from '../state/index.ts';
-import { circuitLimits, type Deadlines } from './circuit-limits.ts';
+import type { CircuitLimits } from './circuit-limits.ts';
 import { type EncryptionKeyCheck, isEncryptionKeyError } from './encryption-key.ts';
 import type { LeaseTable } from './lease-table.ts';
 
@@ -31,7 +31,7 @@ export interface DeliveriesOptions {
   readonly channel: TaskChannel;
   readonly leases: LeaseTable;
   readonly catalog: Pick<CircuitCatalog, 'require'>;
-  readonly deadlines: Deadlines;
+  readonly limitsOf: (lease: LeaseRef, circuit: ScheduledVersion) => CircuitLimits;
   readonly now: () => number;
   readonly logger: Logger;
 }
@@ -132,12 +132,12 @@ export class Deliveries {
   }
 
   async #deliver(lease: LeaseRef): Promise<void> {
-    const { replica, store, channel, leases, catalog, deadlines, now, logger } = this.#options;
+    const { replica, store, channel, leases, catalog, limitsOf, now, logger } = this.#options;
     const { workerId, epoch } = lease;
     const tasks = tasksSharingEpoch(replica.state, lease);
     const [first] = tasks;
     if (first === undefined || !channel.isOpen(workerId)) return;
-    const { staleMs, timeoutMs, witness } = circuitLimits(await catalog.require(first.spec.circuitDigest), deadlines);
+    const { staleMs, timeoutMs, witness } = limitsOf(lease, await catalog.require(first.spec.circuitDigest));
     const isShared = replica.state.workers.get(workerId)?.owners === undefined;
     const inputs = await store
       .inputs(
@@ -172,7 +172,7 @@ export class Deliveries {
     };
     if (!channel.push(workerId, { term: replica.term, event: { $case: 'assignment', value } })) return;
     for (const { taskId, attempt, requestId } of items) {
-      leases.sent({ taskId, workerId, attempt, epoch }, now());
+      leases.sent({ taskId, workerId, attempt, epoch }, now(), { staleMs, timeoutMs });
       logger.debug({ request_id: requestId, task_id: taskId, worker_id: workerId, attempt }, 'assignment sent');
     }
   }

@@ -1,21 +1,16 @@
 /** Combines the replicated state with the leader's own observations into the scheduler's view of the workers. */
-import {
-  isDraining,
-  isLive,
-  isQuarantined,
-  loadOf,
-  mayServe,
-  standingOf,
-  tasksOf,
-  type Worker,
-} from '../state/index.ts';
-import { Allowances, type AllowancesOptions } from './allowances.ts';
+import type { CircuitCatalog } from '../circuits.ts';
+import type { Replica } from '../replica.ts';
+import { isDraining, isQuarantined, loadMaxOf, loadOf, type TaskSpec, tasksOf, type Worker } from '../state/index.ts';
+import { ALL_OWNERS, CircuitBreaker, scopeOf } from './circuit-breaker.ts';
 import type { TaskChannel } from './deliveries.ts';
 import type { HeartbeatTable } from './liveness.ts';
-import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
+import { addTasks, NO_COST, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
 import { WorkerIndex } from './worker-index.ts';
 
-export interface FleetOptions extends AllowancesOptions {
+export interface FleetOptions {
+  readonly replica: Pick<Replica, 'state'>;
+  readonly catalog: Pick<CircuitCatalog, 'cached'>;
   readonly policy: SchedulingPolicy;
   readonly channel: Pick<TaskChannel, 'isOpen'>;
   readonly heartbeats: Pick<HeartbeatTable, 'liveness'>;
@@ -31,12 +26,11 @@ export const WORKER_CIRCUITS_MAX = 256;
 interface Observations {
   readonly cachedCircuits: Set<string>;
   loadedCircuits: Set<string>;
-  /** The circuits for which the worker has sent a proof. The other sets also contain the worker's own claims. */
-  readonly provedCircuits: Set<string>;
+  hasProved: boolean;
 }
 
 export class Fleet {
-  readonly allowances: Allowances;
+  readonly breaker: CircuitBreaker;
   /** The eligible workers as of the last `refresh`, with the changes that the current scheduling pass has made. */
   readonly index: WorkerIndex;
   readonly #options: FleetOptions;
@@ -49,16 +43,14 @@ export class Fleet {
   readonly #observations = new WeakMap<Worker, Observations>();
   /** Time at which the leader first noticed that a worker had no task stream, by worker ID. */
   readonly #disconnectedMs = new Map<string, number>();
-  /** IDs of the workers that would be eligible but for a pause, and of those that are eligible and not paused. */
-  readonly #paused = new Set<string>();
-  readonly #unpaused = new Set<string>();
-  /** IDs of the workers whose free slots are withheld, because an allowance that they share is used up. */
-  readonly #withheld = new Set<string>();
-  #haveDoubtsChanged = true;
+  /** The owner to which each worker's spare slot is lent, by worker ID. */
+  readonly #loans = new Map<string, string>();
+  /** IDs of the workers for which the current pass has planned a trial task. */
+  readonly #trials = new Set<string>();
 
   constructor(options: FleetOptions) {
     this.#options = options;
-    this.allowances = new Allowances(options);
+    this.breaker = new CircuitBreaker(options.now);
     this.index = new WorkerIndex(options.policy);
     this.#changed = new Set(options.replica.state.workers.keys());
   }
@@ -68,21 +60,8 @@ export class Fleet {
     this.#changed.add(workerId);
   }
 
-  /** Records that a task failed or ended after a failure, which changes the doubts in the replicated state. */
-  touchDoubts(): void {
-    this.#haveDoubtsChanged = true;
-  }
-
-  /** Records a strike or a release, which can affect every worker of an identity or invitation. */
-  touchAll(): void {
-    this.touchDoubts();
-    for (const workerId of this.#options.replica.state.workers.keys()) this.touch(workerId);
-  }
-
-  /** Finds the changes that no event reports: closed streams, missed heartbeats, and expired pauses and doubts. */
+  /** Finds the changes that no event reports: closed streams and missed heartbeats. */
   checkConnections(): void {
-    this.touchDoubts();
-    for (const workerId of this.#paused) this.touch(workerId);
     for (const { id, isConnected } of this.index.views()) if (!isConnected || !this.#isConnected(id)) this.touch(id);
   }
 
@@ -91,7 +70,7 @@ export class Fleet {
    * only between passes, because it discards chunks that are not leased.
    */
   refresh(): number {
-    this.#refreshAllowances();
+    this.#trials.clear();
     let changedSlots = 0;
     for (const workerId of this.#changed) {
       changedSlots += this.index.get(workerId)?.freeSlots ?? 0;
@@ -103,29 +82,24 @@ export class Fleet {
     return changedSlots;
   }
 
-  #refreshAllowances(): void {
-    const { workers } = this.#options.replica.state;
-    if (this.#haveDoubtsChanged) this.allowances.countDoubts();
-    this.#haveDoubtsChanged = false;
-    for (const workerId of this.#changed) this.allowances.update(workerId);
-    for (const workerId of this.#withheld) {
-      const worker = workers.get(workerId);
-      if (worker !== undefined && this.allowances.room(worker) > 0) this.touch(workerId);
-    }
-    for (const workerId of this.#changed) {
-      for (const ids of [this.#paused, this.#unpaused, this.#withheld]) ids.delete(workerId);
-      const worker = workers.get(workerId);
-      if (worker === undefined || !this.#isAvailable(worker)) continue;
-      (this.#isPaused(worker) ? this.#paused : this.#unpaused).add(workerId);
-      if (this.allowances.room(worker) === 0) this.#withheld.add(workerId);
-    }
+  /** Takes a free slot for a chunk that starts with `task`. Returns whether the chunk may have further tasks. */
+  takeSlot(view: WorkerView, task: TaskView): boolean {
+    if (view.freeSlots > 0) view.freeSlots -= 1;
+    else view.spareFor = undefined;
+    const health = this.breaker.stateOf(view.id, scopeOf(task));
+    if (health === 'trial') this.#trials.add(view.id);
+    return view.isProven && health === 'healthy';
   }
 
-  /** Takes a free slot, and part of the worker's allowance, for a planned chunk of at most `tasks` tasks. */
-  takeSlot(view: WorkerView, owner: string, tasks: number): void {
-    this.allowances.plan(view.id, owner, tasks);
-    view.freeSlots = this.allowances.room(view) === 0 ? 0 : view.freeSlots - 1;
-    this.update(view);
+  /** Lets an owner use a worker's spare slot whenever the worker is full of other owners' tasks. */
+  lend(workerId: string, owner: string): void {
+    this.#loans.set(workerId, owner);
+    this.touch(workerId);
+  }
+
+  /** Ends the loans of all workers but those in `workerIds`. */
+  keepLoans(workerIds: ReadonlySet<string>): void {
+    for (const id of this.#loans.keys()) if (!workerIds.has(id) && this.#loans.delete(id)) this.touch(id);
   }
 
   /** Indexes a view that the current pass has changed. The next `refresh` rebuilds the view. */
@@ -134,34 +108,22 @@ export class Fleet {
     this.touch(view.id);
   }
 
-  /**
-   * Returns whether a worker in the index is still connected and has room in its allowance, which other workers may
-   * have used. If not, the worker loses its free slots.
-   */
+  /** Returns whether a worker in the index is still connected. If not, the worker loses its free slots. */
   confirmAvailable(view: WorkerView): boolean {
-    const room = this.allowances.room(view);
-    view.isConnected = this.#isConnected(view.id);
-    if (view.isConnected && room > 0) {
-      view.chunkMax = Math.min(view.chunkMax, room);
-      return true;
-    }
-    view.freeSlots = 0;
+    if (this.#isConnected(view.id)) return true;
+    Object.assign(view, { isConnected: false, freeSlots: 0, spareFor: undefined });
     this.update(view);
     return false;
   }
 
-  /** Records an accepted proof, which shows that the worker has the circuit, and may have raised its allowance. */
+  /** Records an accepted proof, which shows that the worker has the circuit. */
   recordSuccess(workerId: string, circuitDigest: string): void {
-    const { workers, identities } = this.#options.replica.state;
-    const worker = workers.get(workerId);
+    const worker = this.#options.replica.state.workers.get(workerId);
     if (worker === undefined) return;
     this.touch(workerId);
-    if (this.index.get(workerId)?.isTrusted !== true) {
-      for (const sibling of identities.get(worker.identity) ?? []) this.touch(sibling);
-      this.touchDoubts();
-    }
     const observed = this.#observed(worker);
-    for (const digests of [observed.cachedCircuits, observed.loadedCircuits, observed.provedCircuits]) {
+    observed.hasProved = true;
+    for (const digests of [observed.cachedCircuits, observed.loadedCircuits]) {
       digests.add(circuitDigest);
       const [oldest = ''] = digests;
       if (digests.size > WORKER_CIRCUITS_MAX) digests.delete(oldest);
@@ -183,49 +145,45 @@ export class Fleet {
     return registered.filter((worker) => this.#isEligible(worker)).map((worker) => this.#viewOf(worker));
   }
 
-  /** Returns the eligible workers that could run the task if they were idle. */
-  ableToRun(task: TaskView): WorkerView[] {
-    return this.workers().filter((worker) => this.#options.policy.canRun(task, worker));
+  /** Returns the scheduler's view of a task in the replicated state, without its failures. */
+  taskViewOf({ owner, isDedicated, circuitDigest, payload }: TaskSpec): TaskView {
+    const cost = this.#options.catalog.cached(circuitDigest)?.cost ?? NO_COST;
+    return { owner, isDedicated, circuitDigest, cost, kind: payload.kind, failures: [] };
+  }
+
+  /** Returns the workers that could receive the task if they were idle. */
+  ableToRun(spec: TaskSpec): Worker[] {
+    const task = this.taskViewOf(spec);
+    return [...this.#able(task)].filter(({ id }) => this.#admits(id, task));
+  }
+
+  /** Returns whether an eligible worker can run the task, and has one of the circuit breaker's `states` for it. */
+  hasWorker(task: TaskView, ...states: ReturnType<CircuitBreaker['stateOf']>[]): boolean {
+    for (const { id } of this.#able(task)) if (states.includes(this.breaker.stateOf(id, scopeOf(task)))) return true;
+    return false;
+  }
+
+  *#able(task: TaskView): Generator<Worker> {
+    const { replica, policy } = this.#options;
+    for (const worker of replica.state.workers.values())
+      if (policy.canRun(task, worker) && this.#isEligible(worker)) yield worker;
+  }
+
+  #admits(workerId: string, task: TaskView): boolean {
+    const health = this.breaker.stateOf(workerId, scopeOf(task));
+    if (health === 'healthy' || health === 'failing') return true;
+    // An ejection must not stop a task that no other worker can run.
+    return (health === 'trial' && !this.#hasTrial(workerId)) || !this.hasWorker(task, 'healthy', 'failing');
+  }
+
+  #hasTrial(workerId: string): boolean {
+    const isTrial = (spec: TaskSpec) => this.breaker.stateOf(workerId, scopeOf(this.taskViewOf(spec))) === 'trial';
+    return (
+      this.#trials.has(workerId) || tasksOf(this.#options.replica.state, workerId).some(({ spec }) => isTrial(spec))
+    );
   }
 
   #isEligible(worker: Worker): boolean {
-    return this.#isAvailable(worker) && !(this.#isPaused(worker) && this.#hasSubstitute(worker));
-  }
-
-  /** Returns whether a worker is paused for all owners. */
-  #isPaused(worker: Worker): boolean {
-    const pause = this.allowances.pauseOf(worker);
-    return pause !== undefined && pause !== 'owner';
-  }
-
-  #admits(worker: Worker, task: TaskView): boolean {
-    const { replica, policy } = this.#options;
-    if (task.failures.length > 0) return replica.state.recalled.get(task.id ?? '')?.task.workerId !== worker.id;
-    if (!this.allowances.admits(worker, task.owner)) return false;
-    if (!this.allowances.bars(worker, task.owner)) return true;
-    // A bar must not stop the owner's tasks, so it applies only while another identity can take them.
-    for (const [identity, ids] of replica.state.identities) {
-      for (const id of identity === worker.identity ? [] : ids) {
-        const other = this.index.get(id);
-        if (other !== undefined && policy.canRun(task, other) && !this.allowances.bars(other, task.owner)) return false;
-      }
-    }
-    return true;
-  }
-
-  /** Returns whether an unpaused worker serves a paused worker's owners. If not, the pause would stop their tasks. */
-  #hasSubstitute({ identity, owners }: Worker): boolean {
-    const { state } = this.#options.replica;
-    const { dedicatedOwner } = standingOf(state, identity);
-    const isDedicated = dedicatedOwner !== undefined;
-    const served = isDedicated ? [dedicatedOwner] : (owners ?? ['']);
-    return served.every((owner) => {
-      for (const id of this.#unpaused) if (mayServe(state.workers.get(id) ?? {}, { owner, isDedicated })) return true;
-      return false;
-    });
-  }
-
-  #isAvailable(worker: Worker): boolean {
     const { replica, policy } = this.#options;
     if (isDraining(replica.state, worker) || isQuarantined(replica.state, worker.id)) return false;
     return policy.versionProblem(worker.softwareVersion) === undefined && !this.#isAbsent(worker.id);
@@ -254,15 +212,9 @@ export class Fleet {
 
   #viewOf(worker: Worker): WorkerView {
     const { replica, catalog } = this.#options;
-    const { id, identity, invitation, memoryBytes } = worker;
+    const { id, identity, invitation, slots, memoryBytes } = worker;
     const observed = this.#observed(worker);
-    const allowance = this.allowances.of(worker);
-    const room = this.allowances.room(worker);
-    const slots = Math.min(worker.slots, allowance);
-    const isTrusted = allowance === Number.POSITIVE_INFINITY;
-    const isProven = standingOf(replica.state, identity).trust > 0;
-    // Unproven workers get single tasks, so that the allowance which they share lets as many as possible earn trust.
-    const chunkShare = isProven || isTrusted ? Math.floor(allowance / slots) : 1;
+    const [load, loadMax] = [loadOf(replica.state, id), loadMaxOf(replica.state, worker)];
     const isConnected = this.#isConnected(id);
     const view: WorkerView = {
       id,
@@ -270,26 +222,28 @@ export class Fleet {
       invitation,
       sessionId: worker.sessionId,
       slots,
+      loadMax,
       memoryBytes,
       softwareVersion: worker.softwareVersion,
-      chunkMax: Math.min(worker.chunkMax, chunkShare),
+      chunkMax: worker.chunkMax,
       taskKinds: worker.taskKinds,
       owners: worker.owners,
-      // A worker could attract tasks by claiming to have every key, so its claims count only once it is fully trusted.
-      cachedCircuits: isTrusted ? observed.cachedCircuits : observed.provedCircuits,
-      loadedCircuits: isTrusted ? observed.loadedCircuits : observed.provedCircuits,
+      cachedCircuits: observed.cachedCircuits,
+      loadedCircuits: observed.loadedCircuits,
       isConnected,
       isReserved: false,
-      freeSlots: isConnected ? Math.max(0, Math.min(room, slots - loadOf(replica.state, id))) : 0,
+      freeSlots: isConnected ? Math.max(0, slots - load) : 0,
       freeBytes: memoryBytes,
       running: new Map(),
-      isProven,
-      isTrusted,
-      admits: (task) => this.#admits(worker, task),
+      isProven: observed.hasProved && this.breaker.stateOf(id, ALL_OWNERS) === 'healthy',
+      isEjected: this.breaker.ejectionsOf(id).length > 0,
+      admits: (task) => this.#admits(id, task),
     };
+    if (isConnected && load === slots && load < loadMax) view.spareFor = this.#loans.get(id);
     // The free memory matters only if the worker has a free slot.
-    if (view.freeSlots === 0) return view;
-    for (const { spec } of tasksOf(replica.state, id).filter(isLive)) {
+    if (view.freeSlots === 0 && view.spareFor === undefined) return view;
+    for (const { spec } of tasksOf(replica.state, id)) {
+      if (spec.owner === view.spareFor) view.spareFor = undefined;
       const cost = catalog.cached(spec.circuitDigest)?.cost;
       if (cost !== undefined) addTasks(view, { circuitDigest: spec.circuitDigest, cost }, 1);
     }
@@ -300,7 +254,7 @@ export class Fleet {
     const observed = this.#observations.get(worker) ?? {
       cachedCircuits: new Set(worker.cachedCircuits),
       loadedCircuits: new Set<string>(),
-      provedCircuits: new Set<string>(),
+      hasProved: false,
     };
     this.#observations.set(worker, observed);
     return observed;

@@ -1,9 +1,9 @@
 /** Task scheduling, assignment delivery, and the expiry of leases and workers. */
 
-export * from './allowances.ts';
 export * from './autoscaling.ts';
 export * from './cancellations.ts';
 export * from './chunks.ts';
+export * from './circuit-breaker.ts';
 export * from './circuit-limits.ts';
 export * from './deliveries.ts';
 export * from './encryption-key.ts';

@@ -13,7 +13,7 @@ export interface LeaseLimits extends Deadlines {
   /** Time after which an unacknowledged assignment is resent. */
   readonly deliveryMs: number;
   readonly sendsMax: number;
-  /** Returns the deadlines of the lease's circuit, which replace `staleMs` and `timeoutMs`. */
+  /** Returns the deadlines of a lease that this leader has not sent. They replace `staleMs` and `timeoutMs`. */
   readonly deadlinesOf?: (lease: LeaseRef) => Deadlines | undefined;
 }
 
@@ -24,11 +24,11 @@ export type LeaseAction =
       readonly lease: LeaseRef;
       readonly code: 'delivery_failed' | 'lease_expired' | 'prover_timeout';
       readonly message: string;
-      readonly isRecall?: boolean;
     };
 
 interface Entry {
   readonly lease: LeaseRef;
+  deadlines?: Deadlines | undefined;
   grantedMs: number;
   /**
    * Time from which the delivery timeout is measured. `postponeDelivery` resets this time when a temporary error keeps
@@ -53,12 +53,6 @@ interface Entry {
  */
 const EXPIRY_RETRY_MS = 5_000;
 
-const isExpiring = ({ expiryProposedMs }: Entry, nowMs: number): boolean =>
-  expiryProposedMs !== undefined && nowMs - expiryProposedMs < EXPIRY_RETRY_MS;
-
-/** A task can have a recalled lease beside its live one. */
-const keyOf = ({ taskId, epoch }: LeaseRef): string => `${epoch} ${taskId}`;
-
 export class LeaseTable {
   readonly #limits: LeaseLimits;
   readonly #entries = new Map<string, Entry>();
@@ -73,7 +67,7 @@ export class LeaseTable {
 
   /** Starts tracking a lease that was just granted or was inherited from the previous leader. */
   grant(lease: LeaseRef, nowMs: number, started = false): void {
-    this.#entries.set(keyOf(lease), {
+    this.#entries.set(lease.taskId, {
       lease,
       grantedMs: nowMs,
       deliverableMs: nowMs,
@@ -86,9 +80,10 @@ export class LeaseTable {
     });
   }
 
-  sent(lease: LeaseRef, nowMs: number): void {
+  sent(lease: LeaseRef, nowMs: number, deadlines?: Deadlines): void {
     const entry = this.#entry(lease);
     if (entry === undefined) return;
+    entry.deadlines = deadlines;
     entry.sends += 1;
     entry.sentMs = nowMs;
   }
@@ -144,7 +139,7 @@ export class LeaseTable {
   }
 
   end(lease: LeaseRef): void {
-    this.#entries.delete(keyOf(lease));
+    if (this.#entry(lease) !== undefined) this.#entries.delete(lease.taskId);
   }
 
   /**
@@ -166,21 +161,10 @@ export class LeaseTable {
       .map((entry) => entry.lease);
   }
 
-  /**
-   * Returns whether the caller may propose a lease's early expiry. It may not while an earlier proposal can still be
-   * committed, or if the assignment is unacknowledged, which has a shorter limit of its own.
-   */
-  beginRecall(lease: LeaseRef, nowMs: number): boolean {
-    const entry = this.#entry(lease);
-    if (entry === undefined || !entry.delivered || isExpiring(entry, nowMs)) return false;
-    entry.expiryProposedMs = nowMs;
-    return true;
-  }
-
   sweep(nowMs: number): LeaseAction[] {
     const actions: LeaseAction[] = [];
     for (const entry of this.#entries.values()) {
-      if (isExpiring(entry, nowMs)) continue;
+      if (entry.expiryProposedMs !== undefined && nowMs - entry.expiryProposedMs < EXPIRY_RETRY_MS) continue;
       const action = this.#dueAction(entry, nowMs);
       if (action === undefined) continue;
       if (action.kind === 'expire') entry.expiryProposedMs = nowMs;
@@ -192,7 +176,8 @@ export class LeaseTable {
   #dueAction(entry: Entry, nowMs: number): LeaseAction | undefined {
     const { leaseMs, deliveryMs, sendsMax, deadlinesOf } = this.#limits;
     const { lease } = entry;
-    const { staleMs, timeoutMs } = deadlinesOf?.(lease) ?? this.#limits;
+    entry.deadlines ??= deadlinesOf?.(lease);
+    const { staleMs, timeoutMs } = entry.deadlines ?? this.#limits;
     const expire = (code: 'delivery_failed' | 'lease_expired' | 'prover_timeout', message: string): LeaseAction => ({
       kind: 'expire',
       lease,
@@ -216,10 +201,7 @@ export class LeaseTable {
       return expire('lease_expired', `worker ${lease.workerId} did not renew the lease for ${leaseMs} ms`);
     }
     if (entry.startedMs === undefined && nowMs - entry.grantedMs >= staleMs) {
-      return expire(
-        'lease_expired',
-        `worker ${lease.workerId} held the task for ${staleMs} ms and did not start it (coordinator.stale_task_timeout)`,
-      );
+      return expire('lease_expired', `worker ${lease.workerId} held the task for ${staleMs} ms and did not start it`);
     }
     if (entry.startedMs !== undefined && nowMs - entry.startedMs >= timeoutMs) {
       return expire(
@@ -231,6 +213,7 @@ export class LeaseTable {
   }
 
   #entry(lease: LeaseRef): Entry | undefined {
-    return this.#entries.get(keyOf(lease));
+    const entry = this.#entries.get(lease.taskId);
+    return entry?.lease.epoch === lease.epoch ? entry : undefined;
   }
 }

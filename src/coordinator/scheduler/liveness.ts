@@ -3,20 +3,16 @@ import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { Replica } from '../replica.ts';
 import {
   type CommandBody,
-  isLive,
   type LeaseRef,
   type LiveTask,
   leasedTasks,
   liveLease,
   loadOf,
-  recallOf,
-  standingOf,
   tasksOf,
   type Worker,
 } from '../state/index.ts';
 import type { Deliveries, TaskChannel } from './deliveries.ts';
 import type { LeaseAction, LeaseTable } from './lease-table.ts';
-import type { WorkerView } from './policy.ts';
 
 /** A worker becomes suspect after half the heartbeat timeout without contact, and dead after the full timeout. */
 export type Liveness = 'active' | 'suspect' | 'dead';
@@ -65,11 +61,7 @@ export interface LivenessMonitorOptions {
   readonly deliveryTimeoutMs: number;
   readonly reassignTimeoutMs: number;
   /** Returns the eligible workers that could run the task if they were idle. */
-  readonly ableToRun: (task: LiveTask) => readonly WorkerView[];
-  /** Time after which an unproven worker's lease is recalled. */
-  readonly recallTimeoutMs: number;
-  /** Returns the time in which an honest new worker can be expected to prove the task. */
-  readonly firstProofMs: (task: LiveTask) => number;
+  readonly ableToRun: (task: LiveTask) => readonly Worker[];
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
   readonly logger: Logger;
@@ -118,55 +110,13 @@ export class LivenessMonitor {
     for (const action of leases.sweep(nowMs)) this.#execute(action);
     const idleWorkers = new Map<string, string[]>();
     const taken = new Set<string>();
-    const ableWorkers = new Map<string, readonly WorkerView[]>();
     for (const worker of replica.state.workers.values()) {
       if (this.#removing.has(worker.id)) continue;
-      this.#recallStalled(worker, ableWorkers, nowMs);
       const silentMs = heartbeats.silentMs(worker.id, nowMs);
       if (silentMs >= heartbeatTimeoutMs) this.#remove(worker, `no heartbeat for ${heartbeatTimeoutMs} ms`);
       else if (silentMs >= reassignTimeoutMs && this.#takeIdleWorker(worker.id, idleWorkers, taken, nowMs)) {
         this.#remove(worker, `no heartbeat for ${reassignTimeoutMs} ms while another worker was idle`);
       }
-    }
-  }
-
-  /**
-   * Recalls an unproven worker's overdue leases if another identity can run their tasks. An unproven identity qualifies
-   * only if it is idle and the task has no recalled lease yet, so that new workers do not pass a slow task around.
-   *
-   * A recalled lease outlives its task for a limited time, so that a slow honest worker can earn trust. Each pause
-   * quadruples that time. `ableWorkers` caches the result of `ableToRun` during one sweep.
-   */
-  #recallStalled({ id, identity }: Worker, ableWorkers: Map<string, readonly WorkerView[]>, nowMs: number): void {
-    const { replica, leases, ableToRun, recallTimeoutMs, firstProofMs } = this.#options;
-    const { state } = replica;
-    const standing = standingOf(state, identity);
-    if (standing.trust > 0) return;
-    const pauses = Math.max(...[standing, ...(standing.authors ?? [])].map((penalty) => penalty.pauses));
-    const canTakeOver = (task: LiveTask): boolean => {
-      const key = `${task.spec.circuitDigest}/${task.spec.owner}`;
-      const able = ableWorkers.get(key) ?? ableToRun(task);
-      ableWorkers.set(key, able);
-      return able.some(
-        (other) =>
-          other.identity !== identity &&
-          other.isConnected &&
-          task.failures?.recent.some((failure) => failure.identity === other.identity) !== true &&
-          (other.isProven || (!state.recalled.has(task.spec.id) && loadOf(state, other.id) === 0)),
-      );
-    };
-    for (const task of tasksOf(state, id).filter(isLive)) {
-      const lease = liveLease(task) as LeaseRef;
-      const recalled = recallOf(state, task);
-      const limitMs = recalled
-        ? Math.round(Math.max(recallTimeoutMs, firstProofMs(task)) * 4 ** pauses)
-        : recallTimeoutMs;
-      if (leases.ageMs(lease, nowMs) < limitMs) continue;
-      const isDue = recalled ? recalled.provedBy !== undefined : !isLastAttempt(task) && canTakeOver(task);
-      if (!isDue || !leases.beginRecall(lease, nowMs)) continue;
-      const outcome = recalled ? 'and another worker has proved the task' : 'so another worker gets the task too';
-      const message = `worker ${id} is unproven and sent no proof within ${limitMs} ms, ${outcome}`;
-      this.#execute({ kind: 'expire', lease, code: 'lease_expired', message, isRecall: !recalled });
     }
   }
 
@@ -187,7 +137,7 @@ export class LivenessMonitor {
   #takeIdleWorker(silentId: string, idleWorkers: Map<string, string[]>, taken: Set<string>, nowMs: number): boolean {
     const { replica, heartbeats, channel, reassignTimeoutMs, ableToRun } = this.#options;
     const { state } = replica;
-    const tasks = tasksOf(state, silentId).filter(isLive);
+    const tasks = tasksOf(state, silentId);
     if (tasks.some(isLastAttempt)) return false;
     const isIdle = (id: string): boolean =>
       channel.isOpen(id) &&
@@ -239,9 +189,9 @@ export class LivenessMonitor {
       deliveries.send(lease);
       return;
     }
-    const { code, message, isRecall } = action;
+    const { code, message } = action;
     logger.warn({ ...fields, code }, message);
-    void this.#propose({ kind: 'lease_expired', lease, code, message, ...(isRecall && { isRecall }) });
+    void this.#propose({ kind: 'lease_expired', lease, code, message });
   }
 
   /** Proposes a command. Never rejects: if the proposal fails, a later sweep proposes the command again. */

@@ -6,8 +6,7 @@
  * circuit on disk, has the larger fraction of free slots, or has been registered for longer.
  *
  * A retry goes to the best tier (`retryTier`) that contains an eligible worker, and waits if all workers in that tier
- * are busy. As long as a proven worker is eligible and has not failed the task, the task therefore loses at most one
- * attempt to workers that always fail.
+ * are busy.
  */
 import compare from 'semver/functions/compare.js';
 import valid from 'semver/functions/valid.js';
@@ -20,8 +19,9 @@ export interface CircuitView {
   readonly cost: Pick<CircuitCost, 'keyBytes' | 'proofBytes'>;
 }
 
+export const NO_COST: CircuitView['cost'] = { keyBytes: 0, proofBytes: 0 };
+
 export interface TaskView extends CircuitView {
-  readonly id?: string;
   readonly owner: string;
   /** Whether the task may go only to workers whose invitation names its owner. */
   readonly isDedicated?: boolean | undefined;
@@ -35,10 +35,13 @@ export interface WorkerView {
   readonly identity: string;
   readonly invitation: string;
   readonly sessionId: number;
-  /** The slots that the worker offers, up to its allowance (allowances.ts). */
   readonly slots: number;
   /** Free slots. The scheduler decrements this field as it assigns tasks during a pass. */
   freeSlots: number;
+  /** The most assignments that the worker can hold: its slots, and its spare slot if it has one. */
+  readonly loadMax: number;
+  /** The owner for which the spare slot is free. Set only while all other slots are in use. */
+  spareFor?: string | undefined;
   readonly memoryBytes: number;
   /** The part of `memoryBytes` not set aside for leased or planned tasks. Valid only if the worker has a free slot. */
   freeBytes: number;
@@ -49,8 +52,8 @@ export interface WorkerView {
   /** Whether the current scheduling pass has reserved the worker for a waiting task. */
   isReserved: boolean;
   readonly softwareVersion: string;
-  /** Maximum number of tasks in the worker's next assignment, within its allowance. */
-  chunkMax: number;
+  /** Maximum number of tasks in one assignment. */
+  readonly chunkMax: number;
   /** Kinds of task that the worker can prove. */
   readonly taskKinds: readonly string[];
   /** The only owners whose tasks the worker may receive. Absent for a shared worker. */
@@ -59,14 +62,11 @@ export interface WorkerView {
   readonly cachedCircuits: ReadonlySet<string>;
   /** Digests of the circuits whose keys are in the worker's memory. */
   readonly loadedCircuits: ReadonlySet<string>;
-  /** Whether the worker's identity has any trust. */
+  /** Whether the worker has sent this leader a proof, and has not failed since, apart from owners' circuits. */
   readonly isProven: boolean;
-  /** Whether the worker's identity has an unlimited allowance. */
-  readonly isTrusted: boolean;
-  /**
-   * Returns whether the worker may receive the task. A first attempt must fit in the worker's allowance. A retry must not
-   * go to the worker from which it was recalled, because that worker is still proving it.
-   */
+  /** Whether the worker is ejected or on trial, for any owner. */
+  readonly isEjected: boolean;
+  /** Returns whether the circuit breaker lets the worker receive the task. */
   readonly admits: (task: TaskView) => boolean;
 }
 
@@ -80,7 +80,7 @@ export interface SchedulingPolicy {
    * Returns whether the worker could run the task if the worker were idle. The worker's backend does not matter, because
    * the leader verifies every proof.
    */
-  canRun(task: TaskView, worker: WorkerView): boolean;
+  canRun(task: TaskView, worker: Pick<WorkerView, 'softwareVersion' | 'owners' | 'taskKinds' | 'memoryBytes'>): boolean;
   /** Returns the reason why workers of this version get no tasks, or undefined if the version is acceptable. */
   versionProblem(softwareVersion: string): string | undefined;
   /**
@@ -116,6 +116,10 @@ export function bytesToAdd(
   const proofs = Math.min(slots, before + tasks) - Math.min(slots, before);
   return (before === 0 ? cost.keyBytes : 0) + proofs * cost.proofBytes;
 }
+
+/** Returns the number of a worker's slots that an owner can use now. */
+export const freeSlotsOf = ({ freeSlots, spareFor }: WorkerView, owner: string): number =>
+  spareFor === owner ? 1 : freeSlots;
 
 export function addTasks(worker: WorkerView, circuit: CircuitView, tasks: number): void {
   worker.freeBytes -= bytesToAdd(worker, circuit, tasks);
@@ -160,10 +164,10 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
     task.cost.keyBytes + task.cost.proofBytes <= worker.memoryBytes;
 
   const candidates: SchedulingPolicy['candidates'] = (task, workers) => {
-    const able = workers.filter((worker) => canRun(task, worker));
-    if (task.failures.length === 0) return able.filter((worker) => worker.admits(task));
+    const able = workers.filter((worker) => canRun(task, worker) && worker.admits(task));
+    if (task.failures.length === 0) return able;
     const best = Math.max(...able.map((worker) => retryTier(worker, task.failures)));
-    return able.filter((worker) => retryTier(worker, task.failures) === best && worker.admits(task));
+    return able.filter((worker) => retryTier(worker, task.failures) === best);
   };
 
   return {
@@ -174,7 +178,7 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
     choose(task, workers) {
       let best: WorkerView | undefined;
       for (const worker of candidates(task, workers)) {
-        if (worker.freeSlots <= 0 || bytesToAdd(worker, task, 1) > worker.freeBytes) continue;
+        if (freeSlotsOf(worker, task.owner) === 0 || bytesToAdd(worker, task, 1) > worker.freeBytes) continue;
         if (best === undefined || prefer(task, worker, best)) best = worker;
       }
       return best;
@@ -185,27 +189,19 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
 }
 
 /**
- * Ranks a worker for a retry; a higher value is better. From best to worst, the tiers are: proven connected workers,
- * other connected workers, reconnecting workers, workers that are related to one that failed the task, workers that
- * failed the task (an earlier failure ranks higher), and identities that reported the task as unprovable.
+ * Ranks a worker for a retry; a higher value is better. From best to worst, the tiers are: connected workers,
+ * reconnecting workers, workers whose invitation has reported the task as unprovable, workers that failed the task (an
+ * earlier failure ranks higher), and identities that reported the task as unprovable.
  *
- * Workers of one invitation may have one holder. They count as related if the worker is unproven, or if it would be
- * asked to confirm the other's report.
+ * After failing on two workers, a task waits for a proven worker, so that broken new workers cannot use up its attempts.
  */
 function retryTier(worker: WorkerView, failures: readonly Failure[]): number {
-  const related = failures.filter(({ invitation }) => invitation === worker.invitation);
-  const claims = related.filter(claimsUnprovable);
+  const claims = failures.filter((failure) => failure.invitation === worker.invitation && claimsUnprovable(failure));
   if (claims.some(({ identity }) => identity === worker.identity)) return -failures.length;
   const index = failures.findIndex(({ workerId }) => workerId === worker.id);
   if (index >= 0) return -index;
-  const isRelated = (worker.isProven ? claims : related).length > 0;
-  return workerTier(worker) / (isRelated ? 4 : 1);
-}
-
-/** Returns the tier of a worker that has not failed the task, from 1 to 3. */
-export function workerTier({ isProven, isConnected }: WorkerView): number {
-  if (!isConnected) return 1;
-  return isProven ? 3 : 2;
+  const tier = worker.isConnected ? 2 + Number(worker.isProven && failures.length > 1) : 1;
+  return claims.length > 0 ? tier / 4 : tier;
 }
 
 export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircuits }: WorkerView): number {
@@ -214,6 +210,8 @@ export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircu
 }
 
 function prefer(task: TaskView, a: WorkerView, b: WorkerView): boolean {
+  if ((a.freeSlots === 0) !== (b.freeSlots === 0)) return a.freeSlots > 0;
+  if (task.failures.length > 0 && a.isProven !== b.isProven) return a.isProven;
   const locality = keyLocality(task.circuitDigest, a) - keyLocality(task.circuitDigest, b);
   if (locality !== 0) return locality > 0;
   const freeA = a.freeSlots / a.slots;

@@ -17,6 +17,12 @@ export const GRACE_MS = 3_000;
  */
 export const OVERDUE_MS = 10_000;
 
+/**
+ * Time for which a task waits before it preempts an owner that was recently preempted. Without it, a trickle of small
+ * tasks would restart the same long proof every time.
+ */
+export const PATIENCE_MS = 20_000;
+
 /** The unfinished tasks of one assignment. They occupy one slot. */
 export interface Holding extends CircuitView {
   readonly owner: string;
@@ -34,11 +40,13 @@ export interface Contention {
   /** The reservations of all workers, oldest first. */
   readonly reservations: readonly { readonly owner: string; readonly workerId: string }[];
   readonly weightOf: (owner: string) => number;
+  /** Returns whether an owner's assignments must not be ended for this task yet. */
+  readonly isExempt?: (owner: string) => boolean;
 }
 
 export interface Preemption {
   readonly workerId: string;
-  /** The assignments to end. Empty if only another owner's reservation keeps the task off the worker. */
+  /** The assignments to end. Empty if the spare slot is enough, or if only a reservation keeps the task off the worker. */
   readonly victims: readonly Holding[];
 }
 
@@ -47,10 +55,11 @@ export interface Preemption {
  * preemption or is not entitled to one.
  *
  * The task's owner must hold nothing, or stay within its fair share with one more slot. Each victim's owner is above its
- * fair share. The youngest assignments are chosen, because they lose the least work, and an owner's oldest never is.
+ * fair share. The youngest assignments are chosen, because they lose the least work, and an owner's oldest never is. A
+ * worker's spare slot loses no work at all. It is available if the worker runs a slow assignment, and none of this owner.
  */
 export function choosePreemption(task: TaskView, contention: Contention): Preemption | undefined {
-  const { holdings, reservations } = contention;
+  const { holdings, reservations, isExempt } = contention;
   const shares = new Shares(task.owner, contention);
   const hasSlot = shares.holdings.some(({ owner }) => owner === task.owner);
   if (hasSlot && !shares.hasRoom(task.owner)) return undefined;
@@ -64,20 +73,19 @@ export function choosePreemption(task: TaskView, contention: Contention): Preemp
     if (!worker.isConnected) continue;
     const held = shares.on(worker.id);
     const victims: Holding[] = [];
-    const fits = (): boolean => {
+    const due = held.filter(({ ageMs }) => ageMs >= (hasSlot ? OVERDUE_MS : GRACE_MS));
+    const mayBorrow = due.length > 0 && held.every(({ owner }) => owner !== task.owner);
+    const fits = (slots = mayBorrow ? worker.loadMax : worker.slots): boolean => {
       const kept = held.filter((holding) => !victims.includes(holding));
       const view = viewWith(worker, kept);
-      const freeSlots = Math.min(worker.freeSlots + victims.length, worker.slots - kept.length);
-      return freeSlots > 0 && bytesToAdd(view, task, 1) <= view.freeBytes;
+      return kept.length < slots && bytesToAdd(view, task, 1) <= view.freeBytes;
     };
-    if (fits() && !isReserved(worker.id)) return undefined;
-    if (fits() && (hasSlot || isKept(worker.id))) continue;
-    // Preemption would give a stalling worker a new task, and so a new time limit, before its lease is recalled.
-    if (hasSlot && !worker.isProven) continue;
-    for (const holding of held.toReversed()) {
+    if (fits(worker.slots) && !isReserved(worker.id)) return undefined;
+    if (fits(worker.slots) && (hasSlot || isKept(worker.id))) continue;
+    for (const holding of due.toReversed()) {
       if (fits()) break;
-      const isDue = holding.ageMs >= (hasSlot ? OVERDUE_MS : GRACE_MS) && !oldest.has(holding);
-      if (isDue && holding.owner !== task.owner && shares.exceeds(holding.owner, victims)) victims.push(holding);
+      if (oldest.has(holding) || holding.owner === task.owner || isExempt?.(holding.owner)) continue;
+      if (shares.exceeds(holding.owner, victims)) victims.push(holding);
     }
     if (fits() && (best === undefined || lostMs(victims) < lostMs(best.victims)))
       best = { workerId: worker.id, victims };

@@ -1,21 +1,29 @@
 /**
- * Watches the running assignments: charges their owners for the time so far, and preempts assignments for owners that
- * have waited for `GRACE_MS` (preemption-policy.ts).
+ * Watches the running assignments: charges their owners for the time so far, and lends spare slots to, or preempts
+ * assignments for, owners that have waited for `GRACE_MS` (preemption-policy.ts).
  *
  * The waiting task reserves the worker before the assignments end, so the preempted owner cannot win the slot back. The
  * preemptor runs on a timer, apart from the scheduling passes. It reads the queue only while some assignment is slow.
  */
+import { LRUCache } from 'lru-cache';
 import type { Logger } from '../../common/index.ts';
 import type { ReadyTask, SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { type LeaseRef, type LiveTask, leasedTasks, liveLease, recallOf } from '../state/index.ts';
+import { type LeaseRef, leasedTasks, liveLease } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 import type { Fleet } from './fleet.ts';
 import type { LeaseTable } from './lease-table.ts';
-import type { SchedulingPolicy, TaskView } from './policy.ts';
-import { chooseChunkTails, choosePreemption, GRACE_MS, type Holding, OVERDUE_MS } from './preemption-policy.ts';
+import { NO_COST, type SchedulingPolicy, type TaskView } from './policy.ts';
+import {
+  chooseChunkTails,
+  choosePreemption,
+  GRACE_MS,
+  type Holding,
+  OVERDUE_MS,
+  PATIENCE_MS,
+} from './preemption-policy.ts';
 import { type Scheduler, taskViewOf } from './scheduler.ts';
 import type { WorkerSpeeds } from './speeds.ts';
 
@@ -25,12 +33,13 @@ export interface PreemptorOptions {
   readonly scheduler: Scheduler;
   readonly policy: SchedulingPolicy;
   readonly catalog: Pick<CircuitCatalog, 'refresh' | 'cached'>;
-  readonly fleet: Pick<Fleet, 'workers'>;
+  readonly fleet: Pick<Fleet, 'workers' | 'lend' | 'keepLoans'>;
   readonly leases: Pick<LeaseTable, 'ageMs'>;
   readonly speeds: Pick<WorkerSpeeds, 'unmeteredMs'>;
   readonly evicted: EvictedTasks;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
+  readonly wallNow: () => number;
   readonly logger: Logger;
 }
 
@@ -38,12 +47,15 @@ export const PREEMPTION_INTERVAL_MS = 500;
 /** Maximum number of owners that one round considers, and of tasks that it considers for each of them. */
 const OWNERS_MAX = 8;
 const TASKS_MAX = 4;
-const NO_COST = { keyBytes: 0, proofBytes: 0 };
+/** Time for which an owner counts as recently preempted. */
+const RECENT_MS = 600_000;
 
 export class Preemptor {
   readonly #options: PreemptorOptions;
   /** The owners with pending tasks, each with the time at which it began to wait or was last considered. */
   #waitingSinceMs = new Map<string, number>();
+  /** The time of each owner's last preemption. */
+  readonly #preemptedMs = new LRUCache<string, number>({ max: 1_024 });
   #isRunning = false;
 
   constructor(options: PreemptorOptions) {
@@ -63,13 +75,14 @@ export class Preemptor {
   }
 
   async #round(): Promise<void> {
-    const { store, scheduler, speeds, now } = this.#options;
+    const { store, scheduler, fleet, speeds, now } = this.#options;
     const slow = this.#holdings().filter(({ ageMs }) => ageMs >= PREEMPTION_INTERVAL_MS);
     for (const { leases } of slow) {
       const [first] = leases as readonly [LeaseRef];
       scheduler.fair.accrue(first.taskId, speeds.unmeteredMs(first, now()));
     }
     scheduler.reservations.setOverdue(slow.filter(({ ageMs }) => ageMs >= OVERDUE_MS));
+    fleet.keepLoans(new Set(slow.flatMap(({ ageMs, workerId }) => (ageMs >= GRACE_MS ? workerId : []))));
     if (slow.length === 0) return this.#waitingSinceMs.clear();
     const { owners, weights } = await store.readyOwners();
     this.#waitingSinceMs = new Map(owners.map((owner) => [owner, this.#waitingSinceMs.get(owner) ?? now()]));
@@ -86,7 +99,7 @@ export class Preemptor {
 
   /** Makes room for one of an owner's next tasks, if the owner is entitled to it. Returns whether it did. */
   async #serve(owner: string, weightOf: (owner: string) => number): Promise<boolean> {
-    const { scheduler, policy, fleet } = this.#options;
+    const { scheduler, policy, fleet, now, wallNow } = this.#options;
     if (!scheduler.results.hasRoom(owner)) return false;
     const window = this.#options.evicted.open();
     try {
@@ -96,13 +109,18 @@ export class Preemptor {
       let tails: (readonly LeaseRef[])[] = [];
       for (const { row, task } of rows) {
         if (this.#options.replica.state.tasks.has(row.id) || window.has(row.id)) continue;
-        const contention = { ...all, workers: policy.candidates(task, workers) };
+        const isExempt = (rival: string): boolean =>
+          Math.abs(wallNow() - row.createdAt.getTime()) < PATIENCE_MS &&
+          now() - (this.#preemptedMs.get(rival) ?? Number.NEGATIVE_INFINITY) < RECENT_MS;
+        const contention = { ...all, isExempt, workers: policy.candidates(task, workers) };
         const preemption = choosePreemption(task, contention);
         if (preemption === undefined) {
           if (tails.length === 0) tails = chooseChunkTails(task, contention);
           continue;
         }
         scheduler.reservations.addFirst(row, preemption.workerId);
+        fleet.lend(preemption.workerId, owner);
+        for (const victim of preemption.victims) this.#preemptedMs.set(victim.owner, now());
         await this.#preempt(
           preemption.victims.map(({ leases }) => leases),
           owner,
@@ -117,10 +135,11 @@ export class Preemptor {
     }
   }
 
-  /** Reads the first ready tasks of an owner that could run, highest priority first. */
+  /** Reads the first ready tasks of an owner that could run, highest priority first. Unconfirmed faults come last. */
   async #nextTasks(owner: string): Promise<{ row: ReadyTask; task: TaskView }[]> {
     const { scheduler, catalog } = this.#options;
-    const rows = (await scheduler.readFirst(owner, TASKS_MAX)).slice(0, TASKS_MAX);
+    const others = await scheduler.readFirst(owner, TASKS_MAX, true);
+    const rows = (others.length > 0 ? others : await scheduler.readFirst(owner, TASKS_MAX, false)).slice(0, TASKS_MAX);
     await catalog.refresh([...new Set(rows.map(({ circuitDigest }) => circuitDigest))]);
     return rows.flatMap((row) => {
       const circuit = catalog.cached(row.circuitDigest);
@@ -141,14 +160,11 @@ export class Preemptor {
     }
   }
 
-  /** Returns the running assignments, oldest first. Those whose task another worker has proved come last. */
+  /** Returns the running assignments, oldest first. */
   #holdings(): Holding[] {
     const { replica, catalog, leases, now } = this.#options;
     const byEpoch = new Map<number, Holding & { leases: LeaseRef[] }>();
-    const { state } = replica;
-    const order = (task: LiveTask) =>
-      recallOf(state, task)?.provedBy === undefined ? (task.epoch ?? 0) : state.index + 1;
-    for (const task of leasedTasks(state).sort((a, b) => order(a) - order(b))) {
+    for (const task of leasedTasks(replica.state)) {
       const lease = liveLease(task) as LeaseRef;
       const { owner, circuitDigest } = task.spec;
       const holding = byEpoch.get(lease.epoch) ?? {

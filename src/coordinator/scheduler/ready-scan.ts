@@ -6,7 +6,13 @@
  * priority, for several owners in one query. Later pages are read per priority and grow in size, because a scan that
  * needs them is probably working through a long backlog.
  */
-import { type ReadyKey, type ReadyTask, readyFromStart, type SchedulingStore } from '../../store/index.ts';
+import {
+  type ReadyFilter,
+  type ReadyKey,
+  type ReadyTask,
+  readyFromStart,
+  type SchedulingStore,
+} from '../../store/index.ts';
 import type { SchedulingPolicy } from './policy.ts';
 
 export const PAGE_ROWS_MAX = 256;
@@ -19,10 +25,8 @@ export interface ReadyScanOptions {
   /** The owner's rows from the first query, which started at `from` and returned at most `pageRows` per priority. */
   readonly firstPage: readonly ReadyTask[];
   readonly pageRows: number;
-  /** IDs of tasks to exclude. */
-  readonly except?: readonly string[];
-  /** Digests of circuits whose tasks are excluded. A digest added during the scan applies to subsequent queries. */
-  readonly exceptCircuits?: ReadonlySet<string>;
+  /** Returns the tasks to omit from the next query. */
+  readonly filter?: () => ReadyFilter;
   /** Called when the caller has processed the last task of a priority. */
   readonly onLaneEnd?: (priority: number) => void;
   /** Start position for each priority. */
@@ -42,9 +46,8 @@ interface Lane {
 }
 
 export async function* scanReady(options: ReadyScanOptions): AsyncGenerator<ReadyTask> {
-  const { store, firstPage, pageRows, from, except = [] } = options;
+  const { store, firstPage, pageRows, from, filter } = options;
   const lanes = from.map((key): Lane => ({ priority: key.priority, rows: [], used: 0, pageRows, after: key }));
-  const filter = () => ({ except, exceptCircuits: [...(options.exceptCircuits ?? [])] });
   for (const lane of lanes) fill(lane, firstPage);
   for (const { rows, priority } of lanes) if (rows.length === 0) options.onLaneEnd?.(priority);
   for (;;) {
@@ -55,7 +58,7 @@ export async function* scanReady(options: ReadyScanOptions): AsyncGenerator<Read
     yield row;
     if (lane.used === lane.rows.length && lane.after !== undefined) {
       lane.pageRows = Math.max(lane.pageRows, Math.min(PAGE_ROWS_MAX, lane.pageRows * PAGE_GROWTH));
-      fill(lane, await store.readyTasks([lane.after], lane.pageRows, filter()));
+      fill(lane, await store.readyTasks([lane.after], lane.pageRows, filter?.()));
     }
     if (lane.used === lane.rows.length) options.onLaneEnd?.(lane.priority);
   }

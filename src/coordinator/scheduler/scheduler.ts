@@ -7,7 +7,7 @@
  * cannot keep taking the memory that the skipped task needs. The cost of a pass depends on the number of tasks that it
  * reads, and only logarithmically on the numbers of workers and owners.
  *
- * The free slots of workers that are limited to owners are given out afterwards, to those owners in rotation.
+ * The free slots of workers that are limited to owners, and lent spare slots, then go to those owners in rotation.
  *
  * Four rules limit the load on the database: passes have a minimum interval; a slow pass that leased nothing is
  * followed by an equally long pause, up to one second; a freed slot triggers no pass if no owner has ready tasks; and
@@ -16,12 +16,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from '../../common/index.ts';
 import { FairCache, SharedResource, ZkraftError } from '../../common/index.ts';
-import { type ReadyTask, readyFromStart, type ScheduledVersion, type SchedulingStore } from '../../store/index.ts';
+import {
+  type ReadyFilter,
+  type ReadyTask,
+  readyFromStart,
+  type ScheduledVersion,
+  type SchedulingStore,
+} from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
-import { isLive, type RetryRule } from '../state/index.ts';
+import { claimsUnprovable, isLive, type RetryRule } from '../state/index.ts';
 import { type Chunk, ChunkPlan, chunkSize, LookaheadBudget, plannedSize, resultBytes } from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
@@ -99,6 +105,8 @@ const OWNERS_PER_QUERY_MAX = 16;
 export const RESULT_BYTES_MAX = 32 * 1024 * 1024;
 /** Maximum number of an owner's tasks that a pass skips. Its later tasks wait until some of those are leased. */
 export const SKIPPED_MAX = 4_096;
+/** Number of skipped tasks that await the confirmation of a fault, after which a pass reads no more such tasks. */
+const UNCONFIRMED_MAX = 64;
 /** Number of skipped tasks that cost about as much as the query that finds a circuit blocked. */
 const BLOCKED_LOOKUP_ROWS = 64;
 /**
@@ -119,7 +127,9 @@ interface Scan {
   skipped: number;
   /** Digests of the circuits whose tasks the scan no longer reads. */
   readonly excluded: Set<string>;
-  /** Whether `excluded` contains a circuit whose tasks the next pass must read. */
+  /** Progress towards `UNCONFIRMED_MAX`. */
+  unconfirmed: number;
+  /** Whether the scan omits tasks that the next pass must read. */
   hasDeferred: boolean;
 }
 
@@ -143,7 +153,6 @@ interface Pass {
 }
 
 export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView => ({
-  id: row.id,
   owner: row.owner,
   isDedicated: row.isDedicated,
   circuitDigest: row.circuitDigest,
@@ -234,8 +243,11 @@ export class Scheduler {
   }
 
   /** Reads the first `rows` ready tasks of each of an owner's priorities, except those of blocked circuits. */
-  readFirst(owner: string, rows: number): Promise<readonly ReadyTask[]> {
-    return this.#reader.readyTasks(readyFromStart(owner), rows, { exceptCircuits: this.#blocked.keys() });
+  readFirst(owner: string, rows: number, exceptUnconfirmed: boolean): Promise<readonly ReadyTask[]> {
+    return this.#reader.readyTasks(readyFromStart(owner), rows, {
+      exceptCircuits: this.#blocked.keys(),
+      exceptUnconfirmed,
+    });
   }
 
   async close(): Promise<void> {
@@ -428,7 +440,7 @@ export class Scheduler {
     const except = this.#unprojectedTasks();
     const positions = starts.flatMap(({ from }) => from);
     const page = await store.readyTasks(positions, pageRows, { except, exceptCircuits: [...pass.excluded] });
-    const common = { store, rank: policy.rank, nowMs: wallNow(), pageRows, except };
+    const common = { store, rank: policy.rank, nowMs: wallNow(), pageRows };
     for (const { account, activation, from } of starts) {
       account.chunkRows = 0;
       const firstPage = page.filter(({ owner }) => owner === account.owner);
@@ -436,13 +448,19 @@ export class Scheduler {
       const excluded = new Set(pass.excluded);
       const onLaneEnd = (priority: number): unknown =>
         excluded.size > 0 && !scan.hasDeferred && account.marks.finish(priority);
-      const ready = scanReady({ ...common, from, firstPage, onLaneEnd, exceptCircuits: excluded });
+      const filter = (): ReadyFilter => ({
+        except,
+        exceptCircuits: [...excluded],
+        exceptUnconfirmed: scan.unconfirmed >= UNCONFIRMED_MAX,
+      });
+      const ready = scanReady({ ...common, from, firstPage, onLaneEnd, filter });
       const scan: Scan = {
         account,
         rows: ready,
         activation,
         head: undefined,
         skipped: 0,
+        unconfirmed: 0,
         excluded,
         hasDeferred: false,
       };
@@ -487,6 +505,8 @@ export class Scheduler {
         : pass.reserved.has(row.id) || this.#mustWait(row, account, pass);
     if (mustWait) scan.skipped += 1;
     else account.marks.consume(row);
+    if (mustWait && row.failures?.recent.some(claimsUnprovable) && ++scan.unconfirmed >= UNCONFIRMED_MAX)
+      scan.hasDeferred = true;
     await this.#advance(scan);
     const { tasks } = pass.plan;
     if (tasks >= PLANNED_MAX || (tasks > 0 && this.#lookahead.isSpent)) await this.#leasePlan(pass);
@@ -585,11 +605,12 @@ export class Scheduler {
     const task = taskViewOf(row, circuit);
     const worker = this.#choose(task, row, pass);
     if (worker !== undefined) {
-      const size = plannedSize(row, circuit, worker, speeds.of(worker.id, circuitDigest));
-      pass.plan.start(row, worker, size, task.failures.length > 0 && !worker.admits({ ...task, failures: [] }));
+      const mayChunk = fleet.takeSlot(worker, task);
+      const size = mayChunk ? plannedSize(row, circuit, worker, speeds.of(worker.id, circuitDigest)) : 1;
+      pass.plan.start(row, worker, size);
       pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
-      fleet.takeSlot(worker, row.owner, size);
+      fleet.update(worker);
       if (worker.owners !== undefined) this.fair.serveLimited(account);
       else this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
       this.#lookahead.refill(now());

@@ -1,4 +1,4 @@
-/** Measures how long proofs take. The times determine chunk sizes, the owners' shares and usage, and autoscaling. */
+/** Measures how long proofs take. The times determine chunk sizes, deadlines, the owners' shares and usage, and autoscaling. */
 import { LRUCache } from 'lru-cache';
 import { FairCache } from '../../common/index.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
@@ -25,6 +25,12 @@ interface Timing {
   completed: number;
 }
 
+/** See `Expectation` in circuit-limits.ts. */
+interface Speed {
+  workerMs?: number;
+  missedMs?: number;
+}
+
 /**
  * Estimates the time per proof for each worker and circuit: the duration of an assignment divided by the number of its
  * accepted proofs. Timing starts when the lease is granted, or later if the start report shows that proving was
@@ -33,8 +39,8 @@ interface Timing {
 export class WorkerSpeeds {
   /** Assignments being timed, by lease epoch. */
   readonly #running = new LRUCache<number, Timing>({ max: RUNNING_MAX });
-  /** Milliseconds per proof, by worker ID and circuit digest. */
-  readonly #msPerProof = new Map<string, Map<string, number>>();
+  /** By worker ID and circuit digest. */
+  readonly #speeds = new Map<string, Map<string, Speed>>();
   /** Moving average of the milliseconds per proof over all workers, by circuit digest. */
   readonly #circuitMs = new FairCache<number>({ max: CIRCUITS_MAX });
 
@@ -93,10 +99,25 @@ export class WorkerSpeeds {
     const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
     this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs), circuitOwner);
     this.#running.delete(epoch);
-    const byCircuit = this.#msPerProof.get(workerId) ?? new Map<string, number>();
+    this.#record(workerId, circuitDigest).workerMs = msPerProof;
+  }
+
+  /** Records that a worker missed a deadline after `elapsedMs`. */
+  missed(workerId: string, circuitDigest: string, elapsedMs: number): void {
+    const speed = this.#record(workerId, circuitDigest);
+    speed.missedMs = Math.max(speed.missedMs ?? 0, elapsedMs);
+  }
+
+  missedMsOf(workerId: string, circuitDigest: string): number | undefined {
+    return this.#speeds.get(workerId)?.get(circuitDigest)?.missedMs;
+  }
+
+  #record(workerId: string, circuitDigest: string): Speed {
+    const byCircuit = this.#speeds.get(workerId) ?? new Map<string, Speed>();
+    const speed = byCircuit.get(circuitDigest) ?? {};
     if (byCircuit.size >= WORKER_CIRCUITS_MAX) byCircuit.clear();
-    byCircuit.set(circuitDigest, msPerProof);
-    this.#msPerProof.set(workerId, byCircuit);
+    this.#speeds.set(workerId, byCircuit.set(circuitDigest, speed));
+    return speed;
   }
 
   /** Discards the timings of running assignments. Called while a full disk keeps the leader from accepting proofs. */
@@ -111,10 +132,10 @@ export class WorkerSpeeds {
 
   /** Returns the worker's milliseconds per proof for a circuit, or undefined if that time has not been measured. */
   of(workerId: string, circuitDigest: string): number | undefined {
-    return this.#msPerProof.get(workerId)?.get(circuitDigest);
+    return this.#speeds.get(workerId)?.get(circuitDigest)?.workerMs;
   }
 
   forget(workerId: string): void {
-    this.#msPerProof.delete(workerId);
+    this.#speeds.delete(workerId);
   }
 }

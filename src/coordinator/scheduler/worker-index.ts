@@ -6,20 +6,32 @@
  * It therefore contains the policy's preferred worker, unless all the best few lack memory. It always contains a worker
  * with room for the task and its key, if there is one.
  *
- * The shared workers form one pool, and the workers that are limited to an owner form that owner's pool. A shortlist
- * comes only from the pools that may receive the task, so other workers cannot crowd them out.
+ * The shared workers form one pool, and the workers that are limited to an owner form that owner's pool, together with
+ * those whose spare slot is free for the owner. A shortlist comes only from the pools that may receive the task, so other
+ * workers cannot crowd them out.
  */
 import { TASK_KINDS } from '../../tasks/index.ts';
 import { Heap } from './heap.ts';
-import { isSenior, keyLocality, type SchedulingPolicy, type TaskView, type WorkerView, workerTier } from './policy.ts';
+import {
+  freeSlotsOf,
+  isSenior,
+  keyLocality,
+  NO_COST,
+  type SchedulingPolicy,
+  type TaskView,
+  type WorkerView,
+} from './policy.ts';
 
 /** Workers taken from each heap. The number exceeds the number of workers in a task's failure history. */
 const SHORTLIST = 10;
-const NO_COST = { keyBytes: 0, proofBytes: 0 };
 
 const newHeap = (): Heap<WorkerView> => new Heap(isSenior);
 
-/** The workers that support one kind of task. Each array has one heap for each `workerTier`. */
+/** Divides the workers into three tiers, so that those which a task cannot use do not hide the others. */
+const tierOf = ({ isConnected, isEjected, isProven }: WorkerView): number =>
+  isConnected && !isEjected ? 1 + Number(isProven) : 0;
+
+/** The workers that support one kind of task. Each array has one heap for each tier. */
 interface KindIndex {
   /** Workers with a free slot, least loaded first. */
   readonly byLoad: Heap<WorkerView>;
@@ -43,7 +55,10 @@ type TaskOwner = Pick<TaskView, 'owner' | 'isDedicated'>;
 
 export class WorkerIndex {
   readonly #policy: Policy;
-  readonly #views = new Map<string, { readonly view: WorkerView; readonly freeSlots: number }>();
+  readonly #views = new Map<
+    string,
+    { readonly view: WorkerView; readonly freeSlots: number; readonly owners: readonly string[] }
+  >();
   readonly #shared: Pool;
   readonly #limited = new Map<string, Pool>();
   #freeSlots = 0;
@@ -61,7 +76,7 @@ export class WorkerIndex {
     return this.#shared.freeSlots;
   }
 
-  /** Returns the free slots of the workers whose invitation names the owner. */
+  /** Returns the free slots of the workers whose invitation names the owner, and the spare slots lent to it. */
   limitedFreeSlots(owner: string): number {
     return this.#limited.get(owner)?.freeSlots ?? 0;
   }
@@ -98,10 +113,12 @@ export class WorkerIndex {
   /** Adds a worker, or indexes it again after a change. */
   set(view: WorkerView): void {
     this.delete(view.id);
-    this.#views.set(view.id, { view, freeSlots: view.freeSlots });
-    this.#freeSlots += view.freeSlots;
+    const { spareFor, owners = spareFor === undefined ? [] : [spareFor] } = view;
+    const freeSlots = spareFor === undefined ? view.freeSlots : 1;
+    this.#views.set(view.id, { view, freeSlots, owners });
+    this.#freeSlots += freeSlots;
     if (view.owners === undefined) this.#shared.add(view);
-    for (const owner of new Set(view.owners)) {
+    for (const owner of new Set(owners)) {
       const pool = this.#limited.get(owner) ?? new Pool(this.#policy, owner);
       this.#limited.set(owner, pool);
       pool.add(view);
@@ -114,7 +131,7 @@ export class WorkerIndex {
     this.#views.delete(workerId);
     this.#freeSlots -= indexed.freeSlots;
     this.#shared.delete(workerId);
-    for (const owner of indexed.view.owners ?? []) {
+    for (const owner of indexed.owners) {
       const pool = this.#limited.get(owner);
       pool?.delete(workerId);
       if (pool?.size === 0) this.#limited.delete(owner);
@@ -181,14 +198,14 @@ class Pool {
   }
 
   add(view: WorkerView): void {
-    const { freeSlots } = view;
+    const freeSlots = freeSlotsOf(view, this.#owner);
     const heaps: Heap<WorkerView>[] = [];
     const add = (heap: Heap<WorkerView> | undefined, key: number): void => {
       if (heap === undefined) return;
       heap.set(view, key);
       heaps.push(heap);
     };
-    const tier = workerTier(view) - 1;
+    const tier = tierOf(view);
     for (const [kind, { byLoad, byFreeBytes, bySize }] of this.#kinds) {
       if (!this.#policy.canRun({ owner: this.#owner, kind, circuitDigest: '', cost: NO_COST, failures: [] }, view))
         continue;
@@ -254,7 +271,7 @@ class Pool {
     for (const [invitation, workers] of this.#byInvitation) {
       if (task.failures.some((failure) => failure.invitation === invitation)) continue;
       for (const worker of workers) {
-        if (this.#policy.canRun(task, worker) && found.push(worker) === SHORTLIST) return found;
+        if (this.#policy.canRun(task, worker) && worker.admits(task) && found.push(worker) === SHORTLIST) return found;
       }
     }
     return found;

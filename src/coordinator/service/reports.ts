@@ -105,6 +105,12 @@ export class Reports {
     const { replica, logger } = this.#options;
     const task = await this.#liveTask(lease);
     const code: ErrorCode = isErrorCode(request.code) ? request.code : 'internal';
+    if (code === 'shutting_down') {
+      const { events } = await replica.propose({ kind: 'task_returned', lease });
+      if (events[0]?.kind === 'stale') await this.#rejectStale(lease);
+      logger.info(this.#fields(lease, task), 'a stopping worker returned a task');
+      return true;
+    }
     const fault = kindOf(task.spec.payload).faultOf(code);
     const { identity = '', invitation = '' } = replica.state.workers.get(lease.workerId) ?? {};
     const failure = { workerId: lease.workerId, identity, invitation, fault, code };
@@ -139,14 +145,8 @@ export class Reports {
 
   async #evaluate({ spec, failures }: LiveTask, failure: Failure): Promise<FaultVerdict> {
     const { catalog, fleet } = this.#options;
-    const { owner, isDedicated, circuitDigest, payload } = spec;
-    const { cost } = await catalog.require(circuitDigest);
-    const earlier = failures?.recent ?? [];
-    return evaluateClaim(
-      failure,
-      earlier,
-      fleet.ableToRun({ owner, isDedicated, circuitDigest, cost, kind: payload.kind, failures: earlier }),
-    );
+    await catalog.require(spec.circuitDigest);
+    return evaluateClaim(failure, failures?.recent ?? [], fleet.ableToRun(spec));
   }
 
   async #complete(lease: LeaseRef, request: ReportCompletionRequest): Promise<void> {
@@ -183,8 +183,6 @@ export class Reports {
       publicSignals: Buffer.concat(request.publicSignals).toString('base64'),
       provingMs,
     });
-    // The proof of a recalled lease that came second has earned trust, but is not needed.
-    if (events[0]?.kind === 'recall_ended') return;
     if (events[0]?.kind !== 'completed') {
       if (this.#wasCompletedUnder(lease)) return;
       await this.#rejectStale(lease);

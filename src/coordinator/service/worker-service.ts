@@ -290,10 +290,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       if (taskUnder(replica.state, lease) === undefined) drop.push(lease);
       else leader.leases.renew(lease, now());
     }
-    if (request.draining !== worker.draining) {
-      const to = request.draining ? 'draining' : 'active';
+    if (request.draining && !worker.draining) {
       limits.spend('Raft entries', account);
-      await replica.propose({ kind: 'worker_state', workerId: worker.id, to });
+      await replica.propose({ kind: 'worker_state', workerId: worker.id, to: 'draining' });
       leader.scheduler.wake();
     }
     // Confirm leadership before telling the worker to discard leases, because a deposed leader may not know about

@@ -19,14 +19,13 @@ import {
   isLive,
   isQuarantined,
   type LeaseRef,
-  type LiveTask,
   liveLease,
+  loadMaxOf,
   loadOf,
   mayAct,
   mayServe,
   type RejectReason,
   type RetryRule,
-  recallOf,
   type StateEvent,
   sameLease,
   setWorker,
@@ -36,16 +35,7 @@ import {
   taskUnder,
   type Worker,
 } from './model.ts';
-import {
-  addDoubt,
-  addUnproved,
-  creditProof,
-  dropDoubts,
-  ensureStanding,
-  forgetUnproved,
-  refuteDoubts,
-  release,
-} from './trust.ts';
+import { ensureStanding } from './standings.ts';
 import { checkStateVersion, STATE_VERSIONS, type StateVersions, unreadableError } from './versions.ts';
 
 /**
@@ -127,9 +117,11 @@ function decide(state: CoordinatorState, command: Command, index: number): State
     }
     case 'lease_expired':
       return expire(state, command, index);
+    case 'task_returned':
+      return requeue(state, command.lease, RETURNED, index);
     case 'tasks_preempted':
       return command.leases.flatMap((lease) =>
-        preempt(state, lease, command.isWithdrawn ? WITHDRAWN : PREEMPTED, index),
+        requeue(state, lease, command.isWithdrawn ? WITHDRAWN : PREEMPTED, index),
       );
     case 'task_cancelled':
       return cancel(state, command, index);
@@ -164,12 +156,12 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   for (const task of tasksOf(state, worker.id)) {
     const lease = liveLease(task);
     const holds = lease !== undefined && held.some((claim) => sameLease(lease, claim));
-    if (holds && (epochs.size < worker.slots || epochs.has(lease.epoch))) {
+    if (holds && (epochs.size < loadMaxOf(state, worker) || epochs.has(lease.epoch))) {
       kept.push(lease);
       epochs.add(lease.epoch);
     } else {
       const message = 'the worker registered again and either did not list this lease or had no slot for it';
-      events.push(...endLease(state, task, lostLease(message, index), index));
+      events.push(...endLease(state, task, lostLease(message), index));
     }
   }
   const replacedSessionId = before?.sessionId;
@@ -193,7 +185,7 @@ function changeWorker(
 ): StateEvent[] {
   const worker = state.workers.get(workerId);
   if (to === 'released') {
-    release(state, workerId);
+    for (const name of [workerId, identityOf(state, workerId)]) state.standings.delete(name);
     return [{ kind: 'worker_changed', workerId, to }];
   }
   if (to === 'quarantined') return quarantine(state, workerId, 'worker quarantined', index);
@@ -202,14 +194,14 @@ function changeWorker(
     return [{ kind: 'worker_changed', workerId, to }];
   }
   if (worker === undefined) return [];
-  worker.draining = to === 'draining';
+  worker.draining = true;
   return [{ kind: 'worker_changed', workerId, to }];
 }
 
 /** Quarantines a worker's identity, and ends the leases of all its workers. */
 function quarantine(state: CoordinatorState, named: string, message: string, index: number): StateEvent[] {
   const identity = identityOf(state, named);
-  Object.assign(ensureStanding(state, identity), { quarantined: true, trust: 0 });
+  ensureStanding(state, identity).quarantined = true;
   // Sort the IDs, because their order in the index differs after a snapshot is loaded.
   return [...(state.identities.get(identity) ?? [named])]
     .sort()
@@ -234,8 +226,7 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
   if (items.length > chunkMax) return reject(first.id, 'chunk_too_large');
   const seen = new Set<string>();
   for (const { id, attempt } of items) {
-    const isProving = state.recalled.get(id)?.task.workerId === workerId;
-    if (state.tasks.has(id) || seen.has(id) || isProving) return reject(id, 'task_held');
+    if (state.tasks.has(id) || seen.has(id)) return reject(id, 'task_held');
     if (attempt < 1) return reject(id, 'bad_attempt');
     seen.add(id);
   }
@@ -258,7 +249,7 @@ function rejectionFor(state: CoordinatorState, command: CommandOf<'chunk_assigne
   if (!mayServe(worker, command)) return 'owner_not_served';
   if (isQuarantined(state, workerId)) return 'worker_quarantined';
   if (isDraining(state, worker)) return 'worker_draining';
-  return loadOf(state, workerId) >= worker.slots ? 'no_free_slot' : undefined;
+  return loadOf(state, workerId) >= loadMaxOf(state, worker) ? 'no_free_slot' : undefined;
 }
 
 function grant(state: CoordinatorState, task: Task, workerId: string, index: number): StateEvent {
@@ -276,8 +267,6 @@ function grant(state: CoordinatorState, task: Task, workerId: string, index: num
 function start(state: CoordinatorState, lease: LeaseRef, index: number): StateEvent[] {
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
-  if (recallOf(state, task))
-    Object.assign(task, { phase: 'in_progress', startedAtMs: task.startedAtMs ?? state.nowMs });
   if (task.phase === 'in_progress') return [{ kind: 'started', lease }];
   return tasksSharingEpoch(state, lease).map((other) => {
     other.phase = 'in_progress';
@@ -295,14 +284,6 @@ function complete(state: CoordinatorState, command: CommandOf<'task_completed'>,
   const { lease, proof, publicSignals, provingMs } = command;
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, lease.taskId)];
-  const identity = identityOf(state, lease.workerId);
-  creditProof(state, identity);
-  const recalled = recallOf(state, task);
-  if (recalled?.provedBy !== undefined) {
-    recalled.provedBy = identity;
-    return endRecall(state, lease.taskId, 'task_ended', true);
-  }
-  const overtaken = recalled === undefined ? [] : reinstate(state, task);
   dropLease(state, task);
   task.phase = 'completed';
   task.startedAtMs ??= task.assignedAtMs;
@@ -312,46 +293,14 @@ function complete(state: CoordinatorState, command: CommandOf<'task_completed'>,
   if (provingMs !== undefined) task.provingMs = provingMs;
   task.error = null;
   touch(state, lease.taskId, index);
-  // A worker that is still proving the task may be slow but honest, so the doubts wait for the end of its lease.
-  const slower = state.recalled.get(lease.taskId);
-  if (slower !== undefined) slower.provedBy = identity;
-  const refuted = task.failures === undefined || slower !== undefined ? [] : refuteDoubts(state, task.spec, identity);
-  return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }, ...overtaken, ...refuted];
+  return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }];
 }
 
 function expire(state: CoordinatorState, command: CommandOf<'lease_expired'>, index: number): StateEvent[] {
-  const { lease, code, message, isRecall } = command;
+  const { lease, code, message } = command;
   const task = taskUnder(state, lease);
-  // A repeated recall must not end the recalled lease.
-  if (task === undefined || (isRecall && recallOf(state, task))) return [stale(state, lease.taskId)];
-  const copy = { ...task };
-  const events = endLease(state, task, { code, message, fault: 'worker', retryable: true }, index);
-  if (!isRecall || task.phase !== 'pending' || state.recalled.has(lease.taskId)) return events;
-  state.recalled.set(lease.taskId, { task: copy });
-  return events.map((event) => (event.kind === 'lease_ended' ? { ...event, isRecalled: true } : event));
-}
-
-/** Puts a recalled lease's copy of a task in the place of the task, and ends the task's other lease, if any. */
-function reinstate(state: CoordinatorState, copy: Task): StateEvent[] {
-  const { id } = copy.spec;
-  const task = state.tasks.get(id);
-  const { attempt, failures } = task ?? state.recalled.get(id)?.evicted ?? copy;
-  state.recalled.delete(id);
-  state.tasks.set(id, Object.assign(copy, { attempt: Math.max(attempt, copy.attempt), failures }));
-  const lease = liveLease(task);
-  if (task === undefined || lease === undefined) return [];
-  dropLease(state, task);
-  return [{ kind: 'lease_ended', lease, code: 'task_ended', fault: 'infrastructure', reported: false }];
-}
-
-/** Ends a task's recalled lease, if it has one. The task does not change. */
-function endRecall(state: CoordinatorState, taskId: string, code: string, reported = false): StateEvent[] {
-  const { task, provedBy } = state.recalled.get(taskId) ?? {};
-  const lease = liveLease(task);
-  if (task === undefined || lease === undefined) return [];
-  state.recalled.delete(taskId);
-  const refuted = provedBy === undefined ? [] : refuteDoubts(state, task.spec, provedBy);
-  return [{ kind: 'recall_ended', lease, code, reported }, ...refuted];
+  if (task === undefined) return [stale(state, lease.taskId)];
+  return endLease(state, task, { code, message, fault: 'worker', retryable: true }, index);
 }
 
 function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index: number): StateEvent[] {
@@ -372,18 +321,13 @@ function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index:
 }
 
 /** Returns a task to the queue as it was before the lease. Its next lease has the same attempt number. */
-function preempt(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMPTED, index: number): StateEvent[] {
+function requeue(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMPTED, index: number): StateEvent[] {
   const { taskId } = lease;
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, taskId)];
-  if (recallOf(state, task)) {
-    // The preemption stops the worker before it can deliver the proof that would clear the doubt from the recall.
-    // A preemption is not the worker's fault, so remove the doubt.
-    state.doubts.delete(lease.epoch);
-    return endRecall(state, taskId, reason.code);
-  }
+  const reported = reason === RETURNED;
+  if (reported) (state.workers.get(lease.workerId) as Worker).draining = true;
   dropLease(state, task);
-  if (reason === PREEMPTED) addUnproved(state, lease.workerId, task.spec);
   task.phase = 'pending';
   task.attempt -= 1;
   task.workerId = null;
@@ -394,7 +338,7 @@ function preempt(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMP
   task.error = reason;
   touch(state, taskId, index);
   return [
-    { kind: 'lease_ended', lease, code: reason.code, reported: false },
+    { kind: 'lease_ended', lease, code: reason.code, reported, ...(reported && { fault: 'infrastructure' }) },
     { kind: 'preempted', taskId },
   ];
 }
@@ -407,11 +351,9 @@ function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, i
   const lease = liveLease(held);
   if (held !== undefined && lease !== undefined) {
     dropLease(state, held);
-    addUnproved(state, lease.workerId, (held as LiveTask).spec);
     events.push({ kind: 'lease_ended', lease, code: 'task_cancelled', reported: false });
   }
   const task = held ?? newTask({ id: taskId, requestId }, NO_RETRY, attempt);
-  dropDoubts(state, taskId);
   task.phase = 'cancelled';
   task.workerId = null;
   task.epoch = null;
@@ -420,7 +362,7 @@ function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, i
   task.error = { code: 'task_cancelled', message: plainText(reason) };
   state.tasks.set(taskId, task);
   touch(state, taskId, index);
-  return [...events, { kind: 'cancelled', taskId }, ...endRecall(state, taskId, 'task_cancelled')];
+  return [...events, { kind: 'cancelled', taskId }];
 }
 
 function adoptOrphan(state: CoordinatorState, command: CommandOf<'task_orphaned'>, index: number): StateEvent[] {
@@ -431,7 +373,7 @@ function adoptOrphan(state: CoordinatorState, command: CommandOf<'task_orphaned'
   touch(state, taskId, index);
   const message = 'the lease exists in the database but not in the replicated state';
   const cause = { code: 'lease_expired', message, fault: 'infrastructure', retryable: true } as const;
-  return [settleFailure(task, cause, state.nowMs), ...endRecall(state, taskId, cause.code)];
+  return [settleFailure(task, cause, state.nowMs)];
 }
 
 /**
@@ -448,8 +390,6 @@ function prune(state: CoordinatorState, upto: number): StateEvent[] {
     if (task !== undefined && !isLive(task)) {
       state.tasks.delete(id);
       evicted.push(id);
-      const recalled = state.recalled.get(id);
-      if (recalled !== undefined) recalled.evicted = { attempt: task.attempt, failures: task.failures };
     }
   }
   pruneHistory(state, prunedIndex);
@@ -460,33 +400,23 @@ function prune(state: CoordinatorState, upto: number): StateEvent[] {
 function endLease(state: CoordinatorState, task: Task, cause: Cause, index: number, reported = false): StateEvent[] {
   const lease = liveLease(task);
   if (lease === undefined) return [];
-  if (recallOf(state, task)) return endRecall(state, lease.taskId, cause.code, reported);
   dropLease(state, task);
   const message = plainText(cause.message);
   const worker = state.workers.get(lease.workerId);
-  if (worker !== undefined) addDoubt(state, worker, task as LiveTask, lease.epoch, cause.incident ?? lease.epoch);
   const outcome = settleFailure(task, { ...cause, message }, state.nowMs, worker);
   touch(state, lease.taskId, index);
-  const ended = { kind: 'lease_ended', lease, code: cause.code, fault: cause.fault, reported } as const;
-  if (outcome.kind !== 'failed') {
-    addUnproved(state, lease.workerId, (task as LiveTask).spec);
-    return [ended, outcome];
-  }
-  dropDoubts(state, lease.taskId);
-  forgetUnproved(state, task);
-  return [ended, outcome, ...endRecall(state, lease.taskId, 'task_ended')];
+  return [{ kind: 'lease_ended', lease, code: cause.code, fault: cause.fault, reported }, outcome];
 }
 
 function endAllLeases(state: CoordinatorState, workerId: string, message: string, index: number): StateEvent[] {
-  return tasksOf(state, workerId).flatMap((task) => endLease(state, task, lostLease(message, index), index));
+  return tasksOf(state, workerId).flatMap((task) => endLease(state, task, lostLease(message), index));
 }
 
-const lostLease = (message: string, incident: number): Cause => ({
+const lostLease = (message: string): Cause => ({
   code: 'lease_expired',
   message,
   fault: 'worker',
   retryable: true,
-  incident,
 });
 
 /**
@@ -507,6 +437,11 @@ const INPUT_LOST: Cause = {
   message: "the task's private input is missing from the database or corrupt; submit the task again",
   fault: 'infrastructure',
   retryable: false,
+};
+
+const RETURNED = {
+  code: 'shutting_down',
+  message: 'the worker is stopping and returned the task, which will start again',
 };
 
 const WITHDRAWN = {
@@ -569,8 +504,6 @@ interface Cause {
    * different releases could classify the same code differently.
    */
   readonly retryable: boolean;
-  /** Index of the entry that ended several of a worker's assignments at once. Default: the lease's epoch. */
-  readonly incident?: number;
 }
 
 /**

@@ -30,11 +30,11 @@ export type CommandBody =
       readonly kind: 'worker_state';
       readonly workerId: string;
       /**
-       * The worker's new state. Workers set `active` and `draining` themselves. The states `drained` and `quarantined`
-       * persist even if the worker registers again, and `quarantined` applies to its whole identity. The value
-       * `released` clears both, ends a pause and resets the counts of invalid proofs and strikes.
+       * The worker's new state. A worker sets `draining` itself, for the rest of its session. The states `drained` and
+       * `quarantined` persist even if the worker registers again, and `quarantined` applies to its whole identity. The
+       * value `released` clears both, ends an ejection and resets the count of invalid proofs.
        */
-      readonly to: 'active' | 'draining' | 'drained' | 'quarantined' | 'released';
+      readonly to: 'draining' | 'drained' | 'quarantined' | 'released';
     }
   | {
       readonly kind: 'invitation_created';
@@ -88,14 +88,9 @@ export type CommandBody =
     }
   /** Final failure of a leased task whose private input is corrupt or is missing from the database. */
   | { readonly kind: 'input_lost'; readonly lease: LeaseRef }
-  | {
-      readonly kind: 'lease_expired';
-      readonly lease: LeaseRef;
-      readonly code: string;
-      readonly message: string;
-      /** Whether the lease becomes a `RecalledLease`, unless the task already has one. */
-      readonly isRecall?: boolean;
-    }
+  | { readonly kind: 'lease_expired'; readonly lease: LeaseRef; readonly code: string; readonly message: string }
+  /** Return of a task by a worker that is stopping. It uses no attempt, and the worker becomes `draining`. */
+  | { readonly kind: 'task_returned'; readonly lease: LeaseRef }
   /**
    * Return of leased tasks to the queue, which uses no attempt. It frees their slot for another owner or, with
    * `isWithdrawn`, keeps them from a shared worker because their owner has just been given dedicated workers.
@@ -187,7 +182,7 @@ const isRule = (value: unknown): boolean =>
 const isLimits = (value: unknown): boolean =>
   isRecord(value) && isStringArray(value.owners ?? []) && isCount(value.slots ?? 1) && value.slots !== 0;
 
-const WORKER_STATES: readonly unknown[] = ['active', 'draining', 'drained', 'quarantined', 'released'];
+const WORKER_STATES: readonly unknown[] = ['draining', 'drained', 'quarantined', 'released'];
 
 const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   worker_added: ({ worker, held }) =>
@@ -236,6 +231,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(message) &&
     typeof retryable === 'boolean' &&
     typeof badProof === 'boolean',
+  task_returned: ({ lease }) => isLease(lease),
   input_lost: ({ lease }) => isLease(lease),
   lease_expired: ({ lease, code, message }) => isLease(lease) && isString(code) && isString(message),
   tasks_preempted: ({ leases }) => Array.isArray(leases) && leases.every(isLease),

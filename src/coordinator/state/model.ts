@@ -91,19 +91,6 @@ export interface LiveTask extends Task {
   readonly spec: TaskSpec;
 }
 
-/**
- * A lease whose task went back to the queue because its unproven worker was slow. The worker keeps proving, and the
- * first valid proof completes the task, as with the backup tasks of MapReduce (Dean and Ghemawat, OSDI 2004).
- */
-export interface RecalledLease {
-  /** A copy of the task from before the recall. */
-  readonly task: LiveTask;
-  /** The task's attempts when it was last evicted from the state. */
-  evicted?: { readonly attempt: number; readonly failures: FailureHistory | undefined };
-  /** The identity that has completed the task meanwhile. A proof under this lease then only earns trust. */
-  provedBy?: string;
-}
-
 export interface Worker {
   readonly id: string;
   /** The name in the worker's certificate, or without mutual TLS, the worker's ID. It is the key of the standing. */
@@ -128,52 +115,19 @@ export interface Worker {
   readonly taskKinds: readonly string[];
   /** The owners that the worker's invitation names. Absent for a shared worker. */
   readonly owners?: readonly string[] | undefined;
+  /** Whether the worker has said that it is stopping. Its session then receives no further assignments. */
   draining: boolean;
 }
 
-export interface Penalty {
-  /** Strikes and pauses are cleared when the identity is fully trusted and owes no proofs. */
-  strikes: number;
-  pauses: number;
-  /** Start of the last pause. */
-  pausedAtMs: number;
-}
-
 /**
- * The trust, penalties and restrictions of an identity (trust.ts). They are stored separately from the `Worker` record,
+ * The invalid proofs and restrictions of an identity. They are stored separately from the `Worker` record,
  * so registering again does not clear them. An operator can also restrict a single worker ID.
  */
-export interface WorkerStanding extends Penalty {
+export interface WorkerStanding {
   badProofs: number;
   quarantined: boolean;
   /** Whether an operator drained the worker. `Worker.draining`, in contrast, is set by the worker itself. */
   drained: boolean;
-  /** From 0, for an unproven identity, to `TRUST_MAX`. An accepted proof adds 1, and a strike leaves a quarter. */
-  trust: number;
-  /** Refuted failures minus later proofs. */
-  proofsOwed: number;
-  /** Log index of the last strike while the identity was proven. Failures of earlier leases add no further strike. */
-  struckIndex: number;
-  /** The owner of the task that began the last pause, if that owner has dedicated workers. */
-  dedicatedOwner?: string | undefined;
-  /** The strikes from each owner's registered circuits. They cost no trust, and pause the identity only for that owner. */
-  authors?: (Penalty & { readonly owner: string })[];
-  /** The tasks whose inputs an unproven identity has seen and no longer holds, and the time of the last of them. */
-  unproved?: { readonly tasks: readonly Pick<TaskSpec, 'id' | 'owner'>[]; readonly atMs: number };
-}
-
-/** Tasks that a worker failed in one assignment or lost at one time. See trust.ts. */
-export interface Doubt extends Pick<Worker, 'identity' | 'invitation'> {
-  /** Epoch of the first failed lease. */
-  readonly epoch: number;
-  /** Time of the last failure, or of the strike. */
-  atMs: number;
-  /** The tasks that have not ended, by ID. */
-  readonly open: Record<string, Pick<TaskSpec, 'owner' | 'circuitDigest'>>;
-  /** Number of tasks that another identity has proved. */
-  refuted: number;
-  /** The owner of the first task with a registered circuit, whose calculator may have caused all the failures. */
-  author?: string;
 }
 
 /** The limits of an invitation. A worker keeps them for as long as it is joined. */
@@ -232,18 +186,11 @@ export interface CoordinatorState {
   /** The IDs of the registered workers by identity, derived from `workers`. */
   readonly identities: Map<string, Set<string>>;
   readonly standings: Map<string, WorkerStanding>;
-  /**
-   * Doubts, oldest first. The key is the log index of the assignment whose tasks failed, or of the entry that ended
-   * several of a worker's assignments at once, such as the worker's removal.
-   */
-  readonly doubts: Map<number, Doubt>;
   /** Invitations by the hex SHA-256 of their secret. */
   readonly invitations: Map<string, Invitation>;
   /** Workers that joined with a token, by worker ID, whether or not they are registered. */
   readonly joined: Map<string, JoinedWorker>;
   readonly tasks: Map<string, Task>;
-  /** Recalled leases by task ID. They occupy their slots, but are in neither `leases` nor the database. */
-  readonly recalled: Map<string, RecalledLease>;
   /**
    * Tasks with changes that are not yet in the database. Maps each task ID to the log index of the task's latest
    * change, in ascending index order.
@@ -270,11 +217,9 @@ export function createState(): CoordinatorState {
     workers: new Map(),
     identities: new Map(),
     standings: new Map(),
-    doubts: new Map(),
     invitations: new Map(),
     joined: new Map(),
     tasks: new Map(),
-    recalled: new Map(),
     outbox: new Map(),
     history: [],
     leases: new Map(),
@@ -292,7 +237,6 @@ export const isLive = (task: Task): task is LiveTask => task.phase === 'assigned
  * ends.
  */
 export function loadOf(state: CoordinatorState, workerId: string): number {
-  if (recalledFrom(state, workerId).length > 0) return new Set(tasksOf(state, workerId).map(({ epoch }) => epoch)).size;
   let load = 0;
   let last: number | undefined;
   for (const epoch of state.leases.get(workerId)?.values() ?? []) {
@@ -301,6 +245,15 @@ export function loadOf(state: CoordinatorState, workerId: string): number {
   }
   return load;
 }
+
+/**
+ * Returns the most assignments that a worker can hold. Beside its slots, it has a spare one that the leader can lend to a
+ * waiting owner, unless its invitation limits its tasks or it runs an external prover, whose memory is unknown.
+ */
+export const loadMaxOf = (
+  state: CoordinatorState,
+  { id, slots, backends }: Pick<Worker, 'id' | 'slots' | 'backends'>,
+): number => slots + Number(state.joined.get(id)?.limits?.slots === undefined && !backends.includes('command'));
 
 /** Adds, replaces or, without `worker`, removes a registration. */
 export function setWorker(state: CoordinatorState, workerId: string, worker?: Worker): void {
@@ -362,29 +315,12 @@ export function tasksSharingEpoch(state: CoordinatorState, { workerId, epoch }: 
   return tasks;
 }
 
-/** Returns the tasks that a worker is proving, including those of its recalled leases. */
-export function tasksOf(state: CoordinatorState, workerId: string): Task[] {
-  const leased = [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((id) => state.tasks.get(id) ?? []);
-  return leased.concat(recalledFrom(state, workerId));
-}
+/** Returns the tasks that are leased to a worker. */
+export const tasksOf = (state: CoordinatorState, workerId: string): LiveTask[] =>
+  [...(state.leases.get(workerId)?.keys() ?? [])].map((id) => state.tasks.get(id) as LiveTask);
 
-function recalledFrom(state: CoordinatorState, workerId: string): LiveTask[] {
-  const tasks: LiveTask[] = [];
-  for (const { task } of state.recalled.values()) if (task.workerId === workerId) tasks.push(task);
-  return tasks;
-}
-
-/** Returns the tasks that all workers are proving. A task with a recalled lease can occur twice. */
-export const leasedTasks = (state: CoordinatorState): LiveTask[] => [
-  ...[...state.tasks.values()].filter(isLive),
-  ...[...state.recalled.values()].map(({ task }) => task),
-];
-
-/** Returns the recalled lease to which a result of `taskUnder` or `tasksOf` belongs, if any. */
-export function recallOf(state: CoordinatorState, task: Task): RecalledLease | undefined {
-  const recalled = state.recalled.get(task.spec.id);
-  return recalled?.task === task ? recalled : undefined;
-}
+/** Returns the tasks that are leased to any worker, in the order of their assignments. */
+export const leasedTasks = (state: CoordinatorState): LiveTask[] => [...state.tasks.values()].filter(isLive);
 
 export const sameLease = (a: LeaseRef | undefined, b: LeaseRef): boolean =>
   a !== undefined &&
@@ -393,12 +329,10 @@ export const sameLease = (a: LeaseRef | undefined, b: LeaseRef): boolean =>
   a.attempt === b.attempt &&
   a.epoch === b.epoch;
 
-/** Returns the task if `lease` is its live lease, its earlier copy if `lease` is recalled, and otherwise undefined. */
+/** Returns the task if `lease` is its live lease. */
 export function taskUnder(state: CoordinatorState, lease: LeaseRef): LiveTask | undefined {
   const task = state.tasks.get(lease.taskId);
-  if (sameLease(liveLease(task), lease)) return task as LiveTask;
-  const recalled = state.recalled.get(lease.taskId)?.task;
-  return sameLease(liveLease(recalled), lease) ? recalled : undefined;
+  return sameLease(liveLease(task), lease) ? (task as LiveTask) : undefined;
 }
 
 export type RejectReason =
@@ -430,17 +364,6 @@ export type StateEvent =
   | { readonly kind: 'certificate_granted'; readonly workerId: string }
   | { readonly kind: 'worker_revoked'; readonly workerId: string }
   | { readonly kind: 'bad_proof'; readonly workerId: string; readonly badProofs: number }
-  /**
-   * Other identities proved tasks that this identity had failed. `pauseMs` is the length of the pause that this began,
-   * or 0. `owner` is set if the strikes concern only that owner.
-   */
-  | {
-      readonly kind: 'failure_refuted';
-      readonly identity: string;
-      readonly owner: string | undefined;
-      readonly strikes: number;
-      readonly pauseMs: number;
-    }
   | { readonly kind: 'assigned'; readonly lease: LeaseRef }
   | { readonly kind: 'rejected'; readonly taskId: string; readonly reason: RejectReason }
   | { readonly kind: 'started'; readonly lease: LeaseRef }
@@ -454,11 +377,7 @@ export type StateEvent =
       readonly fault?: Fault;
       /** Whether the worker's own report ended the lease. If so, the leader need not send the worker a cancellation. */
       readonly reported: boolean;
-      /** Whether the lease lives on as a `RecalledLease`. */
-      readonly isRecalled?: boolean;
     }
-  /** A recalled lease that ended without completing its task. */
-  | { readonly kind: 'recall_ended'; readonly lease: LeaseRef; readonly code: string; readonly reported: boolean }
   | {
       readonly kind: 'retry_scheduled';
       readonly taskId: string;

@@ -10,12 +10,10 @@ import { holdLease } from './apply.ts';
 import {
   type CoordinatorState,
   createState,
-  type Doubt,
   type HistoryRecord,
   type Invitation,
   isLive,
   type JoinedWorker,
-  type RecalledLease,
   setWorker,
   type Task,
   type Worker,
@@ -30,11 +28,9 @@ interface SnapshotJson {
   readonly projectedIndex: number;
   readonly workers: readonly Worker[];
   readonly standings: readonly (readonly [string, WorkerStanding])[];
-  readonly doubts: readonly (readonly [number, Doubt])[];
   readonly invitations: readonly (readonly [string, Invitation])[];
   readonly joined: readonly (readonly [string, JoinedWorker])[];
   readonly tasks: readonly Task[];
-  readonly recalled: readonly RecalledLease[];
   readonly outbox: readonly (readonly [string, number])[];
   readonly history: readonly HistoryRecord[];
 }
@@ -47,11 +43,9 @@ export function encodeState(state: CoordinatorState): Uint8Array {
     projectedIndex: state.projectedIndex,
     workers: [...state.workers.values()],
     standings: [...state.standings],
-    doubts: [...state.doubts],
     invitations: [...state.invitations],
     joined: [...state.joined],
     tasks: [...state.tasks.values()],
-    recalled: [...state.recalled.values()],
     outbox: [...state.outbox],
     history: state.history,
   };
@@ -72,17 +66,9 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   if (json?.version !== undefined) checkStateVersion(json.version, supported);
   if (
     json?.version === undefined ||
-    ![
-      json.workers,
-      json.standings,
-      json.doubts,
-      json.invitations,
-      json.joined,
-      json.tasks,
-      json.recalled,
-      json.outbox,
-      json.history,
-    ].every(Array.isArray)
+    ![json.workers, json.standings, json.invitations, json.joined, json.tasks, json.outbox, json.history].every(
+      Array.isArray,
+    )
   ) {
     throw unreadableError('the Raft snapshot has a format');
   }
@@ -96,7 +82,6 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   state.projectedIndex = json.projectedIndex;
   for (const worker of json.workers) setWorker(state, worker.id, worker);
   for (const [id, standing] of json.standings) state.standings.set(id, standing);
-  for (const [incident, doubt] of json.doubts) state.doubts.set(incident, doubt);
   for (const [hash, invitation] of json.invitations) state.invitations.set(hash, invitation);
   for (const [id, worker] of json.joined) state.joined.set(id, worker);
   for (const task of json.tasks) {
@@ -104,7 +89,6 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
     const { workerId, epoch } = task;
     if (isLive(task) && workerId !== null && epoch !== null) holdLease(state, workerId, task.spec.id, epoch);
   }
-  for (const recalled of json.recalled) state.recalled.set(recalled.task.spec.id, recalled);
   for (const [id, index] of json.outbox) state.outbox.set(id, index);
   state.history.push(...json.history);
   return state;

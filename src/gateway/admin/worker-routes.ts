@@ -28,7 +28,7 @@ const CHANGES = {
   drain: 'Stop assigning tasks to a worker, even if it registers again, and let its current tasks finish',
   quarantine: "Revoke a worker's leases and block its ID, which need not be registered",
   release:
-    'Return a drained, paused or quarantined worker to service, and reset its counts of invalid proofs and strikes',
+    'Return a drained, ejected or quarantined worker to service, and reset its counts of invalid proofs and failures',
 } as const;
 
 const errors = (...codes: ErrorCode[]) =>

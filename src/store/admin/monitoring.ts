@@ -29,7 +29,7 @@ export interface MemberStatus {
 export interface WorkerStatus {
   readonly worker_id: string;
   readonly identity: string;
-  readonly state: WorkerStatus['liveness'] | 'stopping' | 'incompatible' | 'paused' | 'drained' | 'quarantined';
+  readonly state: WorkerStatus['liveness'] | 'stopping' | 'incompatible' | 'ejected' | 'drained' | 'quarantined';
   readonly liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
   readonly host: string;
   readonly software_version: string;
@@ -38,7 +38,6 @@ export interface WorkerStatus {
   readonly owners: string[] | null;
   readonly slots_max: number | null;
   readonly used: number;
-  readonly allowance: number | null;
   readonly proofs_last_minute: number;
   readonly speed: { readonly circuit_id: string; readonly ms_per_proof: number } | null;
   readonly drained: boolean;

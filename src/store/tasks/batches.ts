@@ -164,7 +164,7 @@ CROSS JOIN LATERAL (
 ) AS counts
 LEFT JOIN LATERAL (
   SELECT ${waitingColumn('true')} FROM (
-    SELECT owner, circuit_digest, error_code, not_before FROM tasks
+    SELECT owner, circuit_digest, error_code, failures, not_before FROM tasks
     WHERE batch_id = batches.id AND status = 'pending' ORDER BY position LIMIT 1
   ) AS tasks
 ) AS first_pending ON true

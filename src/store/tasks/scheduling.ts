@@ -18,7 +18,7 @@ import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
 import { TaskInputs } from './inputs.ts';
 import { READY_COLUMNS, type ReadyTask, readyTaskOf, type TaskEvent, type TaskStatus } from './rows.ts';
-import { hasDedicatedWorkers } from './waiting-reasons.ts';
+import { HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** A position in the ready queue of one owner and priority, which is ordered by `created_at` and then `id`. */
 export type ReadyKey = Pick<ReadyTask, 'owner' | 'priority' | 'createdAt' | 'id'>;
@@ -39,6 +39,7 @@ export interface ReadyFilter {
   readonly nowMs?: number;
   readonly except?: readonly string[];
   readonly exceptCircuits?: readonly string[];
+  readonly exceptUnconfirmed?: boolean;
 }
 
 /** The pending tasks of one owner and circuit version. */
@@ -146,6 +147,7 @@ CROSS JOIN LATERAL (
   SELECT ${READY_COLUMNS}, ${hasDedicatedWorkers('lane.owner')} AS is_dedicated FROM tasks
   WHERE status = 'pending' AND cancel_requested_at IS NULL AND id <> ALL($6::uuid[]) AND circuit_digest <> ALL($7::bytea[])
     AND (not_before IS NULL OR not_before <= $2 OR not_before > $2 + interval '2 minutes')
+    AND ($9::boolean AND ${HAS_REPORTED_FAULT}) IS NOT TRUE
     AND tasks.owner COLLATE "C" = ANY(ARRAY[lane.owner]) AND tasks.priority = lane.priority
     AND (tasks.created_at, tasks.id) > (lane.created_at, lane.id)
   ORDER BY tasks.owner COLLATE "C", tasks.created_at, tasks.id LIMIT $1
@@ -301,13 +303,14 @@ export class PgSchedulingStore {
    * - `options.nowMs`: tasks whose retry backoff has not ended by this time are omitted. Default: the current time.
    * - `options.except`: IDs of tasks to omit.
    * - `options.exceptCircuits`: digests of the circuits whose tasks are omitted.
+   * - `options.exceptUnconfirmed`: whether to omit the tasks whose reported fault awaits confirmation.
    *
    * Tasks with a cancellation request are always omitted.
    */
   async readyTasks(
     after: readonly ReadyKey[],
     limit: number,
-    { nowMs = Date.now(), except = [], exceptCircuits = [] }: ReadyFilter = {},
+    { nowMs = Date.now(), except = [], exceptCircuits = [], exceptUnconfirmed = false }: ReadyFilter = {},
   ): Promise<readonly ReadyTask[]> {
     checkLimit(limit);
     const now = new Date(nowMs);
@@ -320,6 +323,7 @@ export class PgSchedulingStore {
       plainArray(except),
       bytesArray(exceptCircuits.map(fromHex)),
       after.map(({ owner }) => owner),
+      exceptUnconfirmed,
     ]);
     // The rows of each priority arrive in queue order, which the stable sort preserves.
     return rows.map(readyTaskOf).sort((a, b) => b.priority - a.priority);

@@ -9,6 +9,9 @@ import type { Row } from '../database.ts';
 export const hasDedicatedWorkers = (owner = 'tasks.owner'): string =>
   `((SELECT dedicated_workers FROM owners WHERE owners.owner = ${owner}) IS TRUE)`;
 
+/** An SQL condition: a worker has reported a fault of the task's input or circuit. It is null for a first attempt. */
+export const HAS_REPORTED_FAULT = `(failures @> '{"recent": [{"fault": "input"}]}' OR failures @> '{"recent": [{"fault": "circuit"}]}')`;
+
 /** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
 export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);
 
@@ -21,14 +24,14 @@ export const HAS_LEADER = `EXISTS (SELECT FROM cluster_status
 
 /**
  * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query must read a relation named `tasks`
- * with `owner`, `circuit_digest`, `error_code` and `not_before`, and return `payload`. The column is null unless
+ * with `owner`, `circuit_digest`, `error_code`, `failures` and `not_before`, and return `payload`. The column is null unless
  * the SQL condition `isPending` is true.
  */
 export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPending} THEN (
   SELECT json_build_object('suspended', suspended_reason, 'cost', cost, 'capacity', (SELECT capacity FROM cluster),
                            'owner', tasks.owner, 'dedicated', ${hasDedicatedWorkers()},
                            'manifest', CASE WHEN cost IS NULL THEN manifest END,
-                           'lastError', error_code, 'isDelayed', not_before > now(),
+                           'lastError', error_code, 'isDelayed', not_before > now(), 'hasFault', ${HAS_REPORTED_FAULT},
                            'hasLeader', ${HAS_LEADER})
   FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
 
@@ -61,7 +64,10 @@ export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingRe
 }
 
 /** Explains the wait of a task that some worker can run. */
-function queueReasonOf({ lastError, isDelayed }: Row): string {
+function queueReasonOf({ lastError, isDelayed, hasFault }: Row): string {
+  if (hasFault)
+    return `a worker reported a fault of the input or the circuit (last error: ${lastError}); the task waits for another worker to confirm it`;
+  if (lastError === 'shutting_down') return "a stopping worker returned the task; it starts again in the owner's turn";
   if (lastError === 'preempted')
     return "the task was preempted because its owner held more than its share of the workers; it starts again in the owner's turn";
   if (isDelayed)

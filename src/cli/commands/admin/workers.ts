@@ -188,7 +188,6 @@ function linesOf(worker: WorkerDetails): string[] {
       Identity: worker.identity,
       Expires: worker.certificate_expires_at && `${worker.certificate_expires_at} (certificate)`,
       Limits: limitsText(worker.owners, worker.slots_max),
-      Allowance: worker.allowance === null ? 'unlimited' : `${worker.allowance} tasks`,
       Invalid: plural(worker.bad_proofs, 'proof'),
     }),
     ...worker.leases.flatMap(({ task_id, attempt, started, request_id }) =>
@@ -218,7 +217,7 @@ const quarantine = workerCommand(
 const release = workerCommand(
   'release',
   'releaseWorker',
-  'Return a drained, paused or quarantined worker to service',
+  'Return a drained, ejected or quarantined worker to service',
   'Allow worker-1 to receive tasks again',
 );
 

@@ -98,7 +98,7 @@ export interface WorkerCondition {
 export interface RegisterWorkerRequest {
   workerId: string;
   softwareVersion: string;
-  /** number of assignments that the worker can hold */
+  /** number of assignments that the worker can hold; the leader may send one more, for its spare slot */
   slots: number;
   backends: Backend[];
   cachedCircuits: CircuitRef[];
