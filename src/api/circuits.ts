@@ -142,7 +142,7 @@ const circuit = Type.Object(
       proof_bytes: Type.Number({ description: 'memory for each running proof' }),
       witness_bytes: Type.Number({ description: 'the part of proof_bytes that the witness calculator uses' }),
     }),
-    timeout_ms: Type.Optional(Type.Integer({ description: 'time limit for one proving attempt, if one was set' })),
+    timeout_ms: Type.Optional(Type.Integer({ description: 'time limit for computing one witness, if one was set' })),
     files: Type.Object({ zkey: file, wasm: file, r1cs: Type.Optional(file) }),
     manifest_id: Type.String({ description: 'the same value as circuit_version' }),
     verification_key_url: Type.String(),
@@ -238,7 +238,7 @@ export const addBody = Type.Object(
     ),
     stage,
     timeout: Type.Optional(
-      duration("the time limit for one proving attempt, from 1s to 10m; by default derived from the circuit's cost"),
+      duration("the time limit for computing one witness, from 1s to 10m; by default derived from the circuit's cost"),
     ),
   },
   {

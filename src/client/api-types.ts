@@ -38,7 +38,7 @@ export interface AddCircuitBody {
   sample_input?: CircuitInput;
   /** If true, an existing circuit keeps its default until the new version is activated. */
   stage?: boolean;
-  /** The time limit for one proving attempt, from 1s to 10m; by default derived from the circuit's cost. */
+  /** The time limit for computing one witness, from 1s to 10m; by default derived from the circuit's cost. */
   timeout?: string;
 }
 
@@ -121,7 +121,7 @@ export interface Circuit {
     /** The part of proof_bytes that the witness calculator uses. */
     witness_bytes: number;
   };
-  /** Time limit for one proving attempt, if one was set. */
+  /** Time limit for computing one witness, if one was set. */
   timeout_ms?: number;
   files: {
     zkey: {

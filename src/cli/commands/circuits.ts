@@ -46,7 +46,7 @@ const add = gatewayCommand(
       .option('r1cs', stringOption('Constraint system, which --ptau and zkraft circuits set-key require'))
       .option('ptau', stringOption('Powers-of-tau file against which the key is verified'))
       .option('sample-input', stringOption('Input file that validation proves, to measure time and memory'))
-      .option('proof-timeout', stringOption("Time limit for one proof [default: derived from the circuit's cost]"))
+      .option('proof-timeout', stringOption("Time limit for one witness [default: derived from the circuit's cost]"))
       .option('stage', STAGE_OPTION)
       .check(({ circom, from, zkey, wasm, r1cs, ptau }) => {
         if (from !== undefined) return true;
