@@ -30,7 +30,8 @@ const worker: WorkerView = {
   identity: 'w1',
   invitation: 'token:shared',
   isProven: true,
-  isTrusted: false,
+  isEjected: false,
+  loadMax: 2,
   admits: () => true,
 };
 

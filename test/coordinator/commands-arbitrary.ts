@@ -59,10 +59,9 @@ export const stepArbitrary: fc.Arbitrary<Step> = fc.noBias(
 function leaseOf(state: CoordinatorState, step: Step): LeaseRef {
   const leased = [...state.leases.values()].flatMap((held) => [...held.keys()]);
   const taskId = (step.mutation > 4 ? leased[step.pick % leased.length] : undefined) ?? TASK_IDS[step.task] ?? '';
-  const recalled = step.mutation > 7 ? [...state.recalled.values()][0]?.task : undefined;
-  const task = recalled ?? state.tasks.get(taskId);
+  const task = state.tasks.get(taskId);
   const right = {
-    taskId: recalled?.spec.id ?? taskId,
+    taskId,
     workerId: task?.workerId ?? 'w1',
     attempt: task?.attempt ?? 1,
     epoch: task?.epoch ?? step.pick,
@@ -93,7 +92,7 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
         id: workerId,
         slots,
         softwareVersion: '0.1.0',
-        backends: ['snarkjs'],
+        backends: [step.task === 0 ? 'command' : 'snarkjs'],
         cachedCircuits: [],
         identity: step.pick % 4 === 0 ? 'shared' : workerId,
         invitation: 'token:shared',
@@ -109,8 +108,8 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
       if (step.pick > 3) return { kind: 'task_started', lease };
       return { kind: 'worker_removed', workerId, sessionId: Math.max(0, sessionId), reason: 'silent' };
     case 3: {
-      const states = ['quarantined', 'draining', 'released', 'released', 'drained'] as const;
-      const to = states[step.pick] ?? 'active';
+      const states = ['quarantined', 'draining', 'drained'] as const;
+      const to = states[step.pick] ?? 'released';
       return { kind: 'worker_state', workerId, to };
     }
     case 4:
@@ -137,7 +136,7 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
       return { ...chunk, retry, workerId, sessionId: Math.max(0, sessionId) };
     }
     case 8:
-      if (step.pick > 2) return { kind: 'lease_expired', lease, code: 'lease_expired', message: '', isRecall: true };
+      if (step.pick > 6) return { kind: 'task_returned', lease };
       return { kind: 'task_started', lease };
     case 9:
     case 10:

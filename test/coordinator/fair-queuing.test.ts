@@ -8,7 +8,6 @@ import {
   FairQueue,
   type TaskView,
   type WorkerView,
-  workerTier,
 } from '../../src/coordinator/scheduler/index.ts';
 import { WorkerIndex } from '../../src/coordinator/scheduler/worker-index.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
@@ -172,7 +171,7 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     const view: WorkerView = {
       ...{ id, sessionId: 1, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
       ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, isProven: rare(40) },
-      ...{ identity: id, invitation: `certificate:${id}`, isTrusted: false, admits: () => true },
+      ...{ identity: id, invitation: `certificate:${id}`, loadMax: 5, isEjected: false, admits: () => true },
       ...{ memoryBytes, freeBytes: memoryBytes - random.below(90), running: new Map() },
       ...{ taskKinds: rare(5) ? ['circuit'] : ['merkle'], cachedCircuits: circuits(5), loadedCircuits: circuits(30) },
     };
@@ -192,7 +191,7 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     const failed = all.filter(({ isProven }) => isProven).slice(0, random.below(9));
     const failures = failed.map((worker) => ({ workerId: worker.id, fault: 'worker', code: 'internal' }) as const);
     const large = { ...small, cost: { keyBytes: 500 + random.below(500), proofBytes: 5 }, failures };
-    const tierOf = (worker: WorkerView | undefined) => worker && (failures.length === 0 || workerTier(worker));
+    const tierOf = (worker: WorkerView | undefined) => worker && (failures.length < 2 || worker.isProven);
     assert.equal(tierOf(policy.choose(large, index.shortlist(large))), tierOf(policy.choose(large, all)));
   }
 });

@@ -54,7 +54,7 @@ export async function makeProofs(): Promise<Proofs> {
 
 /**
  * Default test timings. Polls and retries are fast, while the heartbeat and delivery timeouts are too long to expire
- * during a test. New workers may use all their slots.
+ * during a test.
  */
 export const TEST_TIMINGS = {
   'coordinator.poll_interval': 40,
@@ -62,8 +62,6 @@ export const TEST_TIMINGS = {
   heartbeatIntervalMs: 100,
   reassignTimeoutMs: 3_600_000,
   deliveryTimeoutMs: 3_600_000,
-  recallTimeoutMs: 3_600_000,
-  initialAllowance: Number.POSITIVE_INFINITY,
   'coordinator.cleanup_interval': 200,
   backoffBaseMs: 20,
   backoffCapMs: 60,

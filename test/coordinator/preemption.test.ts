@@ -22,7 +22,10 @@ interface Running {
   readonly tasks?: number;
 }
 
-/** Describes workers with 100 bytes of memory each. The assignments are numbered from 0, oldest first. */
+/**
+ * Describes workers with 100 bytes of memory each. Only the worker `spare` has a spare slot. The assignments are numbered
+ * from 0, oldest first.
+ */
 function fleetOf(slotsById: Record<string, number>, running: readonly Running[], rest: Partial<Contention> = {}) {
   const holdings = running.map(
     ({ owner, on: workerId = 'w', ageMs = OVERDUE_MS, bytes = 1, tasks = 1 }, epoch): Holding => ({
@@ -32,7 +35,14 @@ function fleetOf(slotsById: Record<string, number>, running: readonly Running[],
   );
   const workers = Object.entries(slotsById).map(([id, slots]) => {
     const freeSlots = slots - holdings.filter(({ workerId }) => workerId === id).length;
-    return { id, slots, freeSlots, memoryBytes: 100, isConnected: true, isProven: id !== 'new' } as WorkerView;
+    return {
+      id,
+      slots,
+      freeSlots,
+      loadMax: slots + Number(id === 'spare'),
+      memoryBytes: 100,
+      isConnected: true,
+    } as WorkerView;
   });
   return { workers, holdings, reservations: [], weightOf: () => 1, ...rest };
 }
@@ -88,9 +98,10 @@ describe('preemption', () => {
     assert.equal(victimsOf({ w: 3 }, [...eve(2), { owner: 'bob' }]), undefined);
   });
 
-  test('an unproven worker, which may be stalling to receive more inputs, is freed only for an owner with no slot', () => {
-    assert.deepEqual(victimsOf({ new: 4 }, eve(4, { on: 'new' })), [3]);
-    assert.equal(victimsOf({ new: 4, w: 1 }, [...eve(4, { on: 'new' }), { owner: 'bob' }]), undefined);
+  test('a spare slot replaces a preemption, if it is free and the task fits in memory', () => {
+    assert.deepEqual(victimsOf({ w: 2, spare: 2 }, [...eve(2), ...eve(2, { on: 'spare' })]), []);
+    assert.deepEqual(victimsOf({ spare: 2 }, eve(2, { on: 'spare', bytes: 45 })), [1]);
+    assert.deepEqual(victimsOf({ spare: 2 }, [...eve(2, { on: 'spare' }), { owner: 'carol', on: 'spare' }]), [1]);
   });
 
   test('nothing is preempted for a task that fits', () => {

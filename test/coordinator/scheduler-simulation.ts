@@ -113,13 +113,7 @@ export class Simulation {
       now,
     };
     const connections = { channel: { isOpen: () => true }, heartbeats: { liveness: () => 'active' as const } };
-    this.#fleet = new Fleet({
-      ...common,
-      ...connections,
-      reconnectMs: 0,
-      initialAllowance: Number.POSITIVE_INFINITY,
-      wallNow: now,
-    });
+    this.#fleet = new Fleet({ ...common, ...connections, reconnectMs: 0 });
     this.#scheduler = new Scheduler({
       ...common,
       store: {

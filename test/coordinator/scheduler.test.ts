@@ -46,7 +46,8 @@ const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
   identity: id,
   invitation: `certificate:${id}`,
   isProven: false,
-  isTrusted: false,
+  isEjected: false,
+  loadMax: 3,
   admits: () => true,
   ...fields,
 });
@@ -105,13 +106,11 @@ describe('scheduling policy', () => {
         task({ failures: failed.map((workerId) => ({ workerId, fault: 'worker', code: 'internal' })) }),
         workers,
       )?.id;
-    assert.equal(choice([a, b, proven]), 'a', 'trust does not affect the first attempt');
+    assert.equal(choice([a, b, proven]), 'a', 'an earlier proof does not affect the first attempt');
     assert.equal(choice([a, b, proven], 'a'), 'z');
-    assert.equal(
-      choice([a, b, { ...proven, freeSlots: 0 }], 'a'),
-      undefined,
-      'the retry waits for the busy proven worker',
-    );
+    const busy = { ...proven, freeSlots: 0 };
+    assert.equal(choice([a, b, busy], 'a'), 'b', 'the first retry does not wait');
+    assert.equal(choice([a, b, busy], 'a', 'c'), undefined, 'the second retry waits for the busy proven worker');
     assert.equal(choice([a, b, proven], 'a', 'z'), 'b');
     assert.equal(choice([a, b, proven], 'a', 'b', 'z'), 'a', 'every worker has failed the task');
     assert.equal(choice([a, b], 'b', 'a'), 'b', 'the earliest failure ranks first');

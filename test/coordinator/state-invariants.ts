@@ -9,7 +9,9 @@ export function checkInvariants(state: CoordinatorState): void {
   for (const [id, task] of state.tasks) {
     invariant(task.spec.id === id, `task ${id} is keyed by its ID`);
     invariant(
-      task.attempt >= 1 || task.phase === 'cancelled' || task.error?.code === 'preempted',
+      task.attempt >= 1 ||
+        task.phase === 'cancelled' ||
+        ['preempted', 'shutting_down'].includes(task.error?.code ?? ''),
       `task ${id} counts its attempts from 1`,
     );
     const completed = task.phase === 'completed';
@@ -37,16 +39,6 @@ export function checkInvariants(state: CoordinatorState): void {
       invariant(task.phase === 'pending' || task.completedAtMs !== null, `terminal task ${id} has a completion time`);
     }
   }
-  for (const [id, { task, provedBy }] of state.recalled) {
-    const { workerId, epoch } = task;
-    invariant(isLive(task) && workerId !== null && epoch !== null, `the recalled lease of task ${id} is live`);
-    invariant(state.workers.has(workerId) && !isQuarantined(state, workerId), `the worker of task ${id} may prove it`);
-    invariant(state.leases.get(workerId)?.has(id) !== true, `task ${id} is not leased twice to one worker`);
-    const phase = state.tasks.get(id)?.phase;
-    invariant(phase !== 'failed' && phase !== 'cancelled', `the recalled lease of task ${id} ends with its task`);
-    invariant(phase !== 'completed' || provedBy !== undefined, `task ${id} cannot complete again`);
-    epochs.set(epoch, workerId);
-  }
   let counted = 0;
   for (const [workerId, held] of state.leases) {
     counted += held.size;
@@ -57,7 +49,8 @@ export function checkInvariants(state: CoordinatorState): void {
   for (const worker of state.workers.values()) {
     invariant(worker.sessionId <= state.index, `the session ID of worker ${worker.id} is an applied index`);
     const load = loadOf(state, worker.id);
-    invariant(load <= worker.slots, `the load of worker ${worker.id} does not exceed its slots`);
+    const hasSpare = !worker.backends.includes('command') && state.joined.get(worker.id)?.limits?.slots === undefined;
+    invariant(load <= worker.slots + Number(hasSpare), `the load of worker ${worker.id} does not exceed its slots`);
     const held = [...epochs.values()].filter((holder) => holder === worker.id).length;
     invariant(load === held, `the load of worker ${worker.id} equals the number of its distinct lease epochs`);
   }

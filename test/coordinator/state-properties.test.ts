@@ -44,6 +44,8 @@ test("the state machine's invariants hold after every log entry", () => {
   let completions = 0;
   let quarantines = 0;
   let shared = 0;
+  let spares = 0;
+  let returns = 0;
   fc.assert(
     fc.property(steps, (list) => {
       play(list, (state, events) => {
@@ -53,6 +55,8 @@ test("the state machine's invariants hold after every log entry", () => {
           [...state.leases.values()].reduce((sum, held) => sum + held.size, 0),
         );
         for (const [workerId, held] of state.leases) if (loadOf(state, workerId) < held.size) shared += 1;
+        for (const { id, slots } of state.workers.values()) if (loadOf(state, id) > slots) spares += 1;
+        returns += events.filter((event) => event.kind === 'lease_ended' && event.code === 'shutting_down').length;
         completions += events.filter((event) => event.kind === 'completed').length;
         quarantines += events.filter((event) => event.kind === 'worker_changed' && event.to === 'quarantined').length;
       });
@@ -62,6 +66,10 @@ test("the state machine's invariants hold after every log entry", () => {
   // Check that the generated sequences cover concurrent leases, completions, quarantines and chunks.
   assert.ok(live >= 4 && completions > 120 && quarantines > 20, `${live} ${completions} ${quarantines}`);
   assert.ok(shared > 500, `${shared} times a worker held a chunk`);
+  assert.ok(
+    spares > 100 && returns > 10,
+    `${spares} times a spare slot was in use, and ${returns} tasks were returned`,
+  );
 });
 
 test('applying the same log entries to two state machines produces byte-identical states and equal events', () => {

@@ -17,9 +17,11 @@ import {
   liveLease,
   loadOf,
   retryDelayMs,
+  STANDINGS_MAX,
   STATE_VERSION,
   type StateEvent,
   type StateVersions,
+  standingOf,
 } from '../../src/coordinator/state/index.ts';
 import { chunkOf, TASK_IDS } from './commands-arbitrary.ts';
 import { checkInvariants } from './state-invariants.ts';
@@ -39,8 +41,8 @@ class StateFixture {
     return events;
   }
 
-  worker(id: string, slots = 2, held: LeaseRef[] = [], chunkMax = 1): number {
-    const worker = { id, slots, softwareVersion: '0.1.0', backends: ['snarkjs'], cachedCircuits: [], host: 'h' };
+  worker(id: string, slots = 2, held: LeaseRef[] = [], chunkMax = 1, backend = 'snarkjs'): number {
+    const worker = { id, slots, softwareVersion: '0.1.0', backends: [backend], cachedCircuits: [], host: 'h' };
     this.do({
       kind: 'worker_added',
       worker: {
@@ -92,6 +94,7 @@ describe('leases', () => {
     const c = new StateFixture();
     c.worker('w1', 1);
     c.assign(T1, 'w1');
+    c.assign(T3, 'w1');
     const reasonOf = (events: StateEvent[]) => (events[0]?.kind === 'rejected' ? events[0].reason : events[0]?.kind);
     assert.equal(reasonOf(c.assign(T2, 'w1')), 'no_free_slot');
     assert.equal(reasonOf(c.assign(T2, 'w9')), 'unknown_worker');
@@ -264,13 +267,58 @@ describe('workers', () => {
     assert.deepEqual(kinds(c.complete(kept)), ['completed']);
   });
 
-  test('a worker that registers with fewer slots loses the excess leases', () => {
+  test('a worker that registers with fewer slots loses the leases that exceed them and its spare slot', () => {
     const c = new StateFixture();
-    c.worker('w1', 2);
-    c.assign(T1, 'w1');
+    c.worker('w1', 3);
+    for (const id of [T1, T2, T3]) c.assign(id, 'w1');
+    c.worker('w1', 1, [c.lease(T1), c.lease(T2), c.lease(T3)]);
+    assert.equal(loadOf(c.state, 'w1'), 2);
+  });
+
+  test('a worker has one spare slot, unless its invitation limits its slots or it runs an external prover', () => {
+    const loads = ['plain', 'limited', 'external'].map((id) => {
+      const c = new StateFixture();
+      if (id === 'limited')
+        c.state.joined.set(id, { keyFingerprint: '', secretHash: '', expiresAtMs: 0, limits: { slots: 2 } });
+      c.worker(id, 2, [], 1, id === 'external' ? 'command' : 'wasm');
+      for (const taskId of TASK_IDS) c.assign(taskId, id);
+      return loadOf(c.state, id);
+    });
+    assert.deepEqual(loads, [3, 2, 2]);
+  });
+
+  test('a returned task uses no attempt, and its worker keeps its other leases but gets no more in that session', () => {
+    const c = new StateFixture();
+    c.worker('w1', 3);
+    c.assign(T1, 'w1', RETRY.attemptsMax);
     c.assign(T2, 'w1');
-    c.worker('w1', 1, [c.lease(T1), c.lease(T2)]);
-    assert.equal(loadOf(c.state, 'w1'), 1);
+    const lease = c.lease(T1);
+    c.do({ kind: 'task_returned', lease });
+    const { phase, attempt, failures, notBeforeMs, error } = c.state.tasks.get(T1) ?? assert.fail();
+    assert.deepEqual(
+      [phase, attempt, failures, notBeforeMs, error?.code],
+      ['pending', RETRY.attemptsMax - 1, undefined, c.nowMs, 'shutting_down'],
+    );
+    assert.deepEqual(c.assign(T3, 'w1'), [{ kind: 'rejected', taskId: T3, reason: 'worker_draining' }]);
+    assert.deepEqual(kinds(c.complete(c.lease(T2))), ['completed']);
+    c.worker('w1');
+    assert.deepEqual(kinds(c.do({ kind: 'task_returned', lease })), ['stale']);
+    assert.deepEqual(kinds(c.assign(T3, 'w1')), ['assigned']);
+  });
+
+  test('standings are limited in number, and those of quarantined and registered workers stay [mutant:standings-unbounded]', () => {
+    const c = new StateFixture();
+    c.do({ kind: 'worker_state', workerId: 'banned', to: 'quarantined' });
+    for (let i = 0; i < STANDINGS_MAX; i++) {
+      const workerId = `w${i}`;
+      const sessionId = c.worker(workerId);
+      c.assign(T1, workerId);
+      c.fail(c.lease(T1), 'proof_invalid', true, true);
+      c.do({ kind: 'projected', upto: c.index });
+      if (i > 0) c.do({ kind: 'worker_removed', workerId, sessionId, reason: '' });
+    }
+    assert.equal(c.state.standings.size, STANDINGS_MAX);
+    assert.deepEqual([isQuarantined(c.state, 'banned'), standingOf(c.state, 'w0').badProofs], [true, 1]);
   });
 
   test("a worker_removed command for a worker's earlier session does not remove its current registration", () => {
@@ -293,10 +341,11 @@ describe('workers', () => {
       if (n < BAD_PROOFS_MAX) c.do({ kind: 'worker_removed', workerId: 'w1', sessionId, reason: 'gone' });
     }
     assert.equal(loadOf(c.state, 'w1'), 0);
-    c.do({ kind: 'worker_state', workerId: 'w1', to: 'active' });
+    c.do({ kind: 'worker_state', workerId: 'w1', to: 'draining' });
     assert.ok(isQuarantined(c.state, 'w1'), 'a worker cannot lift its own quarantine');
     c.do({ kind: 'worker_state', workerId: 'w1', to: 'released' });
     assert.ok(!isQuarantined(c.state, 'w1'));
+    c.worker('w1');
     assert.equal(kinds(c.assign(T3, 'w1'))[0], 'assigned');
   });
 });
@@ -441,9 +490,10 @@ describe('a chunk', () => {
     c.complete(c.lease(T2));
     c.fail(c.lease(T1));
     assert.equal(loadOf(c.state, 'w1'), 1);
+    assert.deepEqual(kinds(chunk(c, ['in the spare slot'])), ['assigned']);
     assert.deepEqual(chunk(c, ['another']), [{ kind: 'rejected', taskId: 'another', reason: 'no_free_slot' }]);
     c.complete(c.lease(T3));
-    assert.equal(loadOf(c.state, 'w1'), 0);
+    assert.equal(loadOf(c.state, 'w1'), 1);
   });
 
   test('a chunk starts as a unit, but its tasks are cancelled and retried individually', () => {
@@ -525,7 +575,7 @@ describe('a worker drained by an operator', () => {
     c.worker('w1');
     c.assign(T1, 'w1');
     c.do({ kind: 'worker_state', workerId: 'w1', to: 'drained' });
-    c.do({ kind: 'worker_state', workerId: 'w1', to: 'active' });
+    c.do({ kind: 'worker_state', workerId: 'w1', to: 'draining' });
     assert.equal(loadOf(c.state, 'w1'), 1);
     assert.deepEqual(c.assign(T2, 'w1'), [{ kind: 'rejected', taskId: T2, reason: 'worker_draining' }]);
     c.worker('w1', 2, [c.lease(T1)]);

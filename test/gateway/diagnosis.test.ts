@@ -51,7 +51,7 @@ const due = new Date(DAY_MS).toISOString();
 
 const HEALTHY: Readonly<Record<string, Changes>> = {
   'nothing changed': {},
-  'one of two workers is paused': { workers: [{ state: 'paused' }, {}] },
+  'one of two workers is ejected': { workers: [{ state: 'ejected' }, {}] },
   'a certificate has 31 days left': { reports: { a: expiring(31) } },
   'a gateway that is gone had an expired certificate': { reports: { g: { ...silent, ...expiring(-1) } } },
   'a worker that is gone has an old certificate': {
@@ -94,7 +94,6 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     /w0 \(drained\).*release w0$/,
     { capacity: [], workers: [{ state: 'drained', unschedulable_reason: 'drained' }] },
   ],
-  ['warning no_worker', /is paused.*release w0$/, { workers: [{ state: 'paused' }] }],
   ['warning no_worker', /No shared worker/, { capacity: ['merkle/acme'] }],
   ['error no_master_key', /by coordinator a\./, { reports: { a: { lacksMasterKey: true } } }],
   ['warning no_master_key', /by coordinator b\./, { reports: { b: { lacksMasterKey: true } } }],

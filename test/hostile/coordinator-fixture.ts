@@ -87,9 +87,6 @@ export async function startCoordinatorFixture(
       heartbeatIntervalMs: 300,
       backoffBaseMs: 20,
       backoffCapMs: 60,
-      // Let attackers hold their leases, so that the attacks reach the defences behind the limits on new workers.
-      initialAllowance: 1_000_000,
-      recallTimeoutMs: 3_600_000,
       ...coordinator,
     },
   });

@@ -189,7 +189,7 @@ export async function hostileWorker(
 
   const session = async (): Promise<void> => {
     const known = await admin.getWorker(HOSTILE_WORKER).catch(ignoring('worker_not_found'));
-    if (known?.state === 'paused' || known?.state === 'quarantined') counts.releases += 1;
+    if (known?.state === 'ejected' || known?.state === 'quarantined') counts.releases += 1;
     if (known !== undefined) await admin.releaseWorker(HOSTILE_WORKER);
     const leader = COORDINATORS[(await network.health()).findIndex((node) => node?.raft.is_leader)];
     if (leader === undefined) return;
@@ -226,7 +226,7 @@ export async function hostileWorker(
       const { releases, ...attempted } = counts;
       return {
         counts: { ...attempted, 'false faults refuted': refuted.length },
-        remarks: { 'times paused or quarantined': releases },
+        remarks: { 'times ejected or quarantined': releases },
         violations: accepted.map(({ task_id: taskId }) => `task ${taskId} was completed by the hostile worker`),
       };
     },

@@ -314,7 +314,7 @@ export function operatorWorkload(network: Network, admin: Client): Workload {
   const releasedMs = new Map<string, number>();
   const release = async (): Promise<void> => {
     for (const { worker_id: workerId, state } of (await admin.workers()).workers) {
-      if (state !== 'paused' || !WORKERS.some((name) => name === workerId)) continue;
+      if (state !== 'ejected' || !WORKERS.some((name) => name === workerId)) continue;
       const atMs = Date.now();
       pauses.push({ workerId, sinceMs: releasedMs.get(workerId) ?? 0, atMs });
       await admin.releaseWorker(workerId);

@@ -104,7 +104,6 @@ export const sampleWorker = (id: string, changes: Partial<WorkerStatus> = {}): W
   drained: true,
   quarantined: false,
   identity: id,
-  allowance: null,
   reason: 'An administrator drained the worker.',
   unschedulable_reason: 'drained',
   bad_proofs: 0,
