@@ -74,6 +74,7 @@ describe('scheduling policy', () => {
       worker('other-kind', { taskKinds: ['future'] }),
       worker('small', { memoryBytes: 59 }),
       worker('occupied', { freeBytes: 59 }),
+      worker('no-room-for-spare', { freeSlots: 0, spareFor: 'alice', running: new Map([[DIGEST, 2]]), freeBytes: 19 }),
       worker('other-major', { softwareVersion: '7.0.0' }),
     ];
     assert.equal(policy.choose(task(), never), undefined);

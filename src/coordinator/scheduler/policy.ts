@@ -105,15 +105,16 @@ export interface PolicyOptions {
 /**
  * Returns the additional memory that a worker needs for `tasks` more tasks of a circuit. The circuit's tasks share one
  * copy of the proving key. The tasks of a chunk can run in parallel on idle threads, so each task counts as a running
- * proof, up to the worker's number of slots.
+ * proof, up to the worker's number of slots. A proof in the spare slot runs in addition to those.
  */
 export function bytesToAdd(
   { running, slots }: WorkerView,
   { circuitDigest, cost }: CircuitView,
   tasks: number,
+  isSpare = false,
 ): number {
   const before = running.get(circuitDigest) ?? 0;
-  const proofs = Math.min(slots, before + tasks) - Math.min(slots, before);
+  const proofs = Math.min(slots + Number(isSpare), before + tasks) - Math.min(slots, before);
   return (before === 0 ? cost.keyBytes : 0) + proofs * cost.proofBytes;
 }
 
@@ -178,7 +179,8 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
     choose(task, workers) {
       let best: WorkerView | undefined;
       for (const worker of candidates(task, workers)) {
-        if (freeSlotsOf(worker, task.owner) === 0 || bytesToAdd(worker, task, 1) > worker.freeBytes) continue;
+        if (freeSlotsOf(worker, task.owner) === 0) continue;
+        if (bytesToAdd(worker, task, 1, worker.freeSlots === 0) > worker.freeBytes) continue;
         if (best === undefined || prefer(task, worker, best)) best = worker;
       }
       return best;

@@ -78,7 +78,7 @@ export function choosePreemption(task: TaskView, contention: Contention): Preemp
     const fits = (slots = mayBorrow ? worker.loadMax : worker.slots): boolean => {
       const kept = held.filter((holding) => !victims.includes(holding));
       const view = viewWith(worker, kept);
-      return kept.length < slots && bytesToAdd(view, task, 1) <= view.freeBytes;
+      return kept.length < slots && bytesToAdd(view, task, 1, kept.length >= worker.slots) <= view.freeBytes;
     };
     if (fits(worker.slots) && !isReserved(worker.id)) return undefined;
     if (fits(worker.slots) && (hasSlot || isKept(worker.id))) continue;
