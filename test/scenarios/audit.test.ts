@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { COMPONENT_NAMES, COORDINATORS } from '../support/network/components.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import {
-  auditPauses,
+  auditEjections,
   auditRecords,
   auditWorkers,
   type EventRecord,
@@ -19,7 +19,13 @@ import { makeRequests } from './task-load.ts';
 const requests = makeRequests(new SeededRandom(1), 2, [2]);
 const submissions = requests.map((request, i) => ({ request, taskIds: new Set([`task-${i}`]) }));
 const completed = (id: string, attempt = 1): TaskRecord => ({ id, status: 'completed', attempt, error_code: null });
-const event = (task_id: string, kind: string, attempt = 1): EventRecord => ({ task_id, kind, attempt, code: null });
+const event = (task_id: string, kind: string, attempt = 1): EventRecord => ({
+  task_id,
+  kind,
+  attempt,
+  code: null,
+  worker_id: 'a',
+});
 const tasks = [completed('task-0'), completed('task-1', 2)];
 const history = [
   ...['assigned', 'started', 'completed'].map((kind) => event('task-0', kind)),
@@ -119,22 +125,28 @@ describe('scenario audit', () => {
       [...auditWorkers([active, hostile, { ...active, worker_id: 'worker-2', ...second }])].join('\n');
     assert.equal(audit({}), '');
     assert.equal(audit({ state: 'quarantined' }), 'worker-2 is quarantined');
-    assert.equal(audit({ unschedulable_reason: 'paused' }), 'worker-2 receives no tasks: paused');
+    assert.equal(audit({ unschedulable_reason: 'ejected' }), 'worker-2 receives no tasks: ejected');
     assert.equal(audit({ bad_proofs: 1 }), 'worker-2 is blamed for 1 invalid proofs');
     assert.equal(audit({ worker_id: 'other' }), 'worker-2 is unknown');
   });
 
-  it('the worker audit detects a pause after fewer than three refuted failures of that worker since its release', () => {
+  it('the worker audit detects an ejection after fewer than three failures of that worker since its release', () => {
     const audit = (...failures: [string, number][]): string[] => [
-      ...auditPauses(
+      ...auditEjections(
         [{ workerId: 'a', sinceMs: 10, atMs: 20 }],
         failures.map(([id, ms]) => ({ worker_id: id, at: new Date(ms) })),
       ),
     ];
     assert.deepEqual(audit(['a', 11], ['a', 12], ['a', 13]), []);
     assert.deepEqual(audit(['a', 9], ['a', 11], ['b', 12], ['a', 13], ['a', 21]), [
-      'a was paused after only 2 refuted failures',
+      'a was ejected after only 2 failures',
     ]);
+  });
+
+  it('the scenario audit detects a second live lease, and a proof from a worker without the lease', () => {
+    assert.match(violationsWith({ history: [event('task-0', 'assigned'), ...history] }), /task-0 had two live leases/);
+    const stolen = [...history.slice(0, -1), { ...event('task-1', 'completed', 2), worker_id: 'b' }];
+    assert.equal(violationsWith({ history: stolen }), 'task task-1 was completed by b, which did not hold its lease');
   });
 
   it('the scenario audit does not count a preempted attempt', () => {

@@ -11,7 +11,7 @@ import type { Network } from '../support/network/network.ts';
 import { loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import type { Submission } from './task-load.ts';
 
-const FAILURES_PER_PAUSE = 3;
+const FAILURES_PER_EJECTION = 3;
 
 /** What a client expects of one request, or of one item of a batch. */
 export interface Expectation {
@@ -48,6 +48,7 @@ export interface EventRecord {
   readonly kind: string;
   readonly attempt: number;
   readonly code: string | null;
+  readonly worker_id: string | null;
 }
 
 /**
@@ -85,7 +86,7 @@ export async function auditTasks(
     [ignoredOwners],
   );
   const events = await network.query<EventRecord>(
-    'SELECT task_id, kind, attempt, code FROM task_events ORDER BY generation, log_index, kind',
+    'SELECT task_id, kind, attempt, code, worker_id FROM task_events ORDER BY generation, log_index, kind',
   );
   const retries: Record<string, number> = {};
   for (const { kind, code } of events) {
@@ -111,6 +112,7 @@ export async function auditTasks(
  * - A task has an outcome that is not allowed: a valid task failed, for example, or an invalid one completed.
  * - A task did not end exactly once, or its last event is not its outcome.
  * - A task's attempt count disagrees with its event history.
+ * - A task had two live leases, or was started or completed without one.
  */
 export function* auditRecords(
   tasks: readonly TaskRecord[],
@@ -145,15 +147,21 @@ function* auditTask(task: TaskRecord, history: readonly EventRecord[], outcomes:
   const endings = count('completed', 'failed', 'cancelled');
   if (endings !== 1) yield `task ${id} ended ${endings} times`;
   if (history.at(-1)?.kind !== status) yield `task ${id} is ${status}, but its last event is ${history.at(-1)?.kind}`;
-  // A preempted attempt does not count.
+  // An attempt that was preempted, or returned by a stopping worker, does not count.
   const steps = history.filter(({ kind }) => kind !== 'started');
   const attempts = steps.filter(({ kind }, i) => kind === 'assigned' && steps[i + 1]?.kind !== 'preempted').length;
   if (attempts !== attempt) yield `task ${id} counts ${attempt} attempts, but its event history has ${attempts}`;
   const retries = count('retry_scheduled');
-  // While a task is in the queue, it can be cancelled, or proved under a recalled lease.
-  const endedInQueue = status === 'cancelled' || history.some((event) => event.code === 'lease_expired');
-  if (retries !== attempt - 1 && !(endedInQueue && retries === attempt))
+  // A task can be cancelled while it waits for a retry.
+  if (retries !== attempt - 1 && !(status === 'cancelled' && retries === attempt))
     yield `task ${id} took ${attempt} attempts, and was sent back to the queue ${retries} times`;
+  let holder: string | null | undefined;
+  for (const { kind, worker_id: workerId } of history) {
+    if (kind === 'assigned' && holder !== undefined) yield `task ${id} had two live leases`;
+    if ((kind === 'started' || kind === 'completed') && workerId !== holder)
+      yield `task ${id} was ${kind} by ${workerId}, which did not hold its lease`;
+    if (kind !== 'started') holder = kind === 'assigned' ? workerId : undefined;
+  }
 }
 
 /** Yields a message for each of the network's own workers that cannot receive tasks or was blamed for a proof. */
@@ -168,24 +176,21 @@ export function* auditWorkers(
   }
 }
 
-/** A worker was found paused at `atMs`, and had last been released at `sinceMs`. Both are Unix times. */
-export interface Pause {
+/** A worker was found ejected at `atMs`, and had last been released at `sinceMs`. Both are Unix times. */
+export interface Ejection {
   readonly workerId: string;
   readonly sinceMs: number;
   readonly atMs: number;
 }
 
-/**
- * Yields a message for each pause that the worker did not earn. `refuted` lists the failed attempts, without
- * preemptions, at tasks that another worker then proved.
- */
-export function* auditPauses(
-  pauses: readonly Pause[],
-  refuted: readonly { readonly worker_id: string; readonly at: Date }[],
+/** Yields a message for each ejection that too few of the worker's own `failures` preceded. */
+export function* auditEjections(
+  ejections: readonly Ejection[],
+  failures: readonly { readonly worker_id: string; readonly at: Date }[],
 ): Generator<string> {
-  for (const { workerId, sinceMs, atMs } of pauses) {
-    const { length } = refuted.filter(({ worker_id: id, at }) => id === workerId && +at >= sinceMs && +at <= atMs);
-    if (length < FAILURES_PER_PAUSE) yield `${workerId} was paused after only ${length} refuted failures`;
+  for (const { workerId, sinceMs, atMs } of ejections) {
+    const { length } = failures.filter(({ worker_id: id, at }) => id === workerId && +at >= sinceMs && +at <= atMs);
+    if (length < FAILURES_PER_EJECTION) yield `${workerId} was ejected after only ${length} failures`;
   }
 }
 

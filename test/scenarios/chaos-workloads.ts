@@ -7,11 +7,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { BatchResult, Client, LeafUpdate, Tree } from '../../src/client/index.ts';
 import { type ErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { BENIGN_INPUT, type hostileCircuit } from '../support/hostile-calculators.ts';
-import { WORKERS } from '../support/network/components.ts';
+import { COORDINATORS, WORKERS } from '../support/network/components.ts';
 import { DEPTH, type Network } from '../support/network/network.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
-import { type Audit, auditPauses, type Expectation, expectationsOf, type Pause } from './audit.ts';
+import { type Audit, auditEjections, type Ejection, type Expectation, expectationsOf } from './audit.ts';
 import type { Clients, Owner } from './chaos-clients.ts';
 import { pick } from './fault-plan.ts';
 import type { Submission } from './task-load.ts';
@@ -19,7 +19,7 @@ import { auditTransitions, TransitionLoad, type TransitionRecord } from './trans
 
 export interface Workload {
   readonly name: string;
-  /** Pause between two steps. */
+  /** Ejection between two steps. */
   readonly pauseMs: number;
   step(): Promise<void>;
   /** Checks the results after the last step, when all tasks have finished. */
@@ -305,28 +305,44 @@ export function revocationWorkload(clients: Clients, admin: Client, random: Seed
   return { name: 'API keys', pauseMs: KEY_CACHE_MS + 500, step, audit };
 }
 
+/** The errors that the bad inputs and the endless circuit of a chaos run cause. */
+const TASK_FAULTS = ['unsatisfied_constraint', 'public_signals_mismatch', 'witness_timeout'];
+
 /**
- * Releases an honest worker that is paused, as an operator would. Frequent faults can pause a worker for minutes with
+ * Releases an honest worker that is ejected, as an operator would. Frequent faults can eject a worker for minutes with
  * good reason, so the audit checks that reason.
  */
 export function operatorWorkload(network: Network, admin: Client): Workload {
-  const pauses: Pause[] = [];
+  const ejections: Ejection[] = [];
   const releasedMs = new Map<string, number>();
   const release = async (): Promise<void> => {
     for (const { worker_id: workerId, state } of (await admin.workers()).workers) {
       if (state !== 'ejected' || !WORKERS.some((name) => name === workerId)) continue;
       const atMs = Date.now();
-      pauses.push({ workerId, sinceMs: releasedMs.get(workerId) ?? 0, atMs });
+      ejections.push({ workerId, sinceMs: releasedMs.get(workerId) ?? 0, atMs });
       await admin.releaseWorker(workerId);
       releasedMs.set(workerId, atMs);
     }
   };
   const audit = async (): Promise<WorkloadAudit> => {
-    const refuted = await network.query<{ worker_id: string; at: Date }>(
-      `SELECT task_events.worker_id, at FROM task_events JOIN tasks ON id = task_id
-       WHERE kind = 'retry_scheduled' AND status = 'completed' AND tasks.worker_id <> task_events.worker_id`,
+    // The leases that one entry ended count once, and a reported fault counts only if a proof refuted it.
+    const ended = await network.query<{ worker_id: string; at: Date; code: string; is_proved: boolean }>(
+      `SELECT task_events.worker_id, at, min(code) AS code, bool_or(status = 'completed') AS is_proved
+       FROM task_events JOIN tasks ON id = task_id
+       WHERE kind IN ('retry_scheduled', 'failed') GROUP BY task_events.worker_id, log_index, at`,
     );
-    return { counts: {}, remarks: { pauses: pauses.length }, violations: [...auditPauses(pauses, refuted)] };
+    // A task's history keeps only its last return or preemption, but the log has them all.
+    const returned = COORDINATORS.flatMap(
+      (name) => network.log(name).match(/^\{.*a stopping worker returned.*\}$/gm) ?? [],
+    )
+      .map((line) => JSON.parse(line))
+      .map(({ worker_id, time }) => ({ worker_id, at: new Date(time) }));
+    const failures = [...ended.filter(({ code, is_proved }) => is_proved || !TASK_FAULTS.includes(code)), ...returned];
+    return {
+      counts: {},
+      remarks: { ejections: ejections.length },
+      violations: [...auditEjections(ejections, failures)],
+    };
   };
   // The calls fail while there is no leader or no database.
   return { name: 'honest workers', pauseMs: 3_000, step: () => release().catch(() => {}), audit };
