@@ -30,8 +30,8 @@ const complete = (worker: FakeWorker, lease: Lease) => worker.complete(lease, pr
 
 describe('batch scheduling', () => {
   coordinatorTest('the leader assigns one chunk per slot and accepts each proof as it arrives', async (fixture) => {
+    const worker = await fixture.provenWorker('w1');
     const rows = submitBatch(fixture, 10);
-    const worker = await fixture.client('w1').join(1, 50, 128);
     const assignment = await worker.assignment();
     const leases = leasesOf(assignment);
     assert.deepEqual(
@@ -56,21 +56,26 @@ describe('batch scheduling', () => {
     assert.equal(next.lease.taskId, rows[4]?.id);
   });
 
-  coordinatorTest('the leader assigns tasks individually to a worker that does not accept chunks', async (fixture) => {
-    submitBatch(fixture, 5);
-    const worker = await fixture.worker('w1', 2);
-    await worker.assignment(1);
-    assert.deepEqual(
-      worker.assignments.map(({ items }) => items.length),
-      [1, 1],
-    );
-  });
+  for (const [which, join] of [
+    ['does not accept chunks', (fixture: CoordinatorFixture) => fixture.provenWorker('w1', 2, 0)],
+    ['has sent no proof', (fixture: CoordinatorFixture) => fixture.client('w1').join(2, 50, 128)],
+  ] as const) {
+    coordinatorTest(`the leader assigns one task to each slot of a worker that ${which}`, async (fixture) => {
+      const worker = await join(fixture);
+      submitBatch(fixture, 5);
+      await worker.assignment(1);
+      assert.deepEqual(
+        worker.assignments.map(({ items }) => items.length),
+        [1, 1],
+      );
+    });
+  }
 
   coordinatorTest(
     'when a worker dies, the leader retries only those tasks of its chunk that have no reported result',
     async (fixture) => {
+      const first = await fixture.provenWorker('w1');
       const rows = submitBatch(fixture, 4);
-      const first = await fixture.client('w1').join(1, 50, 128);
       const leases = leasesOf(await first.assignment());
       first.held = leases;
       await first.start(leases[0] as Lease);
@@ -95,8 +100,8 @@ describe('batch scheduling', () => {
   coordinatorTest(
     'the leader resends a whole chunk until the worker acknowledges any one of its tasks',
     async (fixture) => {
+      const worker = await fixture.provenWorker('w1');
       const rows = submitBatch(fixture, 4);
-      const worker = await fixture.client('w1').join(1, 50, 128);
       const first = leasesOf(await worker.assignment());
       const second = leasesOf(await worker.assignment(1));
       assert.deepEqual(second, first);
@@ -111,8 +116,8 @@ describe('batch scheduling', () => {
   );
 
   coordinatorTest('cancelling one task of a chunk leaves the other leases intact', async (fixture) => {
+    const worker = await fixture.provenWorker('w1');
     const rows = submitBatch(fixture, 4);
-    const worker = await fixture.client('w1').join(1, 50, 128);
     const leases = leasesOf(await worker.assignment());
     worker.held = leases;
     await worker.start(leases[0] as Lease);
@@ -130,6 +135,7 @@ describe('batch scheduling', () => {
   coordinatorTest(
     'a task that is cancelled while the scheduler is building its chunk is left out of the chunk',
     async (fixture) => {
+      const worker = await fixture.provenWorker('w1');
       // Add unschedulable tasks, so that the first page of the scheduler's queue scan ends with the batch's first task.
       for (let i = 0; i < 17; i += 1) fixture.submit({ createdAt: new Date(0), circuitDigest: 'f'.repeat(64) });
       const rows = submitBatch(fixture, 4);
@@ -144,7 +150,6 @@ describe('batch scheduling', () => {
         }
         return page;
       };
-      const worker = await fixture.client('w1').join(1, 50, 128);
       const leases = leasesOf(await worker.assignment());
       assert.deepEqual(
         leases.map(({ taskId }) => taskId),
@@ -158,8 +163,8 @@ describe('batch scheduling', () => {
   );
 
   coordinatorTest('a worker keeps its chunk across a coordinator restart', async (fixture) => {
+    const worker = await fixture.provenWorker('w1');
     const rows = submitBatch(fixture, 4);
-    const worker = await fixture.client('w1').join(1, 50, 128);
     const leases = leasesOf(await worker.assignment());
     await worker.start(leases[0] as Lease);
     await complete(worker, leases[0] as Lease);
@@ -178,9 +183,8 @@ describe('single tasks', () => {
   const submitAll = (fixture: CoordinatorFixture, tasks: readonly Partial<FakeRow>[]): string[] =>
     tasks.map((fields, i) => fixture.submit({ createdAt: new Date(1_000 + i), ...fields }).id);
 
-  /** Starts a worker and returns the chunk that each of its slots receives, as positions in `ids`. */
-  async function firstChunks(fixture: CoordinatorFixture, ids: readonly string[], slots: number): Promise<string[]> {
-    const worker = await fixture.client('w1').join(slots, 50, 128);
+  /** Returns the chunk that each of a worker's slots receives, as positions in `ids`. */
+  async function firstChunks(worker: FakeWorker, ids: readonly string[], slots: number): Promise<string[]> {
     await worker.assignment(slots - 1);
     return worker.assignments.map(({ items }) => items.map(({ taskId }) => ids.indexOf(taskId)).join(' ')).sort();
   }
@@ -188,42 +192,46 @@ describe('single tasks', () => {
   coordinatorTest(
     'tasks of one group share a chunk even if 50 groups are interleaved in the queue',
     async (fixture) => {
+      const worker = await fixture.provenWorker('w1', 2);
       const ids = submitAll(
         fixture,
         Array.from({ length: 250 }, (_, i) => ({ groupKey: `g${i % 50}` })),
       );
-      assert.deepEqual(await firstChunks(fixture, ids, 2), ['0 50 100 150', '1 51 101 151']);
+      assert.deepEqual(await firstChunks(worker, ids, 2), ['0 50 100 150', '1 51 101 151']);
     },
   );
 
   coordinatorTest('tasks of one group use all idle slots before they share a chunk', async (fixture) => {
+    const worker = await fixture.provenWorker('w1', 3);
     const ids = submitAll(fixture, Array(4).fill({ groupKey: 'g' }));
-    assert.deepEqual(await firstChunks(fixture, ids, 3), ['0 1', '2', '3']);
+    assert.deepEqual(await firstChunks(worker, ids, 3), ['0 1', '2', '3']);
   });
 
   coordinatorTest('a low-priority task does not join the chunk of urgent tasks of its group', async (fixture) => {
+    const worker = await fixture.provenWorker('w1', 1);
     const ids = submitAll(
       fixture,
       [0, 9, 5, 9].map((priority) => ({ groupKey: priority === 5 ? 'h' : 'g', priority })),
     );
-    assert.deepEqual(await firstChunks(fixture, ids, 1), ['1 3']);
+    assert.deepEqual(await firstChunks(worker, ids, 1), ['1 3']);
   });
 
   coordinatorTest('the scheduler skips tasks with an unknown kind or a malformed payload', async (fixture) => {
+    const worker = await fixture.provenWorker('w1', 1);
     const payloads = [{ kind: 'future' }, proofs.payload, null, { ...proofs.payload, root: 'x' }, proofs.payload];
     const ids = submitAll(
       fixture,
       payloads.map((payload) => ({ groupKey: 'g', payload: payload as never })),
     );
-    assert.deepEqual(await firstChunks(fixture, ids, 1), ['1 4']);
+    assert.deepEqual(await firstChunks(worker, ids, 1), ['1 4']);
   });
 
   coordinatorTest("the leader checks each proof of a chunk against its own task's external hash", async (fixture) => {
+    const worker = await fixture.provenWorker('w1');
     const ids = submitAll(
       fixture,
       ['0', '1', '0'].map((externalHash) => ({ groupKey: 'g', payload: { ...proofs.payload, externalHash } })),
     );
-    const worker = await fixture.client('w1').join(1, 50, 128);
     const assignment = await worker.assignment();
     assert.deepEqual(
       assignment.items.map(({ requestId }) => requestId),

@@ -324,6 +324,7 @@ describe('Raft log faults', () => {
   coordinatorTest(
     'leases and workers do not expire while the log disk is full',
     async (fixture) => {
+      await fixture.putVersion({ witnessMs: 0, proveMs: 1 });
       const worker = await fixture.worker('w1', 1);
       const row = fixture.submit();
       const { lease } = await worker.assignment();

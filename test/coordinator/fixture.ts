@@ -2,11 +2,19 @@
  * A test fixture: one coordinator on free ports, with an in-memory store and Raft log, real circuit keys and a real
  * proof.
  */
+import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { toBytesBE } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Coordinator, type CoordinatorOptions, startCoordinator } from '../../src/coordinator/index.ts';
-import { type ArtifactStore, createProver, type Prover, proofToBytes } from '../../src/prover/index.ts';
+import {
+  type ArtifactStore,
+  type CircuitCost,
+  createProver,
+  type Prover,
+  proofToBytes,
+} from '../../src/prover/index.ts';
+import type { ScheduledVersion } from '../../src/store/index.ts';
 import type { MerklePayload } from '../../src/tasks/index.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
@@ -121,6 +129,28 @@ export class CoordinatorFixture {
   async worker(id: string, slots = 2): Promise<FakeWorker> {
     const worker = this.client(id);
     return await worker.join(slots);
+  }
+
+  /**
+   * Connects a worker and lets it send its first proof, after which it receives chunks. No other task may be pending. The
+   * proof has its own owner and circuit version, so the worker's speed for the test's circuit stays unknown.
+   */
+  async provenWorker(id: string, slots = 1, chunkMax = 128): Promise<FakeWorker> {
+    const { digest } = await this.putVersion({}, 'e'.repeat(64));
+    const row = this.submit({ owner: 'first', circuitDigest: digest });
+    const worker = await this.client(id).join(slots, 50, chunkMax);
+    await worker.complete((await worker.assignment()).lease, this.proofs.proof, this.proofs.signals);
+    await this.until(() => row.status === 'completed');
+    worker.assignments.length = 0;
+    return worker;
+  }
+
+  /** Changes the cost of the fixture's circuit, or of a copy with another digest. */
+  async putVersion(cost: Partial<CircuitCost>, digest = this.proofs.circuitDigest): Promise<ScheduledVersion> {
+    const [original = assert.fail()] = (await this.store.circuitVersions([this.proofs.circuitDigest])).values();
+    const version = { ...original, digest, cost: { ...original.cost, ...cost } };
+    this.store.versions.set(digest, version);
+    return version;
   }
 
   /** Creates a worker client without registering it. */

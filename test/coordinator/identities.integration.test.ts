@@ -19,7 +19,7 @@ const admin = (fixture: CoordinatorFixture, action: 'show' | 'quarantine' | 'dra
   fixture.store.workerRequests.send(action, { workerId });
 
 test('an ejection is reported, outlasts a registration, and ends with a release', async (t) => {
-  const fixture = await start(t);
+  const fixture = await start(t, { maxAttempts: 1 });
   const honest = await fixture.worker('honest', 1);
   fixture.submit();
   const { lease } = await honest.assignment();
@@ -27,7 +27,7 @@ test('an ejection is reported, outlasts a registration, and ends with a release'
   for (let i = 0; i < 3; i++) {
     assert.equal((await admin(fixture, 'show', 'broken')).state, 'active');
     fixture.submit();
-    await broken.fail((await broken.assignment(i)).lease, 'overloaded');
+    await broken.fail((await broken.assignment(i)).lease, 'prover_crashed');
   }
   await broken.join(1);
   assert.equal((await broken.heartbeat()).condition?.state, 'ejected');

@@ -14,6 +14,8 @@ const submitMany = (fixture: CoordinatorFixture, count: number, fields: Partial<
 coordinatorTest(
   "a waiting owner gets the slot of another owner's youngest task, which loses nothing but is charged [mutant:never-preempted]",
   async (fixture) => {
+    // The worker has no memory for a third proof, so its spare slot does not help.
+    await fixture.putVersion({ keyBytes: 0, proofBytes: 2 ** 39 });
     const worker = await fixture.worker('w1', 2);
     // With this weight, fair queuing alone would give the freed slot back to eve.
     fixture.store.weights.set('eve', 1_000);
@@ -62,11 +64,11 @@ coordinatorTest(
 coordinatorTest(
   "one owner's public signals do not stop the tasks of another [mutant:results-unshared]",
   async (fixture) => {
+    await fixture.provenWorker('w1', 256, 2);
     const [version = assert.fail()] = (await fixture.store.circuitVersions([proofs.circuitDigest])).values();
     const manifest = { ...version.manifest, publicSignals: new Array(1_024).fill('out') };
     fixture.store.versions.set(version.digest, { ...version, manifest, cost: { ...version.cost, measured: true } });
     const rows = submitMany(fixture, 500, { owner: 'eve', groupKey: 'g' });
-    await (await fixture.client('w1').join(256, 50, 2)).assignment();
     const leased = () => rows.filter(({ status }) => status === 'assigned').length;
     const share = Math.ceil(RESULT_BYTES_MAX / 2 / (43 * 1_024));
     await fixture.until(() => leased() >= share);

@@ -119,7 +119,7 @@ describe('preemption', () => {
 
   test('a worker that runs more assignments than it now has slots must be brought below its slots', () => {
     const contention = fleetOf({ w: 4 }, eve(4));
-    const workers = contention.workers.map((worker) => ({ ...worker, slots: 3 }));
+    const workers = contention.workers.map((worker) => ({ ...worker, slots: 3, loadMax: 3 }));
     assert.equal(choosePreemption(BOB, { ...contention, workers })?.victims.length, 2);
   });
 

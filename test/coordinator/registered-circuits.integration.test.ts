@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pino } from 'pino';
 import { fromBytesBE, fromHex, R, sha256Hex, toBytesBE } from '../../src/common/index.ts';
 import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import { RESULT_BYTES_MAX } from '../../src/coordinator/scheduler/index.ts';
@@ -28,16 +27,6 @@ const COST: CircuitCost = {
 };
 const UNBOUND = { kind: 'circuit', bound: '0', digest: sha256Hex('') } as const;
 const MIB = 2 ** 20;
-
-/** Returns a logger, and the identities for which it has logged a strike. */
-function recordStrikes() {
-  const struck: string[] = [];
-  const write = (line: string): void => {
-    const { identity, strikes } = JSON.parse(line);
-    if (strikes > 0) struck.push(identity);
-  };
-  return { struck, logger: pino({ level: 'warn' }, { write }) };
-}
 
 /** Registers a circuit that has the key of the fixture's Merkle circuit, and therefore accepts the fixture's proof. */
 async function addCircuit(fixture: CoordinatorFixture, cost: Partial<CircuitCost> = {}) {
@@ -73,6 +62,15 @@ async function addWorker(fixture: CoordinatorFixture, id: string, fields: Partia
     fail: async (code: string) => (await client.fail((await next()).lease, code)).willRetry,
     prove: async (signals = proofs.signals) => client.complete((await next()).lease, proofs.proof, signals),
   };
+}
+
+/** Adds a worker that has sent a proof for another owner and circuit, and therefore receives chunks. */
+async function addProvenWorker(fixture: CoordinatorFixture, id: string, slots = 1) {
+  const worker = await addWorker(fixture, id, { slots, chunkMax: 128 });
+  const row = (await addCircuit(fixture)).submit({ owner: 'first' });
+  await worker.prove();
+  await fixture.until(() => row.status === 'completed');
+  return worker;
 }
 
 /** Waits until a whole scheduling pass has run. At least one worker must have a free slot. */
@@ -135,25 +133,31 @@ describe('fault attribution', () => {
     assert.equal(await (await addWorker(fixture, 'b')).fail('invalid_input'), false);
   });
 
-  for (const isRefuted of [false, true]) {
-    const title = isRefuted
-      ? 'an input fault counts against a worker once another worker refutes it'
-      : 'a confirmed input fault counts against no worker';
-    const { struck, logger } = recordStrikes();
+  for (const [title, code, isRefuted, isEjected] of [
+    ['confirmed input faults eject no worker [mutant:input-fault-blamed]', 'invalid_input', false, false],
+    ['refuted input faults eject their reporter, only for that owner', 'invalid_input', true, true],
+    ['crashes in a registered circuit eject the worker, only for that owner', 'prover_crashed', true, true],
+    ['a circuit that crashes two workers ejects only the first, and only for its owner', 'prover_crashed', false, true],
+  ] as const) {
     coordinatorTest(
       title,
       async (fixture) => {
         const circuit = await addCircuit(fixture);
-        const reporter = await addWorker(fixture, 'z');
-        circuit.submit();
-        await reporter.prove();
-        const second = await addWorker(fixture, 'y');
-        circuit.submit();
-        await reporter.fail('invalid_input');
-        await (isRefuted ? second.prove() : second.fail('invalid_input'));
-        assert.deepEqual(struck, isRefuted ? ['z'] : []);
+        const [first, second] = [await addProvenWorker(fixture, 'a'), await addWorker(fixture, 'b')];
+        first.client.loadedCircuits = [fromHex(circuit.digest)];
+        await first.client.heartbeat();
+        for (let i = 0; i < 3; i++) {
+          circuit.submit();
+          await first.fail(code);
+          await (isRefuted ? second.prove() : second.fail(code));
+        }
+        const show = (workerId: string) => fixture.store.workerRequests.send('show', { workerId });
+        assert.match((await show('a')).unschedulable_reason ?? '', isEjected ? /^ejected .* of owner alice,/ : /^$/);
+        assert.equal((await show('b')).state, 'active');
+        const other = (await addCircuit(fixture)).submit({ owner: 'bob' });
+        assert.equal((await first.next()).lease.taskId, other.id);
       },
-      { logger },
+      { maxAttempts: 2 },
     );
   }
 
@@ -197,28 +201,6 @@ describe('fault attribution', () => {
       assert.equal(circuit.isSuspended(), true);
     },
   );
-
-  for (const isRefuted of [false, true]) {
-    const title = isRefuted
-      ? 'a crash in a registered circuit counts against the worker once another worker proves the task'
-      : 'a registered circuit that crashes two workers counts against neither';
-    const { struck, logger } = recordStrikes();
-    coordinatorTest(
-      title,
-      async (fixture) => {
-        const circuit = await addCircuit(fixture);
-        const crashed = await addWorker(fixture, 'z');
-        circuit.submit();
-        await crashed.prove();
-        const second = await addWorker(fixture, 'y');
-        circuit.submit();
-        await crashed.fail('prover_crashed');
-        await (isRefuted ? second.prove() : second.fail('prover_crashed'));
-        assert.deepEqual(struck, isRefuted ? ['z'] : []);
-      },
-      { maxAttempts: 2, logger },
-    );
-  }
 
   coordinatorTest(
     'a registered circuit is suspended after three tasks have each killed two worker processes',
@@ -276,9 +258,9 @@ describe('fault attribution', () => {
 describe('scheduling by cost', () => {
   coordinatorTest('a worker is charged once for a key and once for each running proof', async (fixture) => {
     const circuit = await addCircuit(fixture, { keyBytes: 60, proofBytes: 20 });
+    const worker = await addProvenWorker(fixture, 'a', 4);
     const rows = [0, 1, 2].map(() => circuit.submit({ groupKey: 'g' }));
-    const worker = await addWorker(fixture, 'a', { slots: 4, chunkMax: 128 });
-    assert.equal((await worker.client.assignment()).items.length, 2);
+    assert.equal((await worker.client.assignment(1)).items.length, 2);
     await fullPass(fixture);
     assert.equal(rows[2]?.status, 'pending');
     await worker.prove();
@@ -397,16 +379,17 @@ describe('scheduling by cost', () => {
   ] as const) {
     coordinatorTest(title, async (fixture) => {
       const circuit = await addCircuit(fixture, cost);
+      const worker = await addProvenWorker(fixture, 'a');
       for (let i = 0; i < 30; i++) circuit.submit({ groupKey: 'g', ...fields });
-      assert.equal((await (await addWorker(fixture, 'a', { chunkMax: 128 })).next()).items.length, size);
+      assert.equal((await worker.next()).items.length, size);
     });
   }
 
   coordinatorTest('the scheduler limits the total size of the results that it awaits', async (fixture) => {
     const circuit = await addCircuit(fixture, { proofBytes: 0 });
     circuit.update({ manifest: { ...circuit.manifest, publicSignals: new Array(1_024).fill('out') } });
+    await addProvenWorker(fixture, 'a', 32);
     const rows = Array.from({ length: 500 }, () => circuit.submit({ groupKey: 'g' }));
-    await addWorker(fixture, 'a', { slots: 32, chunkMax: 128 });
     const leased = () => rows.filter(({ status }) => status === 'assigned').length;
     const expected = Math.ceil(RESULT_BYTES_MAX / 2 / (43 * 1_024));
     await fixture.until(() => leased() >= expected);
@@ -420,11 +403,11 @@ describe('scheduling by cost', () => {
     async (fixture) => {
       const cost = { witnessMs: 5_000, proveMs: 95_000, loadMs: 100_000, witnessBytes: 100 * MIB };
       const [slow, timed] = [await addCircuit(fixture, cost), await addCircuit(fixture, cost)];
-      timed.update({ timeoutMs: 700_000 });
+      timed.update({ timeoutMs: 3_500_000 });
       const worker = await addWorker(fixture, 'a', { slots: 2, memoryBytes: 40n });
       for (const [circuit, attemptMs, witnessMs] of [
-        [slow, 1_000_000n, 50_000n],
-        [timed, 730_000n, 700_000n],
+        [slow, 3_000_000n, 150_000n],
+        [timed, 3_530_000n, 3_500_000n],
       ] as const) {
         circuit.submit();
         const { lease, timeoutMs, preparationMs, witnessLimits } = await worker.next();
@@ -432,7 +415,7 @@ describe('scheduling by cost', () => {
           [timeoutMs, witnessLimits],
           [attemptMs, { timeoutMs: witnessMs, memoryBytes: BigInt(164 * MIB) }],
         );
-        assert.ok(preparationMs > 900_000n);
+        assert.ok(preparationMs > 2_700_000n);
         await worker.client.start(lease);
       }
     },

@@ -508,21 +508,23 @@ describe('streams and sessions', { concurrency: true }, () => {
     SHORT_HEARTBEAT,
   );
 
-  coordinatorTest('a draining worker gets no new tasks until it stops draining', async (fixture) => {
+  coordinatorTest('a draining worker gets no new tasks until it registers again', async (fixture) => {
     const worker = fixture.client('w1');
     await worker.register();
     worker.receive();
     await worker.heartbeat([], true);
+    await worker.heartbeat([], false);
     fixture.submit();
     await new Promise((resolve) => setTimeout(resolve, 150));
     assert.equal(worker.assignments.length, 0);
-    await worker.heartbeat([], false);
+    await worker.join();
     await worker.assignment();
   });
 
   coordinatorTest(
     'an attempt that exceeds the task timeout is revoked and retried',
     async (fixture) => {
+      await fixture.putVersion({ witnessMs: 0, proveMs: 1 });
       const worker = await fixture.worker('w1', 1);
       fixture.submit();
       const { lease } = await worker.assignment();

@@ -17,10 +17,10 @@ describe('unreadable inputs', () => {
   coordinatorTest(
     'a task without its input fails with data_corrupt, and the rest of its chunk completes',
     async (fixture) => {
+      const worker = await fixture.provenWorker('w1');
       const rows = [undefined, Uint8Array.of(1), Uint8Array.of(2)].map((input, i) =>
         fixture.submit({ groupKey: 'g', createdAt: new Date(1_000 + i), input }),
       );
-      const worker = await fixture.client('w1').join(1, 50, 128);
       for (const lease of leasesOf(await worker.assignment()))
         await worker.complete(lease, proofs.proof, proofs.signals);
       await fixture.until(() => fixture.coordinator.status().outbox === 0);
@@ -31,27 +31,14 @@ describe('unreadable inputs', () => {
     },
   );
 
-  coordinatorTest("a missing input does not lower the assigned worker's trust", async (fixture) => {
-    const reliable = await fixture.worker('reliable', 1);
-    fixture.submit();
-    await reliable.complete((await reliable.assignment()).lease, proofs.proof, proofs.signals);
-    const lost = fixture.submit({ input: undefined });
-    await fixture.until(() => lost.status === 'failed');
-    fixture.submit();
-    await reliable.assignment(1);
-    const failing = await fixture.worker('failing', 1);
-    const retried = fixture.submit({ priority: 9 });
-    const { lease } = await failing.assignment();
-    await failing.drain();
-    await failing.fail(lease, 'prover_crashed');
-    await fixture.until(
-      () =>
-        retried.notBeforeMs !== null && retried.notBeforeMs < Date.now() && fixture.coordinator.status().outbox === 0,
-    );
-    // The retried task waits for the reliable worker, which is busy, so a new worker gets the lower-priority task.
-    const later = fixture.submit({ priority: 0 });
-    const newcomer = await fixture.worker('new', 1);
-    assert.equal((await newcomer.assignment()).lease.taskId, later.id);
+  coordinatorTest('missing inputs do not count against the assigned worker', async (fixture) => {
+    await fixture.worker('busy', 1);
+    const held = fixture.submit();
+    await fixture.until(() => held.status === 'assigned');
+    await fixture.worker('w1', 1);
+    const lost = [0, 1, 2].map(() => fixture.submit({ input: undefined }));
+    await fixture.until(() => lost.every(({ status }) => status === 'failed'));
+    assert.equal((await fixture.store.workerRequests.send('show', { workerId: 'w1' })).state, 'active');
   });
 
   for (const code of ['encryption_key_missing', 'encryption_key_wrong'] as const) {

@@ -171,15 +171,9 @@ export class HonestWorker {
     return this;
   }
 
-  /** Stops or resumes assignments to this worker. */
-  async setDraining(draining: boolean): Promise<void> {
-    this.client.draining = draining;
-    await this.client.heartbeat([], draining);
-  }
-
   /** Drains the worker and disconnects it. */
   async leave(): Promise<void> {
-    await this.setDraining(true);
+    await this.client.drain();
     this.stop();
   }
 

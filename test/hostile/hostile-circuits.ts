@@ -117,7 +117,7 @@ async function startNetwork(): Promise<void> {
     const worker = await startWorker({
       id,
       coordinatorAddresses: [`${HOST}:${coordinator.grpcPort}`],
-      prover: closeLater(await createProver({ backend: 'wasm', threads: 1 })),
+      prover: closeLater(await createProver({ backend: 'wasm', threads: 1, hasSpareThread: true })),
       artifacts: await openDirectoryArtifacts(join(dir, id)),
       memoryBytes: 2 ** 30,
       softwareVersion: VERSION,
@@ -156,7 +156,7 @@ async function attack(circuitId: string, inputs: readonly (typeof BENIGN_INPUT)[
 
 /**
  * Runs one task as Alice for each callback in `reports`. A scripted worker receives each task first, and the callback
- * sends that worker's false report. The worker holds all leases before its first report, since its lies will pause it.
+ * sends that worker's false report. The worker holds all leases before its first report, since its lies can eject it.
  */
 async function runWithLiar(reports: readonly ((liar: FakeWorker, lease: Lease) => Promise<unknown>)[]): Promise<void> {
   const liar = new FakeWorker(coordinator.grpcPort, 'liar');
@@ -175,7 +175,7 @@ async function runWithLiar(reports: readonly ((liar: FakeWorker, lease: Lease) =
 async function waitingReason(taskId: string): Promise<string> {
   for (; ; await sleep(50)) {
     const { waiting_reason: waitingReason, status } = await mallory.getTask(taskId);
-    if (waitingReason?.includes('circuit')) return waitingReason;
+    if (waitingReason?.includes('circuit') && !waitingReason.includes('to confirm')) return waitingReason;
     assert.notEqual(status, 'failed');
   }
 }
@@ -196,6 +196,24 @@ export function hostileCircuitTests(size: 'small' | 'full'): void {
     const metrics = await (await fetch(`http://${HOST}:${coordinator.httpPort}/metrics`)).text();
     const [, invalidProofs] = /^\w*coordinator_bad_proofs_total\S* (\d+)$/m.exec(metrics) ?? [];
     assert.equal(Number(invalidProofs), forgeries, 'no proof from an honest worker counts towards quarantine');
+  });
+
+  test("while every thread runs an endless calculator, another owner's task is proved in a spare slot", async () => {
+    const { zkey, wasm } = await hostileCircuit('loop');
+    await mallory.addCircuit({ circuit_id: 'endless', zkey, wasm, timeout: '2m' });
+    const request = { circuit_id: 'endless', input: TRIGGER_INPUT, fresh: true };
+    const ids = await Promise.all(HONEST_WORKERS.map(async () => (await mallory.submitProof(request)).task_id));
+    for (const id of ids) while ((await mallory.getTask(id)).status !== 'in_progress') await sleep(50);
+    assert.equal((await proveHonestTask()).attempt, 1);
+    for (const id of ids) {
+      await mallory.cancelTask(id);
+      await mallory.waitForTask(id);
+      const { events = [] } = (await store.tasks.taskHistory(id)) ?? {};
+      assert.deepEqual(
+        events.map(({ kind }) => kind),
+        ['assigned', 'started', 'cancelled'],
+      );
+    }
   });
 
   test('a witness calculator cannot retain the input of an earlier task', async () => {

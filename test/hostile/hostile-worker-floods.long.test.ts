@@ -58,7 +58,9 @@ describe('RPC floods against the coordinator', () => {
         ok: 40,
       });
       const responses = await flood(500, async (n) => await flooder.heartbeat([], n % 2 === 0));
-      assert.deepEqual(Object.keys(responses).sort(), ['ok', 'overloaded']);
+      // Only the calls that arrive before the first change is committed use up Raft entries.
+      const { ok = 0, overloaded = 0 } = responses;
+      assert.ok(ok + overloaded === 500 && ok > 250, JSON.stringify(responses));
     });
     flooder.disconnect();
   });

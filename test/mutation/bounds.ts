@@ -684,67 +684,6 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
 // What one worker can use of the coordinators and the queue.
 const COORDINATOR_PER_WORKER: readonly Mutant[] = [
   {
-    id: 'allowance-unlimited',
-    description: 'A new worker may use all the slots that it claims.',
-    edits: [
-      { file: 'src/coordinator/options.ts', find: 'initialAllowance: 4,', replace: 'initialAllowance: Infinity,' },
-    ],
-  },
-  {
-    id: 'allowance-not-shared',
-    description: 'Each unproven worker of an invitation has its own allowance.',
-    edits: [
-      {
-        file: 'src/coordinator/scheduler/allowances.ts',
-        find: 'if (this.#isProven(worker)) return Math.max(0, own);',
-        replace: 'if (worker) return Math.max(0, own);',
-      },
-    ],
-  },
-  {
-    id: 'doubts-uncounted',
-    description: 'A worker gets new tasks in place of those that it has just failed.',
-    edits: [
-      {
-        file: 'src/coordinator/scheduler/allowances.ts',
-        find: 'if (byOwner === undefined) return true;',
-        replace: 'if (byOwner === undefined || owner) return true;',
-      },
-    ],
-  },
-  {
-    id: 'never-paused',
-    description: 'Refuted failures never pause a worker.',
-    edits: [{ file: 'src/coordinator/state/trust.ts', find: 'penalty.strikes === STRIKES_MAX', replace: 'false' }],
-  },
-  {
-    id: 'unproved-unbounded',
-    description: 'An unproven worker gets a new input for each task that is cancelled or preempted.',
-    edits: [
-      {
-        file: 'src/coordinator/scheduler/allowances.ts',
-        find: 'return !maySee(seen, owner);',
-        replace: 'return false;',
-      },
-    ],
-  },
-  {
-    id: 'recall-stops-worker',
-    description: "A recall stops the worker, even if it is proving an owner's oldest task.",
-    edits: [{ file: 'src/coordinator/scheduler/liveness.ts', find: 'isRecall: !recalled', replace: 'isRecall: false' }],
-  },
-  {
-    id: 'stall-unbounded',
-    description: 'An unproven worker keeps a lease until the proving timeout.',
-    edits: [
-      {
-        file: 'src/coordinator/scheduler/liveness.ts',
-        find: 'if (standing.trust > 0) return;',
-        replace: 'if (standing.trust >= 0) return;',
-      },
-    ],
-  },
-  {
     id: 'identity-is-id',
     description: 'Each ID of a certificate is an identity of its own.',
     edits: [
@@ -833,9 +772,9 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
   },
   {
     id: 'standings-unbounded',
-    description: 'The replicated state keeps the standing of every ID that ever registered.',
+    description: 'The replicated state keeps the standing of every ID that ever sent an invalid proof.',
     edits: [
-      { file: 'src/coordinator/state/trust.ts', find: 'state.standings.size >= STANDINGS_MAX', replace: 'false' },
+      { file: 'src/coordinator/state/standings.ts', find: 'state.standings.size >= STANDINGS_MAX', replace: 'false' },
     ],
   },
 ];

@@ -423,9 +423,9 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'A failure counts against a worker although the task proved to be bad.',
     edits: [
       {
-        file: 'src/coordinator/state/apply.ts',
-        find: 'dropDoubts(state, lease.taskId);',
-        replace: '',
+        file: 'src/coordinator/leader.ts',
+        find: "fault !== 'worker' &&",
+        replace: "fault !== 'worker' && fault !== 'input' &&",
       },
     ],
   },

@@ -1,11 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { readyFromStart, type Store, type TaskEvent } from '../../src/store/index.ts';
+import type { Fault } from '../../src/tasks/index.ts';
 import { auditRows, execute } from '../support/postgres.ts';
 import { assigned, completed, failed, pending, sampleTask } from '../support/store-samples.ts';
 import { databasePerTest, eventually } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
+const failuresOf = (...faults: Fault[]) => ({
+  excused: 0,
+  recent: faults.map((fault) => ({ workerId: 'w1', fault, code: 'internal' })),
+});
 
 describe('task cancellation, resubmission and history', () => {
   let connectionString: string;
@@ -83,14 +88,30 @@ describe('task cancellation, resubmission and history', () => {
     assert.match(await reason(), /queued for a free slot/);
     await project(pending(id, 1, { errorCode: 'prover_crashed', notBeforeMs: Date.now() + 60_000 }));
     assert.match(await reason(), /prover_crashed; the task is retried after a delay/);
-    await project(pending(id, 2, { errorCode: 'invalid_input', notBeforeMs: 1 }));
-    assert.match(await reason(), /invalid_input; the retry is queued/);
+    await project(pending(id, 2, { errorCode: 'internal', notBeforeMs: 1, failures: failuresOf('worker') }));
+    assert.match(await reason(), /internal; the retry is queued/);
     await project(pending(id, 3, { errorCode: 'preempted', notBeforeMs: 1 }));
     assert.match(await reason(), /preempted/);
+    await project(pending(id, 4, { errorCode: 'shutting_down', notBeforeMs: 1 }));
+    assert.match(await reason(), /a stopping worker returned the task/);
+    await project(pending(id, 5, { errorCode: 'invalid_input', notBeforeMs: 1, failures: failuresOf('input') }));
+    assert.match(await reason(), /invalid_input.*waits for another worker to confirm it/);
     await execute(connectionString, "UPDATE cluster_status SET updated_at = now() - interval '1 minute'");
     assert.match(await reason(), /no coordinator/);
-    await project(assigned(id, 4));
+    await project(assigned(id, 6));
     assert.equal(await reason(), '');
+  });
+
+  test('readyTasks can omit the tasks whose input or circuit fault awaits confirmation', async () => {
+    const ids = [await insert('new')];
+    for (const fault of ['infrastructure', 'input', 'circuit'] as const) {
+      const id = await insert(fault);
+      await project(pending(id, ids.push(id), { notBeforeMs: 1, failures: failuresOf('worker', fault) }));
+    }
+    for (const exceptUnconfirmed of [false, true]) {
+      const ready = await store.scheduling.readyTasks(readyFromStart('alice'), 10, { exceptUnconfirmed });
+      assert.deepEqual(new Set(ready.map(({ id }) => id)), new Set(exceptUnconfirmed ? ids.slice(0, 2) : ids));
+    }
   });
 
   test('repeated preemption adds to the usage, but not to the history [mutant:preemptions-kept]', async () => {

@@ -19,16 +19,17 @@ beforeEach(async () => {
 const worker = (overrides: Partial<StartOverrides> = {}) => registeredWorker(leader, overrides);
 
 describe('worker shutdown', () => {
-  it('a draining worker finishes its running task, and returns queued and newly assigned tasks to the leader', async () => {
+  it('a draining worker finishes its running tasks, and returns queued and newly assigned tasks to the leader', async () => {
     const { prover, open } = gatedProver();
     const started = await worker({ prover, concurrency: 1, drainMs: HOUR_MS, flushMs: HOUR_MS });
-    const [running, queued, late] = [0, 1, 2].map(() => assignmentFor('w1', circuit));
-    assert.ok(running && queued && late);
+    const [running, spare, queued, late] = [0, 1, 2, 3].map(() => assignmentFor('w1', circuit));
+    assert.ok(running && spare && queued && late);
     leader.assign(running);
+    leader.assign(spare);
     leader.assign(queued);
     await leader.until(
-      () => prover.active === 1 && started.state().queued === 1,
-      'one task is running and one is queued',
+      () => prover.active === 2 && started.state().queued === 1,
+      'two tasks are running and one is queued',
     );
     const closed = started.close();
     await leader.until(() => leader.heartbeats.at(-1)?.draining === true, 'a heartbeat announces the drain');
@@ -43,8 +44,8 @@ describe('worker shutdown', () => {
     await closed;
     assert.deepEqual(
       leader.completions.map(({ lease }) => lease),
-      [running.lease],
-      'the running task should be reported',
+      [running.lease, spare.lease],
+      'the running tasks should be reported',
     );
     const acknowledged = leader.of<{ lease: Lease }>('acknowledgeTask').map(({ lease }) => lease.taskId);
     assert.ok(!acknowledged.includes(late.lease?.taskId ?? ''), 'the late assignment should not be acknowledged');

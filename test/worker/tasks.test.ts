@@ -110,21 +110,21 @@ describe('assignments', () => {
     await leader.until(() => leader.completions.length === 1, 'the proof is reported');
   });
 
-  it('assignments beyond the concurrency limit are acknowledged and queued', async () => {
+  it('assignments beyond the slots and the spare slot are acknowledged and queued', async () => {
     const { prover, open: openGate } = gatedProver();
     const { leader, worker } = await setUp({ concurrency: 2 }, prover);
     for (let i = 0; i < 7; i += 1) leader.assign(assignmentFor('w1', circuit));
     await leader.until(
-      () => leader.of('acknowledgeTask').length >= 5 && prover.active === 2,
+      () => leader.of('acknowledgeTask').length >= 4 && prover.active === 3,
       'the queued tasks are acknowledged',
     );
-    assert.deepEqual([worker.state().running, worker.state().queued], [2, 5]);
+    assert.deepEqual([worker.state().running, worker.state().queued], [3, 4]);
     const before = leader.heartbeats.length;
     await leader.until(() => leader.heartbeats.length > before + 1, 'more heartbeats arrive');
     assert.equal(leader.heartbeats.at(-1)?.heldLeases.length, 7);
     openGate();
     await leader.until(() => leader.completions.length === 7, 'all proofs are reported');
-    assert.equal(prover.activeMax, 2);
+    assert.equal(prover.activeMax, 3);
   });
 
   it('a worker does not acknowledge assignments that arrive while its task queue is full [mutant:worker-queue-unbounded]', async () => {
@@ -132,11 +132,11 @@ describe('assignments', () => {
     const clock = new FakeClock();
     const { leader, worker } = await setUp({ concurrency: 1, queueMax: 2, clock }, prover);
     for (let i = 0; i < 6; i += 1) leader.assign(assignmentFor('w1', circuit));
-    await leader.until(() => prover.active === 1, 'proving has started');
+    await leader.until(() => prover.active === 2, 'proving has started');
     await clock.advance(1_000);
     await leader.until(() => leader.of('acknowledgeTask').length >= 2, 'the queued tasks are acknowledged');
     assert.deepEqual([leader.of('acknowledgeTask').length, worker.state().queued], [2, 2]);
-    assert.equal(prover.statements.length, 1);
+    assert.equal(prover.statements.length, 2);
   });
 
   it('an invalid assignment is reported as a failure and does not affect the next one', async () => {
@@ -207,11 +207,11 @@ describe('lease revocation', () => {
     it(`running and queued tasks stop without a report when their leases are ${how} by the leader`, async () => {
       const { prover } = gatedProver();
       const { leader, worker } = await setUp({ concurrency: 1 }, prover);
-      const assignments = [assignmentFor('w1', circuit), assignmentFor('w1', circuit)];
+      const assignments = [0, 1, 2].map(() => assignmentFor('w1', circuit));
       for (const assignment of assignments) leader.assign(assignment);
       await leader.until(
-        () => prover.active === 1 && worker.state().queued === 1,
-        'one task is running and one is queued',
+        () => prover.active === 2 && worker.state().queued === 1,
+        'two tasks are running and one is queued',
       );
       if (how === 'dropped') leader.drop = assignments.map(({ lease }) => lease);
       else if (how === 'cancelled') {
@@ -220,7 +220,7 @@ describe('lease revocation', () => {
         leader.keep = () => [];
         leader.endStreams();
       }
-      await leader.until(() => prover.active === 0 && worker.state().queued === 0, 'both tasks have stopped');
+      await leader.until(() => prover.active === 0 && worker.state().queued === 0, 'all tasks have stopped');
       await leader.until(() => leader.heartbeats.at(-1)?.heldLeases.length === 0, 'heartbeats list no leases');
       assert.deepEqual([leader.completions.length, leader.failures.length], [0, 0]);
     });

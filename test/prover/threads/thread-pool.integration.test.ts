@@ -171,6 +171,23 @@ describe('ThreadPool', () => {
     await Promise.all(blocked);
   });
 
+  it('ThreadPool with hasSpareThread runs one more call, and only beside slow calls', async (t) => {
+    const spare = new ThreadPool<TestCalls, unknown>({ file: FILE, threads: 1, hasSpareThread: true, queueMax: 9 });
+    t.after(() => spare.close());
+    const gate = new Int32Array(new SharedArrayBuffer(4));
+    const block = () => spare.run({ kind: 'block', gate }, LONG);
+    const echo = (timeoutMs: number) => spare.run({ kind: 'echo', value: 1 }, { timeoutMs });
+    const [first, beside] = [block(), echo(20_000)];
+    assert.deepEqual([spare.running, spare.waiting], [1, 1]);
+    assert.equal((await beside).value, 1);
+    const second = block();
+    await assert.rejects(echo(500), isCodedError('prover_timeout'));
+    assert.equal(spare.running, 2);
+    Atomics.store(gate, 0, 1);
+    Atomics.notify(gate, 0);
+    await Promise.all([first, second]);
+  });
+
   it('ThreadPool terminates a call that exceeds its timeout', async () => {
     await assert.rejects(pool.run({ kind: 'spin' }, { timeoutMs: 100 }), isCodedError('prover_timeout', /100 ms/));
     await pool.run({ kind: 'echo', value: 1 }, LONG);
