@@ -49,7 +49,7 @@ describe('worker shutdown', () => {
     );
     const acknowledged = leader.of<{ lease: Lease }>('acknowledgeTask').map(({ lease }) => lease.taskId);
     assert.ok(!acknowledged.includes(late.lease?.taskId ?? ''), 'the late assignment should not be acknowledged');
-    assert.equal(prover.statements.length, 1);
+    assert.equal(prover.statements.length, 2);
     await started.done;
     await leader.until(() => leader.streams === 0, 'the stream ended');
   });

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { healthLines } from '../../src/cli/worker-view.ts';
 import { toBytesBE, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import type { Lease } from '../../src/common/rpc/index.ts';
@@ -113,7 +114,10 @@ describe('assignments', () => {
   it('assignments beyond the slots and the spare slot are acknowledged and queued', async () => {
     const { prover, open: openGate } = gatedProver();
     const { leader, worker } = await setUp({ concurrency: 2 }, prover);
-    for (let i = 0; i < 7; i += 1) leader.assign(assignmentFor('w1', circuit));
+    for (let i = 0; i < 3; i += 1) leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => prover.active === 3, 'the spare slot is in use');
+    assert.match(healthLines(worker.state()).join('\n'), /State +active.*Slots +3 of 2 in use/s);
+    for (let i = 0; i < 4; i += 1) leader.assign(assignmentFor('w1', circuit));
     await leader.until(
       () => leader.of('acknowledgeTask').length >= 4 && prover.active === 3,
       'the queued tasks are acknowledged',
