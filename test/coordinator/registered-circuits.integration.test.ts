@@ -403,11 +403,11 @@ describe('scheduling by cost', () => {
     async (fixture) => {
       const cost = { witnessMs: 5_000, proveMs: 95_000, loadMs: 100_000, witnessBytes: 100 * MIB };
       const [slow, timed] = [await addCircuit(fixture, cost), await addCircuit(fixture, cost)];
-      timed.update({ timeoutMs: 3_500_000 });
+      timed.update({ timeoutMs: 5_500_000 });
       const worker = await addWorker(fixture, 'a', { slots: 2, memoryBytes: 40n });
       for (const [circuit, attemptMs, witnessMs] of [
-        [slow, 3_000_000n, 150_000n],
-        [timed, 3_530_000n, 3_500_000n],
+        [slow, 5_000_000n, 250_000n],
+        [timed, 5_530_000n, 5_500_000n],
       ] as const) {
         circuit.submit();
         const { lease, timeoutMs, preparationMs, witnessLimits } = await worker.next();
@@ -415,7 +415,7 @@ describe('scheduling by cost', () => {
           [timeoutMs, witnessLimits],
           [attemptMs, { timeoutMs: witnessMs, memoryBytes: BigInt(164 * MIB) }],
         );
-        assert.ok(preparationMs > 2_700_000n);
+        assert.ok(preparationMs > 4_500_000n);
         await worker.client.start(lease);
       }
     },

@@ -30,8 +30,11 @@ export interface Expectation {
   readonly retries?: number;
 }
 
-/** Factors by which a worker may be slower than the circuit's cost, before and after its speed is measured. */
-const SLOWDOWN_MAX = { unmeasured: 30, measured: 10 };
+/**
+ * Factors by which a worker may be slower than the circuit's cost, before and after its speed is measured. The first
+ * suffices for a machine that is 20 times slower and shares its only CPU with the task in its spare slot.
+ */
+const SLOWDOWN_MAX = { unmeasured: 50, measured: 10 };
 /** Factor by which a worker may be slower than measured. A proof gets fewer threads when its worker fills up. */
 const VARIATION_MAX = 4;
 /** Factors by which a deadline can grow: in all, and by a worker's misses alone, which a stalling worker chooses. */
