@@ -519,7 +519,8 @@ export class Leader {
     const { replica, now } = this.#options;
     const { workerId, epoch } = lease;
     const { spec, failures } = this.#taskOf(lease);
-    if (code === 'prover_timeout') this.speeds.missed(workerId, spec.circuitDigest, this.leases.ageMs(lease, now()));
+    if (code === 'prover_timeout' || code === 'witness_timeout')
+      this.speeds.missed(workerId, spec.circuitDigest, this.leases.ageMs(lease, now()));
     if (fault !== 'worker' && !(fault === 'infrastructure' && reported)) return;
     // A crash is attributed to the registered circuits that were running, if they have one owner.
     const isCrash = CRASH_CODES.has(code);

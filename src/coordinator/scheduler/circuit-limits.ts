@@ -49,8 +49,8 @@ const SHARING_MS = 30_000;
 
 /**
  * Computes the limits of an assignment. The deadlines in `defaults` come from the coordinator's settings, and are
- * extended if the circuit or the worker needs more time. The calculator's limits are the same on every worker, because
- * exceeding them is a fault of the circuit.
+ * extended if the circuit or the worker needs more time. So is the calculator's time limit, unless the circuit's owner
+ * registered one.
  */
 export function circuitLimits(
   { cost, manifest, timeoutMs }: ScheduledVersion,
@@ -68,7 +68,8 @@ export function circuitLimits(
   );
   const preparationMs = (zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX.unmeasured * cost.loadMs;
   const memoryBytes = witnessBytesMax(manifest, cost);
-  const witnessMs = Math.ceil(timeoutMs ?? Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX.unmeasured * cost.witnessMs));
+  const witnessBaseMs = Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX.unmeasured * cost.witnessMs);
+  const witnessMs = Math.ceil(timeoutMs ?? witnessBaseMs * (missedMs > 0 ? GROWTH_MAX.missed : 1));
   return {
     staleMs: Math.ceil(Math.max(hasCircuit ? Math.min(defaults.staleMs, grownMs) : defaults.staleMs, preparationMs)),
     timeoutMs: Math.ceil(Math.min(grownMs, GROWTH_MAX.total * baseMs)),
