@@ -42,6 +42,8 @@ export interface Contention {
   readonly weightOf: (owner: string) => number;
   /** Returns whether an owner's assignments must not be ended for this task yet. */
   readonly isExempt?: (owner: string) => boolean;
+  /** Returns the running time that an owner may lose to an owner that already has a slot. */
+  readonly lossMsMax?: (owner: string) => number;
 }
 
 export interface Preemption {
@@ -59,7 +61,7 @@ export interface Preemption {
  * worker's spare slot loses no work at all. It is available if the worker runs a slow assignment, and none of this owner.
  */
 export function choosePreemption(task: TaskView, contention: Contention): Preemption | undefined {
-  const { holdings, reservations, isExempt } = contention;
+  const { holdings, reservations, isExempt, lossMsMax } = contention;
   const shares = new Shares(task.owner, contention);
   const hasSlot = shares.holdings.some(({ owner }) => owner === task.owner);
   if (hasSlot && !shares.hasRoom(task.owner)) return undefined;
@@ -85,6 +87,7 @@ export function choosePreemption(task: TaskView, contention: Contention): Preemp
     for (const holding of due.toReversed()) {
       if (fits()) break;
       if (oldest.has(holding) || holding.owner === task.owner || isExempt?.(holding.owner)) continue;
+      if (hasSlot && lossMsMax && lostMs([...victims, holding]) > lossMsMax(holding.owner)) continue;
       if (shares.exceeds(holding.owner, victims)) victims.push(holding);
     }
     if (fits() && (best === undefined || lostMs(victims) < lostMs(best.victims)))

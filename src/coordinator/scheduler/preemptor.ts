@@ -49,6 +49,8 @@ const OWNERS_MAX = 8;
 const TASKS_MAX = 4;
 /** Time for which an owner counts as recently preempted. */
 const RECENT_MS = 600_000;
+/** Part of the slot time since its last preemption that an owner may lose to an owner that already has a slot. */
+const LOSS_MAX = 0.05;
 
 export class Preemptor {
   readonly #options: PreemptorOptions;
@@ -106,13 +108,16 @@ export class Preemptor {
       const rows = await this.#nextTasks(owner);
       const all = { holdings: this.#holdings(), reservations: scheduler.reservations.list(), weightOf };
       const workers = fleet.workers();
+      const sparedMs = (rival: string): number => now() - (this.#preemptedMs.get(rival) ?? Number.NEGATIVE_INFINITY);
       let tails: (readonly LeaseRef[])[] = [];
       for (const { row, task } of rows) {
         if (this.#options.replica.state.tasks.has(row.id) || window.has(row.id)) continue;
         const isExempt = (rival: string): boolean =>
-          Math.abs(wallNow() - row.createdAt.getTime()) < PATIENCE_MS &&
-          now() - (this.#preemptedMs.get(rival) ?? Number.NEGATIVE_INFINITY) < RECENT_MS;
-        const contention = { ...all, isExempt, workers: policy.candidates(task, workers) };
+          Math.abs(wallNow() - row.createdAt.getTime()) < PATIENCE_MS && sparedMs(rival) < RECENT_MS;
+        const candidates = policy.candidates(task, workers);
+        const slots = candidates.reduce((sum, worker) => sum + worker.slots, 0);
+        const lossMsMax = (rival: string): number => LOSS_MAX * slots * Math.min(sparedMs(rival), RECENT_MS);
+        const contention = { ...all, isExempt, lossMsMax, workers: candidates };
         const preemption = choosePreemption(task, contention);
         if (preemption === undefined) {
           if (tails.length === 0) tails = chooseChunkTails(task, contention);
