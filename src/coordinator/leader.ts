@@ -252,7 +252,7 @@ export class Leader {
       heartbeatTimeoutMs: limits['coordinator.heartbeat_timeout'],
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
       reassignTimeoutMs: limits.reassignTimeoutMs,
-      ableToRun: ({ spec }) => fleet.ableToRun(spec),
+      ableToRun: ({ spec }) => [...fleet.ableToRun(spec)],
       now,
       logger,
     });

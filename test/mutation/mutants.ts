@@ -392,7 +392,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'fault-unconfirmed',
     description: 'One worker can fail a task although another worker could confirm the fault.',
-    edits: [{ file: 'src/coordinator/service/faults.ts', find: 'untried.length === 0', replace: 'true' }],
+    edits: [{ file: 'src/coordinator/service/faults.ts', find: '!claimants.has(worker.identity)', replace: 'false' }],
   },
   {
     id: 'fault-self-confirmed',

@@ -151,10 +151,10 @@ export class Fleet {
     return { owner, isDedicated, circuitDigest, cost, kind: payload.kind, failures: [] };
   }
 
-  /** Returns the workers that could receive the task if they were idle. */
-  ableToRun(spec: TaskSpec): Worker[] {
+  /** Yields the workers that could receive the task if they were idle. */
+  *ableToRun(spec: TaskSpec): Generator<Worker> {
     const task = this.taskViewOf(spec);
-    return [...this.#able(task)].filter(({ id }) => this.#admits(id, task));
+    for (const worker of this.#able(task)) if (this.#admits(worker.id, task)) yield worker;
   }
 
   /** Returns whether an eligible worker can run the task, and has one of the circuit breaker's `states` for it. */

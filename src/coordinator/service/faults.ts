@@ -23,14 +23,15 @@ type Reporter = Pick<Failure, 'identity' | 'invitation'>;
  * Decides whether a reported input or circuit fault fails the task. `able` lists the workers that could run the task.
  * Two identities of one invitation confirm a fault only if no worker of another invitation is left to try the task.
  */
-export function evaluateClaim(report: Failure, earlier: readonly Failure[], able: readonly Reporter[]): FaultVerdict {
+export function evaluateClaim(report: Failure, earlier: readonly Failure[], able: Iterable<Reporter>): FaultVerdict {
   const claims = earlier.filter((failure) => claimsUnprovable(failure) && failure.identity !== report.identity);
   const agreeing = claims.filter(({ fault }) => fault === report.fault);
   const claimants = new Set([report, ...claims].map(({ identity }) => identity));
-  const untried = able.filter(({ identity }) => !claimants.has(identity));
   const isUnrelated = ({ invitation }: Reporter): boolean => invitation !== report.invitation;
-  if (agreeing.some(isUnrelated) || (agreeing.length > 0 && !untried.some(isUnrelated))) return 'confirmed';
-  return untried.length === 0 ? 'unconfirmed' : 'retry';
+  if (agreeing.some(isUnrelated)) return 'confirmed';
+  for (const worker of able)
+    if (!claimants.has(worker.identity) && (agreeing.length === 0 || isUnrelated(worker))) return 'retry';
+  return agreeing.length > 0 ? 'confirmed' : 'unconfirmed';
 }
 
 const CRASH_CODES: ReadonlySet<string> = new Set<ErrorCode>([
