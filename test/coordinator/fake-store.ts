@@ -52,7 +52,7 @@ export interface FakeRow extends ReadyTask {
 const ENDED: readonly TaskStatus[] = ['completed', 'failed', 'cancelled'];
 
 /** The queue of administrators' requests. A request waits until a leader claims it, and never expires. */
-class FakeWorkerRequests implements WorkerRequestQueue {
+export class FakeWorkerRequests implements WorkerRequestQueue {
   readonly #events = new EventEmitter();
   readonly #waiting: WorkerRequest[] = [];
 

@@ -684,6 +684,28 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
 // What one worker can use of the coordinators and the queue.
 const COORDINATOR_PER_WORKER: readonly Mutant[] = [
   {
+    id: 'never-ejected',
+    description: 'Consecutive failures never eject a worker.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/circuit-breaker.ts',
+        find: 'FAILURES_MAX = 3',
+        replace: 'FAILURES_MAX = Infinity',
+      },
+    ],
+  },
+  {
+    id: 'stall-unbounded',
+    description: 'A worker that has reported the start keeps a lease for as long as it sends heartbeats.',
+    edits: [
+      {
+        file: 'src/coordinator/scheduler/lease-table.ts',
+        find: 'nowMs - entry.startedMs >= timeoutMs',
+        replace: 'timeoutMs < 0',
+      },
+    ],
+  },
+  {
     id: 'identity-is-id',
     description: 'Each ID of a certificate is an identity of its own.',
     edits: [

@@ -1,0 +1,202 @@
+/** The database of a simulation. Its queries take virtual time, and use indexes so that long queues stay cheap. */
+import { claimsUnprovable } from '../../../src/coordinator/state/index.ts';
+import type {
+  CancelRequest,
+  ReadyFilter,
+  ReadyKey,
+  ReadyTask,
+  ScheduledVersion,
+  SchedulingStore,
+  TaskProjection,
+} from '../../../src/store/index.ts';
+import { FakeWorkerRequests } from '../fake-store.ts';
+import type { VirtualClock } from './clock.ts';
+
+export interface SimulatedTask {
+  row: ReadyTask;
+  readonly circuit: ScheduledVersion;
+  /** Whether the input violates a constraint. */
+  readonly isBad: boolean;
+  /** The last change that the leader wrote. */
+  written?: TaskProjection;
+  /** Time from the submission to the end of the task. */
+  latencyMs?: number;
+}
+
+const QUERY_MS = 2;
+/** Nothing reads the published status, so a slow write saves the time to describe 1,000 workers every second. */
+const STATUS_WRITE_MS = 60_000;
+const PRIORITY = 5;
+const BUILT_IN = { kind: 'merkle', root: '0', externalHash: '0' } as const;
+const REGISTERED = { kind: 'circuit', bound: '0', digest: '0'.repeat(64) } as const;
+const INPUT = new Uint8Array(1);
+
+const awaitsConfirmation = ({ failures }: ReadyTask): boolean =>
+  failures?.recent.some(({ fault }) => fault === 'input') === true;
+
+/** Returns the position of the first row after `id`. IDs increase with the time of submission. */
+function positionAfter(rows: readonly ReadyTask[], id: string): number {
+  let [low, high] = [0, rows.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((rows[middle] as ReadyTask).id <= id) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+export class SimulatedStore implements SchedulingStore {
+  readonly tasks = new Map<string, SimulatedTask>();
+  readonly unfinished = new Set<SimulatedTask>();
+  readonly versions = new Map<string, ScheduledVersion>();
+  readonly workerRequests = new FakeWorkerRequests();
+  readonly leaderStatus = {
+    publishStatus: () => this.#clock.sleep(STATUS_WRITE_MS),
+    sampleQueue: () => this.#clock.sleep(STATUS_WRITE_MS),
+    report: async () => {},
+  };
+  readonly #clock: VirtualClock;
+  /** Each owner's pending tasks whose retry delay is over, in queue order. */
+  readonly #ready = new Map<string, ReadyTask[]>();
+  readonly #cancelling = new Map<string, CancelRequest>();
+  readonly #listeners = new Set<(owners: ReadonlySet<string>) => void>();
+  #cursor = 0;
+  #eligible = 0;
+  #backlogMs = 0;
+  #countedMs = 0;
+
+  constructor(clock: VirtualClock) {
+    this.#clock = clock;
+  }
+
+  /** Returns the total time for which a task was ready, other than to have its input fault confirmed. */
+  backlogMs(): number {
+    if (this.#eligible > 0) this.#backlogMs += this.#clock.nowMs - this.#countedMs;
+    this.#countedMs = this.#clock.nowMs;
+    return this.#backlogMs;
+  }
+
+  /** Counts an owner's tasks that wait for their first attempt. */
+  untried(owner: string): number {
+    return this.#ready.get(owner)?.filter(({ attempt }) => attempt === 0).length ?? 0;
+  }
+
+  /** Inserts a task for each element of `areBad`. */
+  insert(owner: string, circuit: ScheduledVersion, areBad: readonly boolean[]): SimulatedTask[] {
+    this.#clock.after(QUERY_MS, () => {
+      for (const listener of this.#listeners) listener(new Set([owner]));
+    });
+    return areBad.map((isBad) => {
+      const row = {
+        id: `00000000-0000-0000-0000-${String(this.tasks.size + 1).padStart(12, '0')}`,
+        owner,
+        circuitId: circuit.circuitId,
+        circuitDigest: circuit.digest,
+        payload: circuit.owner === undefined ? BUILT_IN : REGISTERED,
+        groupKey: owner,
+        inputBytes: INPUT.length,
+        priority: PRIORITY,
+        attempt: 0,
+        requestId: owner,
+        createdAt: new Date(Date.now()),
+      };
+      const task = { row, circuit, isBad };
+      this.tasks.set(row.id, task);
+      this.unfinished.add(task);
+      this.#setReady(row, true);
+      return task;
+    });
+  }
+
+  cancel({ row }: SimulatedTask): void {
+    const { id: taskId, owner, requestId, attempt } = row;
+    this.#cancelling.set(taskId, { taskId, owner, requestId, attempt, by: owner, cancelRequestId: requestId });
+    this.#setReady(row, false);
+  }
+
+  async readyTasks(
+    after: readonly ReadyKey[],
+    limit: number,
+    { except, exceptCircuits, exceptUnconfirmed }: ReadyFilter = {},
+  ) {
+    await this.ping();
+    const excluded = new Set(except);
+    return after.flatMap(({ owner, priority, id }) => {
+      const rows = (priority === PRIORITY && this.#ready.get(owner)) || [];
+      const page: ReadyTask[] = [];
+      for (let i = positionAfter(rows, id); i < rows.length && page.length < limit; i++) {
+        const row = rows[i] as ReadyTask;
+        if (exceptUnconfirmed && row.failures?.recent.some(claimsUnprovable)) continue;
+        if (!excluded.has(row.id) && !exceptCircuits?.includes(row.circuitDigest)) page.push(row);
+      }
+      return page;
+    });
+  }
+
+  async readyOwners() {
+    await this.ping();
+    return { owners: [...this.#ready].flatMap(([owner, rows]) => (rows.length > 0 ? owner : [])), weights: new Map() };
+  }
+
+  async project(_cluster: unknown, expectedCursor: number, cursor: number, changes: readonly TaskProjection[]) {
+    await this.ping();
+    if (expectedCursor !== this.#cursor) return false;
+    this.#cursor = cursor;
+    for (const change of changes) this.#write(this.tasks.get(change.taskId) as SimulatedTask, change);
+    return true;
+  }
+
+  #write(task: SimulatedTask, change: TaskProjection): void {
+    const { status, attempt, failures, notBeforeMs, completedAtMs } = change;
+    if (!this.unfinished.has(task)) return;
+    this.#setReady(task.row, false);
+    task.written = change;
+    if (status === 'pending') {
+      task.row = { ...task.row, attempt, ...(failures && { failures }) };
+      const delayMs = (notBeforeMs ?? 0) - Date.now();
+      if (delayMs <= 0) this.#setReady(task.row, true);
+      else this.#clock.after(delayMs, () => task.written === change && this.#setReady(task.row, true));
+    } else if (completedAtMs !== null) {
+      task.latencyMs = completedAtMs - task.row.createdAt.getTime();
+      this.unfinished.delete(task);
+      this.#cancelling.delete(task.row.id);
+    }
+  }
+
+  #setReady(row: ReadyTask, isReady: boolean): void {
+    const rows = this.#ready.get(row.owner) ?? [];
+    this.#ready.set(row.owner, rows);
+    const position = positionAfter(rows, row.id);
+    if (isReady === (rows[position - 1] === row)) return;
+    if (isReady) rows.splice(position, 0, row);
+    else rows.splice(position - 1, 1);
+    this.backlogMs();
+    if (!awaitsConfirmation(row)) this.#eligible += isReady ? 1 : -1;
+  }
+
+  async inputs(taskIds: readonly string[]) {
+    await this.ping();
+    return new Map(taskIds.map((id) => [id, INPUT]));
+  }
+
+  async suspendCircuit(digest: string) {
+    this.versions.set(digest, { ...(this.versions.get(digest) as ScheduledVersion), isSuspended: true });
+  }
+
+  onInserted(listener: (owners: ReadonlySet<string>) => void) {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  readonly ping = () => this.#clock.sleep(QUERY_MS);
+  readonly time = async () => Date.now();
+  readonly circuitVersions = async () => this.versions;
+  readonly claimCluster = async (clusterId: string) => ({ clusterId, generation: 1, cursor: this.#cursor });
+  readonly cancelRequests = async () => [...this.#cancelling.values()];
+  readonly onCancelRequested = () => () => {};
+  // These serve restores, encryption and autoscaling, which are not simulated.
+  readonly leasedTasks = async () => [];
+  readonly countPending = async () => [];
+  readonly checkEncryptionKey = async () => {};
+  readonly publishCapacity = async () => {};
+}
