@@ -69,6 +69,8 @@ x-coordinator-settings: &coordinator-settings
   COORDINATOR_RAFT_CERT_FILE: /run/secrets/raft.crt
   COORDINATOR_RAFT_KEY_FILE: /run/secrets/raft.key
   COORDINATOR_RAFT_CA_FILE: /run/secrets/raft-ca.crt
+  # Docker can pass its proxy variables to every container, where workers and zkraft admin raft would use them.
+  no_proxy: &coordinator-hosts coordinator-1,coordinator-2,coordinator-3
 
 x-worker: &worker
   <<: *process
@@ -95,6 +97,7 @@ x-worker: &worker
         pids: 1024
 
 x-worker-settings: &worker-settings
+  no_proxy: *coordinator-hosts
   WORKER_COORDINATOR_ADDRESS: coordinator-1:9090,coordinator-2:9090,coordinator-3:9090
   ZKRAFT_WORKER_TOKEN_FILE: /run/secrets/worker-token
   ZKRAFT_TLS_CA_FILE: /run/secrets/grpc-ca.crt

@@ -8,6 +8,7 @@ import type { Socket } from 'node:net';
 import { promisify } from 'node:util';
 import { Metadata } from '@grpc/grpc-js';
 import { ZkraftError } from '../common/index.ts';
+import { proxyFor } from '../common/proxy.ts';
 import { RemoteError, raftAdmin } from '../common/rpc/index.ts';
 import { operatorChannel, type raftSecurity } from '../launch/raft.ts';
 import { usageError } from './options.ts';
@@ -41,16 +42,16 @@ export async function callRaft<Method extends RaftMethod>(
   const deadlineMs = QUERIES.includes(method) ? QUERY_TIMEOUT_MS : CHANGE_TIMEOUT_MS;
   let address = checkAddress(target.address);
   for (let hops = 0; ; hops += 1) {
+    const channel = operatorChannel(address, target.security);
     const sockets: Socket[] = [];
     const trackSocket = (event: unknown): void => void sockets.push((event as { readonly socket: Socket }).socket);
     subscribe(CLIENT_SOCKETS, trackSocket);
-    const { credentials, options, reason } = operatorChannel(address, target.security);
-    const client = new raftAdmin.RaftAdminServiceClient(address, credentials, options);
+    const client = new raftAdmin.RaftAdminServiceClient(channel.target, channel.credentials, channel.options);
     try {
       const send = promisify(client[method]).bind(client) as (...args: unknown[]) => Promise<RaftResponse<Method>>;
       return await send(request, new Metadata(), { deadline: Date.now() + deadlineMs });
     } catch (thrown) {
-      const error = reason(thrown);
+      const error = channel.reason(thrown);
       const leader = error instanceof RemoteError ? error.leaderGrpcAddress : undefined;
       if (error.code !== 'not_leader' || leader === undefined || leader === address || hops >= HOPS_MAX) {
         throw withHint(error, address, deadlineMs);
@@ -73,6 +74,7 @@ export async function callRaft<Method extends RaftMethod>(
 const CLIENT_SOCKETS = 'net.client.socket';
 
 function withHint(error: ZkraftError, address: string, deadlineMs: number): ZkraftError {
+  const proxy = proxyFor('grpc', address);
   switch (error.code) {
     case 'not_leader':
       return new ZkraftError(
@@ -82,7 +84,7 @@ function withHint(error: ZkraftError, address: string, deadlineMs: number): Zkra
     case 'request_timeout':
       return new ZkraftError(
         'request_timeout',
-        `${address} did not respond within ${deadlineMs / 1_000} s; its process may be paused or its disk stalled` +
+        `${address} did not respond${proxy ? ` through ${proxy.label}` : ''} within ${deadlineMs / 1_000} s; its process may be paused or its disk stalled` +
           (deadlineMs === CHANGE_TIMEOUT_MS
             ? '; the change may still take effect, so run zkraft admin raft list-peers before retrying'
             : ''),

@@ -1,6 +1,7 @@
 /** Explains in plain words why a worker has no leader, from the errors of its connection attempts. */
 import { quarantineAdvice, type WorkerAdvice, workerAdvice } from '../common/index.ts';
-import type { RemoteError } from '../common/rpc/index.ts';
+import { proxyFor } from '../common/proxy.ts';
+import { proxyProblemIn, type RemoteError } from '../common/rpc/index.ts';
 
 export type Condition = WorkerAdvice & { readonly state: string };
 
@@ -11,6 +12,7 @@ export interface Fault {
 }
 
 const CHECK_ADDRESS = 'Start the coordinators, or correct worker.coordinator_address.';
+const CHECK_PROXY = 'Check that variable, the proxy and the coordinators, or add the coordinators to no_proxy.';
 export const CHECK_NETWORK = 'Check that the coordinators run, and that no firewall blocks their port.';
 
 /** Patterns in the messages of gRPC, Node.js and OpenSSL, each with its problem and remedy. The first match applies. */
@@ -42,10 +44,15 @@ const TRANSPORT_FAULTS: readonly (readonly [RegExp, string, string])[] = [
 
 /**
  * Describes the error of a call to a coordinator. `usesTls` is undefined if the TLS settings are not in doubt, because
- * they have just worked or come from a join token.
+ * they have just worked or come from a join token. Throws `config_invalid` for an invalid proxy variable.
  */
 export function describeFault(address: string, error: RemoteError, usesTls?: boolean): Fault {
-  const fault = (problem: string, remedy: string): Fault => ({ problem: `${address} ${problem}`, remedy });
+  const proxy = error.isTyped ? undefined : proxyFor('grpc', address);
+  const proxyProblem = proxy && proxyProblemIn(error.message);
+  if (proxy && proxyProblem)
+    return { problem: `${address} is behind ${proxy.label}, which ${proxyProblem}`, remedy: CHECK_PROXY };
+  const subject = proxy ? `${address}, through ${proxy.label},` : address;
+  const fault = (problem: string, remedy: string): Fault => ({ problem: `${subject} ${problem}`, remedy });
   if (error.code === 'not_leader')
     return fault('is not the leader', 'If this lasts, start a majority of the coordinators.');
   if (error.isTyped)

@@ -5,8 +5,7 @@
  * or when its owner calls `end`. Calls in flight are then cancelled and new calls rejected.
  *
  * By default, grpc-js shares sockets among clients of the same address. Each `Connection` uses its own socket instead,
- * to avoid inheriting the reconnect backoff of an earlier connection. Proxy environment variables are ignored for this
- * internal traffic.
+ * to avoid inheriting the reconnect backoff of an earlier connection.
  */
 import {
   type CallOptions,
@@ -22,12 +21,12 @@ import {
   type ChannelSockets,
   type CircuitRef,
   CoordinatorServiceClient,
-  channelSockets,
   type FetchArtifactResponse,
   fromErrorDetail,
   fromServiceError,
   type Lease,
   type ListCircuitsResponse,
+  proxiedChannel,
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
@@ -97,11 +96,10 @@ export class Connection {
     this.ended = new Promise((resolve) => {
       this.#resolveEnded = resolve;
     });
-    this.#sockets = channelSockets(options.credentials ?? ChannelCredentials.createInsecure());
-    this.#client = new CoordinatorServiceClient(options.address, this.#sockets.credentials, {
-      'grpc.use_local_subchannel_pool': 1,
-      'grpc.enable_http_proxy': 0,
-      'grpc.service_config_disable_resolution': 1,
+    const channel = proxiedChannel(options.address, options.credentials ?? ChannelCredentials.createInsecure());
+    this.#sockets = channel;
+    this.#client = new CoordinatorServiceClient(channel.target, channel.credentials, {
+      ...channel.options,
       // Disable gRPC's automatic retries and the message buffering that they need. Callers do their own retries.
       'grpc.enable_retries': 0,
       'grpc.per_rpc_retry_buffer_size': 1,

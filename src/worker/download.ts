@@ -1,7 +1,7 @@
 /** Resumable downloads of circuit files, from the leader or from a presigned S3 URL that the leader supplies. */
-import { get as httpGet, type IncomingMessage } from 'node:http';
-import { get as httpsGet } from 'node:https';
+import type { IncomingMessage } from 'node:http';
 import { type BackoffOptions, backoffMs, systemCodeOf, ZkraftError } from '../common/index.ts';
+import { type HttpProxy, ProxyError, proxiedRequest, proxyForUrl } from '../common/proxy.ts';
 import type { FetchArtifactResponse } from '../common/rpc/index.ts';
 import { type Clock, sleep } from './clock.ts';
 import { isPermanentRejection } from './connection.ts';
@@ -89,18 +89,24 @@ async function* resumingChunks(options: DownloadOptions): AsyncGenerator<Uint8Ar
 /** Reads an S3 object from `offset`. The URL is a credential, so errors never include the URL. */
 async function* readUrl(url: string, offset: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
   let reason: string;
+  let proxy: HttpProxy | undefined;
   try {
+    const target = new URL(url);
+    proxy = proxyForUrl(target);
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      const get = url.startsWith('https:') ? httpsGet : httpGet;
       const headers = offset > 0 ? { range: `bytes=${offset}-` } : {};
-      const request = get(url, { headers, signal, timeout: STALLED_MS, agent: false }, resolve);
+      const request = proxiedRequest(target, { headers, signal, timeout: STALLED_MS }).on('response', resolve).end();
       request.on('error', reject).on('timeout', () => request.destroy());
     });
     if (response.statusCode === (offset > 0 ? 206 : 200)) return yield* response;
     response.destroy();
     reason = `S3 responded with HTTP ${response.statusCode}; check that the object exists, and check the s3 settings of the coordinators`;
   } catch (thrown) {
-    reason = `the connection to S3 failed (${systemCodeOf(thrown)}); check that workers can reach s3.endpoint`;
+    const isExplained = thrown instanceof ProxyError || thrown instanceof ZkraftError;
+    const detail = isExplained
+      ? `: ${thrown.message}`
+      : ` (${systemCodeOf(thrown)})${proxy ? ` through ${proxy.label}` : ''}`;
+    reason = `the connection to S3 failed${detail}; check that workers can reach s3.endpoint`;
   }
   throw new ZkraftError('storage_unavailable', reason);
 }

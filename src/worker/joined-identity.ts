@@ -29,10 +29,11 @@ import {
   systemCodeOf,
   ZkraftError,
 } from '../common/index.ts';
+import { openTunnel, proxyFor } from '../common/proxy.ts';
 import {
-  channelSockets,
   fromServiceError,
   JoinServiceClient,
+  proxiedChannel,
   RemoteError,
   type WorkerCertificate,
 } from '../common/rpc/index.ts';
@@ -260,15 +261,17 @@ async function callLeader<T>(
 }
 
 /** Returns the certificate with the pinned public key among those that a server presents. Sends no data. */
-function discoverCa(address: string, fingerprint: string, signal: AbortSignal): Promise<string> {
+async function discoverCa(address: string, fingerprint: string, signal: AbortSignal): Promise<string> {
   const host = hostOf(address);
   const port = Number(address.slice(address.lastIndexOf(':') + 1));
   const servername = isIP(host) === 0 ? { servername: host } : {};
-  const socket = connect({ host, port, ...servername, rejectUnauthorized: false, ALPNProtocols: ['h2'] });
+  const proxy = proxyFor('grpc', address);
+  const route = proxy === undefined ? { host, port } : { socket: await openTunnel(proxy, address, { signal }) };
+  const socket = connect({ ...route, ...servername, rejectUnauthorized: false, ALPNProtocols: ['h2'] });
   const cancel = (): void => void socket.destroy(new Error('the TLS handshake did not finish in time'));
   const timer = setTimeout(cancel, CALL_MS);
   signal.addEventListener('abort', cancel);
-  return new Promise<string>((resolve, reject) => {
+  return await new Promise<string>((resolve, reject) => {
     socket.on('error', (error) =>
       reject(new ZkraftError('coordinator_unavailable', `${systemCodeOf(error)} ${error.message}`)),
     );
@@ -323,12 +326,8 @@ function request(
   signal: AbortSignal,
   start: (client: JoinServiceClient, options: { deadline: number }, done: Done) => { cancel(): void },
 ): Promise<WorkerCertificate> {
-  const sockets = channelSockets(credentials);
-  const client = new JoinServiceClient(address, sockets.credentials, {
-    'grpc.use_local_subchannel_pool': 1,
-    'grpc.enable_http_proxy': 0,
-    'grpc.service_config_disable_resolution': 1,
-  });
+  const channel = proxiedChannel(address, credentials);
+  const client = new JoinServiceClient(channel.target, channel.credentials, channel.options);
   return new Promise<WorkerCertificate>((resolve, reject) => {
     const cancel = (): void => call.cancel();
     const call = start(client, { deadline: Date.now() + CALL_MS }, (error, response) => {
@@ -339,7 +338,7 @@ function request(
     signal.addEventListener('abort', cancel);
   }).finally(() => {
     client.close();
-    sockets.end();
+    channel.end();
   });
 }
 

@@ -7,6 +7,7 @@ import { raftAdmin } from '../../src/common/rpc/index.ts';
 import { createRaftAdminService } from '../../src/raft/index.ts';
 import { type ClusterNode, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
 import { zkraft } from '../support/cli.ts';
+import { startEgressProxy } from '../support/egress-proxy.ts';
 
 type Row = Readonly<Record<string, unknown>>;
 
@@ -50,6 +51,15 @@ describe('zkraft admin raft', () => {
   after(async () => {
     for (const server of servers) server.forceShutdown();
     await fixture.close();
+  });
+
+  it('zkraft admin raft uses the proxy, and its error names the proxy', async (t) => {
+    const proxy = await startEgressProxy();
+    t.after(() => proxy.close());
+    const address = addresses.get('a')?.replace('127.0.0.1', 'a.invalid') ?? '';
+    const status = (https_proxy: string) => zkraft(['admin', 'raft', 'status', '--address', address], { https_proxy });
+    assert.match((await status(proxy.url)).stdout, /Leader/);
+    assert.match((await status(proxy.address)).stderr, /the proxy [\d.:]+ \(https_proxy\), which requires valid/);
   });
 
   it('zkraft admin raft adds and promotes peers through the leader or a follower', async () => {

@@ -25,8 +25,11 @@ import {
 import { type CertificatePair, createCa, issueCertificate, keyFingerprint } from '../../src/common/x509/index.ts';
 import { UNAUTHENTICATED_MAX } from '../../src/coordinator/service/connections.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
+import { Connection } from '../../src/worker/connection.ts';
+import { describeFault } from '../../src/worker/connection-faults.ts';
 import { JoinedIdentity } from '../../src/worker/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
+import { useEgressProxy } from '../support/egress-proxy.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { ClusterFixture, whenServing } from './cluster-fixture.ts';
 import { FakeWorker } from './fake-worker.ts';
@@ -165,6 +168,44 @@ describe('join tokens', () => {
     assert.equal(statSync(join(dir, 'identity.json')).mode & 0o777, 0o600);
     // The certificate replaces the shared worker token.
     (await registerAs(identity.workerId, identity.access().credentials)).disconnect();
+  });
+
+  it('a worker joins, renews and calls the leader through a proxy, and its errors name the proxy', async (t) => {
+    const proxy = await useEgressProxy(t, 'HTTPS_PROXY');
+    const address = (await leaderAddress()).replace('127.0.0.1', 'zk.invalid');
+    const { token } = await invite({ addresses: [address] });
+    const identity = await open(token, newDir(), { timeoutMs: 0 });
+    await identity.renew();
+    const call = (credentials = identity.access().credentials): Promise<string> => {
+      const { workerId } = identity;
+      const connection = new Connection({
+        address,
+        workerId,
+        workerToken: undefined,
+        workerKey: sha256Hex('key'),
+        credentials,
+      });
+      t.after(() => connection.end(fromServiceError('done')));
+      return connection.listCircuits().then(
+        () => 'ok',
+        (error) => describeFault(address, error).problem,
+      );
+    };
+    assert.equal(await call(), 'ok');
+    assert.deepEqual(proxy.tunnels, Array(4).fill(address));
+    // The coordinator's certificate lists the address of the proxy, which must not count.
+    assert.match(await call(ssl(operator)), /\(HTTPS_PROXY\), has a certificate for another host name/);
+    for (const [proxyAddress, problem] of [
+      [proxy.address, 'requires valid credentials (HTTP 407)'],
+      ['127.0.0.1:1', 'cannot be reached (ECONNREFUSED)'],
+    ]) {
+      process.env.HTTPS_PROXY = `http://user:wrong@${proxyAddress}`;
+      const expected = `${address} is behind the proxy ${proxyAddress} (HTTPS_PROXY), which ${problem}`;
+      assert.equal(await call(), expected);
+      await assert.rejects(open(token, newDir(), { timeoutMs: 0 }), (error: Error) =>
+        error.message.startsWith(expected),
+      );
+    }
   });
 
   it('expired, used-up, cancelled and invented tokens are rejected', async () => {

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
+import type { TestContext } from 'node:test';
 
 export async function startEgressProxy() {
   const tunnels: string[] = [];
@@ -29,4 +30,17 @@ export async function startEgressProxy() {
       server.close();
     },
   };
+}
+
+/** Starts a proxy, and names it in the environment variable `variable` until the test ends. */
+export async function useEgressProxy(t: TestContext, variable: string) {
+  const proxy = await startEgressProxy();
+  const { env } = process;
+  const others = Object.entries(env).filter(([name]) => !/_proxy$/i.test(name));
+  process.env = { ...Object.fromEntries(others), [variable]: proxy.url };
+  t.after(() => {
+    process.env = env;
+    proxy.close();
+  });
+  return proxy;
 }

@@ -1,5 +1,8 @@
 /** Blob downloads over streams that fail, stall or deliver corrupt data. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { describe, it } from 'node:test';
 import { inspect } from 'node:util';
 import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
@@ -11,6 +14,7 @@ import {
 } from '../../src/common/rpc/index.ts';
 import { collectChunks } from '../../src/prover/index.ts';
 import { type DownloadOptions, download } from '../../src/worker/download.ts';
+import { useEgressProxy } from '../support/egress-proxy.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 
 const blob = Uint8Array.from({ length: 10_000 }, (_, i) => (i * 7 + (i >> 8)) & 0xff);
@@ -125,6 +129,20 @@ describe('download', () => {
     };
     assert.deepEqual(await withoutLease(50), [0, 3_000]);
     await rejectsWith(withoutLease(Infinity), 'download_failed');
+  });
+
+  it('a download from S3 uses the proxy, and its error names the proxy', async (t) => {
+    const proxy = await useEgressProxy(t, 'HTTP_PROXY');
+    const s3 = createServer((_request, response) => response.setHeader('connection', 'close').end(blob));
+    await once(s3.listen(0, '127.0.0.1'), 'listening');
+    t.after(() => s3.close());
+    const url = `http://s3.invalid:${(s3.address() as AddressInfo).port}/key`;
+    const open = async function* () {
+      yield { totalBytes: 10_000n, chunk: new Uint8Array(), url };
+    };
+    assert.deepEqual(await run(open), blob);
+    process.env.HTTP_PROXY = `user:wrong@${proxy.address}`;
+    await assert.rejects(run(open), /S3 failed: the proxy [\d.:]+ \(HTTP_PROXY\) requires valid credentials/);
   });
 
   it('the error for an unusable URL does not contain the URL', async () => {

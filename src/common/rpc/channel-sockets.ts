@@ -1,7 +1,8 @@
-/** Corrects two behaviours of grpc-js clients that no channel option controls. */
+/** Corrects behaviours of grpc-js clients that no channel option controls. */
 import { isIP, type Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
-import type { ChannelCredentials } from '@grpc/grpc-js';
+import type { ChannelCredentials, ChannelOptions } from '@grpc/grpc-js';
+import { openTunnel, proxyFor } from '../proxy.ts';
 
 /** Time allowed for a graceful shutdown before sockets are destroyed. */
 const GRACE_MS = 500;
@@ -48,4 +49,44 @@ export function channelSockets(original: ChannelCredentials): ChannelSockets {
       }, GRACE_MS).unref();
     },
   };
+}
+
+/** The arguments of a gRPC client's constructor, for a channel that shares no socket with another. */
+export interface ProxiedChannel extends ChannelSockets {
+  readonly target: string;
+  readonly options: ChannelOptions;
+}
+
+/**
+ * Prepares a channel of a worker or the CLI to `address`, through the proxy that `proxyFor` selects, and throws like it.
+ * The proxy support of grpc-js has another rule, and does not tell the caller why a tunnel failed.
+ */
+export function proxiedChannel(address: string, original: ChannelCredentials): ProxiedChannel {
+  const options = {
+    'grpc.use_local_subchannel_pool': 1,
+    'grpc.enable_http_proxy': 0,
+    'grpc.service_config_disable_resolution': 1,
+  };
+  const proxy = proxyFor('grpc', address);
+  if (proxy === undefined) return { target: address, options, ...channelSockets(original) };
+  const tunnelled: ChannelCredentials = Object.create(original);
+  tunnelled._createSecureConnector = (target, ...rest) => {
+    // The channel connects to the proxy, but the certificate must be that of `address`.
+    const connector = original._createSecureConnector({ ...target, path: address }, ...rest);
+    const connect = connector.connect.bind(connector);
+    connector.connect = async (socket) => connect(await openTunnel(proxy, address, { socket }));
+    return connector;
+  };
+  return {
+    target: `dns:${isIP(proxy.host) === 6 ? `[${proxy.host}]` : proxy.host}:${proxy.port}`,
+    options: { ...options, 'grpc.default_authority': address },
+    ...channelSockets(tunnelled),
+  };
+}
+
+/** Returns what the proxy did, such as "requires valid credentials (HTTP 407)", if the text of an error tells. */
+export function proxyProblemIn(text: string): string | undefined {
+  // gRPC keeps only the text of a `ProxyError`, and itself resolves and connects to nothing but the proxy.
+  const code = /ECONNREFUSED|E(HOST|NET)UNREACH|Name resolution failed/.exec(text)?.[0];
+  return /the proxy \S+ \(\w+\) ([^.]+)/.exec(text)?.[1] ?? (code && `cannot be reached (${code})`);
 }

@@ -4,9 +4,17 @@
  * Each peer stream or call gets a new channel. The host name is therefore resolved every time, no stale connection
  * state is reused, and snapshots do not share a socket with heartbeats.
  */
-import { ChannelCredentials, type ChannelOptions } from '@grpc/grpc-js';
+import { ChannelCredentials } from '@grpc/grpc-js';
 import { ZkraftError } from '../../common/index.ts';
-import { channelSockets, raftPeer } from '../../common/rpc/index.ts';
+import { proxyFor } from '../../common/proxy.ts';
+import {
+  channelSockets,
+  fromServiceError,
+  type ProxiedChannel,
+  proxiedChannel,
+  proxyProblemIn,
+  raftPeer,
+} from '../../common/rpc/index.ts';
 import { dialFailure, OPERATOR } from './connection-errors.ts';
 import type { TransportLimits } from './options.ts';
 import { clientCredentials, type TransportSecurity } from './security.ts';
@@ -70,34 +78,31 @@ export const keepaliveOptions = ({ keepaliveMs }: TransportLimits) => ({
   'grpc.keepalive_permit_without_calls': 1,
 });
 
-export interface OperatorChannel {
-  readonly credentials: ChannelCredentials;
-  readonly options: ChannelOptions;
+export interface OperatorChannel extends ProxiedChannel {
   /** Translates a call failure into an error that refers to command-line flags. */
   readonly reason: (thrown: unknown) => ZkraftError;
 }
 
 /**
  * Returns channel settings for an administrative client. The client does not know the node's name, and therefore
- * verifies the node's certificate against the host name or IP address in `address`.
+ * verifies the node's certificate against the host name or IP address in `address`. Unlike a peer, it honours the proxy
+ * variables.
  */
 export function operatorChannel(address: string, security: TransportSecurity): OperatorChannel {
+  const credentials =
+    security.mode === 'insecure'
+      ? ChannelCredentials.createInsecure()
+      : ChannelCredentials.createSsl(Buffer.from(security.ca), Buffer.from(security.key), Buffer.from(security.cert));
+  const proxy = proxyFor('grpc', address);
   return {
-    credentials:
-      security.mode === 'insecure'
-        ? ChannelCredentials.createInsecure()
-        : channelSockets(
-            ChannelCredentials.createSsl(
-              Buffer.from(security.ca),
-              Buffer.from(security.key),
-              Buffer.from(security.cert),
-            ),
-          ).credentials,
-    options: {
-      'grpc.use_local_subchannel_pool': 1,
-      'grpc.enable_http_proxy': 0,
-      'grpc.service_config_disable_resolution': 1,
+    ...proxiedChannel(address, credentials),
+    reason: (thrown) => {
+      const { isTyped, message } = fromServiceError(thrown);
+      if (proxy === undefined || isTyped) return dialFailure(thrown, address, security, OPERATOR);
+      const problem = proxyProblemIn(message);
+      if (problem === undefined) return dialFailure(thrown, `${address} through ${proxy.label}`, security, OPERATOR);
+      const remedy = 'check that variable, the proxy and the node, or add the node to no_proxy';
+      return new ZkraftError('peer_unreachable', `${address} is behind ${proxy.label}, which ${problem}; ${remedy}`);
     },
-    reason: (thrown) => dialFailure(thrown, address, security, OPERATOR),
   };
 }

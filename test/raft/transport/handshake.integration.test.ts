@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { raftPeer } from '../../../src/common/rpc/index.ts';
 import type { TransportSecurity } from '../../../src/raft/index.ts';
+import { useEgressProxy } from '../../support/egress-proxy.ts';
 import { helloOf, nodeOf, sendRaw, wireHeartbeat } from './raw-peer.ts';
 import {
   CLUSTER,
@@ -151,6 +152,13 @@ describe('Raft peer certificates', () => {
       b,
       /the client at 127\.0\.0\.1 presented no certificate; configure its cert_file, key_file and ca_file/,
     );
+  });
+
+  it('a node ignores the proxy variables', async (t) => {
+    const { tunnels } = await useEgressProxy(t, 'https_proxy');
+    const a = await Peer.start(t, { name: 'a', nodeId: 1, security: await issue(clusterCa, 'a') });
+    await assert.rejects(a.transport.identify(`127.0.0.2:${a.port}`));
+    assert.deepEqual(tunnels, []);
   });
 
   it('plaintext and TLS nodes cannot connect in either direction', async (t) => {
