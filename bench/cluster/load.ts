@@ -51,7 +51,7 @@ export class Load {
       Array.from({ length: workersMax }, async (_, i) => {
         const name = `bench-${i + 1}`;
         const issueOptions = { dir: certs, force: false, now: new Date(), days: CERTIFICATE_DAYS };
-        const { certFile, keyFile } = await writeCertificate(name, ['localhost'], issueOptions);
+        const { certFile, keyFile } = await writeCertificate(name, [], issueOptions);
         return { name, certFile, keyFile, caFile: join(certs, 'ca.crt') };
       }),
     );

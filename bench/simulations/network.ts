@@ -70,7 +70,7 @@ export async function network(
       };
     };
     const dir = join(cluster.dir, 'certs', 'grpc');
-    const { certFile, keyFile } = await writeCertificate('simulated', ['localhost'], {
+    const { certFile, keyFile } = await writeCertificate('simulated', [], {
       dir,
       force: false,
       now: new Date(),

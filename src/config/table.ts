@@ -189,7 +189,7 @@ export const SETTINGS = {
   'coordinator.raft.cert_file': setting(
     text(1024),
     '',
-    'PEM certificate presented on Raft connections, including by zkraft admin raft commands. On a coordinator, the name in the certificate must match the node ID.',
+    'PEM certificate presented on Raft connections, including by zkraft admin raft commands. On a coordinator, its subject needs the node ID as the common name, and OU=zkraft-coordinator. The commands also accept OU=zkraft-operator.',
   ),
   'coordinator.raft.key_file': setting(text(1024), '', 'PEM private key for coordinator.raft.cert_file.'),
   'coordinator.raft.ca_file': setting(text(1024), '', 'PEM CA certificate for verifying Raft peers.'),

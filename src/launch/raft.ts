@@ -88,7 +88,7 @@ export function configureRaftNode(
               logger,
               observer: metrics.transport,
               addServices: (server) =>
-                server.addService(raftAdmin.RaftAdminServiceService, createRaftAdminService(node, logger)),
+                server.addService(raftAdmin.RaftAdminServiceService, createRaftAdminService(node, security, logger)),
             }),
       heartbeatTimeoutMs: config.settings['coordinator.raft.heartbeat_timeout'],
       // Promote learners to voters after two heartbeat timeouts of uninterrupted contact, instead of the default 10 s,

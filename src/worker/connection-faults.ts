@@ -36,7 +36,7 @@ const TRANSPORT_FAULTS: readonly (readonly [RegExp, string, string])[] = [
     "Set worker.coordinator_address to a name in the coordinator's certificate.",
   ],
   [
-    /self.signed|unable to (verify|get)|certificate signature/,
+    /self.signed|unable to (verify|get)|certificate signature|certificate purpose|subtree violation/,
     'has a certificate that this worker does not trust',
     "Set tls.ca_file to the network's CA, or join again with a new token.",
   ],

@@ -67,9 +67,18 @@ describe('zkraft admin certs', () => {
     );
   });
 
+  it('zkraft admin certs warns of a host that the CA for clients does not permit', async () => {
+    const certs = (line: string) => zkraft(['admin', 'certs', ...line.split(' '), '--dir', join(directory, 'limited')]);
+    await certs('init --hosts zk.example');
+    const { stdout, stderr } = await certs('issue a --role coordinator --hosts a.zk.example,bank.example');
+    assert.match(stdout, /with the role coordinator.*internal-ca\.crt to that node/s);
+    assert.match(stderr, /ca\.crt does not permit bank\.example, so/);
+  });
+
   it('zkraft admin certs exits with code 2 and explains the problem if an argument is invalid', async () => {
     const cases: [string[], RegExp][] = [
       [['issue', 'node-2', '--dir', join(directory, 'none')], /cannot read the CA in .*zkraft admin certs init/],
+      [['issue', 'gpu', '--dir', dir, '--role', 'worker', '--hosts', 'a'], /omit --hosts/],
       [['issue', 'ca', '--dir', dir], /reserved for the CA/],
       [['issue', 'no de', '--dir', dir], /letters, digits, dots/],
       [['issue', 'node-2', '--dir', dir, '--hosts', 'a b'], /not a DNS name or an IP/],

@@ -29,7 +29,10 @@ describe('zkraft admin raft', () => {
       raftAddress: address,
       connect: fixture.network.connector(address),
     });
-    server.addService(raftAdmin.RaftAdminServiceService, createRaftAdminService(node.node, silentLogger));
+    server.addService(
+      raftAdmin.RaftAdminServiceService,
+      createRaftAdminService(node.node, { mode: 'insecure' }, silentLogger),
+    );
     servers.push(server);
     addresses.set(name, address);
     return node;

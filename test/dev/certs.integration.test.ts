@@ -7,7 +7,13 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { connect, createServer, type TLSSocket } from 'node:tls';
-import { type CertificatePair, createCa, issueCertificate } from '../../src/common/x509/index.ts';
+import {
+  type CertificatePair,
+  constrainCa,
+  createCa,
+  hostsOutside,
+  issueCertificate,
+} from '../../src/common/x509/index.ts';
 import { ensureCertificates } from '../../src/dev/cluster/certificates.ts';
 import { createTestCa as opensslCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
 import { fc } from '../support/fast-check.ts';
@@ -26,12 +32,11 @@ describe('issued certificate', () => {
   it('an issued certificate has the requested subject, hosts, issuer and validity period', async () => {
     const [ca, node] = [new X509Certificate(rootCa.cert), new X509Certificate((await issue('node-1')).cert)];
     assert.deepEqual([ca.ca, node.ca], [true, false]);
-    assert.equal(node.subject, 'CN=node-1');
+    assert.equal(node.subject, 'OU=zkraft-server\nCN=node-1');
     assert.equal(node.issuer, 'CN=test authority');
     assert.ok(node.checkIssued(ca));
     assert.ok(node.verify(ca.publicKey) && ca.verify(ca.publicKey) && !ca.verify(node.publicKey));
-    for (const host of ['localhost', 'node-1', 'c1.example.org', 'any.example.org'])
-      assert.ok(node.checkHost(host), host);
+    for (const host of ['localhost', 'c1.example.org', 'any.example.org']) assert.ok(node.checkHost(host), host);
     for (const ip of ['127.0.0.1', '::1', 'fe80::a:b', '2001:db8::']) assert.ok(node.checkIP(ip), ip);
     assert.equal(node.checkHost('elsewhere.example.com'), undefined);
     assert.equal(node.checkIP('127.0.0.2'), undefined);
@@ -75,7 +80,7 @@ describe('issued certificate', () => {
         const long = await createCa(name, { now: NOW, days: years * 365 });
         const pair = await issueCertificate(long, name, [v4, v6, host], { now: NOW, days: years * 365 });
         const read = new X509Certificate(pair.cert);
-        assert.equal(read.subject, `CN=${name}`);
+        assert.equal(read.subject, `OU=zkraft-server\nCN=${name}`);
         assert.ok(
           read.checkIP(v4) && read.checkIP(v6) && read.checkHost(host),
           `${v4} ${v6} ${host}: ${read.subjectAltName}`,
@@ -230,7 +235,7 @@ describe('certificate creation', () => {
 });
 
 it('ensureCertificates keeps a certificate that has 65 days left, and renews it with the same CA when 55 days are left', async () => {
-  const plan = [{ name: 'coordinator-1', certificates: ['raft', 'grpc'] as const }];
+  const plan = [{ name: 'coordinator-1', kind: 'coordinator' as const, certificates: ['raft', 'grpc'] as const }];
   const filesAfter = async (days: number): Promise<string[]> => {
     await ensureCertificates(dir, plan, new Date(Date.now() + days * DAY_MS));
     return ['ca.crt', 'coordinator-1.crt'].map((name) => readFileSync(join(dir, 'certs', 'raft', name), 'utf8'));
@@ -240,6 +245,29 @@ it('ensureCertificates keeps a certificate that has 65 days left, and renews it 
   const [sameCa, renewed] = await filesAfter(310);
   assert.equal(sameCa, ca);
   assert.notEqual(renewed, original);
+});
+
+it("a local cluster's worker certificate is not valid for a server", { skip: WITHOUT_OPENSSL }, async () => {
+  await ensureCertificates(dir, [{ name: 'worker-1', kind: 'worker', certificates: ['grpc'] }], NOW);
+  const read = (name: string): string => readFileSync(join(dir, 'certs', 'grpc', name), 'utf8');
+  assert.throws(() => verify(read('ca.crt'), read('worker-1.crt')), /certificate purpose/);
+});
+
+it('a constrained CA certifies only its hosts, whichever kinds of name they have', {
+  skip: WITHOUT_OPENSSL,
+}, async () => {
+  const others = ['bank.example', 'xa.example', 'localhost', '10.0.0.2', 'fd00::2'];
+  // An attacker can also present the CA's certificate without constraints.
+  writeFileSync(join(dir, 'unconstrained.crt'), rootCa.cert);
+  for (const host of ['a.example', '10.0.0.1', 'fd00:0::1']) {
+    const ca = await constrainCa(rootCa, [host], NOW);
+    assert.match(verify(ca, (await issue(host.replaceAll(':', '-'), [host])).cert), /OK/);
+    assert.deepEqual(await hostsOutside(ca, [host, ...others]), others);
+    for (const other of others) {
+      const { cert } = await issue('other', [other]);
+      assert.throws(() => verify(ca, cert, ['-untrusted', 'unconstrained.crt']), /subtree violation/, other);
+    }
+  }
 });
 
 function verify(ca: string, cert: string, strictFlags = ['-x509_strict']): string {

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
+import { callRaft } from '../../src/cli/raft-calls.ts';
 import { eventually } from '../store/support.ts';
 import { MAIN, zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
@@ -54,6 +55,17 @@ it('one command starts a copied folder, and the first API key and the private CA
     stderr,
   );
   assert.match(await succeed('admin raft list-peers --config out/operator/settings.yaml'), /127\.0\.0\.1 +voter +yes/);
+
+  await succeed('admin certs issue gpu-1 --dir out/operator');
+  const pem = (path: string): string => readFileSync(join(dir, path), 'utf8');
+  const call = (holder: string, method: 'status' | 'stepDown') => {
+    const files = { cert: pem(`${holder}.crt`), key: pem(`${holder}.key`), ca: pem('out/operator/ca.crt') };
+    return callRaft({ address: `127.0.0.1:${raft}`, security: { mode: 'mutual-tls', ...files } }, method, {});
+  };
+  await call('the host/raft', 'status');
+  for (const holder of ['out/operator/gpu-1', 'the host/host'])
+    for (const method of ['status', 'stepDown'] as const)
+      await assert.rejects(call(holder, method), { code: 'forbidden', message: /OU=zkraft-operator/ });
 
   host.kill('SIGTERM');
   assert.deepEqual(await once(host, 'close'), [0, null]);

@@ -5,6 +5,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, stat
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { sha256Hex } from '../../src/common/index.ts';
+import { hostsOutside } from '../../src/common/x509/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { type InitOptions, initHosts } from '../../src/dev/cluster/init.ts';
 import { checkSettings } from '../../src/launch/check-settings.ts';
@@ -79,12 +80,14 @@ it('a second run changes nothing, even without the first API key and the key of 
 it('certificates are renewed on request, within 60 days of expiry, and for a new name, and nothing else changes', async () => {
   const { again, read } = await newCluster();
   const hosts = FOLDERS.map((folder) => `${folder}/host.crt`);
+  const all = ['operator/operator.crt', ...hosts.flatMap((path) => [path, path.replace('host.', 'raft.')])];
   const after = (days: number) => ({ now: new Date(Date.now() + days * DAY_MS) });
-  assert.deepEqual((await again({ renew: true })).changed, ['operator/operator.crt', ...hosts]);
+  assert.deepEqual((await again({ renew: true })).changed, all);
   const named = await again({ choices: { gateway_names: ['zk.example'] } });
-  assert.deepEqual(named.changed, [...hosts, 'operator/cluster.yaml']);
+  assert.deepEqual(named.changed, [...hosts, 'operator/ca.crt', 'operator/cluster.yaml']);
+  assert.match(named.warnings.join(), /ca\.crt again.*not permit zk\.example, so they will reject every host/);
   assert.deepEqual((await again(after(300))).changed, []);
-  assert.deepEqual((await again(after(310))).changed, ['operator/operator.crt', ...hosts]);
+  assert.deepEqual((await again(after(310))).changed, all);
   const renewed = new X509Certificate(read('10.0.0.2/host.crt'));
   assert.ok(renewed.checkHost('zk.example') && renewed.checkIP('10.0.0.2'));
   assert.ok(Date.parse(renewed.validTo) > Date.now() + 670 * DAY_MS);
@@ -104,6 +107,18 @@ it('an added host is listed last, so that it cannot create a second cluster, and
   );
   assert.match(warnings.join(), /^4 hosts tolerate no more failures than 3/);
   assert.match((await again({ choices: { hosts: HOSTS } })).warnings.join(), /remove-peer d\.example/);
+});
+
+it("the clients' CA follows the cluster's names, with a warning only if clients must import it again", async () => {
+  const { again, read } = await newCluster();
+  const outside = () => hostsOutside(read('operator/ca.crt'), [...HOSTS, 'zk.example', '10.0.0.4', 'localhost']);
+  await again({ choices: { gateway_names: ['zk.example'] } });
+  assert.deepEqual(await outside(), ['10.0.0.4', 'localhost']);
+  const { warnings } = await again({ choices: { hosts: [...HOSTS, 'd.zk.example', '10.0.0.4'] } });
+  assert.match(warnings.join(), /^Clients must import .*not permit 10\.0\.0\.4, so they will reject the new hosts/);
+  assert.deepEqual((await again({ choices: { gateway_names: [] } })).warnings, []);
+  assert.deepEqual(await outside(), ['zk.example', 'localhost']);
+  assert.equal(new X509Certificate(read('a.example/host.crt')).subjectAltName, 'DNS:a.example');
 });
 
 it("the operator's settings, choices and master keys reach every host and persist", async () => {
@@ -167,7 +182,7 @@ it('an existing cluster gets neither a new master key or CA, nor an entirely new
   const { out, again, snapshot } = await newCluster();
   const before = snapshot();
   await assert.rejects(again({ choices: { hosts: ['d.example'] } }), { field: 'hosts', message: /list them too/ });
-  for (const name of ['encryption.key', 'ca.crt', 'worker-ca.crt', 'worker-ca.key']) {
+  for (const name of ['encryption.key', 'internal-ca.crt', 'worker-ca.crt', 'worker-ca.key']) {
     renameSync(join(out, 'operator', name), join(root, 'aside'));
     await assert.rejects(again(), { field: 'out', message: new RegExp(`/${name} is missing.*restore the file`) });
     renameSync(join(root, 'aside'), join(out, 'operator', name));

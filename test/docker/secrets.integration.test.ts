@@ -44,7 +44,7 @@ function checkEndpoints(kind: string, env: Readonly<Record<string, string>>, hos
     const grpc = readTlsIdentity(config, 'tls.cert_file', 'tls.key_file');
     const raft = new X509Certificate(readFileSync(config.get('coordinator.raft.cert_file')));
     const presented = new X509Certificate(grpc?.cert ?? '');
-    assert.equal(raft.subject, `CN=${id}`);
+    assert.equal(raft.subject, `OU=zkraft-coordinator\nCN=${id}`);
     assert.ok(raft.verify(new X509Certificate(readFileSync(config.get('coordinator.raft.ca_file'))).publicKey));
     assert.ok(presented.verify(new X509Certificate(readCertificates(config, 'tls.ca_file') ?? '').publicKey));
     const advertised = config.get('coordinator.advertise_address').split(':')[0] ?? '';
@@ -60,7 +60,8 @@ function checkEndpoints(kind: string, env: Readonly<Record<string, string>>, hos
   } else {
     const own = new X509Certificate(readTlsIdentity(config, 'tls.cert_file', 'tls.key_file')?.cert ?? '');
     assert.ok(own.verify(new X509Certificate(readCertificates(config, 'tls.ca_file') ?? '').publicKey));
-    const name = own.subject.replace('CN=', '');
+    assert.deepEqual([own.keyUsage, own.subjectAltName], [['1.3.6.1.5.5.7.3.2'], undefined], 'only for TLS clients');
+    const name = own.subject.replace('OU=zkraft-worker\nCN=', '');
     const id = config.get('worker.id');
     assert.ok(id === name || id.startsWith(`${name}-`), `worker ID ${id} does not match the certificate name ${name}`);
   }

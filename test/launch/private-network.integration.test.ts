@@ -91,7 +91,10 @@ describe('coordinators that share a settings file', () => {
   it('a top-level raft section enables TLS, which opens only the Raft port', async () => {
     const options = { dir, force: false, now: new Date(), days: 1 };
     await writeCa('test CA', options);
-    const { certFile, keyFile } = await writeCertificate('coordinator-2', ['coordinator-2'], options);
+    const { certFile, keyFile } = await writeCertificate('coordinator-2', ['coordinator-2'], {
+      ...options,
+      role: 'coordinator',
+    });
     const tls = `raft: { tls_enabled: true, cert_file: ${certFile}, key_file: ${keyFile}, ca_file: ${join(dir, 'ca.crt')} }`;
     const configOf = (n: number, more: string) =>
       loadConfig({ file: sharedFile(undefined, more), env: environmentOf(n) });

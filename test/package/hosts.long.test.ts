@@ -275,11 +275,13 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await operator.run(guide('Renew certificates'));
     await whileTasksFlow(async () => {
       for (const host of hosts) {
-        const renewed = new X509Certificate(readFileSync(join(operator.home, 'cluster', host.address, 'host.crt')));
-        assert.ok(!(await served(host)).includes(renewed.serialNumber));
+        const renewed = ['raft.crt', 'host.crt'].map(
+          (name) => new X509Certificate(readFileSync(join(operator.home, 'cluster', host.address, name))).serialNumber,
+        );
+        assert.ok(!(await served(host)).some((serial) => renewed.includes(serial)));
         await copyAndStart(host);
         await settled();
-        assert.deepEqual(await served(host), [renewed.serialNumber]);
+        assert.deepEqual(await served(host), renewed);
       }
     });
     await operator.run('zkraft status');

@@ -134,7 +134,7 @@ export async function hostileWorker(
   random: SeededRandom,
   falseFaults: Map<string, string[]>,
 ): Promise<Workload> {
-  await ensureCertificates(network.dir, [{ name: HOSTILE_WORKER, certificates: ['grpc'] }], new Date());
+  await ensureCertificates(network.dir, [{ name: HOSTILE_WORKER, kind: 'worker', certificates: ['grpc'] }], new Date());
   const pem = (file: string): Buffer => readFileSync(join(certificatesDir(network.dir, 'grpc'), file));
   const credentials = ChannelCredentials.createSsl(
     pem('ca.crt'),

@@ -13,8 +13,8 @@ export interface Pair {
 }
 
 export interface TestCa extends Pair {
-  /** Issues a certificate for 127.0.0.1 and localhost with `name` as its common name. */
-  issue(name: string): Pair;
+  /** Issues a certificate for 127.0.0.1 and localhost with `name` as its common name, after `fields` such as /OU=x. */
+  issue(name: string, fields?: string): Pair;
 }
 
 /** Creates a CA in the existing directory `dir`. The returned `cert` and `key` are file paths. */
@@ -26,12 +26,12 @@ export function createTestCa(dir: string, name: string): TestCa {
   openssl('req', '-x509', ...newKey, '-keyout', ca.key, '-out', ca.cert, '-days', '2', '-subj', `/CN=${name}`);
   return {
     ...ca,
-    issue: (subject) => {
+    issue: (subject, fields = '') => {
       const pair = paths(`${name}-${subject}`);
       const request = `${pair.cert}.csr`;
       const extensions = `${pair.cert}.ext`;
       writeFileSync(extensions, 'subjectAltName=IP:127.0.0.1,DNS:localhost\n');
-      openssl('req', '-new', ...newKey, '-keyout', pair.key, '-out', request, '-subj', `/CN=${subject}`);
+      openssl('req', '-new', ...newKey, '-keyout', pair.key, '-out', request, '-subj', `${fields}/CN=${subject}`);
       const signer = ['-CA', ca.cert, '-CAkey', ca.key, '-CAcreateserial'];
       openssl('x509', '-req', '-in', request, ...signer, '-out', pair.cert, '-days', '2', '-extfile', extensions);
       return pair;

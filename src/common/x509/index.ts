@@ -1,6 +1,6 @@
 /**
- * Creates X.509 v3 certificates with ECDSA P-256 keys (RFC 5280, RFC 5480): a CA that cannot have intermediate CAs, node
- * certificates that are valid for both TLS servers and TLS clients, and client-only certificates for joined workers.
+ * Creates X.509 v3 certificates with ECDSA P-256 keys (RFC 5280, RFC 5480): a CA that cannot have intermediate CAs, a
+ * constrained certificate of that CA for clients, and certificates that are valid for one role.
  */
 import { createPrivateKey, KeyObject, webcrypto, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
@@ -20,6 +20,33 @@ export interface Validity {
   readonly days: number;
 }
 
+/**
+ * What the holder of a certificate may do. The subject carries it as the organizational unit `zkraft-ROLE`.
+ *
+ * - `coordinator`: be a Raft peer, administer Raft, and serve its hosts.
+ * - `operator`: administer Raft.
+ * - `server`: serve its hosts, as a gateway, the workers' port and PostgreSQL do.
+ * - `worker`: connect to the workers' port.
+ */
+export const ROLES = ['coordinator', 'operator', 'server', 'worker'] as const;
+export type Role = (typeof ROLES)[number];
+
+export const isServerRole = (role: Role): boolean => role === 'coordinator' || role === 'server';
+
+/** Returns the role that `issueCertificate` gives if none is requested. It never has access to Raft. */
+export const defaultRole = (hosts: readonly string[]): Role => (hosts.length > 0 ? 'server' : 'worker');
+
+/** A certificate's subject, as Node.js reports it. */
+export type SubjectFields = { readonly [Field in 'CN' | 'OU']?: string | readonly string[] | undefined };
+
+export const hasRole = (subject: SubjectFields | undefined, role: Role): boolean =>
+  [subject?.OU].flat().includes(`zkraft-${role}`);
+
+/**
+ * A reserved name (RFC 6761) for servers and constraints that have only IP addresses. Without a DNS name, constraints
+ * would permit all DNS names, and OpenSSL would test a common name such as 10.0.0.1 as one.
+ */
+const NO_DNS_NAME = 'zkraft.invalid';
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const DAY_MS = 86_400_000;
 const CLOCK_SKEW_MS = 3_600_000;
@@ -51,8 +78,50 @@ export async function createCa(name: string, validity: Validity): Promise<Certif
 }
 
 /**
- * Issues a certificate whose common name is `name`. The subject alternative names are `hosts`, plus `name` if `name` is
- * a valid DNS name. The certificate expires no later than the CA.
+ * Returns a second self-signed PEM certificate for the name and key of a CA from `createCa`. A client that trusts it
+ * accepts the CA's certificates only for TLS servers, and only for `hosts` and their subdomains.
+ */
+export async function constrainCa(ca: CertificatePair, hosts: readonly string[], now: Date): Promise<string> {
+  const signingKey = await importCaKey(ca, now);
+  const x509 = await loadX509();
+  const { subjectName, notBefore, notAfter, publicKey, extensions } = new x509.X509Certificate(ca.cert);
+  const { id, value } = await constraintsOf(hosts);
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject: subjectName,
+    issuer: subjectName,
+    notBefore,
+    notAfter,
+    publicKey,
+    signingKey,
+    signingAlgorithm: ALGORITHM,
+    extensions: [
+      ...extensions,
+      new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth]),
+      new x509.Extension(id, true, value),
+    ],
+  });
+  return new X509Certificate(new Uint8Array(certificate.rawData)).toString();
+}
+
+/** Returns whether a PEM certificate has exactly the constraints that `constrainCa` gives it for `hosts`. */
+export const isConstrainedTo = async (cert: string, hosts: readonly string[]): Promise<boolean> =>
+  new X509Certificate(cert).raw.includes(Buffer.from((await constraintsOf(hosts)).value));
+
+/** Returns the `hosts` that the name constraints of a PEM CA certificate, if it has any, do not permit. */
+export async function hostsOutside(cert: string, hosts: readonly string[]): Promise<string[]> {
+  const { permits } = await import('./name-constraints.ts');
+  const { raw } = new X509Certificate(cert);
+  return hosts.filter((host) => !permits(raw, altNameOf(host).value));
+}
+
+async function constraintsOf(hosts: readonly string[]) {
+  const { constraintsFor } = await import('./name-constraints.ts');
+  return constraintsFor([NO_DNS_NAME, ...hosts.map((host) => altNameOf(host).value)]);
+}
+
+/**
+ * Issues a certificate whose common name is `name`, and which expires no later than the CA. A server's certificate lists
+ * `hosts`, and is also valid for TLS clients. The other roles have no hosts, and are valid only for TLS clients.
  *
  * Rejects with `usage` for an invalid argument and with `config_invalid` for an unusable CA.
  */
@@ -60,12 +129,13 @@ export async function issueCertificate(
   ca: CertificatePair,
   name: string,
   hosts: readonly string[],
-  validity: Validity,
+  { role = defaultRole(hosts), ...validity }: Validity & { readonly role?: Role | undefined },
 ): Promise<CertificatePair> {
+  if (!isServerRole(role) && hosts.length > 0)
+    throw usage('hosts', `a certificate with the role ${role} cannot be used by a server; omit --hosts`);
   const signingKey = await importCaKey(ca, validity.now);
-  const altNames = subjectAltNames(checkNodeName(name), hosts);
   const { privateKey, publicKey } = await generateKeys();
-  const subject = { name, publicKey, altNames, usages: ['serverAuth', 'clientAuth'] } as const;
+  const subject = { name: checkNodeName(name), role, publicKey, altNames: subjectAltNames(hosts) };
   return toPem(await signCertificate(ca, signingKey, subject, validityDates(validity)), privateKey);
 }
 
@@ -83,7 +153,7 @@ export async function issueClientCertificate(
 ): Promise<string> {
   const spki = key.export({ type: 'spki', format: 'der' });
   const publicKey = await webcrypto.subtle.importKey('spki', spki, ALGORITHM, true, ['verify']);
-  const subject = { name, publicKey, altNames: [], usages: ['clientAuth'] } as const;
+  const subject = { name, publicKey, altNames: [] };
   const dates = {
     notBefore: new Date(new X509Certificate(ca.cert).validFrom),
     notAfter: wholeSeconds(notAfter.getTime()),
@@ -105,7 +175,8 @@ interface Subject {
   readonly name: string;
   readonly publicKey: webcrypto.CryptoKey;
   readonly altNames: readonly JsonGeneralName[];
-  readonly usages: readonly ('serverAuth' | 'clientAuth')[];
+  /** Absent for a joined worker, whose CA certifies nothing else. */
+  readonly role?: Role;
 }
 
 export interface CertificateExpiry {
@@ -130,7 +201,7 @@ export function expiriesOf(setting: string, pem = ''): CertificateExpiry[] {
 async function signCertificate(
   ca: CertificatePair,
   signingKey: webcrypto.CryptoKey,
-  { name, publicKey, altNames, usages }: Subject,
+  { name, publicKey, altNames, role }: Subject,
   { notBefore, notAfter }: { readonly notBefore: Date; readonly notAfter: Date },
 ): Promise<ArrayBuffer> {
   const x509 = await loadX509();
@@ -140,8 +211,12 @@ async function signCertificate(
   const { keyId } =
     issuer.getExtension(x509.SubjectKeyIdentifierExtension) ??
     (await x509.SubjectKeyIdentifierExtension.create(issuer.publicKey));
+  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
   const certificate = await x509.X509CertificateGenerator.create({
-    subject: new x509.Name([{ CN: [{ utf8String: name }] }]),
+    subject: new x509.Name([
+      ...(role ? [{ OU: [{ utf8String: `zkraft-${role}` }] }] : []),
+      { CN: [{ utf8String: name }] },
+    ]),
     issuer: issuer.subjectName,
     notBefore,
     notAfter: notAfter < issuer.notAfter ? notAfter : issuer.notAfter,
@@ -151,7 +226,7 @@ async function signCertificate(
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      new x509.ExtendedKeyUsageExtension(usages.map((usage) => x509.ExtendedKeyUsage[usage])),
+      new x509.ExtendedKeyUsageExtension(altNames.length > 0 ? [serverAuth, clientAuth] : [clientAuth]),
       ...(altNames.length > 0 ? [new x509.SubjectAlternativeNameExtension([...altNames])] : []),
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
       new x509.AuthorityKeyIdentifierExtension(keyId),
@@ -222,17 +297,25 @@ function validityDates({ now, days }: Validity) {
 /** Rounds a time down, because RFC 5280 does not allow fractional seconds in validity dates. */
 const wholeSeconds = (ms: number): Date => new Date(Math.floor(ms / 1_000) * 1_000);
 
-function subjectAltNames(name: string, hosts: readonly string[]): JsonGeneralName[] {
+/** Returns whether a certificate from `issueCertificate` lists `hosts` and no others. */
+export const listsExactly = (certificate: X509Certificate, hosts: readonly string[]): boolean =>
+  hosts.every((host) => (isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host))) &&
+  (certificate.subjectAltName?.split(', ').length ?? 0) === subjectAltNames(hosts).length;
+
+function subjectAltNames(hosts: readonly string[]): JsonGeneralName[] {
   if (hosts.length > HOSTS_MAX) {
     throw usage('hosts', `a certificate can list at most ${HOSTS_MAX} hosts; got ${hosts.length}`);
   }
-  return [...new Set([...(isDnsName(name) ? [name] : []), ...hosts])].map((host) => {
-    if (isDnsName(host)) return { type: 'dns', value: host };
-    if (isIP(host) === 4) return { type: 'ip', value: host };
-    if (isIP(host) === 0) throw usage('hosts', `host "${host}" is not a DNS name or an IP address`);
-    // Drop the zone ID, and let the URL parser convert an embedded IPv4 address to hexadecimal groups.
-    return { type: 'ip', value: new URL(`http://[${host.split('%', 1)[0]}]`).hostname.slice(1, -1) };
-  });
+  const lacksDnsName = hosts.length > 0 && !hosts.some(isDnsName);
+  return [...new Set(hosts), ...(lacksDnsName ? [NO_DNS_NAME] : [])].map(altNameOf);
+}
+
+function altNameOf(host: string): JsonGeneralName {
+  if (isDnsName(host)) return { type: 'dns', value: host };
+  if (isIP(host) === 4) return { type: 'ip', value: host };
+  if (isIP(host) === 0) throw usage('hosts', `host "${host}" is not a DNS name or an IP address`);
+  // Drop the zone ID, and let the URL parser convert an embedded IPv4 address to hexadecimal groups.
+  return { type: 'ip', value: new URL(`http://[${host.split('%', 1)[0]}]`).hostname.slice(1, -1) };
 }
 
 /** Checks DNS name syntax. The first label may be a wildcard if at least two labels follow it. */

@@ -7,15 +7,19 @@
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { chmod, readFile } from 'node:fs/promises';
-import { isIP } from 'node:net';
+import { chmod, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { diskFailure, hideFromGit, makePrivateDirectory, replaceFile, ZkraftError } from '../../common/index.ts';
 import {
   type CertificatePair,
   checkNodeName,
+  constrainCa,
   createCa,
+  defaultRole,
+  hasRole,
   issueCertificate,
+  listsExactly,
+  type Role,
   type Validity,
 } from '../../common/x509/index.ts';
 import { createKeyFile } from '../../launch/encryption.ts';
@@ -45,11 +49,28 @@ const RENEWAL_MS = 60 * 86_400_000;
 
 export const caFiles = (dir: string): CertificateFiles => filesOf(dir, CA_NAME);
 
-/** Creates a CA in `dir`. Rejects with `usage`, `file_exists` or `config_invalid`. */
-export async function writeCa(name: string, { dir, force, ...validity }: WriteOptions): Promise<CertificateFiles> {
+/** The CA's certificate without name constraints, for nodes. It exists only if `ca.crt`, for clients, has constraints. */
+export const INTERNAL_CA = 'internal-ca.crt';
+
+/** Returns the CA certificate in `dir` that coordinators, workers and `zkraft admin raft` should trust. */
+export const nodeCaFile = (dir: string): string =>
+  existsSync(join(dir, INTERNAL_CA)) ? join(dir, INTERNAL_CA) : caFiles(dir).certFile;
+
+/**
+ * Creates a CA in `dir`, whose `ca.crt` permits only `hosts` if they are given. Rejects with `usage`, `file_exists` or
+ * `config_invalid`.
+ */
+export async function writeCa(
+  name: string,
+  { dir, force, ...validity }: WriteOptions,
+  hosts?: readonly string[],
+): Promise<CertificateFiles> {
   const files = caFiles(dir);
   checkOverwrite(files, force, 'all certificates issued by the old CA must then be reissued');
-  await writePair(files, await createCa(name, validity), force);
+  const ca = await createCa(name, validity);
+  await writePair(files, hosts ? { ...ca, cert: await constrainCa(ca, hosts, validity.now) } : ca, force);
+  const certFile = join(dir, INTERNAL_CA);
+  await (hosts ? writePair({ ...files, certFile }, ca, true) : rm(certFile, { force: true }));
   return files;
 }
 
@@ -61,7 +82,7 @@ export async function ensureCa(files: CertificateFiles, name: string, now: Date)
 }
 
 /**
- * Issues a certificate unless `files` hold one from this CA that covers `hosts` and is valid for another 60 days.
+ * Issues a certificate unless `files` hold one from this CA for `hosts` and `role` that is valid for another 60 days.
  * Returns whether it did. The CA's key is read only to issue a certificate.
  */
 export async function ensureCertificate(
@@ -70,20 +91,26 @@ export async function ensureCertificate(
   name: string,
   hosts: readonly string[],
   { now, renew }: Renewal,
+  role: Role = defaultRole(hosts),
 ): Promise<boolean> {
   const isGood = async (): Promise<boolean> => {
     const certificate = new X509Certificate(await readFile(files.certFile));
     return (
       certificate.checkPrivateKey(createPrivateKey(await readFile(files.keyFile))) &&
       certificate.verify(new X509Certificate(await readFile(ca.certFile)).publicKey) &&
-      hosts.every((host) => (isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host))) &&
+      listsExactly(certificate, hosts) &&
+      hasRole(certificate.toLegacyObject().subject, role) &&
       // A certificate that is not valid yet was issued while the clock was ahead.
       Date.parse(certificate.validFrom) <= now.getTime() &&
       Date.parse(certificate.validTo) >= now.getTime() + RENEWAL_MS
     );
   };
   if (!renew && (await isGood().catch(() => false))) return false;
-  await writePair(files, await issueCertificate(await readCa(ca), name, hosts, { now, days: CERTIFICATE_DAYS }), true);
+  await writePair(
+    files,
+    await issueCertificate(await readCa(ca), name, hosts, { now, days: CERTIFICATE_DAYS, role }),
+    true,
+  );
   return true;
 }
 
@@ -91,21 +118,21 @@ export async function ensureCertificate(
 export async function writeCertificate(
   name: string,
   hosts: readonly string[],
-  { dir, force, ...validity }: WriteOptions,
+  { dir, force, ...options }: WriteOptions & { readonly role?: Role },
 ): Promise<CertificateFiles> {
-  if (checkNodeName(name).toLowerCase() === CA_NAME) {
+  if ([`${CA_NAME}.crt`, INTERNAL_CA].includes(`${checkNodeName(name).toLowerCase()}.crt`)) {
     throw new ZkraftError('usage', `the name "${name}" is reserved for the CA; choose another node name`, {
       field: 'name',
     });
   }
   const files = filesOf(dir, name);
   checkOverwrite(files, force, 'restart the node afterwards to load the new certificate');
-  const pair = await issueCertificate(await readCa(caFiles(dir)), name, hosts, validity);
+  const pair = await issueCertificate(await readCa(caFiles(dir)), name, hosts, options);
   await writePair(files, pair, force);
   return files;
 }
 
-async function readCa({ certFile, keyFile }: CertificateFiles): Promise<CertificatePair> {
+export async function readCa({ certFile, keyFile }: CertificateFiles): Promise<CertificatePair> {
   const dir = dirname(certFile);
   const read = (file: string): Promise<string> =>
     readFile(file, 'utf8').catch((error: Error) => {

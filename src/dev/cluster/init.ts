@@ -24,7 +24,7 @@ import {
   tryReadFile,
   ZkraftError,
 } from '../../common/index.ts';
-import { isDnsName } from '../../common/x509/index.ts';
+import { constrainCa, hostsOutside, isConstrainedTo, isDnsName, type Role } from '../../common/x509/index.ts';
 import { type Config, loadConfig, ROOT_CERT, resolveRootCert, SETTING_KEYS } from '../../config/index.ts';
 import { isEmbedded, newApiKey, parseDatabaseOptions } from '../../store/index.ts';
 import {
@@ -33,8 +33,10 @@ import {
   ensureCa,
   ensureCertificate,
   filesOf,
+  INTERNAL_CA,
   LOCAL_HOSTS,
   type Renewal,
+  readCa,
 } from '../certs/index.ts';
 import { installServer } from '../postgres/binaries.ts';
 import { coordinatorPlan } from './plan.ts';
@@ -67,7 +69,7 @@ export interface InitResult {
 const HOSTS_MAX = 7;
 const OPERATOR = 'operator';
 /** Files of the operator's folder that every host gets. */
-const SHARED = ['ca.crt', 'worker-ca.crt', 'worker-ca.key', 'encryption.key', 'worker-token', 'api-key.sha256'];
+const SHARED = [INTERNAL_CA, 'worker-ca.crt', 'worker-ca.key', 'encryption.key', 'worker-token', 'api-key.sha256'];
 /** Files of the package's systemd directory that every host gets. */
 const UNITS = ['start', 'zkraft-coordinator.service', 'zkraft-gateway.service', 'system.conf'];
 
@@ -100,10 +102,10 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   if (databaseCa) await output.copy(decode(databaseCa), own('database-ca.crt'));
   await output.put(own('database-url'), `${databaseUrl.replace(ROOT_CERT, 'database-ca.crt')}\n`);
   const shared = [...SHARED, 'database-url', ...(databaseCa ? ['database-ca.crt'] : [])];
-  const ca = caFiles(operatorDir);
+  const ca = { ...caFiles(operatorDir), certFile: own(INTERNAL_CA) };
   await output.ca(ca, 'zkraft root CA');
   await output.ca(filesOf(operatorDir, 'worker-ca'), 'zkraft worker CA');
-  await output.certificate(ca, filesOf(operatorDir, OPERATOR), OPERATOR, []);
+  await output.certificate(ca, filesOf(operatorDir, OPERATOR), OPERATOR, [], 'operator');
   if (!existsSync(own('host-settings.yaml'))) {
     await output.put(own('host-settings.yaml'), '# Further settings, which zkraft cluster init copies to all hosts.\n');
   }
@@ -115,15 +117,39 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
     for (const name of shared) await output.copy(own(name), join(dir, name));
     for (const name of UNITS) await output.copy(join(PACKAGE_ROOT, 'systemd', name), join(dir, name));
     await chmod(join(dir, 'start'), 0o700);
-    await output.certificate(ca, filesOf(dir, 'host'), nodeId(host), [host, ...choices.gateway_names, ...LOCAL_HOSTS]);
+    await output.certificate(ca, filesOf(dir, 'host'), nodeId(host), [host, ...choices.gateway_names], 'server');
+    await output.certificate(ca, filesOf(dir, 'raft'), nodeId(host), [host], 'coordinator');
     await output.put(join(dir, 'settings.yaml'), settingsOf(host, choices, extra));
     const gatewayUrl = `https://${addressOf(host, extra.get('server.port'))}`;
     const raftAddress = addressOf(host, extra.get('coordinator.raft.raft_port'));
     hosts.push({ host, dir, gatewayUrl, raftAddress, isNew: !previous?.hosts.includes(host) });
   }
+  warnings.push(...(await writeClientCa(output, ca, choices, options.now)));
   // This file comes last, so that a repeat of an interrupted run still reports the new hosts.
   await output.put(own('cluster.yaml'), `# Written by zkraft cluster init. Do not edit.\n${stringify(choices)}`);
   return { hosts, operatorDir, changed: output.changed, warnings };
+}
+
+/**
+ * Makes `ca.crt`, which clients import, permit exactly the cluster's names. Returns a warning if the clients' copies do not
+ * permit one of them.
+ */
+async function writeClientCa(output: Output, ca: CertificateFiles, choices: Choices, now: Date): Promise<string[]> {
+  const file = caFiles(dirname(ca.certFile)).certFile;
+  const names = [...choices.hosts, ...choices.gateway_names];
+  const previous = tryReadFile(file);
+  if (previous && (await isConstrainedTo(previous, names))) return [];
+  await output.put(file, await constrainCa(await readCa(ca), names, now));
+  await chmod(file, 0o644);
+  const added = previous ? await hostsOutside(previous, names) : [];
+  if (added.length === 0) return [];
+  // A client rejects a certificate if any of its names is not permitted, and every host has the gateway names.
+  const affected = added.some((name) => choices.gateway_names.includes(name))
+    ? 'every host that you restart'
+    : 'the new hosts';
+  return [
+    `Clients must import ${file} again, or repeat zkraft login with --ca-file. Their copy does not permit ${added.join(', ')}, so they will reject ${affected}. Joined workers need no change.`,
+  ];
 }
 
 /** Validates the given choices, and completes them with those of the previous run. */
@@ -190,14 +216,13 @@ function warningsFor({ hosts }: Choices, previous: Choices | undefined, database
 function settingsOf(host: string | undefined, choices: Choices, extra: Config): string {
   const raftPort = extra.get('coordinator.raft.raft_port');
   const peers = choices.hosts.map((peer) => ({ id: nodeId(peer), address: addressOf(peer, raftPort) }));
-  const name = host === undefined ? OPERATOR : 'host';
-  const tls = { cert_file: `${name}.crt`, key_file: `${name}.key`, ca_file: 'ca.crt' };
+  const tls = (name: string) => ({ cert_file: `${name}.crt`, key_file: `${name}.key`, ca_file: INTERNAL_CA });
   const document = new Document({
     database: { url_file: 'database-url' },
     encryption: { key_file: 'encryption.key' },
     ...(host === undefined
-      ? { coordinator: { id: OPERATOR, raft: { peers, ...tls } } }
-      : coordinatorPlan(nodeId(host), peers, { grpc: tls, raft: { ...tls }, workerCa: 'worker-ca.crt' })),
+      ? { coordinator: { id: OPERATOR, raft: { peers, ...tls(OPERATOR) } } }
+      : coordinatorPlan(nodeId(host), peers, { grpc: tls('host'), raft: tls('raft'), workerCa: 'worker-ca.crt' })),
   });
   const wildcard = host?.includes(':') ? '::' : '0.0.0.0';
   // Hosts with loopback addresses can share one machine.
@@ -226,8 +251,8 @@ const WORKERS = ['worker-1', 'worker-2', 'worker'];
 const PASSWORDS = ['database-password', 'worker-token', 'metrics-token', 'grafana-password'];
 
 /**
- * Writes the secrets that the files in docker/ mount, and returns the paths that changed. Their workers have
- * certificates from the gRPC CA, so Raft needs a CA of its own.
+ * Writes the secrets that the files in docker/ mount, and returns the paths that changed. Clients import none of
+ * these CAs.
  *
  * Containers run as another user, so the files that they mount have mode 444. The directory keeps other users out.
  */
@@ -243,17 +268,19 @@ export async function initContainers(options: Renewal & { readonly out: string }
   const workerCa = filesOf(at('grpc'), 'worker-ca');
   await output.ca(workerCa, 'zkraft worker');
   mounted.push(at('api-key.sha256'), workerCa.certFile, workerCa.keyFile);
-  for (const [caName, others] of Object.entries({ raft: [OPERATOR], grpc: WORKERS })) {
+  for (const [caName, nodeRole, others, otherRole] of [
+    ['raft', 'coordinator', [OPERATOR], 'operator'],
+    ['grpc', 'server', WORKERS, 'worker'],
+  ] as const) {
     const ca = caFiles(at(caName));
     await output.ca(ca, `zkraft ${caName}`);
     mounted.push(ca.certFile);
     for (const name of [...COORDINATORS, ...others]) {
-      const domains = COORDINATORS.includes(name) ? ['', '.zkraft', '.zkraft.svc'] : [];
+      const isNode = COORDINATORS.includes(name);
+      const podNames = ['', '.zkraft', '.zkraft.svc'].map((rest) => `${name}.coordinators${rest}`);
       const files = filesOf(at(caName), name);
-      await output.certificate(ca, files, name, [
-        ...domains.map((rest) => `${name}.coordinators${rest}`),
-        ...LOCAL_HOSTS,
-      ]);
+      if (isNode) await output.certificate(ca, files, name, [name, ...podNames, ...LOCAL_HOSTS], nodeRole);
+      else await output.certificate(ca, files, name, [], otherRole);
       mounted.push(files.certFile, files.keyFile);
     }
   }
@@ -304,8 +331,14 @@ class Output {
     if (await ensureCa(files, name, this.#options.now)) this.#record(files.certFile);
   }
 
-  async certificate(ca: CertificateFiles, files: CertificateFiles, name: string, hosts: string[]): Promise<void> {
-    if (await ensureCertificate(ca, files, name, hosts, this.#options)) this.#record(files.certFile);
+  async certificate(
+    ca: CertificateFiles,
+    files: CertificateFiles,
+    name: string,
+    hosts: string[],
+    role: Role,
+  ): Promise<void> {
+    if (await ensureCertificate(ca, files, name, hosts, this.#options, role)) this.#record(files.certFile);
   }
 
   #record(file: string): void {

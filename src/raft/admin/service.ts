@@ -1,7 +1,7 @@
 /**
  * Implements the operator RPCs of zkraft/raft/v1/admin.proto.
  *
- * This service does no authentication of its own; it relies on the Raft port's TLS client certificate check. A node
+ * With TLS, every call needs the certificate of an operator or a coordinator. A node
  * that is not the leader rejects changes with `not_leader`. The error contains the leader's Raft address, if known, so
  * that the caller can retry there.
  */
@@ -10,11 +10,13 @@ import { type Logger, ZkraftError } from '../../common/index.ts';
 import { RemoteError, type raftAdmin, toServiceError } from '../../common/rpc/index.ts';
 import type { RaftNode } from '../node/raft-node.ts';
 import type { PeerStatus } from '../node/status.ts';
+import { type AuthContext, requireAdministrator, type TransportSecurity } from '../transport/security.ts';
 
 const NAME_CHARS_MAX = 255;
 
 export function createRaftAdminService<Result>(
   node: RaftNode<Result>,
+  security: TransportSecurity,
   logger: Logger,
 ): raftAdmin.RaftAdminServiceServer {
   /** Adds the leader's name and Raft address, if known, to a `not_leader` error. Returns other errors unchanged. */
@@ -34,7 +36,10 @@ export function createRaftAdminService<Result>(
   ): handleUnaryCall<Request, Response> {
     return (call: ServerUnaryCall<Request, Response>, callback) => {
       const peer = call.getPeer();
-      const respond = async (): Promise<Response> => await handle(call.request);
+      const respond = async (): Promise<Response> => {
+        requireAdministrator(security, call.getAuthContext() as AuthContext);
+        return await handle(call.request);
+      };
       respond().then(
         (response) => {
           if (isChange)

@@ -31,14 +31,14 @@ export interface ClientWording {
 const NODE: ClientWording = {
   caFile: "this node's ca_file",
   certificate: "this node's certificate",
-  remedy: 'issue a new certificate (zkraft admin certs issue NAME --force) and restart this node',
+  remedy: 'issue a new certificate (zkraft admin certs issue NAME --role coordinator --force) and restart this node',
   plainRemedy: 'set cert_file, key_file and ca_file on this node',
 };
 
 export const OPERATOR: ClientWording = {
   caFile: '--ca-file',
   certificate: 'the certificate in --cert-file',
-  remedy: 'issue a new certificate (zkraft admin certs issue NAME --force)',
+  remedy: 'issue a new certificate (zkraft admin certs issue NAME --role operator --force)',
   plainRemedy: 'pass --cert-file, --key-file and --ca-file',
 };
 
@@ -64,18 +64,18 @@ export const tlsFailureIn = (text: string): TlsFailure | undefined =>
 export function describeTlsFailure(failure: TlsFailure, peer: string, { caFile }: ClientWording = NODE): string {
   switch (failure) {
     case 'expired':
-      return `the certificate of ${peer} has expired; issue a new one (zkraft admin certs issue NAME --force) and restart that process`;
+      return `the certificate of ${peer} has expired; issue a new one (zkraft admin certs issue NAME --role ROLE --force) and restart that process`;
     case 'not-yet-valid':
       return `the certificate of ${peer} is not valid yet; check the clocks of both machines`;
     case 'untrusted-ca':
       return (
         `the certificate of ${peer} is not signed by the CA in ${caFile}; issue one from this cluster's ` +
-        'CA (zkraft admin certs issue NAME), or use the same ca.crt on both sides'
+        'CA (zkraft admin certs issue NAME --role ROLE), or use the same ca.crt on both sides'
       );
     case 'host-mismatch':
       return (
         `the certificate of ${peer} is not valid for that host; connect to a host listed in the certificate, or issue a new certificate ` +
-        '(zkraft admin certs issue NAME --hosts HOST,ADDRESS --force)'
+        '(zkraft admin certs issue NAME --role coordinator --hosts HOST,ADDRESS --force)'
       );
     case 'no-certificate':
       return `${peer} presented no certificate; configure its cert_file, key_file and ca_file`;

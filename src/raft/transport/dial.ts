@@ -4,7 +4,7 @@
  * Each peer stream or call gets a new channel. The host name is therefore resolved every time, no stale connection
  * state is reused, and snapshots do not share a socket with heartbeats.
  */
-import { ChannelCredentials } from '@grpc/grpc-js';
+import { checkServerIdentity } from 'node:tls';
 import { ZkraftError } from '../../common/index.ts';
 import { proxyFor } from '../../common/proxy.ts';
 import {
@@ -44,13 +44,8 @@ export interface PeerChannel {
 export function dial({ address, security, limits, check }: DialOptions): PeerChannel {
   let rejection: ZkraftError | undefined;
   const { credentials, end } = channelSockets(
-    clientCredentials(security, (name) => {
-      try {
-        check(name);
-      } catch (error) {
-        rejection = ZkraftError.from(error);
-        throw error;
-      }
+    clientCredentials(security, check, (error) => {
+      rejection = error;
     }),
   );
   const client = new raftPeer.RaftPeerServiceClient(address, credentials, {
@@ -89,10 +84,11 @@ export interface OperatorChannel extends ProxiedChannel {
  * variables.
  */
 export function operatorChannel(address: string, security: TransportSecurity): OperatorChannel {
-  const credentials =
-    security.mode === 'insecure'
-      ? ChannelCredentials.createInsecure()
-      : ChannelCredentials.createSsl(Buffer.from(security.ca), Buffer.from(security.key), Buffer.from(security.cert));
+  const credentials = clientCredentials(security, (_name, host, presented) => {
+    // The default address means whichever coordinator runs on this machine, whose certificate need not list it.
+    const mismatch = host === '127.0.0.1' ? undefined : checkServerIdentity(host, presented);
+    if (mismatch !== undefined) throw mismatch;
+  });
   const proxy = proxyFor('grpc', address);
   return {
     ...proxiedChannel(address, credentials),

@@ -122,7 +122,7 @@ export function checkName(name: string, presented: AuthenticatedName): void {
   if (presented.kind === 'none' || presented.name === name) return;
   throw peerRejected(
     `node name "${name}" does not match the certificate common name "${presented.name}"; ` +
-      `issue a matching certificate with zkraft admin certs issue ${name}, or change the node name`,
+      `issue a matching certificate with zkraft admin certs issue ${name} --role coordinator, or change the node name`,
   );
 }
 

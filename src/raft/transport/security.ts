@@ -2,13 +2,14 @@
  * Peer authentication with mutual TLS, unless insecure mode is explicitly selected.
  *
  * A certificate's common name is the node name. A connecting node checks that name instead of the host, because
- * addresses can change or be reused. Any certificate from the CA grants access to the Raft port, so the CA must sign
- * certificates only for the cluster's nodes and operators.
+ * addresses can change or be reused. The CA may also certify workers and gateways, so both sides check the role in the
+ * other's certificate: a peer needs `coordinator`, and an administrator that or `operator`.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
 import { ChannelCredentials, ServerCredentials } from '@grpc/grpc-js';
 import { ZkraftError } from '../../common/index.ts';
+import { hasRole, type Role, type SubjectFields } from '../../common/x509/index.ts';
 import { type AuthenticatedName, peerRejected } from './handshake.ts';
 
 export type TransportSecurity =
@@ -19,10 +20,10 @@ export type TransportSecurity =
 
 /** The part of gRPC's authentication context that describes the client certificate. */
 export interface AuthContext {
-  readonly sslPeerCertificate?: { readonly subject?: { readonly CN?: string | readonly string[] } };
+  readonly sslPeerCertificate?: { readonly subject?: SubjectFields };
 }
 
-/** With TLS, throws `config_invalid` unless the certificate matches both the private key and the node name. */
+/** With TLS, throws `config_invalid` unless the certificate is a coordinator's, for this key and node name. */
 export function checkSecurity(security: TransportSecurity, name: string): void {
   if (security.mode === 'insecure') return;
   const invalid = (field: string, problem: string, cause?: unknown): ZkraftError =>
@@ -46,12 +47,15 @@ export function checkSecurity(security: TransportSecurity, name: string): void {
       error,
     );
   }
-  const presented = commonName(certificate.toLegacyObject().subject);
+  const { subject } = certificate.toLegacyObject();
+  if (!hasRole(subject, 'coordinator'))
+    throw invalid('cert_file', lacksRole('coordinator.raft.cert_file', 'coordinator', name));
+  const presented = commonName(subject);
   if (presented === name) return;
   throw invalid(
     'cert_file',
     `this node is "${name}", but its certificate was issued to "${presented ?? ''}"; issue one with the common name "${name}" ` +
-      `(zkraft admin certs issue ${name})`,
+      `(zkraft admin certs issue ${name} --role coordinator)`,
   );
 }
 
@@ -62,19 +66,27 @@ export function serverCredentials(security: TransportSecurity): ServerCredential
 }
 
 /**
- * Creates client credentials. `check` receives the server certificate's common name and throws to reject the
- * connection.
+ * Creates client credentials that accept only a coordinator's certificate. `check` receives its common name, the dialled
+ * host and the certificate, and throws to reject the connection. `onRejected` receives the error, of which gRPC keeps only
+ * the text.
  */
-export function clientCredentials(security: TransportSecurity, check: (name: string) => void): ChannelCredentials {
+export function clientCredentials(
+  security: TransportSecurity,
+  check: (name: string, host: string, presented: PeerCertificate) => void,
+  onRejected?: (error: ZkraftError) => void,
+): ChannelCredentials {
   if (security.mode === 'insecure') return ChannelCredentials.createInsecure();
   const { ca, key, cert } = security;
   return ChannelCredentials.createSsl(Buffer.from(ca), Buffer.from(key), Buffer.from(cert), {
-    checkServerIdentity: (_host: string, presented: PeerCertificate) => {
+    checkServerIdentity: (host: string, presented: PeerCertificate) => {
       try {
-        check(commonName(presented.subject) ?? '');
+        if (!hasRole(presented.subject, 'coordinator'))
+          throw peerRejected(lacksRole(`the certificate of ${host}`, 'coordinator'));
+        check(commonName(presented.subject) ?? '', host, presented);
         return undefined;
       } catch (error) {
-        return ZkraftError.from(error);
+        onRejected?.(ZkraftError.from(error));
+        return error as Error;
       }
     },
   });
@@ -82,18 +94,30 @@ export function clientCredentials(security: TransportSecurity, check: (name: str
 
 /**
  * Returns a client's authenticated name. With TLS, throws `peer_refused` unless the client's certificate has exactly
- * one common name.
+ * one common name and the role `coordinator`.
  */
 export function authenticatedName(security: TransportSecurity, context: AuthContext): AuthenticatedName {
   if (security.mode === 'insecure') return { kind: 'none' };
-  const name = commonName(context.sslPeerCertificate?.subject);
+  const subject = context.sslPeerCertificate?.subject;
+  if (!hasRole(subject, 'coordinator')) throw peerRejected(lacksRole("the peer's certificate", 'coordinator'));
+  const name = commonName(subject);
   if (name !== undefined) return { kind: 'certificate', name };
   throw peerRejected(
-    'the certificate must have exactly one common name, the node name; issue a new certificate with zkraft admin certs issue NAME',
+    'the certificate must have exactly one common name, the node name; issue a new certificate with zkraft admin certs issue NAME --role coordinator',
   );
 }
 
-function commonName(subject: { readonly CN?: string | readonly string[] } | undefined): string | undefined {
+/** With TLS, throws `forbidden` unless the client's certificate is an operator's or a coordinator's. */
+export function requireAdministrator(security: TransportSecurity, context: AuthContext): void {
+  const subject = context.sslPeerCertificate?.subject;
+  if (security.mode === 'insecure' || hasRole(subject, 'operator') || hasRole(subject, 'coordinator')) return;
+  throw new ZkraftError('forbidden', lacksRole('the client certificate', 'operator'), { field: 'cert-file' });
+}
+
+const lacksRole = (certificate: string, role: Role, name = 'NAME'): string =>
+  `${certificate} does not have the role ${role}; use a certificate whose subject has OU=zkraft-${role} (zkraft admin certs issue ${name} --role ${role})`;
+
+function commonName(subject: SubjectFields | undefined): string | undefined {
   const name = subject?.CN;
   return typeof name === 'string' && name !== '' ? name : undefined;
 }

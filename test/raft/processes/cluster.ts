@@ -175,7 +175,7 @@ export class ProcessCluster {
 
   async #createOptions(name: string, bootstrap: boolean): Promise<ChildOptions> {
     const { timeoutMs, ...more } = this.#options;
-    const pair = this.#ca.issue(name);
+    const pair = this.#ca.issue(name, '/OU=ops/OU=zkraft-coordinator');
     return {
       dir: this.dir(name),
       name,

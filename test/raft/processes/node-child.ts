@@ -15,21 +15,18 @@ import type { ChildOptions, ChildRequest } from './cluster.ts';
 const options = JSON.parse(process.argv[2] ?? '{}') as ChildOptions;
 const machine = new KvMachine();
 const pem = (path: string): string => readFileSync(path, 'utf8');
+const { cert, key, ca } = options.files;
+const security = { mode: 'mutual-tls', cert: pem(cert), key: pem(key), ca: pem(ca) } as const;
 const node: RaftNode<string> = await openRaftNode<string>({
   ...RAFT_TUNING,
   ...options,
   clientAddress: `${options.name}:clients`,
   connect: grpcTransport({
     listen: options.raftAddress,
-    security: {
-      mode: 'mutual-tls',
-      cert: pem(options.files.cert),
-      key: pem(options.files.key),
-      ca: pem(options.files.ca),
-    },
+    security,
     logger: silentLogger,
     addServices: (server) =>
-      server.addService(raftAdmin.RaftAdminServiceService, createRaftAdminService(node, silentLogger)),
+      server.addService(raftAdmin.RaftAdminServiceService, createRaftAdminService(node, security, silentLogger)),
   }),
   freeBytesMin: 0,
   logger: silentLogger,

@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
 import { describe, it, type TestContext } from 'node:test';
+import { createServer } from 'node:tls';
+import { callRaft } from '../../../src/cli/raft-calls.ts';
 import { raftPeer } from '../../../src/common/rpc/index.ts';
+import { isServerRole, issueCertificate } from '../../../src/common/x509/index.ts';
 import type { TransportSecurity } from '../../../src/raft/index.ts';
 import { useEgressProxy } from '../../support/egress-proxy.ts';
 import { helloOf, nodeOf, sendRaw, wireHeartbeat } from './raw-peer.ts';
@@ -154,6 +159,32 @@ describe('Raft peer certificates', () => {
     );
   });
 
+  for (const role of ['worker', 'server', 'operator'] as const) {
+    it(`a certificate with the role ${role} is not a peer's, even with a member's name and the cluster's CA`, async (t) => {
+      const hosts = isServerRole(role) ? ['127.0.0.1'] : [];
+      const pair = await issueCertificate(clusterCa, 'a', hosts, { now: new Date(), days: 1, role });
+      const security = { mode: 'mutual-tls', ...pair, ca: clusterCa.cert } as const;
+      const message = /does not have the role coordinator|certificate purpose/;
+      await assert.rejects(Peer.start(t, { name: 'a', nodeId: 1, security }), { code: 'config_invalid', message });
+
+      const own = await issue(clusterCa, 'b');
+      const b = await Peer.start(t, { name: 'b', nodeId: 2, security: own });
+      const hello = {
+        $case: 'hello',
+        value: { ...helloOf(b), from: nodeOf(1, 'a'), toNodeId: 2n, toName: 'b' },
+      } as const;
+      // The second Hello ends the stream if the first is accepted.
+      assert.match((await sendRaw(t, b, security, [hello, hello])).message, message);
+
+      const impostor = createServer({ ...pair, ALPNProtocols: ['h2'] }, (socket) => socket.destroy());
+      await once(impostor.listen(0, '127.0.0.1'), 'listening');
+      t.after(() => impostor.close());
+      const address = `127.0.0.1:${(impostor.address() as AddressInfo).port}`;
+      await assert.rejects(b.transport.identify(address), { message });
+      await assert.rejects(callRaft({ address, security: own }, 'status', {}), { message });
+    });
+  }
+
   it('a node ignores the proxy variables', async (t) => {
     const { tunnels } = await useEgressProxy(t, 'https_proxy');
     const a = await Peer.start(t, { name: 'a', nodeId: 1, security: await issue(clusterCa, 'a') });
@@ -175,7 +206,8 @@ describe('Raft peer certificates', () => {
     const start = (security: TransportSecurity) => Peer.start(t, { name: 'd', nodeId: 4, security });
     await assert.rejects(start(await issue(clusterCa, 'b')), {
       code: 'config_invalid',
-      message: /this node is "d", but its certificate was issued to "b".*\(zkraft admin certs issue d\)/,
+      message:
+        /this node is "d", but its certificate was issued to "b".*\(zkraft admin certs issue d --role coordinator\)/,
     });
     const { cert, ca } = (await issue(clusterCa, 'd')) as { cert: string; ca: string };
     const { key } = (await issue(clusterCa, 'd')) as { key: string };

@@ -52,7 +52,7 @@ export async function issue(
 ): Promise<TransportSecurity> {
   const { fromDays = 0, trusts = issuer } = options;
   const now = new Date(Date.now() + fromDays * DAY_MS);
-  const pair = await issueCertificate(issuer, name, ['127.0.0.1', 'localhost'], { now, days: 2 });
+  const pair = await issueCertificate(issuer, name, ['127.0.0.1', 'localhost'], { now, days: 2, role: 'coordinator' });
   return { mode: 'mutual-tls', ...pair, ca: trusts.cert };
 }
 

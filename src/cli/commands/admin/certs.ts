@@ -1,8 +1,10 @@
 /** `zkraft admin certs`: creates a development certificate authority (CA) and issues node certificates. */
+import { readFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
+import { defaultRole, hostsOutside, isDnsName, isServerRole, ROLES } from '../../../common/x509/index.ts';
 import { commandGroup, defineCommand } from '../../command.ts';
-import { JSON_OPTION } from '../../options.ts';
+import { JSON_OPTION, stringOption } from '../../options.ts';
 
 interface Args {
   readonly dir: string;
@@ -13,6 +15,8 @@ interface Args {
 
 const text = (describe: string, byDefault: string) =>
   ({ type: 'string', requiresArg: true, describe, default: byDefault }) as const;
+
+const listOf = (hosts: string | undefined) => hosts?.split(',').map((host) => host.trim());
 
 const common = <T>(yargs: Argv<T>, days: string) =>
   yargs
@@ -27,21 +31,28 @@ const init = defineCommand(
   (yargs) =>
     common(yargs, '3650')
       .option('name', text('Common name of the CA certificate', 'zkraft development authority'))
+      .option(
+        'hosts',
+        stringOption('Comma-separated domains and IP addresses to which ca.crt is limited, if clients will import it'),
+      )
       .example('$0 admin certs init --dir certs', 'Create the CA (once per cluster)'),
   async (argv, { terminal }) => {
-    const { writeCa } = await import('../../../dev/certs/index.ts');
-    const files = await writeCa(argv.name, writeOptions(argv));
+    const { nodeCaFile, writeCa } = await import('../../../dev/certs/index.ts');
+    const files = await writeCa(argv.name, writeOptions(argv), listOf(argv.hosts));
     terminal.result({ success: true, name: argv.name, cert_file: files.certFile, key_file: files.keyFile }, [
-      `${files.certFile} is the CA certificate. Copy it to every node.`,
+      `${nodeCaFile(argv.dir)} is the CA certificate. Copy it to every node.`,
+      argv.hosts === undefined
+        ? 'It can certify any site, so clients should not import it. For them, create a CA with --hosts.'
+        : `${files.certFile} is for clients to import. It permits only ${argv.hosts}, including subdomains.`,
       `${files.keyFile} is the CA private key. Keep it secret: it can issue certificates for any node.`,
-      `Next: zkraft admin certs issue NODE --dir ${argv.dir}`,
+      `Next: zkraft admin certs issue NODE --role ROLE --dir ${argv.dir}`,
     ]);
   },
 );
 
 const issue = defineCommand(
   'issue <name>',
-  'Issue a node certificate for client and server use (NAME.crt and NAME.key)',
+  'Issue a certificate for one role (NAME.crt and NAME.key)',
   (yargs) =>
     common(yargs, '365')
       .positional('name', {
@@ -49,19 +60,37 @@ const issue = defineCommand(
         demandOption: true,
         describe: 'Name to put in the certificate, such as the Raft node ID or worker ID',
       })
-      .option('hosts', text('Comma-separated host names and IP addresses of the node', 'localhost,127.0.0.1,::1'))
+      .option('role', {
+        ...stringOption(
+          'Use of the certificate: a Raft peer, zkraft admin raft, another server such as a gateway, or a worker [default: server with --hosts, otherwise worker]',
+        ),
+        choices: ROLES,
+      })
+      .option(
+        'hosts',
+        stringOption(
+          'Comma-separated host names and IP addresses of a coordinator or server [default: NAME,localhost,127.0.0.1,::1]',
+        ),
+      )
       .example(
-        '$0 admin certs issue coordinator-1 --hosts c1.example.org,10.0.0.5',
+        '$0 admin certs issue coordinator-1 --role coordinator --hosts c1.example.org,10.0.0.5',
         'Issue a certificate for a coordinator',
       ),
   async (argv, { terminal }) => {
-    const { caFiles, writeCertificate } = await import('../../../dev/certs/index.ts');
-    const hosts = argv.hosts.split(',').map((host) => host.trim());
-    const files = await writeCertificate(argv.name, hosts, writeOptions(argv));
-    const caFile = caFiles(argv.dir).certFile;
-    const result = { success: true, name: argv.name, hosts, ca_file: caFile };
+    const { caFiles, LOCAL_HOSTS, nodeCaFile, writeCertificate } = await import('../../../dev/certs/index.ts');
+    const given = listOf(argv.hosts);
+    const role = argv.role ?? defaultRole(given ?? []);
+    const hosts = given ?? (isServerRole(role) ? [...[argv.name].filter(isDnsName), ...LOCAL_HOSTS] : []);
+    const files = await writeCertificate(argv.name, hosts, { role, ...writeOptions(argv) });
+    const [caFile, clientCaFile] = [nodeCaFile(argv.dir), caFiles(argv.dir).certFile];
+    const outside = await hostsOutside(await readFile(clientCaFile, 'utf8'), hosts);
+    if (outside.length > 0)
+      terminal.warn(
+        `${clientCaFile} does not permit ${outside.join(', ')}, so clients that trust it will reject this certificate.`,
+      );
+    const result = { success: true, name: argv.name, role, hosts, ca_file: caFile };
     terminal.result({ ...result, cert_file: files.certFile, key_file: files.keyFile }, [
-      `Issued ${files.certFile} and ${files.keyFile} for ${argv.name} (${hosts.join(', ')}).`,
+      `Issued ${files.certFile} and ${files.keyFile} for ${argv.name}${hosts.length > 0 ? ` (${hosts.join(', ')})` : ''}, with the role ${role}.`,
       `Copy both files and ${caFile} to that node.`,
     ]);
   },
@@ -71,7 +100,7 @@ export const certs = commandGroup(
   'certs <action>',
   'Create a CA and TLS certificates by hand; cluster init does this for a cluster',
   [init, issue],
-  ['$0 admin certs issue coordinator-1', 'Issue a certificate (after zkraft admin certs init)'],
+  ['$0 admin certs issue gpu-1 --role worker', 'Issue a certificate (after zkraft admin certs init)'],
 );
 
 function writeOptions({ dir, days, force }: Args): { dir: string; days: number; force: boolean; now: Date } {
