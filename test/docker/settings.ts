@@ -21,7 +21,7 @@ const isSecret = (key: SettingKey): boolean => (SETTINGS[key] as Setting).secret
  */
 export function environmentProblems(env: Readonly<Record<string, string>>): string[] {
   return Object.keys(env).flatMap((name) => {
-    if (NODE_VARIABLES.includes(name)) return [];
+    if (NODE_VARIABLES.includes(name) || name === 'no_proxy') return [];
     const key = BY_NAME.get(name);
     if (key !== undefined) return isSecret(key) ? [`${name} contains a secret; use ${name}_FILE`] : [];
     const secret = name.endsWith('_FILE') ? BY_NAME.get(name.slice(0, -'_FILE'.length)) : undefined;
