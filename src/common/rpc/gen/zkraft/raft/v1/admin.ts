@@ -27,7 +27,9 @@ export const protobufFileName = "zkraft/raft/v1/admin.proto";
  * Operator API for inspecting a Raft node and changing its cluster.
  *
  * The service runs on the Raft port. Unless that port is in insecure mode, callers need a client certificate from the
- * Raft CA. Any node serves Status, ListPeers and SnapshotInfo, even without a leader. Only the leader accepts changes.
+ * Raft CA with the role `operator` or `coordinator`.
+ *
+ * Any node serves Status, ListPeers and SnapshotInfo, even without a leader. Only the leader accepts changes.
  * Other nodes return `not_leader`, with the leader's name and Raft address if they know them.
  */
 
