@@ -25,8 +25,8 @@ export const connect = (argv: NetworkArgs): Promise<Client> => clientOf(findGate
 
 export async function clientOf({ url, apiKey, ca }: Omit<GatewayAddress, 'isLocal'>): Promise<Client> {
   const { createClient } = await import('../client/node.ts');
-  const fetch = ca && (await import('./private-ca.ts')).fetchTrusting(ca);
-  return createClient({ url, apiKey: apiKey || undefined, fetch: fetch || undefined });
+  const { proxiedFetch } = await import('../common/proxy.ts');
+  return createClient({ url, apiKey: apiKey || undefined, fetch: proxiedFetch(ca) });
 }
 
 /**

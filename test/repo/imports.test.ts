@@ -65,6 +65,7 @@ const ENTRY_POINTS = new Set([
   'src/common/x509/index.ts',
   'src/common/core.ts',
   'src/common/leaf-text.ts',
+  'src/common/proxy.ts',
   'src/prover/types.ts',
   'src/prover/backends/registry.ts',
   'src/prover/verifier/index.ts',
