@@ -20,7 +20,9 @@ export const problem = Type.Object(
       ],
       { description: 'kind of problem; only the SDK reports gateway_unavailable' },
     ),
-    severity: Type.Enum(['error', 'warning'], { description: 'with an error, the network cannot prove' }),
+    severity: Type.Enum(['error', 'warning'], {
+      description: 'with an error, the network cannot prove or cannot be reached',
+    }),
     summary: text('what is wrong, in a few words'),
     detail: Type.Optional(text('the components that are affected')),
     remedy: text('what to do'),

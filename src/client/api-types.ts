@@ -926,7 +926,7 @@ export interface Problem {
     | 'certificate_expiring'
     | 'certificate_expired'
     | 'clock_skew';
-  /** With an error, the network cannot prove. */
+  /** With an error, the network cannot prove or cannot be reached. */
   severity: 'error' | 'warning';
   /** What is wrong, in a few words. */
   summary: string;

@@ -13,7 +13,7 @@ import { type FileAccess, WEB_FILES } from './upload.ts';
 
 /**
  * Creates a client, without contacting the gateway. Throws `invalid_request` if `url` is not an HTTP(S) URL or contains
- * credentials.
+ * credentials, or is a list that mixes HTTP and HTTPS.
  *
  * @example
  * const client = createClient({ url: 'https://prove.example:8080', apiKey });

@@ -4,7 +4,7 @@
  * The node's URL usually contains a key. No error of this module contains the URL, its credentials or a cause that might.
  */
 import { backoffMs, systemCodeOf, ZkraftError } from '../common/index.ts';
-import { cancelled, parseObject, pause, readText, retryAfterMs, timeoutSignal } from './transport.ts';
+import { cancelled, parseObject, pause, proxyProblemOf, readText, retryAfterMs, timeoutSignal } from './transport.ts';
 
 const TIMEOUT_MS = 30_000;
 const RESPONSE_BYTES_MAX = 64 * 2 ** 20;
@@ -54,11 +54,12 @@ export class EvmNode {
   readonly #url: URL;
   readonly #headers: Record<string, string> = { 'content-type': 'application/json' };
   readonly #secrets: readonly string[];
+  readonly #fetch: typeof fetch;
   readonly #retryMs: number;
   readonly #signal: AbortSignal | undefined;
 
   /** `retryMs` is the longest delay before the first retry of a call. */
-  constructor(rpcUrl: string, retryMs: number, signal: AbortSignal | undefined) {
+  constructor(rpcUrl: string, retryMs: number, signal: AbortSignal | undefined, send = fetch) {
     const url = URL.canParse(rpcUrl) ? new URL(rpcUrl) : undefined;
     if (url === undefined || !/^https?:$/.test(url.protocol)) {
       const message = 'rpcUrl (--rpc-url) must be a URL that starts with http:// or https://';
@@ -72,6 +73,7 @@ export class EvmNode {
       .flatMap((secret) => (secret === '' ? [] : [secret, unescaped(secret)]))
       .sort((a, b) => b.length - a.length);
     this.#url = Object.assign(url, { username: '', password: '' });
+    this.#fetch = send;
     this.#retryMs = retryMs;
     this.#signal = signal;
   }
@@ -165,10 +167,14 @@ export class EvmNode {
       this.#signal?.throwIfAborted();
       const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method, params });
       const request = { method: 'POST', headers: this.#headers, body, signal: stop.signal };
-      response = await fetch(this.#url, { ...request, redirect: 'manual' });
+      response = await this.#fetch(this.#url, { ...request, redirect: 'manual' });
       text = await readText(response, RESPONSE_BYTES_MAX);
     } catch (thrown) {
       if (this.#signal?.aborted) throw cancelled(this.#signal);
+      // A proxy variable is malformed. The message names the node's host, which can contain a key.
+      if (thrown instanceof ZkraftError) throw new ZkraftError(thrown.code, this.#quote(thrown.message));
+      const proxyProblem = proxyProblemOf(thrown);
+      if (proxyProblem !== undefined) throw new RpcError(`is unreachable, because ${proxyProblem}`);
       if (limit.aborted) throw new RpcError(`did not respond to ${method} within ${TIMEOUT_MS / 1000} s`);
       throw new RpcError(`cannot be reached (${systemCodeOf((thrown as Error).cause) ?? 'connection failed'})`);
     } finally {

@@ -23,6 +23,8 @@ import { checkInteger } from './values.ts';
 export type FollowOptions = (SemaphoreGroup | ContractEvent) & {
   /** HTTP(S) URL of a JSON-RPC node. A user name and password in it are sent with Basic authentication. */
   readonly rpcUrl: string;
+  /** Replacement for the global `fetch` in the calls to the node, for example to use a proxy. */
+  readonly fetch?: typeof globalThis.fetch | undefined;
   /** The contract's address. */
   readonly address: string;
   /** The first block to read if the tree has no cursor yet. Default 0; required if the tree already has leaves. */
@@ -122,7 +124,7 @@ export async function followTree(client: TreeClient, tree: string, options: Foll
   checkInteger(pollMs, 'pollMs', 1, 3_600_000);
   const firstIndex = options.preset ? 0 : options.firstIndex;
   if (![undefined, 0, 1].includes(firstIndex)) throw invalidOption('firstIndex', 'must be 0 or 1');
-  const node = new EvmNode(options.rpcUrl, pollMs / 4, signal);
+  const node = new EvmNode(options.rpcUrl, pollMs / 4, signal, options.fetch);
   const decoder = await createDecoder(options.address, options);
   const found = await client.getTree(tree, { signal });
   if (found.kind === 'sparse') {

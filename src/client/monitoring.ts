@@ -1,13 +1,22 @@
 /** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
 import { certificateFault, ZkraftError } from '../common/core.ts';
 import type { Health, Problem } from './api-types.ts';
-import { callOptions, checkShape, pathSegment, type Transport } from './transport.ts';
-import type { MonitoringClient } from './types.ts';
+import {
+  callOptions,
+  cancelled,
+  checkShape,
+  eitherSignal,
+  HEALTH_TIMEOUT_MS,
+  noResponse,
+  pathSegment,
+  type Transport,
+} from './transport.ts';
+import type { CallOptions, GatewayHealth, MonitoringClient } from './types.ts';
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
-/** A gateway responds within 4 s even if its database hangs. */
-const HEALTH_TIMEOUT_MS = 6_000;
+/** Time for which `health` waits for the other gateways after one has said that the network can prove. */
+const STRAGGLER_MS = 2_000;
 
 /** The only problem that the gateway cannot diagnose itself. */
 function gatewayProblem(error: ZkraftError): Problem {
@@ -20,7 +29,8 @@ function gatewayProblem(error: ZkraftError): Problem {
     return { ...base, summary: "The gateway's certificate is not from a trusted CA", remedy, command };
   }
   if (fault === undefined) {
-    const remedy = 'Check the URL and the network, and start the gateway or use another one.';
+    const remedy =
+      'Check the URL and the connection, and start the gateway. Other gateways of the network may still work.';
     return { ...base, summary: 'The gateway is unreachable', remedy };
   }
   return {
@@ -32,21 +42,42 @@ function gatewayProblem(error: ZkraftError): Problem {
   };
 }
 
+async function health(transport: Transport, options: CallOptions = {}): Promise<GatewayHealth> {
+  const late = new AbortController();
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const signal = eitherSignal(options.signal, late.signal);
+  const call = { accept: [503], timeoutMs: HEALTH_TIMEOUT_MS, retriesMax: 0, ...callOptions({ ...options, signal }) };
+  async function ask(gateway: URL): Promise<GatewayHealth> {
+    try {
+      const { status, body } = await transport.send({ method: 'GET', path: 'health', ...call }, gateway);
+      // A gateway that is shutting down runs no checks.
+      if (body.code === 'shutting_down') throw new ZkraftError('shutting_down', `${gateway.origin} is shutting down`);
+      if (body.can_prove) timer ??= setTimeout(() => late.abort(), STRAGGLER_MS);
+      return { ...checkShape<Health>(body, { problems: 'array' }), healthy: status === 200 };
+    } catch (thrown) {
+      if (options.signal?.aborted) throw cancelled(options.signal);
+      const error = late.signal.aborted ? noResponse(gateway, thrown, true) : ZkraftError.from(thrown);
+      return { healthy: false, status: 'unavailable', checks: {}, can_prove: null, problems: [gatewayProblem(error)] };
+    }
+  }
+  const answers = await Promise.all(transport.gateways.map(ask)).finally(() => clearTimeout(timer));
+  const best = answers.reduce((a, b) => (rankOf(b) > rankOf(a) ? b : a));
+  if (best.can_prove === null) return { ...best, problems: answers.flatMap(({ problems }) => problems) };
+  const warnings = answers.flatMap((answer, i): Problem[] => {
+    const [problem] = answer.problems;
+    if (problem === undefined || rankOf(answer) === rankOf(best)) return [];
+    return [{ ...problem, severity: 'warning', summary: `${problem.summary} (${transport.gateways[i]?.host})` }];
+  });
+  return { ...best, problems: [...best.problems, ...warnings] };
+}
+
+/** Orders gateways: unreachable, without a database, unable to prove, able to prove. */
+const rankOf = ({ can_prove, healthy }: GatewayHealth): number =>
+  can_prove === null ? -1 : Number(healthy) + Number(can_prove);
+
 export function createMonitoringClient(transport: Transport): MonitoringClient {
   return {
-    async health(options = {}) {
-      const call = { accept: [503], timeoutMs: HEALTH_TIMEOUT_MS, retriesMax: 0, ...callOptions(options) };
-      try {
-        const { status, body } = await transport.send({ method: 'GET', path: 'health', ...call });
-        // A gateway that is shutting down runs no checks.
-        if (body.code === 'shutting_down') throw new ZkraftError('shutting_down', 'the gateway is shutting down');
-        return { ...checkShape<Health>(body, { problems: 'array' }), healthy: status === 200 };
-      } catch (thrown) {
-        if (options.signal?.aborted) throw thrown;
-        const problems = [gatewayProblem(ZkraftError.from(thrown))];
-        return { healthy: false, status: 'unavailable', checks: {}, can_prove: false, problems };
-      }
-    },
+    health: (options) => health(transport, options),
     identity: (options) => transport.get('api/v1/identity', options, { scopes: 'array' }),
     statistics: ({ network, ...options } = {}) =>
       transport.query(network ? 'api/v1/cluster/statistics' : 'api/v1/statistics', options, { points: 'array' }),

@@ -82,12 +82,12 @@ export function createNotificationClient(transport: Transport): NotificationClie
     },
     deleteWebhook: async (id, options = {}) => await transport.delete(pathOf(id), 'webhook_not_found', options),
     testWebhook: async (id, options) =>
-      await transport.call({ method: 'POST', path: pathOf(id, '/test') }, options, DELIVERY),
+      await transport.call({ method: 'POST', path: pathOf(id, '/test'), isIdempotent: false }, options, DELIVERY),
     webhookDeliveries: async (id, options) =>
       await transport.query(pathOf(id, '/deliveries'), options, { deliveries: 'array' }),
     retryDelivery: async (id, deliveryId, options) => {
       const path = pathOf(id, `/deliveries/${pathSegment(deliveryId, 'deliveryId')}/retry`);
-      return await transport.call({ method: 'POST', path }, options, DELIVERY);
+      return await transport.call({ method: 'POST', path, isIdempotent: false }, options, DELIVERY);
     },
   };
   return client;

@@ -4,7 +4,8 @@
  * `waitForTask` and `batchResults` repeat long polls and tolerate gateway outages until the call times out. Retrying a
  * submission is safe, because the gateway deduplicates identical requests. Unless the caller supplies an idempotency
  * key, the client generates a key for requests that set `fresh` (which disables deduplication), use a stored tree
- * (which can change between attempts) or use a registered circuit.
+ * (which can change between attempts) or use a registered circuit. With several gateways it always does, because a
+ * frozen gateway can execute its copy much later, when the task has been cancelled and no longer counts as a duplicate.
  */
 import { backoffMs, formatDurationMs, isErrorCode, ZkraftError } from '../common/core.ts';
 import type {
@@ -105,7 +106,12 @@ export function createTaskClient(transport: Transport): TaskClient {
   }
 
   const submitMerkle = (request: MerkleTaskRequest | MerkleBatchRequest, options?: WriteOptions) =>
-    submit('api/v1/tasks/merkle', request, request.fresh === true || request.tree_id !== undefined, options);
+    submit(
+      'api/v1/tasks/merkle',
+      request,
+      request.fresh === true || request.tree_id !== undefined || transport.gateways.length > 1,
+      options,
+    );
 
   async function submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: WriteOptions) {
     const body: Record<string, unknown> = { ...request };

@@ -1,19 +1,39 @@
 /**
- * HTTP transport for the SDK, with timeouts, retries and coded errors.
+ * HTTP transport for the SDK, with timeouts, retries, failover and coded errors.
  *
  * The transport retries connection failures, timeouts and errors that the error table marks as retryable. The transport
- * honours `Retry-After`, but gives up if the requested delay exceeds `RETRY_AFTER_MS_MAX`. Every SDK request is safe to
- * repeat (see tasks.ts), except two in admin.ts that are not retried by default.
+ * honours `Retry-After`, but gives up if the requested delay exceeds `RETRY_AFTER_MS_MAX`. If a gateway fails, the
+ * request goes to another one (see gateways.ts). A request that is not idempotent is sent at most once.
  *
  * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.
  */
 import { backoffMs, type ErrorCode, isErrorCode, systemCodeOf, timerMs, ZkraftError } from '../common/core.ts';
+import { GatewaySelector } from './gateways.ts';
 import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './types.ts';
 import { jsonOf } from './values.ts';
 
 const RETRY_AFTER_MS_MAX = 60_000;
 const MESSAGE_CHARS_MAX = 2_000;
+/** A gateway responds to `/health` within 4 s even if its database hangs. */
+export const HEALTH_TIMEOUT_MS = 6_000;
+
+/** The errors that another gateway of the same network may not have. A rate limit is not a reason to switch. */
+const GATEWAY_FAULTS: readonly ErrorCode[] = [
+  'gateway_unavailable',
+  'request_timeout',
+  'shutting_down',
+  'overloaded',
+  'out_of_memory',
+  'disk_full',
+  'database_unavailable',
+  'storage_unavailable',
+  'schema_outdated',
+  'clock_skew',
+  'encryption_key_missing',
+  'encryption_key_wrong',
+  'internal',
+];
 
 export interface Request {
   readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
@@ -30,6 +50,8 @@ export interface Request {
   /** Override of the client's timeout, for long polls. */
   readonly timeoutMs?: number;
   readonly retriesMax?: number;
+  /** False if a repetition would take effect a second time. Default true. */
+  readonly isIdempotent?: boolean;
   /** HTTP error status codes for which `send` returns the JSON response instead of throwing. */
   readonly accept?: readonly number[];
   /** Callback invoked before each retry. The previous attempt may have taken effect. */
@@ -42,7 +64,7 @@ export interface GatewayResponse {
   /** The parsed JSON body, or an empty object for a text or stream response. */
   readonly body: Readonly<Record<string, unknown>>;
   readonly text: string;
-  readonly stream?: Response['body'];
+  readonly stream?: AsyncIterable<Uint8Array>;
 }
 
 /**
@@ -114,16 +136,22 @@ class Failure extends Error {
     this.retry = retry;
     this.afterMs = afterMs;
   }
+
+  get isGatewayFault(): boolean {
+    return this.retry && GATEWAY_FAULTS.includes(this.error.code);
+  }
 }
 
 /**
  * Returns a signal that aborts after `ms`. Accepts fractional, negative and infinite values (see `timerMs`). Throws
  * `invalid_request` for NaN.
  */
-export function timeoutSignal(ms: number): AbortSignal {
+export const timeoutSignal = (ms: number): AbortSignal => AbortSignal.timeout(checkTimeout(ms));
+
+function checkTimeout(ms: number): number {
   if (Number.isNaN(ms))
     throw new ZkraftError('invalid_request', 'timeoutMs is NaN; pass a number of milliseconds', { field: 'timeoutMs' });
-  return AbortSignal.timeout(timerMs(ms));
+  return timerMs(ms);
 }
 
 /** Returns a signal that aborts when the caller's signal, if any, or `own` does. */
@@ -142,13 +170,16 @@ export function eitherSignal(given: AbortSignal | undefined, own: AbortSignal): 
 export class Transport {
   /** The default timeout of each HTTP attempt. */
   readonly timeoutMs: number;
-  readonly #base: URL;
+  /** The base URLs of the gateways. */
+  readonly gateways: readonly URL[];
+  readonly #selector: GatewaySelector;
   readonly #options: ClientOptions;
   readonly #fetch: typeof globalThis.fetch;
   readonly #retry: Required<RetryOptions>;
 
   constructor(options: ClientOptions) {
-    this.#base = parseBaseUrl(options.url);
+    this.#selector = new GatewaySelector(options.url, (gateway, signal) => this.#probe(gateway, signal));
+    this.gateways = this.#selector.urls;
     this.#options = options;
     this.timeoutMs = options.timeoutMs ?? 30_000;
     this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
@@ -157,20 +188,70 @@ export class Transport {
 
   /**
    * Sends a request, with retries. Rejects with the error of the last attempt, or with `cancelled` if `request.signal`
-   * aborts.
+   * aborts. With `only`, the request goes to that gateway and no other.
    */
-  async send(request: Request): Promise<GatewayResponse> {
+  async send(request: Request, only?: URL): Promise<GatewayResponse> {
     const retriesMax = request.retriesMax ?? this.#retry.retriesMax;
+    const tried = new Set<URL>();
     for (let retries = 0; ; retries += 1) {
       try {
-        return await this.#attempt(request);
+        return await (only ? this.#attempt(only, request, false) : this.#attemptWithFailover(request, tried));
       } catch (thrown) {
-        if (request.signal?.aborted) throw cancelled(request.signal);
-        if (!(thrown instanceof Failure)) throw thrown;
-        if (!thrown.retry || retries >= retriesMax || thrown.afterMs > RETRY_AFTER_MS_MAX) throw thrown.error;
-        await pause(Math.max(backoffMs(retries, this.#retry, Math.random()), thrown.afterMs), request.signal);
-        request.onRetry?.();
+        await this.#backOff(thrown, retries, retriesMax, request.signal);
       }
+    }
+  }
+
+  /** Waits until a failed request may be retried. Rejects with its error if it may not. */
+  async #backOff(thrown: unknown, retries: number, retriesMax: number, signal: AbortSignal | undefined): Promise<void> {
+    if (signal?.aborted) throw cancelled(signal);
+    if (!(thrown instanceof Failure)) throw thrown;
+    if (!thrown.retry || retries >= retriesMax || thrown.afterMs > RETRY_AFTER_MS_MAX) throw thrown.error;
+    await pause(Math.max(backoffMs(retries, this.#retry, Math.random()), thrown.afterMs), signal);
+  }
+
+  /** Tries the current gateway and, if that one is at fault, the others that are not yet in `tried`. */
+  async #attemptWithFailover(request: Request, tried: Set<URL>): Promise<GatewayResponse> {
+    const { isIdempotent = true, signal } = request;
+    for (let gateway = await this.#choose(request); ; ) {
+      if (tried.size > 0) request.onRetry?.();
+      tried.add(gateway);
+      try {
+        return await this.#attempt(gateway, request, isIdempotent);
+      } catch (thrown) {
+        if (!(thrown instanceof Failure) || signal?.aborted) throw thrown;
+        if (!isIdempotent && !wasRefused(thrown.error)) throw notRepeated(thrown);
+        if (!thrown.isGatewayFault) throw thrown;
+        gateway = await this.#choose(request);
+        if (tried.has(gateway)) throw thrown;
+      }
+    }
+  }
+
+  /** Returns the gateway for a request. Requests share a search, so a signal ends only the wait for it. */
+  #choose({ isIdempotent = true, signal }: Request): URL | Promise<URL> {
+    if (signal?.aborted) throw cancelled(signal);
+    const choice = this.#selector.choose(!isIdempotent);
+    if (choice instanceof URL) return choice;
+    return new Promise((resolve, reject) => {
+      signal?.addEventListener('abort', reject);
+      void choice
+        .then(resolve, (error: ZkraftError) => reject(new Failure(error, true)))
+        .finally(() => signal?.removeEventListener('abort', reject));
+    });
+  }
+
+  /** Sends no API key, which spares the gateway a detailed diagnosis and a browser a preflight request. */
+  async #probe(gateway: URL, signal: AbortSignal): Promise<boolean> {
+    const limit = timeoutSignal(HEALTH_TIMEOUT_MS);
+    try {
+      const init = { method: 'GET', redirect: 'manual', signal: eitherSignal(signal, limit) } as const;
+      const response = await this.#fetch(new URL('health', gateway), init);
+      await readText(response, MESSAGE_CHARS_MAX);
+      // A reverse proxy may forbid this route, which says nothing against the gateway.
+      return response.status < 500;
+    } catch (thrown) {
+      throw noResponse(gateway, thrown, limit.aborted);
     }
   }
 
@@ -205,43 +286,80 @@ export class Transport {
     }
   }
 
-  /** Yields a response body of any size. The timeout applies to each chunk instead of the whole response. */
+  /**
+   * Yields a response body of any size. The timeout applies to each chunk instead of the whole response. If a body with
+   * an ETag is interrupted, it is requested again, and the bytes that were already yielded are skipped.
+   */
   async *download(path: string, options: CallOptions, timeoutMs = this.timeoutMs): AsyncGenerator<Uint8Array, void> {
-    const stop = new AbortController();
-    const signal = eitherSignal(options.signal, stop.signal);
-    const withTimeout = <T>(step: Promise<T>): Promise<T> => {
-      const timer = setTimeout(() => stop.abort(), timerMs(timeoutMs));
-      return step.finally(() => clearTimeout(timer));
-    };
-    try {
-      const request = { path, isStream: true, ...callOptions({ ...options, signal }) };
-      const reader = (await withTimeout(this.send({ method: 'GET', ...request }))).stream?.getReader();
-      while (reader !== undefined) {
-        signal.throwIfAborted();
-        const { done, value } = await withTimeout(reader.read());
-        if (done) return;
-        yield value;
+    const request: Request = { method: 'GET', path, isStream: true, timeoutMs, ...callOptions(options) };
+    const resumptionsMax = (options.retriesMax ?? this.#retry.retriesMax) + this.gateways.length - 1;
+    let etag: string | null = null;
+    let yielded = 0;
+    for (let resumptions = 0; ; resumptions += 1) {
+      const { headers, stream = [] } = await this.send(request);
+      if (yielded === 0) etag = headers.get('etag');
+      let received = 0;
+      try {
+        for await (const chunk of stream) {
+          if (headers.get('etag') !== etag) {
+            const message = 'the download was interrupted, and the file has changed since; download it again';
+            throw new ZkraftError('gateway_unavailable', message);
+          }
+          received += chunk.length;
+          if (received <= yielded) continue;
+          yield chunk.subarray(yielded - received);
+          yielded = received;
+        }
+        return;
+      } catch (thrown) {
+        await this.#backOff(thrown, resumptions, etag === null ? 0 : resumptionsMax, options.signal);
       }
-    } catch (cause) {
-      if (options.signal?.aborted) throw cancelled(options.signal);
-      if (cause instanceof ZkraftError && !stop.signal.aborted) throw cause;
-      const message = `the download from ${this.#base.origin} ${stop.signal.aborted ? 'stalled' : 'was interrupted'}; check the gateway and the network, then retry`;
-      throw new ZkraftError(stop.signal.aborted ? 'request_timeout' : 'gateway_unavailable', message, { cause });
-    } finally {
-      stop.abort();
     }
   }
 
-  async #attempt(request: Request): Promise<GatewayResponse> {
-    const { method, path, body, headers, signal, timeoutMs, isText, isStream, accept = [] } = request;
+  /** Sends a request once. With `mayAbandon`, it fails before its timeout if another gateway should take over. */
+  async #attempt(gateway: URL, request: Request, mayAbandon: boolean): Promise<GatewayResponse> {
+    const { method, path, body, headers, isText, isStream, accept = [] } = request;
     const encoded = body === undefined ? undefined : encodeBody(body);
-    const limit = timeoutSignal(timeoutMs ?? this.timeoutMs);
-    // `download` applies its own timeout through `signal`.
-    const attemptSignal = isStream ? (signal ?? limit) : eitherSignal(signal, limit);
-    const url = new URL(path, this.#base);
+    const timeoutMs = checkTimeout(request.timeoutMs ?? this.timeoutMs);
     const { apiKey } = this.#options;
-    try {
-      const response = await this.#fetch(url, {
+    const stop = new AbortController();
+    const signal = eitherSignal(request.signal, stop.signal);
+    const abort = (): void => stop.abort();
+
+    /** Limits one wait for the gateway, and converts its error to a `Failure`. */
+    const waitFor = async <T>(step: () => Promise<T>): Promise<T> => {
+      const timer = setTimeout(abort, timeoutMs);
+      const unwatch = mayAbandon ? this.#selector.watch(gateway, abort) : undefined;
+      try {
+        if (signal.aborted) throw signal.reason;
+        return await step();
+      } catch (thrown) {
+        const failure =
+          thrown instanceof Failure ? thrown : new Failure(noResponse(gateway, thrown, stop.signal.aborted), true);
+        if (failure.isGatewayFault && !request.signal?.aborted) this.#selector.demote(gateway);
+        throw failure;
+      } finally {
+        clearTimeout(timer);
+        unwatch?.();
+      }
+    };
+
+    async function* chunksOf(response: Response): AsyncGenerator<Uint8Array, void> {
+      const reader = response.body?.getReader();
+      try {
+        while (reader !== undefined) {
+          const { done, value } = await waitFor(() => reader.read());
+          if (done) return;
+          yield value;
+        }
+      } finally {
+        abort();
+      }
+    }
+
+    return await waitFor(async () => {
+      const response = await this.#fetch(new URL(path, gateway), {
         method,
         headers: {
           accept: isText || isStream ? '*/*' : 'application/json',
@@ -252,27 +370,18 @@ export class Transport {
         ...(encoded && { body: encoded.content }),
         // Do not follow redirects, so that the API key is never sent to a redirect target.
         redirect: 'manual',
-        signal: attemptSignal,
+        signal,
       });
       if (isStream && response.ok) {
-        return { status: response.status, headers: response.headers, body: {}, text: '', stream: response.body };
+        return { status: response.status, headers: response.headers, body: {}, text: '', stream: chunksOf(response) };
       }
       const text = await this.#readBody(response);
       const parsed = isText && response.ok ? {} : parseObject(text);
       if (parsed !== undefined && (response.ok || accept.includes(response.status))) {
         return { status: response.status, headers: response.headers, body: parsed, text };
       }
-      throw failureOf(response, parsed, this.#base);
-    } catch (thrown) {
-      if (thrown instanceof Failure) throw thrown;
-      const { origin } = this.#base;
-      if (limit.aborted) {
-        const message = `${origin} did not send a complete response before the request timed out; check the gateway and the network, then retry`;
-        throw new Failure(new ZkraftError('request_timeout', message, { cause: thrown }), true);
-      }
-      const message = `${origin} cannot be reached or the connection was lost${reasonOf(thrown)}; is the gateway running there?`;
-      throw new Failure(new ZkraftError('gateway_unavailable', message, { field: 'url', cause: thrown }), true);
-    }
+      throw failureOf(response, parsed, gateway);
+    });
   }
 
   async #readBody(response: Response): Promise<string> {
@@ -331,23 +440,36 @@ function reasonOf(thrown: unknown): string {
   return typeof code === 'string' ? ` (${code})` : '';
 }
 
-function parseBaseUrl(text: string): URL {
-  let url: URL | undefined;
-  try {
-    url = new URL(text);
-  } catch {
-    // `url` stays undefined, and the check below throws.
+/** Returns the message of the `ProxyError` for which the CLI's `fetch` failed, if any. That class needs Node.js. */
+export function proxyProblemOf(thrown: unknown): string | undefined {
+  const { name, message } = Object(Object(thrown).cause);
+  return name === 'ProxyError' ? message : undefined;
+}
+
+/** Creates the error of a request that got no complete response. */
+export function noResponse({ origin }: URL, cause: unknown, isTimeout: boolean): ZkraftError {
+  const proxyProblem = proxyProblemOf(cause);
+  if (proxyProblem !== undefined) {
+    const message = `${origin} is unreachable, because ${proxyProblem}; check the proxy, or add the gateway to no_proxy`;
+    return new ZkraftError('gateway_unavailable', message, { field: 'url', cause });
   }
-  const invalid = (problem: string): ZkraftError => new ZkraftError('invalid_request', problem, { field: 'url' });
-  if (url === undefined || (url.protocol !== 'http:' && url.protocol !== 'https:')) {
-    const example = /^[\w.-]+(:\d+)?\/?$/.test(text) ? text : '127.0.0.1:8080';
-    throw invalid(`url must start with http:// or https://, as in http://${example}`);
+  if (isTimeout) {
+    const message = `${origin} did not send a complete response before the request timed out; check the gateway and the network, then retry`;
+    return new ZkraftError('request_timeout', message, { cause });
   }
-  if (url.username || url.password) throw invalid('url must not contain credentials; pass the API key separately');
-  url.search = '';
-  url.hash = '';
-  if (!url.pathname.endsWith('/')) url.pathname += '/';
-  return url;
+  const message = `${origin} cannot be reached or the connection was lost${reasonOf(cause)}; is the gateway running there?`;
+  return new ZkraftError('gateway_unavailable', message, { field: 'url', cause });
+}
+
+/** Returns whether the connection or tunnel was refused, so that the request cannot have arrived. Browsers do not tell. */
+const wasRefused = ({ cause }: ZkraftError): boolean =>
+  systemCodeOf(Object(cause).cause) === 'ECONNREFUSED' || proxyProblemOf(cause) !== undefined;
+
+/** Returns the error of a request that is not idempotent. */
+function notRepeated({ error, isGatewayFault }: Failure): ZkraftError {
+  if (!isGatewayFault) return error;
+  const message = `${error.message} (the request may have taken effect, so check that before you repeat it)`;
+  return new ZkraftError(error.code, message, { cause: error.cause });
 }
 
 export function parseObject(text: string): Record<string, unknown> | undefined {

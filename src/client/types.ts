@@ -145,7 +145,8 @@ export interface MonitoringClient {
   identity(options?: CallOptions): Promise<Identity>;
   /**
    * Diagnoses the network: `can_prove` and `problems` describe all of it, and `healthy` only the gateway and its database.
-   * A gateway that does not respond within 6 s is a problem too, so the call rejects only if its signal aborts.
+   * The call asks every gateway, returns the best answer, and adds a warning for each gateway that is unusable. If none
+   * responds within 6 s, `can_prove` is null. The call rejects only if its signal aborts.
    */
   health(options?: CallOptions): Promise<GatewayHealth>;
   /** Returns time series of throughput, latency percentiles and queue length, and the totals of the window. */
@@ -175,7 +176,7 @@ export interface MonitoringClient {
 export interface AdminClient {
   /**
    * Creates an API key for any owner, and returns its secret. Needs the `access` scope, and also `admin` to grant
-   * `admin`. By default, the request is not retried, because each request creates a key.
+   * `admin`. The request is sent at most once, because each request creates a key.
    */
   createKey(key: NewApiKey, options?: CallOptions): Promise<CreatedApiKey>;
   /** Lists one page of the API keys of all owners, without their secrets. */
@@ -196,7 +197,7 @@ export interface AdminClient {
   revokeWorker(workerId: string, options?: CallOptions): Promise<RevokedWorker>;
   /**
    * Creates a secret join token. Needs the `access` scope. Rejects with `joining_disabled` if the coordinators have no
-   * worker CA. By default, the request is not retried, because each request creates an invitation.
+   * worker CA. The request is sent at most once, because each request creates an invitation.
    */
   createInvitation(invitation?: NewInvitation, options?: CallOptions): Promise<CreatedInvitation>;
   /** Lists the invitations that have not expired, oldest first. */
@@ -362,7 +363,12 @@ export interface CircuitClient {
   ): AsyncIterableIterator<Uint8Array>;
 }
 
-export type GatewayHealth = Partial<Health> & Omit<Health, 'service' | 'version'> & { healthy: boolean };
+export type GatewayHealth = Partial<Omit<Health, 'can_prove'>> &
+  Pick<Health, 'status' | 'checks' | 'problems'> & {
+    healthy: boolean;
+    /** Whether the network can prove, or null if that is unknown because no gateway responds. */
+    can_prove: boolean | null;
+  };
 
 export interface CallOptions {
   /** Aborting rejects the call with `cancelled`. The request may still take effect. */
@@ -418,8 +424,12 @@ export interface RetryOptions {
 }
 
 export interface ClientOptions {
-  /** Gateway URL, such as https://prove.example:8080. It may include a path prefix. */
-  readonly url: string;
+  /**
+   * Gateway URL, such as https://prove.example:8080, or the URLs of several gateways of one network, all HTTP or all HTTPS.
+   * A URL may include a path prefix. The client uses the first gateway that responds, until it fails, freezes or loses
+   * its database. Requests then continue on another one, which does not count as a retry.
+   */
+  readonly url: string | readonly string[];
   /** The API key, if the gateway requires one. It is sent as a bearer token. */
   readonly apiKey?: string;
   /** Replacement for the global `fetch`. */

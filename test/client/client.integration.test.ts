@@ -509,7 +509,7 @@ describe('SDK client', () => {
     });
     assert.deepEqual((await client().health()).healthy, false);
     const { can_prove: canProve, problems } = await client().health();
-    assert.deepEqual([canProve, problems[0]?.code], [false, 'gateway_unavailable']);
+    assert.deepEqual([canProve, problems[0]?.code], [null, 'gateway_unavailable']);
     assert.equal(received.length, 3);
   });
 
