@@ -45,6 +45,7 @@ export const follow = gatewayCommand(
       ),
   async (argv, { client, terminal, signal }) => {
     const { followTree } = await import('../client/node.ts');
+    const { proxiedFetch } = await import('../common/proxy.ts');
     const rpcUrl = argv['rpc-url'] ?? process.env.ETH_RPC_URL;
     if (!rpcUrl) throw usageError('specify --rpc-url, or set ETH_RPC_URL', 'rpc-url');
     const { address, once, preset, group = '', event = '', 'leaf-arg': leafArg = '' } = argv;
@@ -52,6 +53,7 @@ export const follow = gatewayCommand(
     const options: FollowOptions = {
       ...(preset ? { preset, group } : { event, leafArg, indexArg, rootArg, firstIndex }),
       rpcUrl,
+      fetch: proxiedFetch(),
       address,
       fromBlock: integerFlag(argv, 'from-block'),
       confirmations: integerFlag(argv, 'confirmations'),

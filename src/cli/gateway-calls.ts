@@ -23,10 +23,17 @@ export const gatewayFlags = <T>(yargs: Argv<T>) =>
 /** Creates a client for the gateway that `findGateway` selects. */
 export const connect = (argv: NetworkArgs): Promise<Client> => clientOf(findGateway(argv));
 
-export async function clientOf({ url, apiKey, ca }: Omit<GatewayAddress, 'isLocal'>): Promise<Client> {
+export async function clientOf(
+  { urls, apiKey, ca }: Omit<GatewayAddress, 'isLocal'>,
+  timeoutMs?: number,
+): Promise<Client> {
   const { createClient } = await import('../client/node.ts');
-  const { proxiedFetch } = await import('../common/proxy.ts');
-  return createClient({ url, apiKey: apiKey || undefined, fetch: proxiedFetch(ca) });
+  const { proxiedFetch, proxyForUrl } = await import('../common/proxy.ts');
+  const fetch = proxiedFetch(ca, { abortsConnecting: urls.length > 1 });
+  const client = createClient({ url: urls, apiKey: apiKey || undefined, timeoutMs, fetch });
+  // Report a malformed proxy variable now. The client would take it for an outage.
+  for (const url of urls) proxyForUrl(new URL(url));
+  return client;
 }
 
 /**

@@ -35,7 +35,7 @@ export interface NetworkArgs {
 }
 
 export interface GatewayAddress {
-  readonly url: string;
+  readonly urls: readonly string[];
   readonly apiKey: string | undefined;
   /** PEM certificates of the CAs to trust instead of the usual ones. */
   readonly ca?: string | undefined;
@@ -49,38 +49,49 @@ export const dirFlag = <T>(yargs: Argv<T>) =>
 
 /** Adds `--url` and `--dir`, for a command that uses the gateway. */
 export const networkFlags = <T>(yargs: Argv<T>) =>
-  dirFlag(yargs.option('url', { ...stringOption('Gateway URL [env: ZKRAFT_URL]'), conflicts: 'dir' }));
+  dirFlag(
+    yargs.option('url', { ...stringOption('Gateway URLs, comma-separated [env: ZKRAFT_URL]'), conflicts: 'dir' }),
+  );
+
+/** Splits a comma-separated list of URLs. The client validates them. */
+export const splitUrls = (text: string): string[] => text.split(',').map((url) => url.trim());
 
 /**
- * Finds the gateway, and names it on standard error unless a flag selected it. ZKRAFT_API_KEY takes precedence over a
+ * Finds the gateways, and names them on standard error unless a flag selected them. ZKRAFT_API_KEY takes precedence over a
  * saved key. Throws `network_not_found`, `usage` or `config_invalid`.
  */
 export function findGateway(argv: NetworkArgs): GatewayAddress {
   const found = locateGateway(argv);
-  const url = typeof found === 'string' ? found : addressesOf(found).gatewayUrl;
-  const login = process.env.ZKRAFT_API_KEY && !url.startsWith('https:') ? undefined : readLogin();
-  const saved = login && isSameUrl(login.url, url) ? login : undefined;
-  return {
-    url,
-    apiKey: process.env.ZKRAFT_API_KEY || saved?.api_key,
-    ca: saved?.ca,
-    isLocal: typeof found !== 'string',
-  };
+  const isLocal = 'dir' in found;
+  const urls = isLocal ? [addressesOf(found).gatewayUrl] : found;
+  const ownKey = process.env.ZKRAFT_API_KEY || undefined;
+  const login = ownKey && !urls.some((url) => /^https:/i.test(url)) ? undefined : readLogin();
+  const others = urls.filter((url) => !login?.urls.some((saved) => isSameUrl(saved, url)));
+  if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key, ca: login?.ca, isLocal };
+  // Such a list would work only until the first failover.
+  if (others.length < urls.length && (login?.ca || (login?.api_key && !ownKey))) {
+    const message = `the saved login applies only to ${login.urls.join()}, but the list has another URL; remove it, or run zkraft login with the whole list`;
+    throw usageError(message, 'url');
+  }
+  return { urls, apiKey: ownKey, isLocal };
 }
 
-/** Returns the URL of a gateway, or the local network to which the gateway belongs. */
-function locateGateway({ url, dir }: NetworkArgs): string | LocalNetwork {
-  if (url !== undefined) return url;
+/** Returns the URLs of the gateways, or the local network to which the gateway belongs. */
+function locateGateway({ url, dir }: NetworkArgs): readonly string[] | LocalNetwork {
+  if (url !== undefined) return splitUrls(url);
   if (dir !== undefined) return networkAt(dir);
-  const { ZKRAFT_URL } = process.env;
-  // Leave an invalid URL to the client's error message, and do not print credentials.
-  if (ZKRAFT_URL) return announce(ZKRAFT_URL, URL.canParse(ZKRAFT_URL) && `${new URL(ZKRAFT_URL).host} (ZKRAFT_URL)`);
+  if (process.env.ZKRAFT_URL) {
+    const urls = splitUrls(process.env.ZKRAFT_URL);
+    // Leave an invalid URL to the client's error message, and do not print credentials.
+    const isValid = urls.every((text) => URL.canParse(text));
+    return announce(urls, isValid && `${urls.map((text) => new URL(text).host).join()} (ZKRAFT_URL)`);
+  }
   const local = preferRunning(discoverNetworks());
   if (local?.running) return announce(local, `${describe(local)} (${local.running.gatewayUrl})`);
   const login = readLogin();
   // Inputs that were meant for a local network must not go to another network just because the local one has crashed.
-  if (local !== undefined) throw notRunning(local, login && `, or use your login with --url ${login.url}`);
-  if (login !== undefined) return announce(login.url, `${login.url} (zkraft login)`);
+  if (local !== undefined) throw notRunning(local, login && `, or use your login with --url ${login.urls.join()}`);
+  if (login !== undefined) return announce(login.urls, `${login.urls.join()} (zkraft login)`);
   throw new ZkraftError(
     'network_not_found',
     'no network was found; start one in this directory with zkraft dev, or name one with --url or zkraft login URL',
@@ -141,7 +152,7 @@ export function findLocalNetwork(argv: NetworkArgs): LocalNetwork | undefined {
   const { ZKRAFT_URL } = process.env;
   const locals = discoverNetworks();
   const local = ZKRAFT_URL
-    ? locals.find(({ running }) => running && isSameUrl(running.gatewayUrl, ZKRAFT_URL))
+    ? locals.find(({ running }) => running && splitUrls(ZKRAFT_URL).some((url) => isSameUrl(running.gatewayUrl, url)))
     : preferRunning(locals);
   if (local !== undefined) return announce(local, describe(local));
   if (!ZKRAFT_URL && readLogin() === undefined) return undefined;

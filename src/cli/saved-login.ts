@@ -1,4 +1,4 @@
-/** The file in which `zkraft login` saves a gateway's URL and API key. Only its user can read it. */
+/** The file in which `zkraft login` saves the URLs of a network's gateways and an API key. Only its user can read it. */
 import { rm } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -12,10 +12,10 @@ import {
 } from '../common/index.ts';
 
 export interface Login {
-  readonly url: string;
-  /** The API key, which is sent only to `url`. It is absent if the gateway requires none. */
+  readonly urls: readonly string[];
+  /** The API key, which is sent only to `urls`. It is absent if the gateway requires none. */
   readonly api_key?: string | undefined;
-  /** PEM certificates of a private CA, which are trusted only for `url`. */
+  /** PEM certificates of a private CA, which are trusted only for `urls`. */
   readonly ca?: string | undefined;
 }
 
@@ -28,7 +28,7 @@ export function readLogin(): Login | undefined {
   if (text === undefined) return undefined;
   try {
     const login = JSON.parse(text) as Login;
-    if (URL.canParse(login.url)) return login;
+    if (login.urls.every((url) => URL.canParse(url))) return login;
   } catch {
     // Do not report the parser's message, because it can quote the key.
   }

@@ -32,7 +32,9 @@ const WORKERS_SHOWN_MAX = 40;
 export function statusLines(status: NetworkStatus, { withDays }: { readonly withDays: boolean }): string[] {
   const { identity, statistics, usage, cluster } = status;
   const diagnosis = [
-    `The network ${status.can_prove ? 'can' : 'cannot'} prove.`,
+    status.can_prove === null
+      ? 'The state of the network is unknown.'
+      : `The network ${status.can_prove ? 'can' : 'cannot'} prove.`,
     ...status.problems.flatMap(problemLines),
   ];
   if (identity === undefined) return diagnosis;

@@ -109,7 +109,9 @@ export function openTunnel(
     const headers = { host: address, connection: 'keep-alive', ...proxy.headers() };
     http
       .request({ method: 'CONNECT', path: address, headers, signal, createConnection: () => socket.setNoDelay() })
-      .on('error', (error) => fail(`cannot be reached (${systemCodeOf(error)})`))
+      .on('error', (error) =>
+        fail(signal?.aborted ? 'did not open a tunnel in time' : `cannot be reached (${systemCodeOf(error)})`),
+      )
       .on('connect', ({ statusCode = 0 }, _socket, head) => {
         if ([401, 407].includes(statusCode)) return fail(`requires valid credentials (HTTP ${statusCode})`);
         if (statusCode >= 500) return fail(`could not connect to the server (HTTP ${statusCode})`);
@@ -154,11 +156,13 @@ export function proxiedRequest(url: URL, options: https.RequestOptions): http.Cl
  * Returns the subset of `fetch` that the SDK uses, with two features that Node.js 20 lacks: it honours the proxy
  * variables, and trusts only the PEM certificates in `ca`, if given. It rejects like `proxyFor`, or with a `TypeError`
  * whose `cause` is a system error or a `ProxyError`.
+ *
+ * The built-in `fetch` keeps connecting for 10 s after an abort, which delays the exit. `abortsConnecting` avoids that.
  */
-export function proxiedFetch(ca?: string): typeof fetch {
+export function proxiedFetch(ca?: string, { abortsConnecting = false } = {}): typeof fetch {
   return async (input, init = {}) => {
     const url = new URL(input as string | URL);
-    if (!ca && proxyForUrl(url) === undefined) return await fetch(url, init);
+    if (!ca && !abortsConnecting && proxyForUrl(url) === undefined) return await fetch(url, init);
     const { method, headers, body, signal } = init;
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       proxiedRequest(url, { ca, method, headers: headers as Record<string, string>, signal: signal ?? undefined })

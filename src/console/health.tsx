@@ -42,6 +42,12 @@ export function toneOf(health: GatewayHealth | undefined): Tone {
   return health.problems.length > 0 ? 'warning' : 'good';
 }
 
+function verdictOf(health: GatewayHealth | undefined): string {
+  if (health === undefined) return 'Checking the network…';
+  if (health.can_prove === null) return 'The state of the network is unknown.';
+  return `The network ${health.can_prove ? 'can' : 'cannot'} prove.`;
+}
+
 /** One line that says whether the network can prove. It opens to the remedies, by itself if there is an error. */
 export function HealthBanner({ health }: { health: GatewayHealth | undefined }) {
   const problems = health?.problems ?? [];
@@ -49,9 +55,7 @@ export function HealthBanner({ health }: { health: GatewayHealth | undefined }) 
     <>
       <span className="dot" />
       <span>
-        <strong>
-          {health ? `The network ${health.can_prove ? 'can' : 'cannot'} prove.` : 'Checking the network…'}
-        </strong>
+        <strong>{verdictOf(health)}</strong>
         {problems.map(({ severity, summary }) => severity === problems[0]?.severity && ` ${summary}.`)}
       </span>
     </>

@@ -6,6 +6,7 @@ import { type Client, createClient } from '../../src/client/index.ts';
 import { type TestGateway, testGateway } from '../gateway/support.ts';
 import { Anvil } from '../support/anvil.ts';
 import { start, zkraft } from '../support/cli.ts';
+import { startEgressProxy } from '../support/egress-proxy.ts';
 import { until } from '../support/polling.ts';
 import { DEPOSIT, deployPool, POOL_DEPTH } from '../support/pool-contract.ts';
 import { rpcProxy } from '../support/rpc-proxy.ts';
@@ -48,6 +49,24 @@ describe('zkraft trees follow', () => {
     const { code, stderr } = await zkraft(await command(`--rpc-url ${chain.url} --root-arg root`, POOL_DEPTH + 1));
     assert.equal(code, 3);
     assert.match(stderr, /^zkraft: .* at block 3, transaction 0x\w{64}, log index 0: .*depth.*\[tree_diverged\]$/m);
+  });
+
+  it('reaches the node through HTTP_PROXY and a local gateway directly, and names a proxy that refuses', async (t) => {
+    const proxy = await startEgressProxy();
+    t.after(proxy.close);
+    const node = `node.invalid:${new URL(chain.url).port}`;
+    const args = await command(`--rpc-url http://${node} --once`);
+    const env = { http_proxy: '', no_proxy: '', NO_PROXY: '' };
+    const refused = start(args, { ...env, HTTP_PROXY: `http://user:hunter3@${proxy.address}` });
+    t.after(() => refused.kill());
+    assert.match((await zkraft(args, { ...env, HTTP_PROXY: proxy.url })).stdout, /caught up.* 3 leaves/);
+    assert.deepEqual([...new Set(proxy.tunnels)], [node]);
+    await until(() => refused.stderr.includes('Retrying'));
+    assert.match(
+      refused.stderr,
+      new RegExp(`RPC node .* the proxy ${proxy.address} \\(HTTP_PROXY\\) requires valid cred`),
+    );
+    assert.doesNotMatch(refused.stderr, /hunter/);
   });
 
   it('does not print an RPC URL that lacks its flag', async () => {

@@ -208,6 +208,16 @@ describe('a network with API keys', () => {
     await user.json(`tasks ls --url ${network.gatewayUrl}/`);
   });
 
+  it('zkraft login refuses a list with a gateway of another network', async (t) => {
+    const other = createServer((_, response) => response.writeHead(401).end()).listen(0, '127.0.0.1');
+    t.after(() => other.close());
+    await once(other, 'listening');
+    const url = `http://127.0.0.1:${(other.address() as AddressInfo).port}`;
+    const { code, stderr } = await user.run(`login ${network.gatewayUrl},${url}`, { ZKRAFT_API_KEY: key });
+    assert.ok(code !== 0 && stderr.includes(url), stderr);
+    assert.ok(!readFileSync(join(configHome, 'zkraft/login.json'), 'utf8').includes(url));
+  });
+
   it('a command does not use the local database if ZKRAFT_URL names another network', async () => {
     const { stderr } = await operator.run('admin tasks ls', { ZKRAFT_URL: 'https://zk.example' });
     assert.match(stderr, /cannot use the gateway of ZKRAFT_URL/);
@@ -272,7 +282,7 @@ describe('with a saved login', () => {
       process.chdir(previous);
     });
     process.env = { XDG_CONFIG_HOME: cwd };
-    await saveLogin({ url });
+    await saveLogin({ urls: [url] });
     const addNetwork = (path: string): string => {
       mkdirSync(join(cwd, path, '.zkraft/postgres'), { recursive: true });
       writeFileSync(join(cwd, path, '.zkraft/postgres/postgres.json'), '{}');
@@ -280,7 +290,7 @@ describe('with a saved login', () => {
     };
     const find = (path: string): string => {
       process.chdir(join(cwd, path));
-      return findGateway({}).url;
+      return findGateway({}).urls.join();
     };
     mkdirSync(join(cwd, 'a/b'), { recursive: true });
     return { cwd, dir: addNetwork('.'), addNetwork, find };

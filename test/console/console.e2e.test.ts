@@ -597,7 +597,7 @@ const signIn: Step = async (tab, { network }) => {
   await tab.follow('Trees');
   await tab.see('members');
   await network.component('gateway').kill();
-  await tab.see('The gateway is unreachable');
+  await tab.see('The state of the network is unknown. The gateway is unreachable');
   await tab.see('members');
   await tab.inspect('disconnected');
   network.configure('gateway', { 'auth-mode': 'keys' });

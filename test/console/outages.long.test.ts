@@ -115,7 +115,8 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
           const startMs = performance.now();
           await Promise.all(names.map((name) => network.component(name)[fault]()));
           if (summary === NO_MAJORITY) await submit();
-          await seeEverywhere(tabs, `The network cannot prove. ${summary}.`);
+          const verdict = summary === NO_GATEWAY ? 'The state of the network is unknown.' : 'The network cannot prove.';
+          await seeEverywhere(tabs, `${verdict} ${summary}.`);
           t.diagnostic(`${fault} ${target}: on all pages after ${Math.round(performance.now() - startMs)} ms`);
 
           for (const tab of [overview, readersOverview])
@@ -128,8 +129,11 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
           const circuit = pages[paths.length - 1] as Tab;
           if (summary !== NO_MAJORITY) await circuit.page.locator('h1 + .badge:text("Unknown")').waitFor();
           const [text, json] = await Promise.all([status(admin), status(reader, '--json')]);
-          assert.deepEqual([text.code, json.code, json.json().can_prove], [4, 4, false]);
-          assert.match(text.stdout, new RegExp(`^The network cannot prove.\\s+Error +${summary}.*^Remedy `, 'ms'));
+          assert.deepEqual(
+            [text.code, json.code, json.json().can_prove],
+            [4, 4, summary === NO_GATEWAY ? null : false],
+          );
+          assert.match(text.stdout, new RegExp(`^${verdict}\\s+Error +${summary}.*^Remedy `, 'ms'));
           assert.doesNotMatch(text.stdout, /0 pending/);
           assert.equal(JSON.parse(json.stdout).problems[0].summary, summary);
           assert.doesNotMatch(json.stdout + (await banner(readersOverview).innerText()), /coordinator-\d/);

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import { eventually } from '../store/support.ts';
 import { MAIN, zkraft } from '../support/cli.ts';
+import { startEgressProxy } from '../support/egress-proxy.ts';
 import { freePort } from '../support/free-port.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -30,7 +31,7 @@ it('one command starts a copied folder, and the first API key and the private CA
   };
   const DATABASE_URL = await postgres.createDatabase({ migrated: false });
   const login = `login https://127.0.0.1:${port}`;
-  const steps = await succeed('cluster init --hosts 127.0.0.1 --out out', { DATABASE_URL });
+  const steps = await succeed('cluster init --hosts 127.0.0.1 --gateway-names zk.invalid --out out', { DATABASE_URL });
   assert.ok(steps.includes(`zkraft ${login} --ca-file out/operator/ca.crt < out/operator/api-key`), steps);
 
   renameSync(join(dir, 'out/127.0.0.1'), join(dir, 'the host'));
@@ -54,6 +55,31 @@ it('one command starts a copied folder, and the first API key and the private CA
     stderr,
   );
   assert.match(await succeed('admin raft list-peers --config out/operator/settings.yaml'), /127\.0\.0\.1 +voter +yes/);
+
+  await t.test('the saved key and CA apply to each URL of a login and to no other, also through a proxy', async (t) => {
+    const proxy = await startEgressProxy();
+    t.after(proxy.close);
+    const [down, up] = [`https://127.0.0.1:${await freePort()}`, `https://zk.invalid:${port}`];
+    const via = (url: string) => ({ https_proxy: url, no_proxy: '', NO_PROXY: '' });
+    const saved = await run(`login ${down},${up} --ca-file out/operator/ca.crt`, { ...key, ...via(proxy.url) });
+    assert.match(saved.stderr, new RegExp(`^Warning: ${down} could not be checked`));
+    const cases = [
+      ['admin keys ls', via(proxy.url), 0, /operator/],
+      [`admin keys ls --url ${up}/`, via(proxy.url), 0, /operator/],
+      ['trees ls', { ZKRAFT_URL: `${up}, https://127.0.0.1:${port}` }, 2, /login applies only to/],
+      ['trees ls', via('socks5://user:hunter2@host'), 2, /https_proxy must have the form/],
+      ['status', via(`user:hunter3@${proxy.address}`), 4, /^The state of the network is unknown.*\(https_proxy\)/s],
+    ] as const;
+    await Promise.all(
+      cases.map(async ([command, env, expected, text]) => {
+        const { code, stdout, stderr } = await run(command, env);
+        assert.match(stdout + stderr, text);
+        assert.doesNotMatch(stdout + stderr, /hunter/);
+        assert.equal(code, expected);
+      }),
+    );
+    assert.deepEqual([...new Set(proxy.tunnels)], [`zk.invalid:${port}`]);
+  });
 
   host.kill('SIGTERM');
   assert.deepEqual(await once(host, 'close'), [0, null]);

@@ -111,7 +111,7 @@ function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
       ? section(
           'Then log in, publish keys (generated ones need cluster init --allow-single-party-keys) and invite a worker:',
           [
-            `  zkraft login ${hosts[0]?.gatewayUrl} --ca-file ${own('ca.crt')} < ${own('api-key')}`,
+            `  zkraft login ${hosts.map(({ gatewayUrl }) => gatewayUrl).join()} --ca-file ${own('ca.crt')} < ${own('api-key')}`,
             '  zkraft setup --depth 20 --publish',
             '  zkraft admin workers invite',
           ],

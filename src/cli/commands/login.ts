@@ -1,23 +1,30 @@
-/** `zkraft login`: saves a gateway's URL and API key for the commands that use a network. */
+/** `zkraft login`: saves the URLs of a network's gateways and an API key for later commands. */
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
+import type { Identity } from '../../client/index.ts';
 import { certificateFault, isLoopback, tryReadFile, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { clientOf } from '../gateway-calls.ts';
+import { type GatewayAddress, splitUrls } from '../network.ts';
 import { JSON_OPTION, stringOption, usageError } from '../options.ts';
+import type { CommandContext } from '../run.ts';
 import { forgetLogin, loginFile, saveLogin } from '../saved-login.ts';
+
+/** Time for which a login waits for each gateway of a list. */
+const CHECK_MS = 5_000;
 
 export const login = defineCommand(
   'login [url]',
-  "Save a gateway's URL and API key for later commands",
+  'Save gateway URLs and an API key for later commands',
   (yargs) =>
     yargs
-      .positional('url', { type: 'string', describe: 'Gateway URL' })
-      .option('ca-file', stringOption('PEM certificate of a private CA, to be trusted for this URL only'))
+      .positional('url', { type: 'string', describe: 'URLs of the gateways of one network, comma-separated' })
+      .option('ca-file', stringOption('PEM certificate of a private CA, to be trusted for these URLs only'))
       .option('forget', { type: 'boolean', default: false, describe: 'Delete the saved login' })
       .option('json', JSON_OPTION)
       .example('$0 login https://zk.example', 'Ask for the API key')
       .example('$0 login https://zk.example < key.txt', 'Read the API key from a file')
+      .example('$0 login https://a.example,https://b.example', 'Use whichever gateway works')
       .epilogue(
         'If the gateway requires an API key, the command reads it from ZKRAFT_API_KEY or from standard input. ' +
           'Commands use the login unless --url, --dir or ZKRAFT_URL is set, or the working directory has a local network.',
@@ -37,21 +44,24 @@ export const login = defineCommand(
       const message = '--ca-file needs an https:// URL and a readable PEM certificate, such as operator/ca.crt';
       throw usageError(message, 'ca-file');
     }
-    const identify = async (apiKey?: string) => (await clientOf({ url, apiKey, ca })).identity({ signal });
+    const urls = splitUrls(url);
+    const identify = async (apiKey?: string) => (await clientOf({ urls, apiKey, ca })).identity({ signal });
     let apiKey = process.env.ZKRAFT_API_KEY || undefined;
-    const { authentication, owner, scopes } = await identify(apiKey).catch(async (error: unknown) => {
-      if (certificateFault(ZkraftError.from(error)) === 'untrusted') {
-        const message = `the certificate of ${url} is not from a trusted CA; name the CA's certificate with --ca-file`;
-        throw new ZkraftError('usage', message, { field: 'ca-file', cause: error });
-      }
+    const identity = await identify(apiKey).catch(async (error: unknown) => {
+      checkTrust(ZkraftError.from(error), url);
       if (apiKey !== undefined || ZkraftError.from(error).code !== 'unauthenticated') throw error;
       apiKey = await readApiKey(signal);
       return await identify(apiKey);
     });
+    if (urls.length > 1) {
+      await Promise.all(urls.map((one) => checkGateway({ urls: [one], apiKey, ca }, identity, { terminal, signal })));
+    }
+    const { authentication, owner, scopes } = identity;
     const needsKey = authentication === 'keys';
-    await saveLogin({ url, api_key: needsKey ? apiKey : undefined, ca });
-    const { protocol, hostname } = new URL(url);
-    if (protocol === 'http:' && !isLoopback(hostname)) {
+    await saveLogin({ urls, api_key: needsKey ? apiKey : undefined, ca });
+    if (
+      urls.map((one) => new URL(one)).some(({ protocol, hostname }) => protocol === 'http:' && !isLoopback(hostname))
+    ) {
       terminal.note('Warning: this URL does not use TLS, so the API key and private inputs are sent unencrypted.');
     }
     terminal.result({ success: true, url, owner, scopes, file: loginFile() }, [
@@ -61,6 +71,31 @@ export const login = defineCommand(
     return 0;
   },
 );
+
+function checkTrust(error: ZkraftError, url: string): void {
+  if (certificateFault(error) !== 'untrusted') return;
+  const message = `the certificate of ${url} is not from a trusted CA; name the CA's certificate with --ca-file`;
+  throw new ZkraftError('usage', message, { field: 'ca-file', cause: error });
+}
+
+/** Checks one gateway of a list now, so that a wrong URL does not first show during an outage. The gateway may be down. */
+async function checkGateway(
+  address: Omit<GatewayAddress, 'isLocal'>,
+  expected: Identity,
+  { terminal, signal }: CommandContext,
+): Promise<void> {
+  const url = address.urls.join();
+  try {
+    const { authentication, owner } = await (await clientOf(address, CHECK_MS)).identity({ signal, retriesMax: 0 });
+    if (authentication === expected.authentication && owner === expected.owner) return;
+  } catch (thrown) {
+    const error = ZkraftError.from(thrown);
+    checkTrust(error, url);
+    if (error.retryable) return terminal.warn(`${url} could not be checked: ${error.message}`);
+    if (error.code !== 'unauthenticated') throw error;
+  }
+  throw usageError(`${url} does not accept the same API keys as the others; list only gateways of one network`, 'url');
+}
 
 /** Reads one line from standard input. On a terminal, prompts for the line and does not echo it. */
 async function readApiKey(signal: AbortSignal): Promise<string> {

@@ -54,7 +54,7 @@ export const status = defineCommand(
       .option('mine', { type: 'boolean', default: false, describe: 'With an admin key, count only your own tasks' })
       .option('from', stringOption('List your usage by day from this UTC day, as YYYY-MM-DD'))
       .option('to', stringOption('List your usage by day up to this UTC day [default: today]'))
-      .example('$0 status', 'Name problems and remedies; exit with 4 if the network cannot prove')
+      .example('$0 status', 'Name problems and remedies; exit with 4 unless the network can prove')
       .example('$0 status --watch', 'Watch the queue and the workers')
       .example('$0 status --dir /var/lib/zkraft-worker', 'Show a worker; exit with 4 if it cannot receive tasks')
       .example('$0 status --from 2026-01-01 --to 2026-01-31', 'Show your usage on each day of a month')
@@ -104,7 +104,7 @@ async function networkReader(argv: Selection & NetworkArgs, context: Omit<Gatewa
   const withDays = (argv.from ?? argv.to) !== undefined;
   return async (signal) => {
     const value = await readStatus(argv, { ...context, client, signal });
-    return { value, lines: statusLines(value, { withDays }), canProve: value.can_prove };
+    return { value, lines: statusLines(value, { withDays }), canProve: value.can_prove === true };
   };
 }
 
