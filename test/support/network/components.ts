@@ -16,8 +16,8 @@ import { HANG_TIMEOUT_MS, type OutputEvent, send, type TestProcess } from './pro
 export const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'] as const;
 export const WORKERS = ['worker-1', 'worker-2'] as const;
 export const COMPONENT_NAMES = [...WORKERS, ...COORDINATORS, 'gateway', 'postgres'] as const;
-/** A component name. `gateway-2` exists only in networks with two gateways. */
-export type ComponentName = (typeof COMPONENT_NAMES)[number] | 'gateway-2';
+/** A component name. `gateway-2` and `gateway-3` exist only in networks with that many gateways. */
+export type ComponentName = (typeof COMPONENT_NAMES)[number] | 'gateway-2' | 'gateway-3';
 
 export interface Component {
   readonly name: ComponentName;

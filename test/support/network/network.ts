@@ -1,5 +1,5 @@
 /**
- * A test network of separate processes: PostgreSQL, three coordinators, one or two gateways and two workers.
+ * A test network of separate processes: PostgreSQL, three coordinators, up to three gateways and two workers.
  *
  * The services have the settings and certificates of `zkraft cluster up`. The test takes the place of that command's
  * supervisor, so it decides when each component runs. Ports and directories stay the same across restarts. Data and logs
@@ -45,7 +45,7 @@ export interface NetworkOptions {
   /** Additional environment variables for the gateways and coordinators. */
   readonly env?: NodeJS.ProcessEnv;
   /** Number of gateways. Defaults to 1. */
-  readonly gateways?: 1 | 2;
+  readonly gateways?: 1 | 2 | 3;
   /** Whether PostgreSQL has a synchronous standby. The services then get a URL with both hosts. */
   readonly standby?: boolean;
   /** Additional or overriding flags for all gateways. */
@@ -89,8 +89,8 @@ export const RELAXED_TIMEOUTS: Flags = {
 export const COORDINATOR_PRELOADS = ['./peer-names.mjs', './many-attempts.js']
   .map((path) => `--import ${new URL(path, import.meta.url).href}`)
   .join(' ');
-/** Number of ports for two gateways, three coordinators with three ports each, and two workers. */
-const PORTS = 13;
+/** Number of ports for three gateways, three coordinators with three ports each, and two workers. */
+const PORTS = 14;
 const QUERY_LIMIT_MS = 15_000;
 const HEALTH_LIMIT_MS = 3_000;
 
@@ -129,13 +129,18 @@ export class Network {
   #links: PeerLinks | undefined;
 
   private constructor(dir: string, first: number, options: NetworkOptions) {
-    const ports = { gateway: first, grpc: first + 2, http: first + 5, raft: first + 8, worker: first + 11 };
+    const ports = { gateway: first, grpc: first + 3, http: first + 6, raft: first + 9, worker: first + 12 };
     const counts = { coordinators: COORDINATORS.length, workers: WORKERS.length, workerConcurrency: 1 };
     const plan = planCluster({ dir, ports, raftTimeout: RAFT_TIMEOUT, ...counts });
     const gateway = plan.find(({ kind }) => kind === 'gateway') as PlannedProcess;
-    if (options.gateways === 2) {
-      const port = ports.gateway + 1;
-      plan.push({ ...gateway, name: 'gateway-2', url: `http://127.0.0.1:${port}`, settings: { server: { port } } });
+    for (let i = 1; i < (options.gateways ?? 1); i++) {
+      const port = ports.gateway + i;
+      plan.push({
+        ...gateway,
+        name: `gateway-${i + 1}`,
+        url: `http://127.0.0.1:${port}`,
+        settings: { server: { port } },
+      });
     }
     this.dir = dir;
     this.#options = options;
