@@ -11,6 +11,7 @@ export const problem = Type.Object(
         'no_majority',
         'coordinator_unreachable',
         'no_worker',
+        'invitation_quarantined',
         'no_master_key',
         'no_circuit_key',
         'circuit_suspended',

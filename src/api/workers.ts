@@ -145,6 +145,7 @@ export const revokeResponse = successResponse(
   {
     worker_id: Type.String(),
     cancelled_invitation_id: nullable(Type.String(), "the worker's invitation; null if it no longer existed"),
+    revoked_workers: count('1, or the number of all workers of the invitation if it was ephemeral'),
   },
   { title: 'RevokedWorker' },
 );
@@ -152,10 +153,13 @@ export const revokeResponse = successResponse(
 const invitation = Type.Object(
   {
     id: Type.String(),
-    uses_left: count('number of workers that can still join'),
+    uses_left: count('number of workers that can join now'),
+    ephemeral: flag('whether a worker that leaves is forgotten, and frees its place'),
+    workers: nullable(Type.Integer(), 'number of workers that hold a place; null unless the invitation is ephemeral'),
+    quarantined: flag('whether no worker can join until the worker ID `invitation.ID` is released'),
     owners: ownersLimit,
     slots: slotsLimit,
-    expires_at: time('time after which no worker can join'),
+    expires_at: nullable(time('expiry time'), 'time after which no worker can join; null if there is none'),
   },
   { title: 'Invitation' },
 );
@@ -163,9 +167,18 @@ const invitation = Type.Object(
 export const inviteBody = Type.Object(
   {
     uses: Type.Optional(
-      Type.Integer({ minimum: 1, maximum: 10_000, description: 'how many workers may join, 1 (default) to 10000' }),
+      Type.Integer({
+        minimum: 1,
+        maximum: 10_000,
+        description: 'how many workers may join, or if ephemeral, be present at once, 1 (default) to 10000',
+      }),
     ),
-    ttl: Type.Optional(duration('the time for which the token is valid, from 1ms to 365d (default 1h)')),
+    ttl: Type.Optional(
+      duration('the time for which the token is valid, from 1ms to 365d (default 1h, or no limit if ephemeral)'),
+    ),
+    ephemeral: Type.Optional(
+      flag('whether a worker that leaves or dies is forgotten and frees its place, as an autoscaled group needs'),
+    ),
     owners: Type.Optional(
       Type.Array(
         Type.String({
@@ -210,7 +223,7 @@ export const inviteResponse = successResponse(
 );
 
 export const invitationsResponse = successResponse(
-  'The invitations that have not expired, oldest first.',
+  'The invitations that have not expired or still have ephemeral workers, oldest first.',
   {
     invitations: Type.Array(invitation, { description: 'at most 1,000 invitations, which is the limit of a cluster' }),
   },

@@ -920,6 +920,7 @@ export interface Problem {
     | 'no_majority'
     | 'coordinator_unreachable'
     | 'no_worker'
+    | 'invitation_quarantined'
     | 'no_master_key'
     | 'no_circuit_key'
     | 'circuit_suspended'
@@ -1977,7 +1978,7 @@ export interface WebhookChanges {
   secret?: string;
 }
 
-/** The invitations that have not expired, oldest first. */
+/** The invitations that have not expired or still have ephemeral workers, oldest first. */
 export interface InvitationList {
   success: true;
   /** At most 1,000 invitations, which is the limit of a cluster. */
@@ -1988,21 +1989,29 @@ export interface InvitationList {
 
 export interface Invitation {
   id: string;
-  /** Number of workers that can still join. */
+  /** Number of workers that can join now. */
   uses_left: number;
+  /** Whether a worker that leaves is forgotten, and frees its place. */
+  ephemeral: boolean;
+  /** Number of workers that hold a place; null unless the invitation is ephemeral. */
+  workers: null | number;
+  /** Whether no worker can join until the worker ID `invitation.ID` is released. */
+  quarantined: boolean;
   /** The only owners whose tasks the worker receives; null for a shared worker. */
   owners: null | readonly string[];
   /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
   slots: null | number;
-  /** Time after which no worker can join (UTC). */
-  expires_at: string;
+  /** Time after which no worker can join; null if there is none. */
+  expires_at: null | string;
 }
 
 export interface NewInvitation {
-  /** How many workers may join, 1 (default) to 10000. */
+  /** How many workers may join, or if ephemeral, be present at once, 1 (default) to 10000. */
   uses?: number;
-  /** The time for which the token is valid, from 1ms to 365d (default 1h). */
+  /** The time for which the token is valid, from 1ms to 365d (default 1h, or no limit if ephemeral). */
   ttl?: string;
+  /** Whether a worker that leaves or dies is forgotten and frees its place, as an autoscaled group needs. */
+  ephemeral?: boolean;
   /**
    * 1 to 16 different owners, whose tasks are the only ones that the workers receive; by default, all owners
    * without dedicated workers.
@@ -2052,6 +2061,8 @@ export interface RevokedWorker {
   worker_id: string;
   /** The worker's invitation; null if it no longer existed. */
   cancelled_invitation_id: null | string;
+  /** 1, or the number of all workers of the invitation if it was ephemeral. */
+  revoked_workers: number;
   /** Request ID, also in the X-Request-ID header and the server log. */
   request_id: string;
 }

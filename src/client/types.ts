@@ -192,16 +192,19 @@ export interface AdminClient {
   quarantineWorker(workerId: string, options?: CallOptions): Promise<WorkerDetails>;
   /** Lifts a drain or quarantine, and resets the worker's count of invalid proofs. */
   releaseWorker(workerId: string, options?: CallOptions): Promise<WorkerDetails>;
-  /** Permanently removes a worker and its invitation. Rejects with `worker_not_found` unless it joined with a token. */
+  /**
+   * Permanently removes a worker and its invitation, and if that is ephemeral, all its other workers. Rejects with
+   * `worker_not_found` unless the worker joined with a token.
+   */
   revokeWorker(workerId: string, options?: CallOptions): Promise<RevokedWorker>;
   /**
    * Creates a secret join token. Needs the `access` scope. Rejects with `joining_disabled` if the coordinators have no
    * worker CA. By default, the request is not retried, because each request creates an invitation.
    */
   createInvitation(invitation?: NewInvitation, options?: CallOptions): Promise<CreatedInvitation>;
-  /** Lists the invitations that have not expired, oldest first. */
+  /** Lists the invitations that have not expired or still have ephemeral workers, oldest first. */
   invitations(options?: CallOptions): Promise<readonly Invitation[]>;
-  /** Cancels an invitation, without affecting workers that have joined. Rejects with `invitation_not_found`. */
+  /** Cancels an invitation, and revokes its workers if it is ephemeral. Rejects with `invitation_not_found`. */
   cancelInvitation(invitationId: string, options?: CallOptions): Promise<void>;
 }
 

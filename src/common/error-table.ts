@@ -424,6 +424,13 @@ export const ERROR_TABLE = {
     2,
     'The server does not use the CA that the join token names, so the worker did not send the secret. Check that the token is for this cluster.',
   ),
+  join_deferred: row(
+    503,
+    'UNAVAILABLE',
+    true,
+    4,
+    'The invitation has no free place, or is quarantined. The worker waits, and joins as soon as it can.',
+  ),
   joining_disabled: wrongState(
     'Workers cannot join with a token, because the coordinators have no worker CA (coordinator.worker_ca_cert_file).',
   ),

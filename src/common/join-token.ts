@@ -30,6 +30,11 @@ const TOKEN = /^zkj1\.([\w-]{43})\.([0-9a-f]{64})\.([\w-]+)$/;
 /** Returns the public ID of an invitation, given the hex SHA-256 of its secret. */
 export const invitationId = (secretHash: string): string => secretHash.slice(0, 12);
 
+/** Returns the name under which an invitation is quarantined and released. No joined worker has such an ID. */
+export const invitationName = (secretHash: string): string => `invitation.${invitationId(secretHash)}`;
+
+export const isInvitationName = (name: string): boolean => /^invitation\.[0-9a-f]{12}$/.test(name);
+
 /** Returns the host of a host:port address, without brackets. */
 export const hostOf = (address: string): string => address.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
 

@@ -350,6 +350,9 @@ export class Leader {
           'registration rejected: the worker ID is registered with a different key',
         );
         return;
+      case 'worker_revoked':
+        this.heartbeats.forget(event.workerId);
+        return;
       case 'worker_removed': {
         this.heartbeats.forget(event.workerId);
         this.fleet.forget(event.workerId);

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
+  isInvitationName,
   type Logger,
   quarantineAdvice,
   STOPPING_ADVICE,
@@ -175,7 +176,10 @@ export class StatusPublisher {
         lag_entries: progress?.lagEntries ?? 0,
         raft_address: raftAddress,
       })),
-      workers: ids.slice(0, WORKERS_MAX).map((id) => this.describeWorker(id)),
+      // The diagnosis needs the quarantined invitations, however many workers there are.
+      workers: [...new Set([...ids.filter(isInvitationName), ...ids])]
+        .slice(0, WORKERS_MAX)
+        .map((id) => this.describeWorker(id)),
       worker_count: ids.length,
     };
   }

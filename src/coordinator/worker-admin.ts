@@ -8,6 +8,7 @@ import {
   COORDINATOR_ADDRESS,
   hostOf,
   invitationId,
+  invitationName,
   JOIN_ADDRESSES_MAX,
   type Logger,
   ZkraftError,
@@ -30,6 +31,8 @@ import {
   type CommandBody,
   INVITATIONS_MAX,
   type Invitation,
+  isObsolete,
+  isQuarantined,
   STANDINGS_MAX,
   type StateEvent,
   tasksOf,
@@ -131,8 +134,8 @@ export class WorkerAdmin {
     invite: (args) => this.#invite(args),
     invitations: async () =>
       [...this.#options.replica.state.invitations]
-        .filter(([, { expiresAtMs }]) => expiresAtMs > this.#options.clock.wallNow())
-        .map(([secretHash, invitation]) => describeInvitation(secretHash, invitation)),
+        .filter(([, invitation]) => !isObsolete(invitation, this.#options.clock.wallNow()))
+        .map(([secretHash, invitation]) => this.#describe(secretHash, invitation)),
     uninvite: ({ invitationId: id }) => this.#uninvite(id),
   };
 
@@ -204,15 +207,15 @@ export class WorkerAdmin {
       );
     }
     const cancelledInvitationId = replica.state.invitations.has(secretHash) ? invitationId(secretHash) : null;
-    await this.#commit({ kind: 'worker_revoked', workerId });
+    const events = await this.#commit({ kind: 'worker_revoked', workerId });
     logger.warn({ worker_id: workerId }, 'worker revoked by an administrator');
     await status.publish();
-    return { cancelledInvitationId };
+    return { cancelledInvitationId, revoked: events.filter(({ kind }) => kind === 'worker_revoked').length };
   }
 
   async #invite(args: WorkerArguments<'invite'>): ReturnType<WorkerActions['invite']> {
     const { replica, caFingerprint, clock, logger } = this.#options;
-    const { secretHash, uses, ttlMs, limits } = args;
+    const { secretHash, uses, ttlMs, limits, isEphemeral } = args;
     if (caFingerprint === undefined) {
       throw new ZkraftError(
         'joining_disabled',
@@ -231,15 +234,16 @@ export class WorkerAdmin {
     const hosts = addresses.map(hostOf);
     const serverNames = [...new Set(advertised.map(hostOf))].filter((name) => !hosts.includes(name));
     await clock.requireAgreement();
-    const expiresAtMs = clock.wallNow() + ttlMs;
-    const events = await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs, limits });
-    if (events.length === 0) {
+    const expiresAtMs = ttlMs === null ? null : clock.wallNow() + ttlMs;
+    await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs, limits, isEphemeral });
+    const created = replica.state.invitations.get(secretHash);
+    if (created === undefined) {
       throw new ZkraftError(
         'overloaded',
         `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft admin workers uninvite ID`,
       );
     }
-    const invitation = describeInvitation(secretHash, { usesLeft: uses, expiresAtMs, limits });
+    const invitation = this.#describe(secretHash, created);
     logger.warn({ invitation: invitation.id, uses, ...limits }, 'invitation created');
     return { invitation, caFingerprint, addresses, serverNames };
   }
@@ -253,17 +257,23 @@ export class WorkerAdmin {
     }
     await this.#commit({ kind: 'invitation_cancelled', secretHash });
     logger.warn({ invitation: id }, 'invitation cancelled');
+    await this.#options.status.publish();
     return null;
   }
-}
 
-const describeInvitation = (secretHash: string, { usesLeft, expiresAtMs, limits }: Invitation): InvitationStatus => ({
-  id: invitationId(secretHash),
-  uses_left: usesLeft,
-  owners: limits?.owners?.slice() ?? null,
-  slots: limits?.slots ?? null,
-  expires_at: new Date(expiresAtMs).toISOString(),
-});
+  #describe(secretHash: string, { usesLeft, expiresAtMs, limits, ephemeral }: Invitation): InvitationStatus {
+    return {
+      id: invitationId(secretHash),
+      uses_left: usesLeft,
+      ephemeral: ephemeral !== undefined,
+      workers: ephemeral ? ephemeral.places - usesLeft : null,
+      quarantined: isQuarantined(this.#options.replica.state, invitationName(secretHash)),
+      owners: limits?.owners?.slice() ?? null,
+      slots: limits?.slots ?? null,
+      expires_at: expiresAtMs === null ? null : new Date(expiresAtMs).toISOString(),
+    };
+  }
+}
 
 const isConnectable = (address: string): boolean =>
   address.length <= 260 && COORDINATOR_ADDRESS.test(address) && !['0.0.0.0', '::'].includes(hostOf(address));

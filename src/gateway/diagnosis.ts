@@ -4,7 +4,7 @@
  */
 import type { Static } from 'typebox';
 import type { problem } from '../api/service.ts';
-import { plural, type ZkraftError } from '../common/index.ts';
+import { isInvitationName, plural, type ZkraftError } from '../common/index.ts';
 import { merkleCircuitId, sparseCircuitId } from '../prover/index.ts';
 import type { HealthFacts, ServiceFacts, WorkerStatus } from '../store/index.ts';
 
@@ -56,6 +56,7 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
   const found = [
     coordinatorProblem(facts, live),
     facts.hasLeader && workerProblem(facts, live),
+    facts.hasLeader && invitationProblem(facts),
     masterKeyProblem(live, gateway),
     ...circuitProblems(facts, gateway),
     certificateProblem(known, gateway.nowMs),
@@ -134,6 +135,21 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
   const usable = connected.filter(({ drained, quarantined }) => !drained && !quarantined);
   const arePaused = usable.length > 0 && usable.every(({ state }) => state === 'paused');
   return arePaused ? { ...problem, summary: 'Every worker is paused after repeated failures' } : undefined;
+}
+
+function invitationProblem({ status }: HealthFacts): Problem | undefined {
+  const held = status?.workers.find(({ worker_id: id, quarantined }) => quarantined && isInvitationName(id));
+  return (
+    held && {
+      code: 'invitation_quarantined',
+      severity: 'warning',
+      summary: 'An invitation is quarantined',
+      detail: `No worker can join with ${held.worker_id}.`,
+      remedy:
+        "Find the workers with invalid proofs in the leader's log, and remove their hosts. Then release the invitation.",
+      command: `zkraft admin workers release ${held.worker_id}`,
+    }
+  );
 }
 
 function masterKeyProblem(live: readonly ServiceFacts[], { keyError }: GatewayFacts): Problem | undefined {

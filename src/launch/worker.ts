@@ -97,6 +97,7 @@ export async function launchWorker(
     preloadCircuits: PRELOAD_CIRCUITS,
     keyDir: dir,
     access,
+    rejoin: joined && ((signal) => joined.rejoin(signal)),
     httpPort: await httpPortOf(config),
     unjoinedDir: hasNetwork ? undefined : resolve(config.get('data.dir')),
     ...dependencies.display,

@@ -97,6 +97,11 @@ export class ConnectionFaults {
       const [, name = workerId] = /release ([\w.-]+)$/.exec(quarantine.error.message) ?? [];
       return { state: 'quarantined', ...quarantineAdvice(name) };
     }
+    const deferred = faults.find(({ error }) => error.code === 'join_deferred');
+    if (deferred !== undefined) {
+      const reason = `The leader has forgotten the worker, and ${printable(deferred.error.message)}.`;
+      return { state, ...workerAdvice(reason, 'The worker joins again as soon as it can.') };
+    }
     const problems = faults
       .slice(0, FAULTS_SHOWN_MAX)
       .map(({ problem }) => problem)

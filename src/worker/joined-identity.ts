@@ -32,8 +32,10 @@ import {
 import {
   channelSockets,
   fromServiceError,
+  type JoinResponse,
   JoinServiceClient,
   RemoteError,
+  type RenewCertificateResponse,
   type WorkerCertificate,
 } from '../common/rpc/index.ts';
 import { keyFingerprint } from '../common/x509/index.ts';
@@ -65,12 +67,15 @@ interface Stored extends Pick<JoinToken, 'addresses' | 'serverNames'> {
   readonly secretHash: string;
   /** Time of the next renewal, in milliseconds since the Unix epoch. */
   readonly renewAtMs: number;
+  /** What a worker of an ephemeral invitation needs to join again under the same ID. */
+  readonly ephemeral?: { readonly token: JoinToken; readonly name: string };
 }
 
 const IDENTITY_FILE = 'identity.json';
 /** The key of a join that has not finished. */
 const PENDING_KEY_FILE = 'joining.key';
 const CALL_MS = 10_000;
+const LEAVE_MS = 5_000;
 const JOIN_MS = 60_000;
 const JOIN_BACKOFF = { initialMs: 200, capMs: 5_000 };
 const RENEWAL_BACKOFF = { initialMs: 1_000, capMs: 600_000 };
@@ -87,7 +92,8 @@ export class JoinedIdentity {
 
   /**
    * Returns the identity in `dir`, or undefined if there is neither an identity nor a token. Joins first if the token
-   * is not the one from which the stored identity came; the stored identity is replaced only on success.
+   * is not the one from which the stored identity came; the stored identity is replaced only on success. Waits for
+   * as long as the invitation has no free place or is quarantined.
    *
    * Rejects with `join_token_rejected`, `join_ca_mismatch`, `coordinator_unavailable`, `already_running` or
    * `config_invalid`.
@@ -147,12 +153,28 @@ export class JoinedIdentity {
   async renew(): Promise<void> {
     const { signal } = this.#stop;
     const credentials = credentialsOf(this.#stored);
-    const issued = await callLeader(this.addresses, signal, (address) =>
-      request(address, credentials, signal, (client, options, done) =>
+    const { certificate } = await callLeader(this.addresses, signal, (address) =>
+      request<RenewCertificateResponse>(address, credentials, signal, (client, options, done) =>
         client.renewCertificate({}, new Metadata(), options, done),
       ),
     );
-    this.#stored = { ...this.#stored, ...storedFields(issued) };
+    await this.#store({ ...this.#stored, ...storedFields(certificate) });
+  }
+
+  /**
+   * Makes one attempt to join again with the same key and ID. Returns false unless the invitation is ephemeral. Rejects
+   * with `join_deferred`, or as `open` does.
+   */
+  async rejoin(signal: AbortSignal): Promise<boolean> {
+    const { ephemeral, key } = this.#stored;
+    if (ephemeral === undefined) return false;
+    await this.#store(await joinOnce(ephemeral.token, key, { ...this.#options, name: ephemeral.name, signal }));
+    this.#options.logger.info({ worker_id: this.workerId }, 'joined the cluster again');
+    return true;
+  }
+
+  async #store(stored: Stored): Promise<void> {
+    this.#stored = stored;
     await writePrivate(join(this.#options.dir, IDENTITY_FILE), JSON.stringify(this.#stored, null, 2));
   }
 
@@ -161,10 +183,27 @@ export class JoinedIdentity {
     this.#renewing ??= this.#renewWhenDue(onRenewed);
   }
 
+  /** Stops renewing. A worker of an ephemeral invitation also frees its place, so stop the worker first. */
   async close(): Promise<void> {
+    if (this.#stop.signal.aborted) return;
     this.#stop.abort();
     await this.#renewing;
+    if (this.#stored.ephemeral !== undefined) await this.#leave();
     this.#lock.release();
+  }
+
+  async #leave(): Promise<void> {
+    const signal = AbortSignal.timeout(LEAVE_MS);
+    await callLeader(this.addresses, signal, (address) =>
+      request(address, credentialsOf(this.#stored), signal, (client, options, done) =>
+        client.leave({}, new Metadata(), options, done),
+      ),
+    ).catch((thrown: unknown) => {
+      if (ZkraftError.from(thrown).code === 'worker_revoked') return;
+      this.#options.logger.warn(
+        'could not tell the leader that this worker has left; its place is freed after coordinator.heartbeat_timeout',
+      );
+    });
   }
 
   async #renewWhenDue(onRenewed: (certificate: string) => void): Promise<void> {
@@ -194,12 +233,11 @@ export class JoinedIdentity {
   }
 }
 
-async function joinCluster(token: JoinToken, options: JoinOptions): Promise<Stored> {
+function joinOnce(token: JoinToken, key: string, options: JoinOptions & { signal: AbortSignal }): Promise<Stored> {
   const { secret, caFingerprint, addresses, serverNames } = token;
-  const { logger, signal = new AbortController().signal, timeoutMs = JOIN_MS } = options;
-  const key = await pendingKey(join(options.dir, PENDING_KEY_FILE));
+  const { name, signal } = options;
   const message = {
-    name: options.name,
+    name,
     publicKey: createPublicKey(key).export({ type: 'spki', format: 'der' }),
     signature: sign('sha256', Buffer.from(secret), key),
   };
@@ -209,27 +247,48 @@ async function joinCluster(token: JoinToken, options: JoinOptions): Promise<Stor
     const ca = await discoverCa(address, caFingerprint, signal);
     // Any server can present the CA's certificate. The secret is sent only on this second connection, on which the server
     // must prove that the CA certified it.
-    const issued = await request(address, credentialsOf({ ca, serverNames }), signal, (client, options, done) =>
-      client.join(message, metadata, options, done),
+    const issued = await request<JoinResponse>(
+      address,
+      credentialsOf({ ca, serverNames }),
+      signal,
+      (client, options, done) => client.join(message, metadata, options, done),
     );
-    return { ...storedFields(issued), key, ca, addresses, serverNames, secretHash: sha256Hex(secret) };
+    const stored = {
+      ...storedFields(issued.certificate),
+      key,
+      ca,
+      addresses,
+      serverNames,
+      secretHash: sha256Hex(secret),
+    };
+    return issued.ephemeral ? { ...stored, ephemeral: { token, name } } : stored;
   };
-  const endMs = performance.now() + timeoutMs;
+  return callLeader(options.addresses ?? addresses, signal, joinAt);
+}
+
+async function joinCluster(token: JoinToken, options: JoinOptions): Promise<Stored> {
+  const { logger, signal = new AbortController().signal, timeoutMs = JOIN_MS } = options;
+  const key = await pendingKey(join(options.dir, PENDING_KEY_FILE));
+  let endMs = performance.now() + timeoutMs;
+  let logged = '';
   for (let retry = 0; ; retry += 1) {
     try {
-      return await callLeader(options.addresses ?? addresses, signal, joinAt);
+      return await joinOnce(token, key, { ...options, signal });
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
-      if (signal.aborted || error.code !== 'coordinator_unavailable' || performance.now() > endMs) throw error;
-      logger.warn({ code: error.code }, `could not join the cluster; retrying: ${error.message}`);
+      if (error.code === 'join_deferred') endMs = performance.now() + timeoutMs;
+      else if (signal.aborted || error.code !== 'coordinator_unavailable' || performance.now() > endMs) throw error;
+      if (error.message !== logged)
+        logger.warn({ code: error.code }, `could not join the cluster; retrying: ${error.message}`);
+      logged = error.message;
     }
     await sleep(backoffMs(retry, JOIN_BACKOFF, Math.random()), undefined, { signal }).catch(() => {});
   }
 }
 
 /**
- * Tries each address and redirect once. Rejects with a coordinator's final rejection, with `join_ca_mismatch` if no
- * address has the right CA, and otherwise with `coordinator_unavailable`.
+ * Tries each address and redirect once. Rejects with a coordinator's final rejection or `join_deferred`, with
+ * `join_ca_mismatch` if no address has the right CA, and otherwise with `coordinator_unavailable`.
  */
 async function callLeader<T>(
   addresses: readonly string[],
@@ -247,6 +306,7 @@ async function callLeader<T>(
       signal.throwIfAborted();
       const error = fromServiceError(thrown);
       if (error.isTyped && !error.retryable && !['not_leader', 'outcome_unknown'].includes(error.code)) throw error;
+      if (error.code === 'join_deferred') throw error;
       if (error.leaderGrpcAddress && candidates.size < 2 * addresses.length) candidates.add(error.leaderGrpcAddress);
       const fault = describeFault(address, error);
       remedy = fault.remedy;
@@ -314,27 +374,27 @@ function credentialsOf({ ca, serverNames, key, certificate }: Pick<Stored, 'ca' 
   });
 }
 
-type Done = (error: ServiceError | null, response: { certificate: WorkerCertificate | undefined }) => void;
+type Done<Response> = (error: ServiceError | null, response: Response) => void;
 
-/** Makes one call on a connection of its own, and returns the certificate in the response. */
-function request(
+/** Makes one call on a connection of its own. */
+function request<Response>(
   address: string,
   credentials: ChannelCredentials,
   signal: AbortSignal,
-  start: (client: JoinServiceClient, options: { deadline: number }, done: Done) => { cancel(): void },
-): Promise<WorkerCertificate> {
+  start: (client: JoinServiceClient, options: { deadline: number }, done: Done<Response>) => { cancel(): void },
+): Promise<Response> {
   const sockets = channelSockets(credentials);
   const client = new JoinServiceClient(address, sockets.credentials, {
     'grpc.use_local_subchannel_pool': 1,
     'grpc.enable_http_proxy': 0,
     'grpc.service_config_disable_resolution': 1,
   });
-  return new Promise<WorkerCertificate>((resolve, reject) => {
+  return new Promise<Response>((resolve, reject) => {
     const cancel = (): void => call.cancel();
     const call = start(client, { deadline: Date.now() + CALL_MS }, (error, response) => {
       signal.removeEventListener('abort', cancel);
-      if (error === null && response.certificate !== undefined) resolve(response.certificate);
-      else reject(error ?? new Error("the coordinator's response contains no certificate"));
+      if (error === null) resolve(response);
+      else reject(error);
     });
     signal.addEventListener('abort', cancel);
   }).finally(() => {
@@ -343,15 +403,19 @@ function request(
   });
 }
 
-const storedFields = ({ workerId, pem, renewAfterMs }: WorkerCertificate) => ({
-  workerId,
-  certificate: pem,
-  // The second time does not depend on this host's clock, which may be ahead now and correct later.
-  renewAtMs: Math.min(
-    Date.now() + Number(renewAfterMs),
-    Date.parse(new X509Certificate(pem).validTo) - Number(renewAfterMs),
-  ),
-});
+function storedFields(certificate: WorkerCertificate | undefined) {
+  if (certificate === undefined) throw new Error("the coordinator's response contains no certificate");
+  const { workerId, pem, renewAfterMs } = certificate;
+  return {
+    workerId,
+    certificate: pem,
+    // The second time does not depend on this host's clock, which may be ahead now and correct later.
+    renewAtMs: Math.min(
+      Date.now() + Number(renewAfterMs),
+      Date.parse(new X509Certificate(pem).validTo) - Number(renewAfterMs),
+    ),
+  };
+}
 
 async function pendingKey(file: string): Promise<string> {
   if (existsSync(file)) return await readFile(file, 'utf8');

@@ -43,7 +43,7 @@ import {
   printable,
 } from './connection-faults.ts';
 import { LeaderWatch } from './leader-watch.ts';
-import type { WorkerAccess } from './options.ts';
+import type { WorkerAccess, WorkerOptions } from './options.ts';
 import { leaseKey } from './report.ts';
 
 /** Callbacks through which `Link` reads the worker's state and delivers events. */
@@ -83,6 +83,7 @@ export interface LinkOptions {
   readonly backoff: BackoffOptions;
   readonly workerKey: string;
   readonly access: () => WorkerAccess;
+  readonly rejoin?: WorkerOptions['rejoin'];
   readonly clock: Clock;
   readonly random: () => number;
   readonly logger: Logger;
@@ -212,8 +213,16 @@ export class Link {
       this.#registered = false;
       this.#heartbeatAcknowledged = false;
       const access = this.#options.access();
-      const error = await this.#attempt(address, access);
+      const error = await this.#rejoinAfter(await this.#attempt(address, access));
       if (this.#stop.signal.aborted) return;
+      if (error === undefined) {
+        await sleep(
+          clock,
+          backoffMs(this.#retries++, this.#options.backoff, this.#options.random()),
+          this.#stop.signal,
+        );
+        continue;
+      }
       // A redirect to the leader does not count as a failed registration.
       const isRedirect = !this.#registered && Boolean(error.leaderGrpcAddress);
       if (this.#registered) this.#host.onReconnect();
@@ -229,6 +238,21 @@ export class Link {
       this.#throwIfFatal(error, fault);
       if (this.#registered && error.code === 'worker_id_taken') this.#recordEviction();
       await sleep(clock, waitMs, this.#stop.signal);
+    }
+  }
+
+  /**
+   * Joins again if `error` shows that an ephemeral worker was forgotten, or that its certificate has expired. Returns the
+   * error that remains, if any. A stopping worker does not join, because it has lost its leases.
+   */
+  async #rejoinAfter(error: RemoteError): Promise<RemoteError | undefined> {
+    if (this.#draining || !error.isTyped || !['worker_revoked', 'unauthenticated'].includes(error.code)) return error;
+    try {
+      return (await this.#options.rejoin?.(this.#stop.signal)) ? undefined : error;
+    } catch (thrown) {
+      const { code, message } = ZkraftError.from(thrown);
+      if (code !== 'join_token_rejected') return new RemoteError(code, message, { isTyped: true });
+      return new RemoteError('worker_revoked', `this worker was revoked or forgotten, and ${message}`);
     }
   }
 

@@ -48,6 +48,8 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
    * effect without a restart. Default: no TLS and no token.
    */
   readonly access?: () => WorkerAccess;
+  /** Called when the leader refuses the worker's certificate. See `JoinedIdentity.rejoin`. */
+  readonly rejoin?: ((signal: AbortSignal) => Promise<boolean>) | undefined;
   /** Port of the health and metrics endpoints. Default: they are not served. */
   readonly httpPort?: number;
   /** Host name shown to operators. Default: `os.hostname()`. */

@@ -150,6 +150,7 @@ class RunningWorker implements Worker {
         workerKey,
         unjoinedDir: options.unjoinedDir,
         access: () => this.#access(),
+        rejoin: options.rejoin,
       },
       {
         heldLeases: () => this.#intake.heldLeases(),

@@ -366,7 +366,7 @@ function startGatedWorker(fixture: ClusterFixture, wait: () => Promise<void>): P
     artifacts: memoryArtifacts(),
     softwareVersion: VERSION,
     backoff: { initialMs: 5, capMs: BACKOFF_MS },
-    drainMs: 1_000,
+    'worker.drain_timeout': 1_000,
     flushMs: 1_000,
     logger: silentLogger,
   });

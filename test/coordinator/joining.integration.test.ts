@@ -27,7 +27,9 @@ import { UNAUTHENTICATED_MAX } from '../../src/coordinator/service/connections.t
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
 import { JoinedIdentity } from '../../src/worker/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
+import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { startTestWorker } from '../support/worker-fixtures.ts';
 import { ClusterFixture, whenServing } from './cluster-fixture.ts';
 import { FakeWorker } from './fake-worker.ts';
 import { makeProofs, type Proofs } from './fixture.ts';
@@ -58,7 +60,13 @@ const admin: typeof cluster.store.workerRequests.send = (action, args) =>
 const listWorkers = () => admin('list', { after: '', limit: 1_000 });
 
 /** Creates an invitation and its token, as a gateway does. */
-async function invite({ uses = 1, ttlMs = HOUR_MS, addresses = [] as string[], limits = {} } = {}) {
+async function invite({
+  uses = 1,
+  ttlMs = HOUR_MS,
+  addresses = [] as string[],
+  limits = {},
+  isEphemeral = false,
+} = {}) {
   const secret = randomBytes(32).toString('base64url');
   const { invitation, ...endpoints } = await admin('invite', {
     secretHash: sha256Hex(secret),
@@ -66,9 +74,10 @@ async function invite({ uses = 1, ttlMs = HOUR_MS, addresses = [] as string[], l
     ttlMs,
     addresses,
     limits,
+    isEphemeral,
   });
   const token = encodeJoinToken({ secret, ...endpoints });
-  return { token, id: invitation.id, expiresAtMs: Date.parse(invitation.expires_at) };
+  return { token, id: invitation.id, expiresAtMs: Date.parse(invitation.expires_at ?? '') };
 }
 
 const usesLeft = async (id: string): Promise<number | undefined> =>
@@ -524,6 +533,45 @@ describe('wrong clocks', () => {
     await identity.renew();
     const { renewAtMs } = JSON.parse(readFileSync(join(dir, 'identity.json'), 'utf8'));
     assert.ok(renewAtMs > now() + LIFETIME_MS / 2 && renewAtMs < now() + LIFETIME_MS);
+  });
+});
+
+describe('ephemeral invitations', () => {
+  it('a replacement waits and says why until a worker leaves, whose certificate is then refused', async (t) => {
+    const { token } = await invite({ isEphemeral: true });
+    const first = await open(token);
+    await registerAs(first.workerId, first.access().credentials);
+    const logger = silentLogger.child({});
+    const warn = t.mock.method(logger, 'warn');
+    const replacing = open(token, newDir(), { logger, timeoutMs: 0 });
+    await until(() => warn.mock.callCount() > 0);
+    assert.match(String(warn.mock.calls[0]?.arguments[1]), /has no free place/);
+    await first.close();
+    assert.ok(!cluster.latestState((await cluster.leader()).name).includes(first.workerId));
+    await assert.rejects(registerAs(first.workerId, first.access().credentials), { code: 'worker_revoked' });
+    await replacing;
+  });
+
+  it('a forgotten worker joins again without being given the token, until the invitation is cancelled', async (t) => {
+    const { token, id } = await invite({ isEphemeral: true, limits: { owners: ['nobody'] } });
+    const dir = newDir();
+    await (await open(token, dir)).close();
+    await admin('quarantine', { workerId: `invitation.${id}` });
+    const identity = await open('', dir, { name: 'renamed' });
+    const worker = await startTestWorker({
+      id: identity.workerId,
+      coordinatorAddresses: identity.addresses,
+      access: () => identity.access(),
+      rejoin: (signal) => identity.rejoin(signal),
+    });
+    t.after(() => worker.abort());
+    const nameToRelease = () => /is quarantined.* release (\S+)\.$/.exec(worker.state().reason ?? '')?.[1] ?? '';
+    await Promise.race([until(() => nameToRelease() !== ''), worker.done]);
+    await admin('release', { workerId: nameToRelease() });
+    await until(() => worker.state().connected);
+    assert.equal(await usesLeft(id), 0);
+    await admin('uninvite', { invitationId: id });
+    await assert.rejects(worker.done, { code: 'worker_revoked', message: /was cancelled/ });
   });
 });
 

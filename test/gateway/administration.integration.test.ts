@@ -207,12 +207,29 @@ describe('requests to the leader', () => {
   test("the leader receives only the hash of an invitation's secret", async () => {
     const limits = { owners: ['acme'], slots: 4 };
     const inviting = operator.createInvitation({ uses: 2, ttl: '2h', ...limits });
-    const invitation = { id: 'id', uses_left: 2, ...limits, expires_at: new Date().toISOString() };
+    const invitation = {
+      id: 'id',
+      uses_left: 2,
+      ephemeral: false,
+      workers: null,
+      quarantined: false,
+      ...limits,
+      expires_at: new Date().toISOString(),
+    };
     const endpoints = { caFingerprint: 'f'.repeat(64), addresses: ['c1:9090'], serverNames: [] };
     const { args } = await respond({ result: { invitation, ...endpoints } });
     const { secret, ...rest } = parseJoinToken((await inviting).token);
     assert.deepEqual(rest, endpoints);
     assert.deepEqual(args, { secretHash: sha256Hex(secret), uses: 2, ttlMs: 7_200_000, addresses: [], limits });
+    for (const [ttl, ttlMs] of [
+      [undefined, null],
+      ['1s', 1_000],
+    ] as const) {
+      const created = operator.createInvitation({ ephemeral: true, ttl });
+      const request = await respond({ result: { invitation: { ...invitation, expires_at: null }, ...endpoints } });
+      assert.deepEqual(request.args, { ...request.args, isEphemeral: true, ttlMs });
+      assert.equal((await created).invitation.expires_at, null);
+    }
     await assert.rejects(operator.createInvitation({ ttl: '366d' }), { code: 'invalid_request', field: 'ttl' });
   });
 

@@ -96,6 +96,11 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ],
   ['warning no_worker', /is paused.*release w0$/, { workers: [{ state: 'paused' }] }],
   ['warning no_worker', /No shared worker/, { capacity: ['merkle/acme'] }],
+  [
+    'warning invitation_quarantined',
+    /release invitation.0123456789ab$/,
+    { workers: [{}, { worker_id: 'invitation.0123456789ab', quarantined: true }] },
+  ],
   ['error no_master_key', /by coordinator a\./, { reports: { a: { lacksMasterKey: true } } }],
   ['warning no_master_key', /by coordinator b\./, { reports: { b: { lacksMasterKey: true } } }],
   ['error no_master_key', /by this gateway\./, { keyError: new ZkraftError('encryption_key_missing', '') }],

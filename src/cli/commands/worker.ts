@@ -67,7 +67,7 @@ export const worker = serviceCommand({
     if (logsToTerminal && config.sourceOf('logging.level') === 'default') logger.level = 'warn';
     const { createWorkerProver, launchWorker, openJoinedIdentity } = await import('../../launch/worker.ts');
     const joined = await openJoinedIdentity(config, logger, signal);
-    if (joined !== undefined) group.addClosable('certificate renewal', () => joined.close());
+    if (joined !== undefined) group.addClosable('identity', () => joined.close());
     const prover = await createWorkerProver(config, logger, signal);
     group.addClosable('prover', () => prover.close());
     const display = line && {

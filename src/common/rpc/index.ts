@@ -5,9 +5,12 @@ export * as raftAdmin from './gen/zkraft/raft/v1/admin.ts';
 export * as raftPeer from './gen/zkraft/raft/v1/raft.ts';
 export {
   type JoinRequest,
+  type JoinResponse,
   JoinServiceClient,
   type JoinServiceServer,
   JoinServiceService,
+  type LeaveResponse,
+  type RenewCertificateResponse,
   type WorkerCertificate,
 } from './gen/zkraft/v1/join.ts';
 export * from './gen/zkraft/v1/worker.ts';

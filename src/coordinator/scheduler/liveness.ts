@@ -3,6 +3,7 @@ import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { Replica } from '../replica.ts';
 import {
   type CommandBody,
+  isForgettable,
   isLive,
   type LeaseRef,
   type LiveTask,
@@ -115,6 +116,7 @@ export class LivenessMonitor {
     const { replica, heartbeats, leases, heartbeatTimeoutMs, reassignTimeoutMs, now } = this.#options;
     const nowMs = now();
     this.#compensateForPause(nowMs);
+    this.#forgetUnregistered(nowMs);
     for (const action of leases.sweep(nowMs)) this.#execute(action);
     const idleWorkers = new Map<string, string[]>();
     const taken = new Set<string>();
@@ -170,7 +172,7 @@ export class LivenessMonitor {
     }
   }
 
-  #remove({ id: workerId, sessionId }: Worker, reason: string): void {
+  #remove({ id: workerId, sessionId }: Pick<Worker, 'id' | 'sessionId'>, reason: string): void {
     this.#removing.add(workerId);
     void this.#propose({ kind: 'worker_removed', workerId, sessionId, reason }).then(() =>
       this.#removing.delete(workerId),
@@ -221,6 +223,16 @@ export class LivenessMonitor {
       { paused_ms: Math.round(pausedMs) },
       'the coordinator process stalled; extending lease and heartbeat deadlines by the length of the stall',
     );
+  }
+
+  /** Frees the place of each ephemeral worker that this leader has seen without a session for a heartbeat timeout. */
+  #forgetUnregistered(nowMs: number): void {
+    const { replica, heartbeats } = this.#options;
+    for (const id of replica.state.joined.keys()) {
+      if (replica.state.workers.has(id) || this.#removing.has(id) || !isForgettable(replica.state, id)) continue;
+      if (heartbeats.silentMs(id, nowMs) === Number.POSITIVE_INFINITY) heartbeats.seen(id, nowMs);
+      else if (heartbeats.liveness(id, nowMs) === 'dead') this.#remove({ id, sessionId: 0 }, 'not registered');
+    }
   }
 
   #extend(pausedMs: number, nowMs: number): void {

@@ -101,7 +101,7 @@ export function identify(
 export const revokedError = (): ZkraftError =>
   new ZkraftError(
     'worker_revoked',
-    "this worker's certificate was revoked; join again with a new token from zkraft admin workers invite",
+    "this worker's certificate was revoked or forgotten; join again with a token from zkraft admin workers invite",
   );
 
 /**

@@ -1,6 +1,6 @@
 /**
  * Bounds what one identity can make a coordinator hold or do. Several workers can share a certificate, so each bound
- * grows with the number of the identity's registered workers.
+ * grows with the number of the identity's registered workers, unless the caller gives another number as `workers`.
  */
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../../common/index.ts';
@@ -35,27 +35,27 @@ export class CallLimits {
     this.#now = now;
   }
 
-  max(bound: Bound, identity: string): number {
+  max(bound: Bound, identity: string, workers = this.#state()?.identities.get(identity)?.size ?? 0): number {
     const { base, perWorker } = BOUNDS[bound];
-    return base + perWorker * (this.#state()?.identities.get(identity)?.size ?? 0);
+    return base + perWorker * workers;
   }
 
   /** Throws `overloaded` if `used` has reached a bound. */
-  check(bound: Bound, identity: string, used: number): void {
-    const max = this.max(bound, identity);
+  check(bound: Bound, identity: string, used: number, workers?: number): void {
+    const max = this.max(bound, identity, workers);
     if (used < max) return;
     const period = bound === 'open calls' ? '' : ` in ${RATE_WINDOW_MS / 1_000} s`;
     throw new ZkraftError('overloaded', `this worker reached its limit of ${max} ${bound}${period}; retry later`);
   }
 
   /** Counts an event in the current window. Throws `overloaded` if the count has reached its bound. */
-  spend(rate: Rate, identity: string): void {
+  spend(rate: Rate, identity: string, workers?: number): void {
     if (this.#now() - this.#windowStartMs >= RATE_WINDOW_MS) {
       this.#windowStartMs = this.#now();
       this.#counts.clear();
     }
     const counts = this.#counts.get(identity) ?? { calls: 0, 'Raft entries': 0 };
-    this.check(rate, identity, counts[rate]);
+    this.check(rate, identity, counts[rate], workers);
     counts[rate] += 1;
     this.#counts.set(identity, counts);
   }

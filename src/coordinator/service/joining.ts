@@ -13,11 +13,21 @@ import {
   type ServerInterceptor,
   type ServerUnaryCall,
 } from '@grpc/grpc-js';
-import { invitationId, type Logger, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
+import {
+  invitationId,
+  invitationName,
+  type Logger,
+  sha256Hex,
+  workerIdPrefix,
+  ZkraftError,
+} from '../../common/index.ts';
 import {
   type JoinRequest,
+  type JoinResponse,
   type JoinServiceServer,
   JoinServiceService,
+  type LeaveResponse,
+  type RenewCertificateResponse,
   toServiceError,
   type WorkerCertificate,
 } from '../../common/rpc/index.ts';
@@ -26,6 +36,7 @@ import type { DatabaseClock } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
 import {
   type CoordinatorState,
+  isForgettable,
   JOINED_WORKERS_MAX,
   type JoinRejection,
   joinRejection,
@@ -71,6 +82,7 @@ export class Joining {
   readonly service: JoinServiceServer = {
     join: this.#unary((call) => this.#join(call.request, bearerToken(call.metadata) ?? '', call.getPeer())),
     renewCertificate: this.#unary((call) => this.#renew(call.getAuthContext() as TlsAuthContext)),
+    leave: this.#unary((call) => this.#leave(call.getAuthContext() as TlsAuthContext)),
   };
 
   readonly interceptor: ServerInterceptor = ({ path }, call) => {
@@ -127,7 +139,7 @@ export class Joining {
   async #checkSecret(metadata: Metadata): Promise<void> {
     const secretHash = sha256Hex(bearerToken(metadata) ?? '');
     const isKnown = (state: CoordinatorState): boolean => state.invitations.has(secretHash);
-    await this.#requireInState(isKnown, () => rejectionError('unknown')).catch((thrown: unknown) => {
+    await this.#requireInState(isKnown, () => rejectionError('unknown', secretHash)).catch((thrown: unknown) => {
       // Do not disclose the leader's address to an unauthenticated peer.
       throw ZkraftError.from(thrown).code === 'not_leader' ? notLeaderError(undefined) : thrown;
     });
@@ -165,7 +177,7 @@ export class Joining {
     return replica;
   }
 
-  async #join(request: JoinRequest, secret: string, peer: string): Promise<WorkerCertificate> {
+  async #join(request: JoinRequest, secret: string, peer: string): Promise<JoinResponse> {
     const replica = this.#requireLeader();
     const publicKey = checkKey(request, secret);
     const fingerprint = keyFingerprint(publicKey);
@@ -181,18 +193,32 @@ export class Joining {
     } as const;
     // Check before proposing, so that a spent token cannot cause writes to the log.
     const reason = joinRejection(replica.state, command, nowMs);
-    if (reason !== undefined) throw rejectionError(reason);
+    if (reason !== undefined) throw rejectionError(reason, command.secretHash);
     this.#options.limits.spend('Raft entries', fingerprint);
+    // An ephemeral invitation admits any number of keys over time, so it needs a limit of its own.
+    const { ephemeral } = replica.state.invitations.get(command.secretHash) ?? {};
+    if (ephemeral) this.#options.limits.spend('Raft entries', command.secretHash, ephemeral.places);
     const [event] = (await replica.propose(command)).events;
     if (event?.kind !== 'certificate_granted') {
-      throw rejectionError(event?.kind === 'join_rejected' ? event.reason : 'unknown');
+      throw rejectionError(event?.kind === 'join_rejected' ? event.reason : 'unknown', command.secretHash);
     }
     const invitation = invitationId(command.secretHash);
     this.#options.logger.warn({ worker_id: event.workerId, invitation, peer }, 'worker joined with a token');
-    return await this.#issue(event.workerId, publicKey, command.expiresAtMs, command.expiresAtMs - nowMs);
+    const certificate = await this.#issue(event.workerId, publicKey, command.expiresAtMs, command.expiresAtMs - nowMs);
+    return { certificate, ephemeral: ephemeral !== undefined };
   }
 
-  async #renew(context: TlsAuthContext): Promise<WorkerCertificate> {
+  async #leave(context: TlsAuthContext): Promise<LeaveResponse> {
+    const replica = this.#requireLeader();
+    const { workerId = '' } = this.#options.ca.identify(context) ?? {};
+    if (!isForgettable(replica.state, workerId)) return {};
+    this.#options.limits.spend('Raft entries', workerId);
+    const { sessionId = 0 } = replica.state.workers.get(workerId) ?? {};
+    await replica.propose({ kind: 'worker_removed', workerId, sessionId, reason: 'it left' });
+    return {};
+  }
+
+  async #renew(context: TlsAuthContext): Promise<RenewCertificateResponse> {
     const { ca, logger } = this.#options;
     const identity = ca.identify(context);
     if (identity === undefined) {
@@ -209,7 +235,7 @@ export class Joining {
     const { events } = await replica.propose({ kind: 'certificate_renewed', workerId, expiresAtMs });
     if (events.length === 0) throw revokedError();
     logger.info({ worker_id: workerId }, 'worker certificate renewed');
-    return await this.#issue(workerId, publicKey, expiresAtMs, validMs);
+    return { certificate: await this.#issue(workerId, publicKey, expiresAtMs, validMs) };
   }
 
   /** Returns the time from which to date a certificate. Rejects with a retryable error unless the database confirms it. */
@@ -238,12 +264,12 @@ export class Joining {
     };
   }
 
-  #unary<Request>(
-    handle: (call: ServerUnaryCall<Request, unknown>) => Promise<WorkerCertificate>,
-  ): handleUnaryCall<Request, { certificate: WorkerCertificate | undefined }> {
+  #unary<Request, Response>(
+    handle: (call: ServerUnaryCall<Request, unknown>) => Promise<Response>,
+  ): handleUnaryCall<Request, Response> {
     return (call, callback) =>
       void handle(call).then(
-        (certificate) => callback(null, { certificate }),
+        (response) => callback(null, response),
         (thrown: unknown) => callback(this.#rejection(thrown, call.getPeer())),
       );
   }
@@ -280,7 +306,14 @@ const noCertificateError = (): ZkraftError =>
     'the client certificate is missing, has expired or is not from a trusted CA; check tls.cert_file, or join with a token from zkraft admin workers invite',
   );
 
-function rejectionError(reason: JoinRejection): ZkraftError {
+function rejectionError(reason: JoinRejection, secretHash: string): ZkraftError {
+  if (reason === 'occupied' || reason === 'quarantined') {
+    const problem = {
+      occupied: 'has no free place; stop one of its workers, release a quarantined one, or invite with a higher --uses',
+      quarantined: `is quarantined; look for invalid proofs in the leader's log, then run zkraft admin workers release ${invitationName(secretHash)}`,
+    }[reason];
+    return new ZkraftError('join_deferred', `invitation ${invitationId(secretHash)} ${problem}`);
+  }
   if (reason === 'id_taken') {
     return new ZkraftError('invalid_worker_id', 'the ID for this name and key is in use; choose another worker.id');
   }

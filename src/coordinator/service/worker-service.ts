@@ -244,7 +244,8 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     // fault. The leases that this leader has not sent therefore stay, and are sent when the task stream opens.
     const isListed = (lease: LeaseRef): boolean => command.held.some((listed) => sameLease(listed, lease));
     const unsent = leader.leases.undelivered(id, 0).filter((lease) => !isListed(lease));
-    const { index, events } = await replica.propose({ ...command, held: [...command.held, ...unsent] });
+    const hasJoined = caller.joinedId !== undefined;
+    const { index, events } = await replica.propose({ ...command, hasJoined, held: [...command.held, ...unsent] });
     const [event] = events;
     // A concurrent registration with a different key was committed first.
     if (event?.kind === 'worker_refused') throw workerIdTaken(id);

@@ -10,7 +10,16 @@ import { backoffMs } from '../../common/core.ts';
 import type { Fault } from '../../tasks/index.ts';
 import { type Command, decodeCommand } from './commands.ts';
 import { pruneHistory, recordHistory } from './history.ts';
-import { createInvitation, extendCertificate, joinWorker, limitWorker, revokeWorker } from './joining.ts';
+import {
+  cancelInvitation,
+  countBadWorker,
+  createInvitation,
+  extendCertificate,
+  forgetWorker,
+  isForgettable,
+  joinWorker,
+  limitWorker,
+} from './joining.ts';
 import {
   type CoordinatorState,
   claimsUnprovable,
@@ -92,26 +101,28 @@ function decide(state: CoordinatorState, command: Command, index: number): State
   switch (command.kind) {
     case 'worker_added':
       return addWorker(state, command, index);
-    case 'worker_removed':
+    case 'worker_removed': {
+      const { workerId, sessionId } = command;
+      const isCurrent = sessionId === (state.workers.get(workerId)?.sessionId ?? 0);
+      if (isCurrent && isForgettable(state, workerId)) return revoke(state, workerId, command.reason, index);
       return removeWorker(state, command, index);
+    }
     case 'worker_state':
       return changeWorker(state, command, index);
     case 'invitation_created':
       return createInvitation(state, command);
     case 'invitation_cancelled':
-      state.invitations.delete(command.secretHash);
-      return [];
+      return cancelInvitation(state, command.secretHash).flatMap((id) => revoke(state, id, 'revoked', index));
     case 'worker_joined':
       return joinWorker(state, command);
     case 'certificate_renewed':
       return extendCertificate(state, command.workerId, command.expiresAtMs);
     case 'worker_revoked': {
-      const { workerId, nowMs } = command;
-      const revoked = revokeWorker(state, workerId);
-      const sessionId = state.workers.get(workerId)?.sessionId;
-      if (revoked.length === 0 || sessionId === undefined) return revoked;
-      const removal = { kind: 'worker_removed', workerId, sessionId, reason: 'revoked', nowMs } as const;
-      return [...revoked, ...removeWorker(state, removal, index)];
+      const { secretHash } = state.joined.get(command.workerId) ?? {};
+      if (secretHash === undefined) return [];
+      // The worker knows the invitation's secret, and could otherwise join again with another key.
+      const ids = new Set([command.workerId, ...cancelInvitation(state, secretHash)]);
+      return [...ids].flatMap((id) => revoke(state, id, 'revoked', index));
     }
     case 'chunk_assigned':
       return assignChunk(state, command, index);
@@ -153,6 +164,8 @@ type CommandOf<Kind extends Command['kind']> = Extract<Command, { kind: Kind }>;
 function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, index: number): StateEvent[] {
   const worker = limitWorker(state, command.worker);
   const before = state.workers.get(worker.id);
+  // The worker may have left or been revoked since the proposal, and would then escape its invitation's limits.
+  if (command.hasJoined && !state.joined.has(worker.id)) return [{ kind: 'worker_revoked', workerId: worker.id }];
   // A worker could otherwise exceed its limit on tasks by keeping one long chunk and asking for more slots.
   const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && before?.slots !== worker.slots;
   const held = isResized ? [] : command.held;
@@ -184,6 +197,17 @@ function removeWorker(state: CoordinatorState, command: CommandOf<'worker_remove
   const events = endAllLeases(state, workerId, `the worker was removed: ${reason}`, index);
   setWorker(state, workerId);
   return [{ kind: 'worker_removed', workerId, sessionId, reason }, ...events];
+}
+
+/** Ends a joined worker's session, if it has one, and deletes every record of the worker. */
+function revoke(state: CoordinatorState, workerId: string, reason: string, index: number): StateEvent[] {
+  const { sessionId = 0 } = state.workers.get(workerId) ?? {};
+  const removed = removeWorker(
+    state,
+    { kind: 'worker_removed', workerId, sessionId, reason, nowMs: state.nowMs },
+    index,
+  );
+  return [forgetWorker(state, workerId), ...removed];
 }
 
 function changeWorker(
@@ -363,6 +387,8 @@ function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index:
   const standing = ensureStanding(state, identityOf(state, lease.workerId));
   standing.badProofs += 1;
   events.push({ kind: 'bad_proof', workerId: lease.workerId, badProofs: standing.badProofs });
+  const invitation = standing.badProofs === 1 ? countBadWorker(state, lease.workerId) : undefined;
+  if (invitation !== undefined) events.push(...quarantine(state, invitation, 'invitation quarantined', index));
   if (standing.badProofs >= BAD_PROOFS_MAX && !standing.quarantined) {
     events.push(
       ...quarantine(state, lease.workerId, 'the worker was quarantined for submitting invalid proofs', index),

@@ -24,7 +24,10 @@ export type CommandBody =
       readonly worker: Omit<Worker, 'sessionId' | 'draining' | 'owners'>;
       /** Leases that the worker claims to hold or has yet to receive. Applying the command expires its other leases. */
       readonly held: readonly LeaseRef[];
+      /** Whether the worker presented a certificate from a join. */
+      readonly hasJoined?: boolean;
     }
+  /** End of a session. `sessionId` is 0 for an ephemeral worker that is not registered. */
   | { readonly kind: 'worker_removed'; readonly workerId: string; readonly sessionId: number; readonly reason: string }
   | {
       readonly kind: 'worker_state';
@@ -41,7 +44,8 @@ export type CommandBody =
       readonly secretHash: string;
       readonly uses: number;
       readonly limits?: WorkerLimits | undefined;
-      readonly expiresAtMs: number;
+      readonly expiresAtMs: number | null;
+      readonly isEphemeral?: boolean | undefined;
     }
   | { readonly kind: 'invitation_cancelled'; readonly secretHash: string }
   | {
@@ -209,7 +213,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   worker_removed: ({ workerId, sessionId, reason }) => isString(workerId) && isCount(sessionId) && isString(reason),
   worker_state: ({ workerId, to }) => isString(workerId) && WORKER_STATES.includes(to),
   invitation_created: ({ secretHash, uses, expiresAtMs, limits = {} }) =>
-    isString(secretHash) && isLimits(limits) && isCount(uses) && isCount(expiresAtMs),
+    isString(secretHash) && isLimits(limits) && isCount(uses) && (expiresAtMs === null || isCount(expiresAtMs)),
   invitation_cancelled: ({ secretHash }) => isString(secretHash),
   worker_joined: ({ workerId, keyFingerprint, secretHash, expiresAtMs }) =>
     isString(workerId) && isString(keyFingerprint) && isString(secretHash) && isCount(expiresAtMs),

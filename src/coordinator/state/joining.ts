@@ -2,11 +2,21 @@
  * The rules for invitations and for the workers that joined with them. Because a use is counted when its entry is
  * applied, neither concurrent requests nor a change of leader can exceed an invitation's limit.
  */
+import { invitationName } from '../../common/index.ts';
 import type { Command, CommandBody } from './commands.ts';
-import type { CoordinatorState, JoinRejection, StateEvent, Worker } from './model.ts';
+import {
+  type CoordinatorState,
+  type Invitation,
+  isQuarantined,
+  type JoinRejection,
+  type StateEvent,
+  type Worker,
+} from './model.ts';
 
 export const INVITATIONS_MAX = 1_000;
 export const JOINED_WORKERS_MAX = 10_000;
+/** An ephemeral invitation is quarantined when this many of its workers send invalid proofs within the window. */
+const BAD_WORKERS = { max: 5, windowMs: 86_400_000 };
 
 type Join = Extract<CommandBody, { kind: 'worker_joined' }>;
 type Offer = Extract<CommandBody, { kind: 'worker_added' }>['worker'];
@@ -14,22 +24,43 @@ type Offer = Extract<CommandBody, { kind: 'worker_added' }>['worker'];
 /** Adds an invitation. Produces no event if the limit is reached. */
 export function createInvitation(
   state: CoordinatorState,
-  { secretHash, uses, expiresAtMs, limits }: Extract<Command, { kind: 'invitation_created' }>,
+  { secretHash, uses, expiresAtMs, limits, isEphemeral }: Extract<Command, { kind: 'invitation_created' }>,
 ): StateEvent[] {
   // The clock may be wrong, so delete nothing by it until the room is needed.
-  if (state.invitations.size >= INVITATIONS_MAX) removeExpired(state.invitations, state.nowMs);
+  if (state.invitations.size >= INVITATIONS_MAX) {
+    for (const [hash, other] of state.invitations) if (isObsolete(other, state.nowMs)) cancelInvitation(state, hash);
+  }
   if (state.invitations.size >= INVITATIONS_MAX) return [];
-  state.invitations.set(secretHash, { usesLeft: uses, expiresAtMs, ...(limits && { limits }) });
+  const ephemeral = { places: uses, badWorkersAtMs: [] };
+  state.invitations.set(secretHash, {
+    usesLeft: uses,
+    expiresAtMs,
+    ...(limits && { limits }),
+    ...(isEphemeral && { ephemeral }),
+  });
   return [{ kind: 'invitation_created' }];
+}
+
+/** Returns whether an invitation has expired, and has no ephemeral workers that its cancellation would revoke. */
+export const isObsolete = ({ expiresAtMs, usesLeft, ephemeral }: Invitation, nowMs: number): boolean =>
+  expiresAtMs !== null && expiresAtMs <= nowMs && usesLeft >= (ephemeral?.places ?? 0);
+
+/** Deletes an invitation. If it is ephemeral, returns the IDs of its workers, which the caller must revoke. */
+export function cancelInvitation(state: CoordinatorState, secretHash: string): string[] {
+  const workers = state.invitations.get(secretHash)?.ephemeral ? [...state.joined] : [];
+  state.invitations.delete(secretHash);
+  state.standings.delete(invitationName(secretHash));
+  return workers.filter(([, worker]) => worker.secretHash === secretHash).map(([id]) => id);
 }
 
 /** Returns the reason why a join cannot succeed at `nowMs`, if there is one. */
 export function joinRejection(state: CoordinatorState, join: Join, nowMs: number): JoinRejection | undefined {
   const invitation = state.invitations.get(join.secretHash);
   if (invitation === undefined) return 'unknown';
-  if (invitation.expiresAtMs <= nowMs) return 'expired';
+  if (invitation.expiresAtMs !== null && invitation.expiresAtMs <= nowMs) return 'expired';
   if (earlierJoin(state, join) !== undefined) return undefined;
-  if (invitation.usesLeft === 0) return 'used_up';
+  if (isQuarantined(state, invitationName(join.secretHash))) return 'quarantined';
+  if (invitation.usesLeft === 0) return invitation.ephemeral ? 'occupied' : 'used_up';
   // The holder of the ID may have the same key, if it lost the response to a join with another invitation.
   const holder = state.joined.get(join.workerId);
   const isTaken =
@@ -45,8 +76,11 @@ export function joinWorker(state: CoordinatorState, join: Join): StateEvent[] {
   const earlierId = earlierJoin(state, join);
   if (earlierId !== undefined) return extendCertificate(state, earlierId, expiresAtMs);
   // A deleted worker needs a new token, so delete none by the clock until the room is needed.
-  if (state.joined.size >= JOINED_WORKERS_MAX) removeExpired(state.joined, state.nowMs);
+  if (state.joined.size >= JOINED_WORKERS_MAX) {
+    for (const [id, other] of state.joined) if (other.expiresAtMs <= state.nowMs) deleteJoined(state, id);
+  }
   if (state.joined.size >= JOINED_WORKERS_MAX) return [{ kind: 'join_rejected', reason: 'full' }];
+  deleteJoined(state, join.workerId);
   invitation.usesLeft -= 1;
   const { limits } = invitation;
   state.joined.set(join.workerId, { secretHash, keyFingerprint, expiresAtMs, ...(limits && { limits }) });
@@ -72,17 +106,29 @@ export function extendCertificate(state: CoordinatorState, workerId: string, exp
   return [{ kind: 'certificate_granted', workerId }];
 }
 
-/**
- * Deletes a joined worker, which invalidates all its certificates. Also deletes the worker's invitation, because the
- * worker knows the secret and could otherwise join again with another key.
- */
-export function revokeWorker(state: CoordinatorState, workerId: string): StateEvent[] {
-  const worker = state.joined.get(workerId);
-  if (worker === undefined) return [];
-  state.joined.delete(workerId);
+const invitationOf = (state: CoordinatorState, workerId: string): Invitation | undefined =>
+  state.invitations.get(state.joined.get(workerId)?.secretHash ?? '');
+
+/** Returns whether a worker is forgotten when it leaves or dies. */
+export const isForgettable = (state: CoordinatorState, workerId: string): boolean =>
+  invitationOf(state, workerId)?.ephemeral !== undefined && !isQuarantined(state, workerId);
+
+/** Deletes a joined worker and its standing, which invalidates all its certificates. */
+export function forgetWorker(state: CoordinatorState, workerId: string): StateEvent {
+  deleteJoined(state, workerId);
   state.standings.delete(workerId);
-  state.invitations.delete(worker.secretHash);
-  return [{ kind: 'worker_revoked', workerId }];
+  return { kind: 'worker_revoked', workerId };
+}
+
+/** Counts a worker's first invalid proof against its ephemeral invitation. Returns the name to quarantine, if any. */
+export function countBadWorker(state: CoordinatorState, workerId: string): string | undefined {
+  const { secretHash = '' } = state.joined.get(workerId) ?? {};
+  const { ephemeral } = state.invitations.get(secretHash) ?? {};
+  if (ephemeral === undefined) return undefined;
+  const recent = ephemeral.badWorkersAtMs.filter((atMs) => Math.abs(state.nowMs - atMs) < BAD_WORKERS.windowMs);
+  const isAtLimit = recent.push(state.nowMs) >= BAD_WORKERS.max;
+  ephemeral.badWorkersAtMs = isAtLimit ? [] : recent;
+  return isAtLimit ? invitationName(secretHash) : undefined;
 }
 
 /** Returns the ID of the worker that has already joined with this invitation and key, and may have lost the response. */
@@ -93,6 +139,8 @@ function earlierJoin(state: CoordinatorState, { secretHash, keyFingerprint }: Jo
   return undefined;
 }
 
-function removeExpired(records: Map<string, { readonly expiresAtMs: number }>, nowMs: number): void {
-  for (const [key, { expiresAtMs }] of records) if (expiresAtMs <= nowMs) records.delete(key);
+function deleteJoined(state: CoordinatorState, workerId: string): void {
+  const invitation = invitationOf(state, workerId);
+  if (invitation?.ephemeral) invitation.usesLeft += 1;
+  state.joined.delete(workerId);
 }

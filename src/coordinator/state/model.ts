@@ -188,7 +188,14 @@ export interface WorkerLimits {
 export interface Invitation {
   usesLeft: number;
   readonly limits?: WorkerLimits | undefined;
-  readonly expiresAtMs: number;
+  /** Null if the invitation lasts until it is cancelled. */
+  readonly expiresAtMs: number | null;
+  /** Present if a worker that leaves is forgotten, and returns its use. */
+  readonly ephemeral?: {
+    readonly places: number;
+    /** The recent times at which one of its workers sent its first invalid proof. */
+    badWorkersAtMs: number[];
+  };
 }
 
 /** A worker that joined with a token. A certificate from the worker CA is accepted only while it has such a record. */
@@ -202,7 +209,7 @@ export interface JoinedWorker {
   expiresAtMs: number;
 }
 
-export type JoinRejection = 'unknown' | 'expired' | 'used_up' | 'id_taken' | 'full';
+export type JoinRejection = 'unknown' | 'expired' | 'used_up' | 'occupied' | 'quarantined' | 'id_taken' | 'full';
 
 /** One event in a task's history. The state retains the record until it is written to the database. */
 export interface HistoryRecord {
@@ -428,6 +435,7 @@ export type StateEvent =
   | { readonly kind: 'join_rejected'; readonly reason: JoinRejection }
   /** A join or renewal, for which the leader may now issue a certificate. */
   | { readonly kind: 'certificate_granted'; readonly workerId: string }
+  /** A joined worker was revoked or forgotten, so its certificates are no longer accepted. */
   | { readonly kind: 'worker_revoked'; readonly workerId: string }
   | { readonly kind: 'bad_proof'; readonly workerId: string; readonly badProofs: number }
   /**

@@ -110,7 +110,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
       schema: {
         operationId: 'revokeWorker',
         summary: 'Permanently remove a worker that joined with a token, and cancel that token',
-        description: `${COMMITTED} Requires the admin scope.`,
+        description: `If the invitation is ephemeral, this revokes all its workers. ${COMMITTED} Requires the admin scope.`,
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -119,8 +119,12 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
     },
     async (request) => {
       const { id: workerId } = request.params;
-      const { cancelledInvitationId } = await leader.send('revoke', { workerId }, auditOf(request, workerId));
-      return successBody(request, { worker_id: workerId, cancelled_invitation_id: cancelledInvitationId });
+      const { cancelledInvitationId, revoked } = await leader.send('revoke', { workerId }, auditOf(request, workerId));
+      return successBody(request, {
+        worker_id: workerId,
+        cancelled_invitation_id: cancelledInvitationId,
+        revoked_workers: revoked,
+      });
     },
   );
 
@@ -143,19 +147,19 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       },
     },
     async (request, reply) => {
-      const { uses = 1, ttl = '1h', addresses = [], owners, slots } = request.body;
-      const ttlMs = parseDurationMs(ttl, 'ttl');
-      if (ttlMs < 1 || ttlMs > TTL_MS_MAX) {
+      const { uses = 1, ephemeral, ttl = ephemeral ? undefined : '1h', addresses = [], owners, slots } = request.body;
+      const ttlMs = ttl === undefined ? null : parseDurationMs(ttl, 'ttl');
+      if (ttlMs !== null && (ttlMs < 1 || ttlMs > TTL_MS_MAX)) {
         throw new ZkraftError('invalid_request', `ttl is ${ttl}; it must be from 1ms to 365d`, { field: 'ttl' });
       }
       // The secret leaves this process only in the response. The database and the Raft log receive its hash.
       const secret = randomBytes(32).toString('base64url');
       const secretHash = sha256Hex(secret);
       const limits = { owners, slots };
-      const audit = { ...auditOf(request, invitationId(secretHash)), detail: limits };
+      const audit = { ...auditOf(request, invitationId(secretHash)), detail: { ephemeral, ...limits } };
       const { invitation, ...endpoints } = await leader.send(
         'invite',
-        { secretHash, uses, ttlMs, addresses, limits },
+        { secretHash, uses, ttlMs, addresses, limits, isEphemeral: ephemeral },
         audit,
       );
       reply.code(201);
@@ -170,7 +174,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       config: admin,
       schema: {
         operationId: 'listInvitations',
-        summary: 'List the invitations that have not expired',
+        summary: 'List the invitations that have not expired or still have ephemeral workers',
         description: 'Requires the admin scope.',
         tags,
         querystring: noQuery,
@@ -187,7 +191,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       schema: {
         operationId: 'cancelInvitation',
         summary: 'Cancel an invitation',
-        description: `Workers that have already joined are not affected. ${COMMITTED} Requires the admin scope.`,
+        description: `Revokes the workers of an ephemeral invitation. Those of another invitation are not affected. ${COMMITTED} Requires the admin scope.`,
         tags,
         params: schemas.invitationParams,
         querystring: noQuery,

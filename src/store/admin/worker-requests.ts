@@ -30,9 +30,12 @@ export interface WorkerDetails extends WorkerStatus, WorkerAdvice {
 export interface InvitationStatus {
   readonly id: string;
   readonly uses_left: number;
+  readonly ephemeral: boolean;
+  readonly workers: number | null;
+  readonly quarantined: boolean;
   readonly owners: string[] | null;
   readonly slots: number | null;
-  readonly expires_at: string;
+  readonly expires_at: string | null;
 }
 
 /** What the leader does on request. Arguments and results are JSON. A change resolves after its Raft commit. */
@@ -43,7 +46,7 @@ export interface WorkerActions {
   drain(args: { workerId: string }): Promise<WorkerDetails>;
   quarantine(args: { workerId: string }): Promise<WorkerDetails>;
   release(args: { workerId: string }): Promise<WorkerDetails>;
-  revoke(args: { workerId: string }): Promise<{ cancelledInvitationId: string | null }>;
+  revoke(args: { workerId: string }): Promise<{ cancelledInvitationId: string | null; revoked: number }>;
   /**
    * Creates an invitation for the secret whose hex SHA-256 is `secretHash`, and returns the public fields of its join
    * token. If `addresses` is empty, the token has the addresses that the coordinators advertise.
@@ -51,7 +54,8 @@ export interface WorkerActions {
   invite(args: {
     secretHash: string;
     uses: number;
-    ttlMs: number;
+    ttlMs: number | null;
+    isEphemeral?: boolean | undefined;
     addresses: readonly string[];
     limits?: { owners?: readonly string[] | undefined; slots?: number | undefined };
   }): Promise<{
@@ -60,7 +64,7 @@ export interface WorkerActions {
     addresses: string[];
     serverNames: string[];
   }>;
-  /** Lists the invitations that have not expired, oldest first. */
+  /** Lists the invitations that have not expired or still have ephemeral workers, oldest first. */
   invitations(args: object): Promise<InvitationStatus[]>;
   uninvite(args: { invitationId: string }): Promise<null>;
 }

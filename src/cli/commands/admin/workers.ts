@@ -2,7 +2,14 @@
 import { writeFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
-import { describeFigures, diskFailure, hideFromGit, plural, systemCodeOf } from '../../../common/index.ts';
+import {
+  describeFigures,
+  diskFailure,
+  hideFromGit,
+  invitationName,
+  plural,
+  systemCodeOf,
+} from '../../../common/index.ts';
 import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { argument, stringOption } from '../../options.ts';
@@ -25,8 +32,17 @@ const invite = gatewayCommand(
   'Create a join token and print the command that adds a worker',
   (yargs) =>
     gatewayFlags(yargs)
-      .option('uses', stringOption('Number of workers that may join [default: 1]'))
-      .option('ttl', stringOption('Time for which the token is valid, such as 10m or 24h [default: 1h]'))
+      .option(
+        'uses',
+        stringOption('Number of workers that may join, or with --ephemeral, be present at once [default: 1]'),
+      )
+      .option(
+        'ttl',
+        stringOption(
+          'Time for which the token is valid, such as 10m or 24h [default: 1h, or no limit with --ephemeral]',
+        ),
+      )
+      .option('ephemeral', { type: 'boolean', describe: 'Forget each worker that leaves or dies, and free its place' })
       .option(
         'owners',
         stringOption(
@@ -46,16 +62,21 @@ const invite = gatewayCommand(
         '$0 admin workers invite --owners acme --slots 4',
         "Invite a worker for at most 4 of acme's tasks at once",
       )
-      .example(
-        '$0 admin workers invite --uses 20 --ttl 24h --out join-token',
-        'Write a token for 20 workers to a file',
-      ),
+      .example('$0 admin workers invite --uses 20 --ttl 24h --out join-token', 'Write a token for 20 workers to a file')
+      .example('$0 admin workers invite --ephemeral --uses 100', 'Invite an autoscaled group of up to 100 workers'),
   async (argv, { client, terminal, signal }) => {
-    const { ttl, out } = argv;
+    const { ttl, out, ephemeral } = argv;
     const requested = argv.addresses?.split(',').map((address) => address.trim());
     const owners = argv.owners?.split(',').map((owner) => owner.trim());
     const { invitation, token, addresses } = await client.createInvitation(
-      { uses: integerFlag(argv, 'uses'), ttl, owners, slots: integerFlag(argv, 'slots'), addresses: requested },
+      {
+        uses: integerFlag(argv, 'uses'),
+        ttl,
+        ephemeral,
+        owners,
+        slots: integerFlag(argv, 'slots'),
+        addresses: requested,
+      },
       { signal },
     );
     if (out !== undefined) {
@@ -70,7 +91,7 @@ const invite = gatewayCommand(
     const limits = limitsText(invitation.owners, invitation.slots);
     const command = out === undefined ? `zkraft worker --join ${token}` : `zkraft worker --join-file ${out}`;
     terminal.note(
-      `Invitation ${id} admits ${uses === 1 ? 'one worker' : `${uses} workers`} until ${expires_at}${limits === '' ? '' : ` (${limits})`}. ` +
+      `Invitation ${id} admits ${uses === 1 ? 'one worker' : `${uses} workers`}${ephemeral ? ' at a time' : ''} until ${expires_at ?? 'it is cancelled'}${limits === '' ? '' : ` (${limits})`}. ` +
         `Keep the token secret, because workers see private inputs.\nRun this on a machine that can reach ${addresses.join(', ')}:\n`,
     );
     terminal.result({ success: true, invitation, addresses, command, ...(out === undefined && { token }) }, [command]);
@@ -79,21 +100,32 @@ const invite = gatewayCommand(
 
 const invitations = gatewayCommand(
   'invitations',
-  'List the invitations that have not expired',
+  'List the invitations that have not expired or still have ephemeral workers',
   (yargs) => gatewayFlags(yargs).example('$0 admin workers invitations', 'Show which tokens can still be used'),
   async (_argv, { client, terminal, signal }) => {
     const listed = await client.invitations({ signal });
-    const rows = listed.map((i) => [i.id, i.uses_left, i.expires_at, limitsText(i.owners, i.slots)]);
+    const rows = listed.map((i) => [
+      i.id,
+      i.uses_left,
+      i.expires_at ?? 'never',
+      limitsText(i.owners, i.slots),
+      [
+        i.ephemeral && `ephemeral, ${plural(i.workers ?? 0, 'worker')} present`,
+        i.quarantined && `quarantined as ${invitationName(i.id)}`,
+      ]
+        .filter(Boolean)
+        .join('; '),
+    ]);
     terminal.result(
       { success: true, invitations: listed },
-      table(['INVITATION', 'USES LEFT', 'EXPIRES', 'LIMITS'], rows),
+      table(['INVITATION', 'USES LEFT', 'EXPIRES', 'LIMITS', 'NOTE'], rows),
     );
   },
 );
 
 const uninvite = gatewayCommand(
   'uninvite <id>',
-  'Cancel an invitation; workers that have already joined are not affected',
+  'Cancel an invitation, and revoke its workers if it is ephemeral',
   (yargs) =>
     withId(yargs, 'Invitation ID').example(
       '$0 admin workers uninvite 3f9a1c07b2de',
@@ -109,15 +141,17 @@ const revoke = gatewayCommand(
   'revoke <id>',
   'Permanently remove a worker that joined with a token, and cancel that token',
   (yargs) =>
-    withId(yargs).example(
-      '$0 admin workers revoke gpu-1-5be0c41d9a27',
-      'Disconnect the worker and invalidate its certificate',
-    ),
+    withId(yargs)
+      .epilogue('If the invitation is ephemeral, this revokes all its workers. To block only one, quarantine it.')
+      .example('$0 admin workers revoke gpu-1-5be0c41d9a27', 'Disconnect the worker and invalidate its certificate'),
   async ({ id }, { client, terminal, signal }) => {
     const revoked = await client.revokeWorker(id, { signal });
     const cancelled = revoked.cancelled_invitation_id;
     terminal.result(revoked, [
       `Worker ${id} is revoked${cancelled === null ? '' : `, and its invitation ${cancelled} is cancelled`}.`,
+      ...(revoked.revoked_workers > 1
+        ? [`The invitation was ephemeral, so all its ${revoked.revoked_workers} workers are revoked.`]
+        : []),
     ]);
   },
 );

@@ -1,0 +1,199 @@
+/** Tests ephemeral invitations with the real state machine and liveness monitor, on a virtual clock. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { invitationName } from '../../src/common/index.ts';
+import { silentLogger } from '../../src/common/logging/index.ts';
+import { HeartbeatTable, LivenessMonitor } from '../../src/coordinator/scheduler/index.ts';
+import {
+  applyEntry,
+  BAD_PROOFS_MAX,
+  type CommandBody,
+  createState,
+  decodeState,
+  encodeCommand,
+  encodeState,
+  isObsolete,
+} from '../../src/coordinator/state/index.ts';
+
+const TIMEOUT_MS = 30_000;
+const DAY_MS = 86_400_000;
+const secretHash = 'a'.repeat(64);
+
+/** The workers of one ephemeral invitation, and their leader. */
+class Group {
+  state = createState();
+  nowMs = 0;
+  #leader = this.elect();
+
+  constructor(uses: number, expiresAtMs: number | null = null) {
+    this.commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs, isEphemeral: true });
+  }
+
+  commit(command: CommandBody) {
+    return applyEntry(this.state, encodeCommand(command, this.nowMs), this.state.index + 1);
+  }
+
+  /** Returns a new leader, which knows only a snapshot. */
+  elect() {
+    this.state = decodeState(encodeState(this.state));
+    const heartbeats = new HeartbeatTable(TIMEOUT_MS);
+    const monitor = new LivenessMonitor({
+      replica: { state: this.state, propose: async (command: CommandBody) => this.commit(command) },
+      ...{ heartbeatTimeoutMs: TIMEOUT_MS, deliveryTimeoutMs: 5_000, reassignTimeoutMs: 10_000 },
+      ...{ heartbeats, leases: { sweep: () => [] }, now: () => this.nowMs, logger: silentLogger },
+    } as never);
+    monitor.resetDeadlines();
+    return { heartbeats, monitor };
+  }
+
+  failOver(): void {
+    this.#leader = this.elect();
+  }
+
+  /** Lets time pass without any heartbeat. */
+  async wait(ms: number): Promise<void> {
+    const { monitor } = this.#leader;
+    for (const endMs = this.nowMs + ms; this.nowMs <= endMs; await Promise.resolve()) {
+      this.nowMs += monitor.intervalMs;
+      monitor.sweep();
+    }
+  }
+
+  /** Returns the reason if the join is rejected. */
+  join(workerId: string): string | undefined {
+    const expiresAtMs = this.nowMs + 90 * DAY_MS;
+    const [event] = this.commit({ kind: 'worker_joined', workerId, keyFingerprint: workerId, secretHash, expiresAtMs });
+    return event?.kind === 'join_rejected' ? event.reason : undefined;
+  }
+
+  register(id: string): void {
+    const worker = {
+      ...{ id, identity: id, invitation: 'invitation:a', slots: 1, chunkMax: 1, memoryBytes: 1, host: '', keyHash: '' },
+      ...{ softwareVersion: '1.0.0', backends: [], cachedCircuits: [], taskKinds: ['merkle'] },
+    };
+    this.commit({ kind: 'worker_added', worker, held: [], hasJoined: true });
+    this.#leader.heartbeats.seen(id, this.nowMs);
+  }
+
+  prove(workerId: string, isValid: boolean): void {
+    const payload = { kind: 'merkle', root: '0', externalHash: '0' } as const;
+    const [event] = this.commit({
+      ...{ kind: 'chunk_assigned', owner: 'o', circuitId: 'c', circuitDigest: 'd', workerId },
+      items: [{ id: `t${this.state.index}`, requestId: '', payload, attempt: 1, inputBytes: 1 }],
+      retry: { attemptsMax: 1, backoffBaseMs: 0, backoffCapMs: 0 },
+      sessionId: this.#sessionOf(workerId),
+    });
+    assert.ok(event?.kind === 'assigned');
+    const { lease } = event;
+    const failure = { code: 'invalid_proof', message: '', fault: 'worker', retryable: true, badProof: true } as const;
+    this.commit(
+      isValid
+        ? { kind: 'task_completed', lease, proof: '', publicSignals: '' }
+        : { kind: 'task_failed', lease, ...failure },
+    );
+    this.commit({ kind: 'projected', upto: this.state.index });
+  }
+
+  leave(workerId: string, sessionId = this.#sessionOf(workerId)): void {
+    this.commit({ kind: 'worker_removed', workerId, sessionId, reason: 'it left' });
+  }
+
+  /** Joins, sends invalid proofs and leaves. Returns the reason if the join is rejected. */
+  cheat(workerId: string, proofs = 1): string | undefined {
+    const rejection = this.join(workerId);
+    if (rejection !== undefined) return rejection;
+    this.register(workerId);
+    for (let i = 0; i < proofs; i++) this.prove(workerId, false);
+    this.leave(workerId);
+    return undefined;
+  }
+
+  /** The encoded state without its counters. */
+  get snapshot(): string {
+    return Buffer.from(encodeState({ ...this.state, index: 0, nowMs: 0, projectedIndex: 0 })).toString();
+  }
+
+  #sessionOf(workerId: string): number {
+    return this.state.workers.get(workerId)?.sessionId ?? 0;
+  }
+}
+
+test('20,000 workers that leave, die or never register leave nothing in the state, also across elections', async () => {
+  const group = new Group(100);
+  const empty = group.snapshot;
+  for (let wave = 0; wave < 200; wave++) {
+    const ids = Array.from({ length: 100 }, (_, i) => `pod-${wave}-${i}`);
+    for (const id of ids) assert.equal(group.join(id), undefined);
+    assert.equal(group.join('surplus'), 'occupied');
+    for (const id of ids.slice(0, 80)) group.register(id);
+    for (const id of ids.slice(5, 15)) group.prove(id, true);
+    for (const workerId of ids.slice(9, 11)) group.commit({ kind: 'worker_state', workerId, to: 'drained' });
+    for (const id of ids.slice(10, 90)) group.leave(id);
+    await group.wait(TIMEOUT_MS / 2);
+    assert.equal(group.state.joined.size, 20, 'the silent workers keep their places until the timeout');
+    if (wave % 3 === 0) group.failOver();
+    await group.wait(TIMEOUT_MS);
+    assert.equal(group.snapshot, empty);
+  }
+});
+
+test('a registration and a removal that cross in the log leave the worker either whole or absent', () => {
+  const group = new Group(1);
+  const empty = group.snapshot;
+  group.join('w');
+  group.register('w');
+  group.leave('w', 0);
+  assert.ok(group.state.joined.has('w'));
+  group.leave('w');
+  group.register('w');
+  assert.equal(group.snapshot, empty);
+});
+
+test('a quarantined worker keeps its place until it is released', async () => {
+  const group = new Group(1);
+  group.cheat('bad', BAD_PROOFS_MAX);
+  await group.wait(2 * TIMEOUT_MS);
+  assert.equal(group.join('next'), 'occupied');
+  group.commit({ kind: 'worker_state', workerId: 'bad', to: 'released' });
+  await group.wait(TIMEOUT_MS);
+  assert.equal(group.join('next'), undefined);
+});
+
+test('a worker that joins again after each invalid proof is stopped, and the other workers continue', () => {
+  const group = new Group(1_000);
+  group.join('honest');
+  for (const id of ['a', 'a', 'b', 'c', 'd']) {
+    assert.equal(group.cheat(id), undefined);
+    group.failOver();
+  }
+  group.nowMs += 30 * DAY_MS;
+  assert.deepEqual([group.join('a'), group.join('e')], ['quarantined', 'quarantined']);
+  group.register('honest');
+  group.prove('honest', true);
+  group.commit({ kind: 'worker_state', workerId: invitationName(secretHash), to: 'released' });
+  assert.equal(group.join('e'), undefined);
+});
+
+test('a year with two broken workers a day does not close an invitation', () => {
+  const group = new Group(1_000);
+  for (; group.nowMs < 365 * DAY_MS; group.nowMs += DAY_MS / 2)
+    assert.equal(group.cheat(`w${group.nowMs}`, BAD_PROOFS_MAX), undefined);
+});
+
+for (const command of [
+  { kind: 'invitation_cancelled', secretHash },
+  { kind: 'worker_revoked', workerId: 'running' },
+] as const) {
+  test(`${command.kind} revokes every worker of the invitation, even after its expiry`, () => {
+    const group = new Group(4, DAY_MS);
+    for (const id of ['running', 'starting']) group.join(id);
+    group.register('running');
+    group.cheat('bad', BAD_PROOFS_MAX);
+    group.nowMs = DAY_MS;
+    assert.equal(group.join('late'), 'expired');
+    assert.ok(!isObsolete(group.state.invitations.get(secretHash) ?? assert.fail(), group.nowMs));
+    group.commit({ kind: 'worker_state', workerId: invitationName(secretHash), to: 'quarantined' });
+    assert.equal(group.commit(command).filter(({ kind }) => kind === 'worker_revoked').length, 3);
+    assert.equal(group.snapshot, Buffer.from(encodeState(createState())).toString());
+  });
+}
