@@ -72,6 +72,8 @@ x-coordinator-settings: &coordinator-settings
 
 x-worker: &worker
   <<: *process
+  # One minute more than worker.drain_timeout. An idle worker stops at once.
+  stop_grace_period: 960s
   image: zkraft-worker:${ZKRAFT_VERSION:-0.1.0}
   build:
     context: ..

@@ -20,8 +20,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Allows the worker to finish or release its tasks and report the results.
-      terminationGracePeriodSeconds: 70
+      # One minute more than worker.drain_timeout. An idle worker stops at once.
+      terminationGracePeriodSeconds: 960
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001

@@ -14,11 +14,13 @@ export interface CommandContext {
   readonly signal: AbortSignal;
 }
 
-/**
- * Time limit for a graceful shutdown. The limit must exceed the time that a worker may take to finish and report its
- * tasks.
- */
-const STOP_MS_MAX = 60_000;
+/** Time limit for a graceful shutdown. */
+let stopMsMax = 60_000;
+
+/** Adds to the time that the process may take to exit after the first signal. Call this before the signal arrives. */
+export function extendShutdown(ms: number): void {
+  stopMsMax += ms;
+}
 
 const DUPLICATE_SIGNAL_MS = 1_000;
 
@@ -55,7 +57,7 @@ export async function run(
     firstSignalMs = performance.now();
     abort.abort(new ZkraftError('cancelled', 'interrupted'));
     // Force an exit if the shutdown hangs.
-    setTimeout(() => process.exit(130), STOP_MS_MAX).unref();
+    setTimeout(() => process.exit(130), stopMsMax).unref();
   };
   handleOutputErrors();
   process.on('SIGINT', onSignal);

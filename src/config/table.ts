@@ -420,6 +420,11 @@ export const SETTINGS = {
     '24h',
     'Maximum duration of one proving attempt on this worker. The shorter of this setting and the deadline that the coordinator assigns applies.',
   ),
+  'worker.drain_timeout': setting(
+    duration('0s', '24h'),
+    '15m',
+    'Time for which a stopping worker may finish and deliver its running proofs. Give its service manager a grace period that is one minute longer.',
+  ),
   'worker.memory_mb': setting(
     count(0, 16_777_216),
     0,

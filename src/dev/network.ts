@@ -25,7 +25,7 @@ import { LOCK_FILE } from './postgres/layout.ts';
  * Short worker shutdown timeouts, so that `zkraft dev` exits soon after Ctrl-C. Unfinished tasks are retried after the
  * next start.
  */
-const CLOSE_LIMITS = { drainMs: 1_000, flushMs: 1_000 };
+const CLOSE_LIMITS = { 'worker.drain_timeout': 1_000, flushMs: 1_000 };
 
 export interface DevOptions {
   readonly config: Config;

@@ -38,11 +38,8 @@ import { credentialsOf } from './credentials.ts';
 import type { RunningService } from './lifecycle.ts';
 import { commonNameOf, readTlsIdentity } from './tls.ts';
 
-/**
- * Time allowed for the worker to stop. This time must cover the wait for running tasks and the reporting of their
- * results.
- */
-const CLOSE_MS_MAX = 35_000;
+/** Time allowed for the worker to stop after `worker.drain_timeout`. It covers the reports of the aborted tasks. */
+const CLOSE_MARGIN_MS = 15_000;
 /** Circuits whose keys a worker loads before it is ready: enough for the usual ones, without delaying start-up much. */
 const PRELOAD_CIRCUITS = 3;
 /** The circuit that the program of `zkp.command` must prove before the worker accepts tasks. */
@@ -68,7 +65,7 @@ export async function launchWorker(
     /** The result of `openJoinedIdentity`. It replaces the settings for the ID, the addresses and the credentials. */
     joined?: JoinedIdentity | undefined;
     /** Overrides for the worker's shutdown timeouts. */
-    limits?: { drainMs: number; flushMs: number };
+    limits?: Pick<WorkerOptions, 'worker.drain_timeout' | 'flushMs'>;
     display?: Pick<WorkerOptions, 'onHealth' | 'healthLogger'> | undefined;
   },
 ): Promise<RunningService & { health(): WorkerHealth }> {
@@ -113,7 +110,7 @@ export async function launchWorker(
     ready: worker.ready,
     readyText: () => (worker.state().state === 'drained' ? 'has loaded its keys, but is drained' : undefined),
     health: () => worker.state(),
-    closeMsMax: CLOSE_MS_MAX,
+    closeMsMax: config.settings['worker.drain_timeout'] + CLOSE_MARGIN_MS,
     close: () => worker.close(),
   };
 }

@@ -245,7 +245,7 @@ export class PooledProver implements Prover {
         const prove = (item: PathStatement, limits: ProveOptions) => this.proveMerkle(circuit, item, limits);
         yield* proveSequentially(items, prove, options);
       } else {
-        yield* proveByLeafIndex(items, (inputs) => this.#proveBatch(circuit, inputs, options), options);
+        yield* proveByLeafIndex(items, (inputs, reordered) => this.#proveBatch(circuit, inputs, reordered), options);
       }
     } finally {
       items.return();
@@ -386,8 +386,8 @@ export class PooledProver implements Prover {
  */
 async function* proveByLeafIndex(
   items: Iterator<ResolvedItem>,
-  prove: (inputs: Generator<BatchInput, void>) => AsyncIterable<BatchItem>,
-  { signal }: BatchOptions,
+  prove: (inputs: Generator<BatchInput, void>, options: BatchOptions) => AsyncIterable<BatchItem>,
+  options: BatchOptions,
 ): AsyncGenerator<BatchItem, void> {
   /** The items that the backend has read and not yet answered, in proving order. */
   const submitted: { readonly position: number; readonly item: ResolvedItem }[] = [];
@@ -401,12 +401,18 @@ async function* proveByLeafIndex(
   }
   const ready = new Map<number, BatchItem>();
   let next = 0;
-  for await (const outcome of prove(inputs())) {
+  let answered = 0;
+  const onItemStart = (turn: number): void => {
+    const entry = submitted[turn - answered];
+    if (entry !== undefined) options.onItemStart?.(entry.position);
+  };
+  for await (const outcome of prove(inputs(), { ...options, onItemStart })) {
+    answered += 1;
     const entry = submitted.shift();
     invariant(entry && isOutcomeOf(entry.item, outcome), 'a proof must not belong to a different batch item');
     ready.set(entry.position, { ...outcome, position: entry.position });
     for (let item = ready.get(next); item !== undefined; item = ready.get(next)) {
-      throwIfAborted(signal);
+      throwIfAborted(options.signal);
       ready.delete(next++);
       yield item;
     }

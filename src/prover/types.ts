@@ -255,6 +255,8 @@ export interface BatchOptions {
   readonly witnessLimits?: WitnessLimits | undefined;
   /** If this signal is aborted, the batch stops and the iterator throws `prover_aborted`. */
   readonly signal?: AbortSignal;
+  /** Called with an item's position when the prover starts to work on the item, and possibly again later. */
+  readonly onItemStart?: ((position: number) => void) | undefined;
 }
 
 export interface VerifyOptions extends KeyPolicy {

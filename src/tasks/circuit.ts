@@ -232,7 +232,7 @@ export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' |
     return signals.length === names.length && sha256Hex(packElements(values)) === digest;
   },
 
-  async *prove(tasks, { prover, circuit, signal, witnessLimits }) {
+  async *prove(tasks, { prover, circuit, signal, witnessLimits, onItemStart }) {
     const parts = tasks.map(readTask);
     const inputs = parts.map(({ signals }) =>
       Object.fromEntries(signals.map(({ name, values }) => [name, unpackElements(values, name)])),
@@ -241,11 +241,11 @@ export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' |
     const options = { signal, witnessLimits, timeoutMs: Number.POSITIVE_INFINITY };
     const boundSignals = parts.map(({ bound }) => bound.map((each) => ({ ...each, value: fromBytesBE(each.value) })));
     const proveAlone = (input: CircuitInput) =>
-      prover.prove(circuit, input, { ...options, boundSignals: boundSignals.flat() });
+      prover.prove(circuit, input, { onStage: () => onItemStart?.(0), ...options, boundSignals: boundSignals.flat() });
     // Unlike a batch item, a single proof can be split across idle threads.
     yield* inputs.length === 1
       ? proveSequentially(inputs, proveAlone, options)
-      : prover.proveBatch(circuit, inputs, { ...options, boundSignals });
+      : prover.proveBatch(circuit, inputs, { onItemStart, ...options, boundSignals });
   },
 };
 

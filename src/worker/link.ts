@@ -309,13 +309,13 @@ export class Link {
     let stopHeartbeats: () => void = () => undefined;
     try {
       const intervalMs = await this.#register(connection);
+      // The leader assumes that a new session accepts tasks, and assigns them as soon as the task stream is open.
+      if (this.#draining) await this.#sendHeartbeat(connection, intervalMs, 0);
+      if (connection.isClosed) return await connection.ended;
       connection.receiveTasks((message) => this.#onMessage(message, connection));
       stopHeartbeats = this.#startHeartbeats(connection, intervalMs);
       this.#connection = connection;
       this.#wake();
-      // If the worker is draining, report that in an immediate heartbeat, because the coordinator assumes that a newly
-      // registered worker accepts tasks.
-      if (this.#draining) this.#heartbeatNow();
       return await connection.ended;
     } catch (thrown) {
       return thrown instanceof RemoteError ? thrown : new RemoteError('internal', String(thrown), { cause: thrown });

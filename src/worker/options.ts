@@ -66,9 +66,7 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
 }
 
 export const LIMITS = {
-  /** Time that `close` allows for running proofs. With `flushMs`, it fits the usual grace period of 30 s. */
-  drainMs: 20_000,
-  /** Time that `close` then allows for reports to be acknowledged. */
+  /** Time that `close` allows, after the drain, for the remaining reports to be acknowledged. */
   flushMs: 5_000,
   /** Maximum assignments waiting for a slot. */
   queueMax: 64,

@@ -52,6 +52,10 @@ export class Outbox {
     return this.#pending.size;
   }
 
+  get hasProofs(): boolean {
+    return [...this.#pending.values()].some(({ kind }) => kind === 'completion');
+  }
+
   has(key: string): boolean {
     return this.#pending.has(key);
   }

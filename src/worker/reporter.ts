@@ -113,6 +113,7 @@ export class Reporter {
     const fields = { ...taskLogFields(task), circuit: circuitId, code };
     if (code === 'internal')
       logger.error({ ...fields, ...originOf(error) }, 'the task failed with an unexpected exception');
+    else if (code === 'shutting_down') logger.debug(fields, error.message);
     else logger[kindOf(task.payload).faultOf(code) === 'input' ? 'warn' : 'error'](fields, error.message);
     this.reportFailure({ kind: 'failure', lease, requestId, circuitId, code, location: locationOf(error) }, outcome);
   }

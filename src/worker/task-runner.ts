@@ -77,6 +77,8 @@ interface Chunk {
   readonly tasks: readonly [Task, ...Task[]];
   /** Unfinished tasks by lease key. */
   readonly unfinished: Map<string, Task>;
+  /** The tasks on which the prover has started to work. */
+  readonly begun: Set<Task | undefined>;
   readonly abort: AbortController;
   running: boolean;
   /** True once the circuit is loaded and proving has started. */
@@ -137,6 +139,7 @@ export class TaskRunner {
     const chunk: Chunk = {
       tasks: [...tasks],
       unfinished,
+      begun: new Set(),
       abort: new AbortController(),
       running: false,
       started: false,
@@ -152,12 +155,13 @@ export class TaskRunner {
   }
 
   /**
-   * Stops starting tasks and returns the queued ones to the coordinator. Resolves when no task is running or `signal`
-   * is aborted.
+   * Stops starting tasks and returns to the coordinator those on which the prover has not begun. Resolves when no
+   * task is running or `signal` is aborted.
    */
   async drain(signal: AbortSignal): Promise<void> {
     this.#draining = true;
-    for (const [key, { running }] of [...this.#byKey]) if (!running) this.#release(key);
+    for (const [key, { begun, unfinished }] of [...this.#byKey])
+      if (!begun.has(unfinished.get(key))) this.#release(key);
     while (this.#running > 0 && !signal.aborted) {
       await new Promise<void>((resolve) => {
         this.#idleWaiters.push(resolve);
@@ -182,8 +186,8 @@ export class TaskRunner {
     if (chunk.running && chunk.unfinished.size === 1) chunk.abort.abort(new RunAborted(result));
     else {
       this.#finish(chunk, key, result);
-      // Preemption spares at most a chunk's first task, which must not lose its progress.
-      if (result.kind !== 'revoked' || result.outcome !== 'preempted') chunk.restartSoon?.();
+      // The tasks that a preemption or a drain spares must not lose their progress.
+      if (result.kind === 'revoked' && result.outcome !== 'preempted') chunk.restartSoon?.();
     }
     return true;
   }
@@ -288,7 +292,8 @@ export class TaskRunner {
     };
     const remaining = [...chunk.unfinished.values()];
     const [{ payload, witnessLimits }] = chunk.tasks;
-    const items = kindOf(payload).prove(remaining, { prover, circuit: artifacts, signal, witnessLimits });
+    const onItemStart = (position: number): void => void chunk.begun.add(remaining[position]);
+    const items = kindOf(payload).prove(remaining, { prover, circuit: artifacts, signal, witnessLimits, onItemStart });
     try {
       let hasTimedOut = false;
       // Witness generation could also time out for each remaining task, so skip those tasks and free the slot.

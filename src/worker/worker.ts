@@ -2,7 +2,15 @@
 import { hostname } from 'node:os';
 import type { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
-import { fromHex, isLoopback, type Logger, OUT_OF_SERVICE, type WorkerHealth, ZkraftError } from '../common/index.ts';
+import {
+  fromHex,
+  isLoopback,
+  type Logger,
+  OUT_OF_SERVICE,
+  plural,
+  type WorkerHealth,
+  ZkraftError,
+} from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry, registerMetrics } from '../common/metrics/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { loadCircuit } from '../prover/index.ts';
@@ -27,12 +35,8 @@ const LOADED_CIRCUITS_MAX = 256;
 const HOST_NAME_CHARS_MAX = 128;
 /** Time after which the worker reports ready even if it has not finished preloading keys. */
 const PRELOAD_MS_MAX = 120_000;
-
-export interface CloseOptions {
-  /** `drainMs` and `flushMs` override the `WorkerOptions` fields of the same names. */
-  readonly drainMs?: number;
-  readonly flushMs?: number;
-}
+/** Time for which a stopping worker waits for a leader to accept its last proofs. It covers a coordinator's restart. */
+const DELIVERY_MS_MAX = 60_000;
 
 export interface Worker extends AsyncDisposable {
   readonly id: string;
@@ -53,11 +57,11 @@ export interface Worker extends AsyncDisposable {
   /** Updates the certificate expiry metric after a renewal. Open connections keep their certificate. */
   recordCertificate(pem: string): void;
   /**
-   * Drains and stops the worker. The worker returns queued tasks to the coordinator, waits up to `drainMs` for running
-   * tasks, and aborts and returns any that remain. It then waits up to `flushMs` for its reports to be acknowledged.
-   * The tasks of reports that remain unacknowledged are assigned again.
+   * Drains and stops the worker. The worker returns the tasks that it has not started, takes up to `worker.drain_timeout`
+   * to finish and deliver the others, and aborts and returns any that remain. It then waits up to `flushMs` for its
+   * reports to be acknowledged. The tasks of reports that remain unacknowledged are assigned again.
    */
-  close(options?: CloseOptions): Promise<void>;
+  close(): Promise<void>;
   /** Stops without waiting for running tasks or acknowledgements, even if a drain is in progress. */
   abort(): Promise<void>;
 }
@@ -295,6 +299,7 @@ class RunningWorker implements Worker {
     return {
       worker_id: this.id,
       ...condition,
+      ...(condition.state === 'stopping' && { reason: this.#describeDrain() }),
       version: softwareVersion,
       backend: prover.backend,
       connected: current !== undefined && condition.state !== 'disconnected',
@@ -316,8 +321,17 @@ class RunningWorker implements Worker {
     };
   }
 
-  close(options: CloseOptions = {}): Promise<void> {
-    this.#closing ??= this.#close(options);
+  #describeDrain(): string {
+    const proofs = this.#tasks.leases().length;
+    const reports = this.#reporter.outbox.size;
+    if (proofs + reports === 0) return 'The worker is shutting down.';
+    const goal = proofs > 0 ? plural(proofs, 'running proof') : `the leader to accept ${plural(reports, 'result')}`;
+    const limit = `${this.#options['worker.drain_timeout'] / 1_000} s`;
+    return `The worker is shutting down, and waits for ${goal} (worker.drain_timeout is ${limit}). A second signal stops it at once.`;
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
     return this.#closing;
   }
 
@@ -330,17 +344,27 @@ class RunningWorker implements Worker {
     return this.close();
   }
 
-  async #close({ drainMs, flushMs }: CloseOptions): Promise<void> {
+  async #close(): Promise<void> {
     this.#logger.info(
       { running: this.#tasks.running, queued: this.#tasks.queued },
       'the worker is shutting down and accepts no new tasks',
     );
     this.#stopPreloading.abort();
     this.#link.drain();
-    await this.#withTimeout(drainMs ?? this.#options.drainMs, (signal) => this.#tasks.drain(signal));
+    const { outbox } = this.#reporter;
+    await this.#withTimeout(this.#options['worker.drain_timeout'], async (signal) => {
+      await this.#tasks.drain(signal);
+      if (outbox.hasProofs) await this.#withTimeout(DELIVERY_MS_MAX, (limit) => outbox.drained(limit), signal);
+    });
+    const tasks = this.#tasks.leases().length;
+    if (tasks > 0 && !this.#abort.signal.aborted)
+      this.#logger.warn(
+        { tasks },
+        'returning unfinished tasks to the leader; raise worker.drain_timeout to finish such tasks',
+      );
     this.#tasks.releaseAll();
     // Aborted tasks queue their reports asynchronously, so wait for the tasks before waiting for the outbox.
-    await this.#withTimeout(flushMs ?? this.#options.flushMs, async (signal) => {
+    await this.#withTimeout(this.#options.flushMs, async (signal) => {
       await this.#tasks.drain(signal);
       await this.#reporter.outbox.drained(signal);
     });
@@ -354,16 +378,20 @@ class RunningWorker implements Worker {
     this.#resolveDone();
   }
 
-  /** Runs `work` with a signal that is aborted after `ms`, or as soon as `abort` is called. */
-  async #withTimeout(ms: number, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+  /** Runs `work` with a signal that is aborted after `ms`, or as soon as `outer` is. */
+  async #withTimeout(
+    ms: number,
+    work: (signal: AbortSignal) => Promise<void>,
+    outer = this.#abort.signal,
+  ): Promise<void> {
     const limit = new AbortController();
     const finished = new AbortController();
     const expire = (): void => limit.abort();
-    if (this.#abort.signal.aborted) expire();
-    this.#abort.signal.addEventListener('abort', expire, { once: true });
+    if (outer.aborted) expire();
+    outer.addEventListener('abort', expire, { once: true });
     void sleep(this.#clock, ms, finished.signal).then(expire);
     await work(limit.signal);
     finished.abort();
-    this.#abort.signal.removeEventListener('abort', expire);
+    outer.removeEventListener('abort', expire);
   }
 }

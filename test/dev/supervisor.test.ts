@@ -31,6 +31,19 @@ it('stopping a supervised process kills it even if it is paused', async () => {
   assert.throws(() => process.kill(pid, 0), { code: 'ESRCH' });
 });
 
+it('a supervised process that keeps draining gets a second SIGTERM before it is killed', async () => {
+  const logFile = join(temporaryDirectory('draining'), 'log');
+  const onSecond = `() => { console.error('second signal'); process.exit(); }`;
+  const supervised = new SupervisedProcess({
+    ...{ name: 'draining', command: process.execPath, env: process.env, logFile, logger: silentLogger },
+    args: ['-e', `let signals = 0; process.on('SIGTERM', () => signals++ && (${onSecond})()); ${READY}`],
+    ...{ onSpawn: () => {}, drainMsMax: 500, stopMsMax: 10_000 },
+  });
+  await supervised.start();
+  await supervised.stop();
+  assert.match(readFileSync(logFile, 'utf8'), /second signal/);
+});
+
 it('rotateLog moves the contents of a log to FILE.1 only when the log exceeds the size limit', async () => {
   const dir = temporaryDirectory('log');
   const file = join(dir, 'gateway.log');

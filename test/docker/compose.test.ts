@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { DCLinter } from 'dclint';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { loadConfig, SETTINGS } from '../../src/config/index.ts';
+import { DEFAULT_SETTINGS, loadConfig, SETTINGS } from '../../src/config/index.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import {
   COMPOSE,
@@ -124,7 +124,8 @@ describe('zkraft Compose services', () => {
 
   it('the zkraft services have a stop grace period longer than the shutdown timeout', () => {
     for (const [name, { stop_grace_period: grace }] of zkraft) {
-      assert.ok(Number(/^(\d+)s$/.exec(grace ?? '')?.[1]) > STOP_S, name);
+      const drainS = name.startsWith('worker') ? DEFAULT_SETTINGS['worker.drain_timeout'] / 1_000 : 0;
+      assert.ok(Number(/^(\d+)s$/.exec(grace ?? '')?.[1]) >= STOP_S + drainS, name);
     }
   });
 

@@ -5,6 +5,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { DEFAULT_SETTINGS } from '../../src/config/index.ts';
 import { COORDINATOR_METRICS } from '../../src/coordinator/metrics.ts';
 import { imageOf } from './dockerfile.ts';
 import { environmentOf, MANIFESTS, type Manifest, podsOf, readManifests, schemaProblems } from './kubernetes.ts';
@@ -104,7 +105,8 @@ describe('Kubernetes pods', () => {
 describe('coordinator, gateway and worker pods', () => {
   it('every service pod has a termination grace period longer than the shutdown timeout', () => {
     for (const { owner, spec } of running) {
-      assert.ok((spec.terminationGracePeriodSeconds ?? 0) > STOP_S, owner.metadata.name);
+      const drainS = owner.metadata.name.includes('worker') ? DEFAULT_SETTINGS['worker.drain_timeout'] / 1_000 : 0;
+      assert.ok((spec.terminationGracePeriodSeconds ?? 0) >= STOP_S + drainS, owner.metadata.name);
     }
   });
 

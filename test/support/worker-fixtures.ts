@@ -65,6 +65,7 @@ export function fakeProver(threads = 2): FakeProver {
     onProve: async () => undefined,
     async proveMerkle(_circuit, statement, options = {}) {
       if (!('path' in statement)) return unused();
+      options.onStage?.('witness');
       prover.statements.push(statement);
       prover.active += 1;
       prover.activeMax = Math.max(prover.activeMax, prover.active);
@@ -277,7 +278,7 @@ export function startTestWorker(overrides: StartOverrides): Promise<Worker> {
     softwareVersion: '0.0.0',
     logger: silentLogger,
     backoff: { initialMs: 5, capMs: 40 },
-    drainMs: 1_000,
+    'worker.drain_timeout': 1_000,
     flushMs: 60_000,
     ...overrides,
   });

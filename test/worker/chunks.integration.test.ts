@@ -222,17 +222,24 @@ describe('chunks', () => {
     assert.equal(prover.statements.length, 3);
   });
 
-  it('a worker that shuts down returns the unproved tasks of its chunk to the leader with shutting_down', async () => {
-    const { leader, allow, worker } = await setUp();
-    const { assignment, leases } = chunkOf(3);
+  it('a worker that shuts down returns the later tasks of a chunk at once, and finishes the running proof', async () => {
+    const clock = new FakeClock();
+    const { leader, allow, worker, prover } = await setUp({ clock, 'worker.drain_timeout': 60_000 });
+    const { assignment, leases } = chunkOf(4);
     leader.assign(assignment);
     allow(0);
     await leader.until(() => leader.completions.length === 1, 'the proof is reported');
-    await worker.close({ drainMs: 20 });
-    const failures = leader.of<{ lease: Lease; code: string }>('reportFailure');
+    const closed = worker.close();
+    await leader.until(() => leader.failures.length === 2, 'two tasks are returned');
+    assert.match(worker.state().reason ?? '', /waits for 1 running proof .* 60 s/);
+    // A chunk that lost tasks to a cancellation would restart within this time.
+    await clock.advance(1_000);
+    allow(1);
+    await closed;
     assert.deepEqual(
-      failures.map(({ lease, code }) => [lease.taskId, code]),
-      leases.slice(1).map(({ taskId }) => [taskId, 'shutting_down']),
+      leader.failures.map(({ lease, code }) => [lease, code]),
+      leases.slice(2).map((lease) => [lease, 'shutting_down']),
     );
+    assert.deepEqual([leader.completions.length, prover.statements.length], [2, 2]);
   });
 });

@@ -21,7 +21,7 @@ const worker = (overrides: Partial<StartOverrides> = {}) => registeredWorker(lea
 describe('worker shutdown', () => {
   it('a draining worker finishes its running task, and returns queued and newly assigned tasks to the leader', async () => {
     const { prover, open } = gatedProver();
-    const started = await worker({ prover, concurrency: 1, drainMs: HOUR_MS, flushMs: HOUR_MS });
+    const started = await worker({ prover, concurrency: 1, 'worker.drain_timeout': HOUR_MS, flushMs: HOUR_MS });
     const [running, queued, late] = [0, 1, 2].map(() => assignmentFor('w1', circuit));
     assert.ok(running && queued && late);
     leader.assign(running);
@@ -73,9 +73,36 @@ describe('worker shutdown', () => {
     await closed;
   });
 
+  it('a draining worker returns a task that waits for its circuit', async () => {
+    leader.injectFault = (name) => (name === 'fetchArtifact' ? new ZkraftError('overloaded', 'busy') : undefined);
+    const started = await worker({ clock: new FakeClock() });
+    leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => leader.of('fetchArtifact').length > 0, 'the download has started');
+    void started.close();
+    await leader.until(() => leader.failures[0]?.code === 'shutting_down', 'the task is returned');
+  });
+
+  it('a draining worker keeps its proof for the next leader, and announces the drain before it can be assigned tasks', async () => {
+    const { prover, open } = gatedProver();
+    const started = await worker({ prover, 'worker.drain_timeout': HOUR_MS, flushMs: 0 });
+    leader.assign(assignmentFor('w1', circuit));
+    await leader.until(() => prover.active === 1, 'proving has started');
+    const closed = started.close();
+    leader.stop();
+    await leader.until(() => !started.state().connected, 'the worker is disconnected');
+    open();
+    await leader.until(() => /accept 1 result/.test(started.state().reason ?? ''), 'the proof waits');
+    const calls: string[] = [];
+    leader.injectFault = (name) => void calls.push(name);
+    leader.term += 1n;
+    await leader.start();
+    await closed;
+    assert.deepEqual([leader.completions.length, ...calls.slice(0, 2)], [1, 'registerWorker', 'sendHeartbeat']);
+  });
+
   it('a worker aborts a task that is still running at the drain timeout and reports shutting_down for that task', async () => {
     const { prover } = gatedProver();
-    const started = await worker({ prover, drainMs: 50, flushMs: HOUR_MS });
+    const started = await worker({ prover, 'worker.drain_timeout': 50, flushMs: HOUR_MS });
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => prover.active === 1, 'proving has started');
     await started.close();
@@ -85,7 +112,7 @@ describe('worker shutdown', () => {
 
   it('Worker.abort stops a draining worker without waiting for the drain and flush timeouts', async () => {
     const { prover } = gatedProver();
-    const started = await worker({ prover, drainMs: HOUR_MS, flushMs: HOUR_MS });
+    const started = await worker({ prover, 'worker.drain_timeout': HOUR_MS, flushMs: HOUR_MS });
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => prover.active === 1, 'proving has started');
     const closed = started.close();
@@ -109,7 +136,7 @@ describe('worker shutdown', () => {
     const clock = new FakeClock();
     const prover = fakeProver();
     prover.onProve = () => new Promise(() => undefined);
-    const started = await worker({ prover, clock, drainMs: 1_000, flushMs: HOUR_MS });
+    const started = await worker({ prover, clock, 'worker.drain_timeout': 1_000, flushMs: HOUR_MS });
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => prover.active === 1, 'proving has started');
     let settled = false;
@@ -172,7 +199,7 @@ describe('worker HTTP endpoints', () => {
 
   it('/ready returns 503 as soon as the worker starts draining, while /health still returns 200', async () => {
     const { prover, open } = gatedProver();
-    const started = await worker({ prover, httpPort: 0, drainMs: HOUR_MS });
+    const started = await worker({ prover, httpPort: 0, 'worker.drain_timeout': HOUR_MS });
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => prover.active === 1, 'proving has started');
     const closed = started.close();

@@ -20,7 +20,7 @@ import {
 } from '../support/worker-fixtures.ts';
 import { circuit, coordinator, coordinatorWithCircuit, startWorker } from './support.ts';
 
-const worker = (overrides: StartOverrides) => startWorker({ drainMs: 0, flushMs: 0, ...overrides });
+const worker = (overrides: StartOverrides) => startWorker({ 'worker.drain_timeout': 0, flushMs: 0, ...overrides });
 
 /**
  * Starts a worker whose backoff has no jitter, and returns an array that collects the worker's reconnect delays in

@@ -19,6 +19,7 @@ import { startWorker } from '../../src/worker/index.ts';
 import { TaskRunner } from '../../src/worker/task-runner.ts';
 import { FakeCoordinator } from '../support/fake-coordinator.ts';
 import { hostileCircuit, PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
+import { until as poll } from '../support/polling.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { assignmentFor } from '../support/worker-fixtures.ts';
@@ -71,6 +72,14 @@ it('a worker downloads the keys and proves a chunk, reporting wrong_path only fo
     assert.equal(await prover.verify(verificationKey, proof, [String(root), '99']), true);
     assert.equal(await prover.verify(verificationKey, proof, [String(root), '98']), false);
 
+    // The prover reorders a Merkle batch by leaf, but announces each item by its position in the request.
+    const events: string[] = [];
+    const onItemStart = (position: number) => void events.push(`start ${position}`);
+    const batch = { leaves, depth: DEPTH, leafIndices: [3, 1], externalHash: 0n };
+    for await (const item of prover.proveMerkleBatch(await loadCircuit(source, pinned), batch, { onItemStart }))
+      events.push(`end ${item.position}`);
+    assert.deepEqual([...new Set(events)], ['start 1', 'start 0', 'end 0', 'end 1']);
+
     // Heartbeats continue during the download and the proofs.
     const beats = leader.of<SendHeartbeatRequest>('sendHeartbeat').length;
     assert.ok(beats >= 2, `${beats} heartbeats`);
@@ -92,26 +101,44 @@ it("while one task's witness occupies a thread, the worker's other thread proves
   const until = (event: string) => once(emitter, event, { signal: AbortSignal.timeout(60_000) });
   const prove = prover.prove.bind(prover);
   prover.prove = (artifacts, input, options) =>
-    prove(artifacts, input, { ...options, onStage: (stage) => record(`${input.b} ${stage}`) });
+    prove(artifacts, input, {
+      ...options,
+      onStage: (stage) => {
+        options?.onStage?.(stage);
+        record(`${input.b} ${stage}`);
+      },
+    });
   const runner = new TaskRunner({
-    ...{ concurrency: 2, queueMax: 8, prover, circuit: async () => circuit, clock: systemClock },
+    ...{ concurrency: 3, queueMax: 8, prover, circuit: async () => circuit, clock: systemClock },
     ...{ onStart() {}, onLongRunning() {}, onStageMs() {} },
     onEnd: ({ lease }, { kind }) => record(`${lease.taskId} ${kind}`),
   });
-  const assign = async (b: string): Promise<void> =>
+  const assign = async (b: string, taskId = b): Promise<void> =>
     runner.add({
       ...circuitTask(PRODUCT_MANIFEST, await encodeSignals({ a: '6', b })),
       circuit: { circuitId: circuit.circuitId, manifestDigest: circuit.digest },
-      lease: { taskId: b, workerId: 'w1', attempt: 1, epoch: 1n },
+      lease: { taskId, workerId: 'w1', attempt: 1, epoch: 1n },
       ...{ requestId: '', preparationMs: 600_000, timeoutMs: 600_000 },
       witnessLimits: { memoryBytes: 2 ** 24, timeoutMs: 600_000 },
     });
   try {
     // The worker is idle, so it plans to split this proof across both threads.
     await Promise.all([until('666 witness'), assign('666')]);
-    await Promise.all([until('8 proved'), assign('7'), assign('8')]);
+    for (const b of ['7', '8']) await Promise.all([until(`${b} proved`), assign(b)]);
     const stagesOf = (b: string) => ['witness', 'prove', 'verify', 'proved'].map((stage) => `${b} ${stage}`);
     assert.deepEqual(events, ['666 witness', ...stagesOf('7'), ...stagesOf('8')]);
+
+    // A drain returns the task that has a slot but waits in the prover's queue, and keeps those that run.
+    await Promise.all([until('666 witness'), assign('666', 'second')]);
+    await assign('9');
+    await poll(() => prover.usage.waiting === 1);
+    const returned = until('9 failed');
+    void runner.drain(new AbortController().signal);
+    await returned;
+    assert.deepEqual(
+      runner.leases().map(({ taskId }) => taskId),
+      ['666', 'second'],
+    );
   } finally {
     runner.releaseAll();
   }

@@ -12,6 +12,7 @@ import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
 import { parseThreads } from '../inputs.ts';
 import { recordWorker } from '../local-worker.ts';
 import { stringOption, usageError } from '../options.ts';
+import { extendShutdown } from '../run.ts';
 import { serviceCommand } from '../service-command.ts';
 import { bannerLines, factLines, newsLines, statusLineParts } from '../worker-view.ts';
 
@@ -60,6 +61,7 @@ export const worker = serviceCommand({
     ['$0 worker --threads 4 --worker-memory-mb 8192', 'Leave CPUs and memory to other programs'],
   ],
   start: async (config, group, logger, signal, terminal) => {
+    extendShutdown(config.settings['worker.drain_timeout']);
     const line = terminal.statusLine();
     const output = config.get('logging.output');
     const logsToTerminal = line !== undefined && (output === 'stdout' || output === 'stderr') && process[output].isTTY;

@@ -156,6 +156,8 @@ function describeActivity(kind: RecordedProcess['kind'], body: Fields): string {
 
 /** Time allowed for the whole cluster to stop. */
 const STOP_MS_MAX = 90_000;
+/** Time after which a service without a supervisor gets a second signal, because a worker could drain for minutes. */
+const ORPHAN_DRAIN_MS = 20_000;
 const POLL_INTERVAL_MS = 50;
 
 /**
@@ -173,7 +175,9 @@ export async function stopCluster(dir: string): Promise<number> {
   // Stop any processes that outlived the supervisor.
   const last = readClusterRecord(dir) ?? record;
   const orphans = last === undefined ? [] : orphansOf(last);
-  await stopAll(orphans, deadlineMs);
+  await stopAll(orphans, performance.now() + ORPHAN_DRAIN_MS).catch(() =>
+    stopAll(orphans.filter(isProcessAlive), deadlineMs),
+  );
   if (count + orphans.length === 0) {
     throw new ZkraftError('network_not_found', `no cluster is running in ${dir}`, { field: 'dir' });
   }

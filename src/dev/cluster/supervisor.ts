@@ -23,6 +23,8 @@ export interface SupervisedProcessOptions {
   readonly onSpawn: (pid: number) => void;
   /** Time between SIGTERM and SIGKILL when stopping the process. */
   readonly stopMsMax: number;
+  /** Time after which SIGTERM is sent again, which makes a service exit at once. Default: it is sent once. */
+  readonly drainMsMax?: number | undefined;
 }
 
 const READY_MS_MAX = 120_000;
@@ -93,7 +95,10 @@ export class SupervisedProcess {
     this.#stop.abort();
     this.#child?.kill('SIGTERM');
     const timer = setTimeout(() => this.#child?.kill('SIGKILL'), this.#options.stopMsMax);
+    const { drainMsMax } = this.#options;
+    const again = drainMsMax && setTimeout(() => this.#child?.kill('SIGTERM'), drainMsMax);
     await Promise.all([this.#running, this.#exited]);
+    clearTimeout(again);
     clearTimeout(timer);
   }
 

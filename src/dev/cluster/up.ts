@@ -57,10 +57,9 @@ export interface RunningCluster {
 }
 
 const FORMATION_TIMEOUT_MS = 60_000;
-/**
- * Time between SIGTERM and SIGKILL for one process. This time must be long enough for a worker to finish its running
- * tasks and report their results.
- */
+/** Time for which a worker may drain when the cluster stops. No leader remains to accept a later proof. */
+const WORKER_DRAIN_MS = 5_000;
+/** Time between SIGTERM and SIGKILL for one process. */
 const PROCESS_STOP_MS = 40_000;
 const PROCESSES_STOP_MS = PROCESS_STOP_MS + 5_000;
 const POLL_INTERVAL_MS = 100;
@@ -141,6 +140,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
           saveRecord();
         },
         stopMsMax: PROCESS_STOP_MS,
+        drainMsMax: planned.kind === 'worker' ? WORKER_DRAIN_MS : undefined,
       });
     });
     // Stop the processes concurrently, because each worker may first wait for its running tasks to finish.

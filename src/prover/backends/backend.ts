@@ -154,7 +154,7 @@ export async function warmThreads(threads: ProvingThreads, target: WarmTarget, s
 export async function* proveSequentially<T>(
   items: Iterable<T | ZkraftError>,
   prove: (item: T, options: ProveOptions) => Promise<ProveResult>,
-  { signal, witnessLimits }: BatchOptions = {},
+  { signal, witnessLimits, onItemStart }: BatchOptions = {},
 ): AsyncGenerator<BatchItem, void> {
   const options = { ...(signal && { signal }), ...(witnessLimits && { witnessLimits }) };
   let position = 0;
@@ -162,7 +162,8 @@ export async function* proveSequentially<T>(
     let outcome: BatchItem;
     try {
       if (item instanceof ZkraftError) throw item;
-      outcome = { position, result: await prove(item, options) };
+      const onStage = onItemStart?.bind(undefined, position);
+      outcome = { position, result: await prove(item, onStage ? { onStage, ...options } : options) };
     } catch (error) {
       if (signal?.aborted) throw error;
       outcome = { position, error: ZkraftError.from(error) };

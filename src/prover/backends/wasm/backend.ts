@@ -150,7 +150,7 @@ export class WasmBackend implements Backend {
     return { proof, publicSignals, backend: 'wasm', timings: { queueMs: 0, ...timings } };
   }
 
-  proveBatch(circuit: SharedCircuit, inputs: Iterable<BatchInput>, { signal }: BatchOptions): AsyncIterable<BatchItem> {
-    return new BatchRun(this.#context, circuit, inputs).items(signal);
+  proveBatch(circuit: SharedCircuit, inputs: Iterable<BatchInput>, options: BatchOptions): AsyncIterable<BatchItem> {
+    return new BatchRun(this.#context, circuit, inputs, options.onItemStart).items(options.signal);
   }
 }

@@ -11,7 +11,7 @@
  */
 import { invariant, ZkraftError } from '../../../common/index.ts';
 import { abortedError, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
-import type { BatchItem } from '../../types.ts';
+import type { BatchItem, BatchOptions } from '../../types.ts';
 import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS, readNext } from '../backend.ts';
 import { usefulThreads } from '../policy.ts';
 import type { Job, Reservation } from '../scheduler.ts';
@@ -47,6 +47,7 @@ export class BatchRun {
   readonly #circuit: SharedCircuit;
   readonly #domainSize: number;
   readonly #inputs: Iterator<BatchInput>;
+  readonly #onItemStart: BatchOptions['onItemStart'];
   readonly #stop = new AbortController();
   readonly #ready = new Map<number, BatchItem>();
   /** Items that have been read, and that no loop has taken. */
@@ -61,7 +62,13 @@ export class BatchRun {
   #failure: { readonly error: unknown } | undefined;
   #waiters: (() => void)[] = [];
 
-  constructor(context: ProvingContext, circuit: SharedCircuit, inputs: Iterable<BatchInput>) {
+  constructor(
+    context: ProvingContext,
+    circuit: SharedCircuit,
+    inputs: Iterable<BatchInput>,
+    onItemStart?: BatchOptions['onItemStart'],
+  ) {
+    this.#onItemStart = onItemStart;
     this.#context = context;
     this.#circuit = circuit;
     this.#domainSize = circuit.key.header.domainSize;
@@ -200,6 +207,7 @@ export class BatchRun {
     const byLoops = Math.ceil((this.#pending.length + this.#itemsProving) / this.#loops);
     const slice = this.#pending.splice(0, isSplit ? 1 : Math.min(SLICE_ITEMS, byWork, byLoops));
     this.#itemsProving += slice.length;
+    for (const { position } of slice) this.#onItemStart?.(position);
     await loop.key.precomputeIfDue(this.#stop.signal);
     await (isSplit ? this.#proveSplit(slice[0] as SliceItem, loop) : this.#prove(slice, loop));
     this.#itemsProving -= slice.length;

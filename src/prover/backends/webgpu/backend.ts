@@ -147,11 +147,13 @@ export class WebGpuBackend implements Backend {
       const batch: Batch = { circuit: { ...circuit, prepared }, signal, hasFailed: false };
       const groupItems = Math.min(GROUP_ITEMS_MAX, Math.floor(GROUP_WITNESS_BYTES_MAX / (32 * prepared.wires)) || 1);
       const running: Promise<(ProveResult | ZkraftError)[]>[] = [];
-      let [position, isAllRead] = [0, false];
+      let [position, itemsRead, isAllRead] = [0, 0, false];
       for (;;) {
         while (running.length < GROUPS_RUNNING && !isAllRead && !batch.hasFailed && this.#usesGpu(circuit)) {
           const group = readNext(iterator, groupItems);
           isAllRead = group.length < groupItems;
+          for (const i of group.keys()) options.onItemStart?.(itemsRead + i);
+          itemsRead += group.length;
           running.push(this.#proveGroup(batch, group));
           // Prevent an unhandled rejection. The error is thrown below, in the group's turn.
           running.at(-1)?.catch(() => {});
@@ -165,7 +167,12 @@ export class WebGpuBackend implements Backend {
         }
       }
       if (isAllRead) return;
-      for await (const item of this.#cpu.proveBatch(circuit, { [Symbol.iterator]: () => iterator }, options)) {
+      const onItemStart = (offset: number) => options.onItemStart?.(position + offset);
+      for await (const item of this.#cpu.proveBatch(
+        circuit,
+        { [Symbol.iterator]: () => iterator },
+        { ...options, onItemStart },
+      )) {
         yield { ...item, position: position + item.position };
       }
     } finally {
