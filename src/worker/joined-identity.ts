@@ -53,7 +53,7 @@ export interface JoinOptions {
   readonly addresses?: readonly string[] | undefined;
   readonly logger: Logger;
   readonly signal?: AbortSignal | undefined;
-  /** Time for which an unavailable cluster is retried. Default 1 min. */
+  /** Time for which an unavailable cluster is retried, or ten times as long once it has responded. Default 1 min. */
   readonly timeoutMs?: number;
 }
 
@@ -269,26 +269,33 @@ function joinOnce(token: JoinToken, key: string, options: JoinOptions & { signal
 async function joinCluster(token: JoinToken, options: JoinOptions): Promise<Stored> {
   const { logger, signal = new AbortController().signal, timeoutMs = JOIN_MS } = options;
   const key = await pendingKey(join(options.dir, PENDING_KEY_FILE));
-  let endMs = performance.now() + timeoutMs;
+  let [sinceMs, limitMs] = [performance.now(), timeoutMs];
   let logged = '';
   for (let retry = 0; ; retry += 1) {
+    const startMs = performance.now();
     try {
       return await joinOnce(token, key, { ...options, signal });
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
-      if (error.code === 'join_deferred') endMs = performance.now() + timeoutMs;
-      else if (signal.aborted || error.code !== 'coordinator_unavailable' || performance.now() > endMs) throw error;
+      // A response shows that the address is right. The leader may be busy with the joins of a large group.
+      if (thrown instanceof RemoteError && thrown.isTyped) limitMs = 10 * timeoutMs;
+      if (error.code === 'join_deferred') sinceMs = performance.now();
+      else if (signal.aborted || error.code !== 'coordinator_unavailable' || performance.now() - sinceMs > limitMs)
+        throw error;
       if (error.message !== logged)
         logger.warn({ code: error.code }, `could not join the cluster; retrying: ${error.message}`);
       logged = error.message;
     }
-    await sleep(backoffMs(retry, JOIN_BACKOFF, Math.random()), undefined, { signal }).catch(() => {});
+    // A slow attempt suggests an overloaded leader, so spread the retries over as long a time.
+    const spreadMs = Math.random() * (performance.now() - startMs);
+    await sleep(backoffMs(retry, JOIN_BACKOFF, Math.random()) + spreadMs, undefined, { signal }).catch(() => {});
   }
 }
 
 /**
  * Tries each address and redirect once. Rejects with a coordinator's final rejection or `join_deferred`, with
- * `join_ca_mismatch` if no address has the right CA, and otherwise with `coordinator_unavailable`.
+ * `join_ca_mismatch` if no address has the right CA, and otherwise with `coordinator_unavailable`, which is
+ * `isTyped` if a coordinator responded.
  */
 async function callLeader<T>(
   addresses: readonly string[],
@@ -297,6 +304,7 @@ async function callLeader<T>(
 ): Promise<T> {
   const failures: RemoteError[] = [];
   let remedy = '';
+  let isTyped = false;
   const candidates = new Set(addresses);
   for (const address of candidates) {
     signal.throwIfAborted();
@@ -310,13 +318,16 @@ async function callLeader<T>(
       if (error.leaderGrpcAddress && candidates.size < 2 * addresses.length) candidates.add(error.leaderGrpcAddress);
       const fault = describeFault(address, error);
       remedy = fault.remedy;
+      isTyped ||= error.isTyped;
       failures.push(
         new RemoteError(error.code, error.code === 'join_ca_mismatch' ? `${address}: ${error.message}` : fault.problem),
       );
     }
   }
   if (failures[0] !== undefined && failures.every(({ code }) => code === 'join_ca_mismatch')) throw failures[0];
-  throw new ZkraftError('coordinator_unavailable', `${failures.map(({ message }) => message).join('; ')}. ${remedy}`);
+  throw new RemoteError('coordinator_unavailable', `${failures.map(({ message }) => message).join('; ')}. ${remedy}`, {
+    isTyped,
+  });
 }
 
 /** Returns the certificate with the pinned public key among those that a server presents. Sends no data. */
