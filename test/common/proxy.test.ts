@@ -57,5 +57,5 @@ it('proxiedFetch reuses a tunnel, verifies the server, and can be cancelled whil
   for (const host of ['zk.invalid', '127.0.0.1', 'zk.invalid']) assert.equal(await post(host), 'echo');
   assert.deepEqual(tunnels, [`zk.invalid:${port}`]);
   assert.match(await post('192.0.2.1'), /does not match certificate/);
-  assert.match(await post('silent.invalid', { signal: AbortSignal.timeout(20) }), /ABORT_ERR/);
+  assert.match(await post('silent.invalid', { signal: AbortSignal.timeout(20) }), /did not open a tunnel in time/);
 });
