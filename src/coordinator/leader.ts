@@ -546,7 +546,7 @@ export class Leader {
   #countFailure(spec: TaskSpec, code: string, failure: Omit<BreakerFailure, 'index' | 'hasHealthyPeer'>): void {
     const { replica, metrics, logger } = this.#options;
     const { workerId, scope } = failure;
-    const hasHealthyPeer = () => this.fleet.hasWorker(this.fleet.taskViewOf(spec), 'healthy');
+    const hasHealthyPeer = () => this.fleet.hasHealthyWorker(this.fleet.taskViewOf(spec));
     const ms = this.fleet.breaker.recordFailure({ ...failure, index: replica.state.index, hasHealthyPeer });
     this.fleet.touch(workerId);
     if (ms === 0) return;

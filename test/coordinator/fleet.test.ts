@@ -68,6 +68,17 @@ describe('honest fleets', () => {
 });
 
 describe('ejection', () => {
+  for (const fault of ['unsatisfied_constraint', 'prover_crashed'] as const) {
+    scenario(`an ejected worker proves the tasks that the only other worker fails with ${fault}`, async (network) => {
+      const { healthy, decliner } = await ejectDecliner(network);
+      decliner.misbehave = undefined;
+      healthy.misbehave = () => fault;
+      const tasks = network.submit('bob', network.circuit(SECOND, 'bob'), 5);
+      await network.finish(tasks, 30 * MINUTE);
+      assert.deepEqual(new Set(tasks.map(({ written }) => written?.status)), new Set(['completed']));
+    });
+  }
+
   const BROKEN: readonly [how: string, fault: Misbehaviour, delayMs: number, mutant?: string][] = [
     ['declines its tasks', 'overloaded', 15 * SECOND, ' [mutant:never-ejected]'],
     ['cannot download the circuit', 'download_failed', 15 * SECOND],

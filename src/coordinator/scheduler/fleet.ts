@@ -152,14 +152,14 @@ export class Fleet {
   }
 
   /** Yields the workers that could receive the task if they were idle. */
-  *ableToRun(spec: TaskSpec): Generator<Worker> {
-    const task = this.taskViewOf(spec);
-    for (const worker of this.#able(task)) if (this.#admits(worker.id, task)) yield worker;
+  *ableToRun(spec: TaskSpec, failures: TaskView['failures'] = []): Generator<Worker> {
+    const task = { ...this.taskViewOf(spec), failures };
+    for (const worker of this.#able(task)) if (this.#admits(worker, task)) yield worker;
   }
 
-  /** Returns whether an eligible worker can run the task, and has one of the circuit breaker's `states` for it. */
-  hasWorker(task: TaskView, ...states: ReturnType<CircuitBreaker['stateOf']>[]): boolean {
-    for (const { id } of this.#able(task)) if (states.includes(this.breaker.stateOf(id, scopeOf(task)))) return true;
+  /** Returns whether an eligible worker without failures can run the task. */
+  hasHealthyWorker(task: TaskView): boolean {
+    for (const { id } of this.#able(task)) if (this.breaker.stateOf(id, scopeOf(task)) === 'healthy') return true;
     return false;
   }
 
@@ -169,11 +169,15 @@ export class Fleet {
       if (policy.canRun(task, worker) && this.#isEligible(worker)) yield worker;
   }
 
-  #admits(workerId: string, task: TaskView): boolean {
-    const health = this.breaker.stateOf(workerId, scopeOf(task));
-    if (health === 'healthy' || health === 'failing') return true;
-    // An ejection must not stop a task that no other worker can run.
-    return (health === 'trial' && !this.#hasTrial(workerId)) || !this.hasWorker(task, 'healthy', 'failing');
+  #admits(worker: Worker, task: TaskView): boolean {
+    const healthOf = ({ id }: Worker) => this.breaker.stateOf(id, scopeOf(task));
+    const isInService = (other: Worker): boolean => ['healthy', 'failing'].includes(healthOf(other));
+    if (isInService(worker) || (healthOf(worker) === 'trial' && !this.#hasTrial(worker.id))) return true;
+    // An ejection must not stop a task that no other worker can run, or leave it to those that have failed it.
+    const hasFailed = ({ identity }: Worker): boolean => task.failures.some((failure) => failure.identity === identity);
+    for (const other of this.#able(task))
+      if (isInService(other) && (hasFailed(worker) || !hasFailed(other))) return false;
+    return true;
   }
 
   #hasTrial(workerId: string): boolean {
@@ -237,7 +241,7 @@ export class Fleet {
       running: new Map(),
       isProven: observed.hasProved && this.breaker.stateOf(id, ALL_OWNERS) === 'healthy',
       isEjected: this.breaker.ejectionsOf(id).length > 0,
-      admits: (task) => this.#admits(id, task),
+      admits: (task) => this.#admits(worker, task),
     };
     if (isConnected && load === slots && load < loadMax) view.spareFor = this.#loans.get(id);
     // The free memory matters only if the worker has a free slot.

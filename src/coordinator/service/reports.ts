@@ -146,7 +146,8 @@ export class Reports {
   async #evaluate({ spec, failures }: LiveTask, failure: Failure): Promise<FaultVerdict> {
     const { catalog, fleet } = this.#options;
     await catalog.require(spec.circuitDigest);
-    return evaluateClaim(failure, failures?.recent ?? [], fleet.ableToRun(spec));
+    const earlier = failures?.recent ?? [];
+    return evaluateClaim(failure, earlier, fleet.ableToRun(spec, [...earlier, failure]));
   }
 
   async #complete(lease: LeaseRef, request: ReportCompletionRequest): Promise<void> {
