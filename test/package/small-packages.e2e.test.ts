@@ -68,12 +68,14 @@ it('the drop-in proves and the client can be cancelled with the globals of jsdom
     const stop = new AbortController();
     const fetch = (_, { signal }) => new Promise((_, reject) => { signal.onabort = reject; stop.abort(); });
     const client = require('@zkraft/client').createClient({ url: 'http://127.0.0.1', fetch });
-    client.verificationKey('any', undefined, { signal: stop.signal }).catch(({ code }) => console.log(code));
-    globalThis.AbortController = class {
-      signal = { aborted: false, addEventListener() {}, removeEventListener() {} };
-      abort() {}
-    };
-    require('snarkjs').groth16.fullProve({ a: 6 }, 'square.wasm', 'square.zkey').then((result) => console.log(...result.publicSignals));`;
+    client.verificationKey('any', undefined, { signal: stop.signal }).catch(async ({ code }) => {
+      console.log(code);
+      globalThis.AbortController = class {
+        signal = { aborted: false, addEventListener() {}, removeEventListener() {} };
+        abort() {}
+      };
+      console.log(...(await require('snarkjs').groth16.fullProve({ a: 6 }, 'square.wasm', 'square.zkey')).publicSignals);
+    });`;
   assert.equal(await app.node(app.write('jsdom.cjs', program)), 'cancelled\n36');
 });
 
