@@ -69,7 +69,7 @@ x-coordinator-settings: &coordinator-settings
   COORDINATOR_RAFT_CERT_FILE: /run/secrets/raft.crt
   COORDINATOR_RAFT_KEY_FILE: /run/secrets/raft.key
   COORDINATOR_RAFT_CA_FILE: /run/secrets/raft-ca.crt
-  # Docker can pass its proxy variables to every container, where workers and zkraft admin raft would use them.
+  # Docker can pass its proxy variables to every container, where workers and the Raft commands would use them.
   no_proxy: &coordinator-hosts coordinator-1,coordinator-2,coordinator-3
 
 x-worker: &worker
