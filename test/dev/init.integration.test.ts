@@ -121,6 +121,19 @@ it("the clients' CA follows the cluster's names, with a warning only if clients 
   assert.equal(new X509Certificate(read('a.example/host.crt')).subjectAltName, 'DNS:a.example');
 });
 
+it("the clients' CA is written again if the root CA was replaced, or if its file is damaged", async () => {
+  const [{ out, again, read }, other] = [await newCluster(), await newCluster()];
+  for (const name of ['internal-ca.crt', 'ca.key'])
+    cpSync(join(other.out, 'operator', name), join(out, 'operator', name));
+  const certifiesHost = () =>
+    new X509Certificate(read('a.example/host.crt')).verify(new X509Certificate(read('operator/ca.crt')).publicKey);
+  assert.match((await again()).warnings.join(), /^Clients must import .*not from the current CA/);
+  assert.ok(certifiesHost());
+  writeFileSync(join(out, 'operator/ca.crt'), 'damaged');
+  assert.deepEqual((await again()).changed, ['operator/ca.crt']);
+  assert.ok(certifiesHost());
+});
+
 it("the operator's settings, choices and master keys reach every host and persist", async () => {
   const { out, again, settings, read } = await newCluster();
   const keys = `${'ab'.repeat(32)}\n${read('operator/encryption.key')}`;

@@ -107,6 +107,15 @@ export async function constrainCa(ca: CertificatePair, hosts: readonly string[],
 export const isConstrainedTo = async (cert: string, hosts: readonly string[]): Promise<boolean> =>
   new X509Certificate(cert).raw.includes(Buffer.from((await constraintsOf(hosts)).value));
 
+/** Returns whether two PEM certificates are well-formed and certify the same public key. */
+export function haveSameKey(a: string, b: string): boolean {
+  try {
+    return new X509Certificate(a).publicKey.equals(new X509Certificate(b).publicKey);
+  } catch {
+    return false;
+  }
+}
+
 /** Returns the `hosts` that the name constraints of a PEM CA certificate, if it has any, do not permit. */
 export async function hostsOutside(cert: string, hosts: readonly string[]): Promise<string[]> {
   const { permits } = await import('./name-constraints.ts');

@@ -24,7 +24,14 @@ import {
   tryReadFile,
   ZkraftError,
 } from '../../common/index.ts';
-import { constrainCa, hostsOutside, isConstrainedTo, isDnsName, type Role } from '../../common/x509/index.ts';
+import {
+  constrainCa,
+  haveSameKey,
+  hostsOutside,
+  isConstrainedTo,
+  isDnsName,
+  type Role,
+} from '../../common/x509/index.ts';
 import { type Config, loadConfig, ROOT_CERT, resolveRootCert, SETTING_KEYS } from '../../config/index.ts';
 import { isEmbedded, newApiKey, parseDatabaseOptions } from '../../store/index.ts';
 import {
@@ -131,24 +138,28 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
 }
 
 /**
- * Makes `ca.crt`, which clients import, permit exactly the cluster's names. Returns a warning if the clients' copies do not
- * permit one of them.
+ * Makes `ca.crt`, which clients import, permit exactly the cluster's names. Returns a warning if the clients' copies no longer
+ * work for one of them.
  */
 async function writeClientCa(output: Output, ca: CertificateFiles, choices: Choices, now: Date): Promise<string[]> {
   const file = caFiles(dirname(ca.certFile)).certFile;
   const names = [...choices.hosts, ...choices.gateway_names];
   const previous = tryReadFile(file);
-  if (previous && (await isConstrainedTo(previous, names))) return [];
+  const isSameCa = previous !== undefined && haveSameKey(previous, readFileSync(ca.certFile, 'utf8'));
+  if (isSameCa && (await isConstrainedTo(previous, names))) return [];
   await output.put(file, await constrainCa(await readCa(ca), names, now));
   await chmod(file, 0o644);
-  const added = previous ? await hostsOutside(previous, names) : [];
+  if (previous === undefined) return [];
+  const remedy = `Clients must import ${file} again, or repeat zkraft login with --ca-file.`;
+  if (!isSameCa) return [`${remedy} The previous file was not from the current CA.`];
+  const added = await hostsOutside(previous, names);
   if (added.length === 0) return [];
   // A client rejects a certificate if any of its names is not permitted, and every host has the gateway names.
   const affected = added.some((name) => choices.gateway_names.includes(name))
     ? 'every host that you restart'
     : 'the new hosts';
   return [
-    `Clients must import ${file} again, or repeat zkraft login with --ca-file. Their copy does not permit ${added.join(', ')}, so they will reject ${affected}. Joined workers need no change.`,
+    `${remedy} Their copy does not permit ${added.join(', ')}, so they will reject ${affected}. Joined workers need no change.`,
   ];
 }
 
