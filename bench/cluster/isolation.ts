@@ -34,7 +34,7 @@ const documentedMb = (slots: number) => ({
   gateway: 1_024,
   validator: DEFAULT_SETTINGS['circuits.validation_memory_bytes_max'] / 2 ** 20,
   coordinator: 1_024,
-  worker: WORKER_MEMORY_MB + 320 + 64 * slots,
+  worker: WORKER_MEMORY_MB + 384 + 64 * slots,
 });
 
 export async function isolation(options: Options<'cluster'>, context: BenchContext): Promise<Findings> {

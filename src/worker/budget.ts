@@ -14,7 +14,7 @@ export interface Budget {
 const MIB = 1024 * 1024;
 /** Memory reserved for the main thread, gRPC, the keys of loaded circuits and V8 overhead. */
 const RESERVED_BYTES = 384 * MIB;
-/** Memory reserved for each thread after the first: its V8 heap, its inputs and its cached witness calculators. */
+/** Memory reserved for each thread after the first, including the spare one: its V8 heap, its inputs and its cached witness calculators. */
 const THREAD_BYTES = 64 * MIB;
 /**
  * Memory per proving thread, for its V8 heap, the proving key and the witness calculator. The snarkjs backend gives the
@@ -50,7 +50,7 @@ export function readBudget(
 export const provingMemoryBytes = (
   slots: number,
   { memoryBytes }: Pick<Budget, 'memoryBytes'> = readBudget(),
-): number => Math.floor(Math.max(memoryBytes - RESERVED_BYTES - (slots - 1) * THREAD_BYTES, memoryBytes / 2));
+): number => Math.floor(Math.max(memoryBytes - RESERVED_BYTES - slots * THREAD_BYTES, memoryBytes / 2));
 
 /**
  * Returns the memory that a worker offers, given `worker.memory_mb` in bytes or 0. It never offers more than the default,

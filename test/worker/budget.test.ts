@@ -98,7 +98,7 @@ describe('readBudget', () => {
 
   it("a worker offers no more memory than its cgroup's limit leaves, whatever is configured", () => {
     const read = files({ '/proc/self/cgroup': '0::/\n', '/sys/fs/cgroup/memory.max': `${8 * GIB}\n` });
-    const offerFor = (gib: number) => offeredMemoryBytes(gib * GIB, 3, readBudget(read, machine)) / GIB;
+    const offerFor = (gib: number) => offeredMemoryBytes(gib * GIB, 2, readBudget(read, machine)) / GIB;
     assert.deepEqual([0, 2, 32].map(offerFor), [7.5, 2, 7.5]);
   });
 
