@@ -32,12 +32,21 @@ const LARGE: readonly Row[] = [
   [[SHORT, MEDIUM, LONG], 'mixed', 3, 4, 2, 200],
   [[SHORT], 'registered', 1_000, 1, 3, 0.35],
   [[MEDIUM], 'registered', 1_000, 1, 1, 3],
+  [[LONG], 'registered', 1_000, 1, 3, 30],
 ];
 
-function testRows(rows: readonly Row[], seed: number): void {
+function testRows(rows: readonly Row[], seed: number, isLimited = false): void {
   for (const [proofsMs, circuits, workers, slots, invitations, minutes] of rows)
-    testWorkload({ proofsMs, circuits, workers, slots, invitations, durationMs: minutes * MINUTE, seed });
+    testWorkload({ proofsMs, circuits, workers, slots, invitations, durationMs: minutes * MINUTE, seed, isLimited });
 }
 
+/** Fleets whose invitations have `--slots`, so that only preemption can make room for another owner. */
+const WITHOUT_SPARE_SLOTS: readonly Row[] = [
+  [[SHORT, MEDIUM], 'registered', 3, 4, 2, 20],
+  [[SHORT, MEDIUM, LONG], 'mixed', 2, 1, 1, 300],
+  [[SHORT, LONG], 'mixed', 12, 4, 2, 100],
+];
+
 for (const seed of [1, 2, 3]) testRows(SMALL, seed);
+testRows(WITHOUT_SPARE_SLOTS, 1, true);
 testRows(LARGE, 1);

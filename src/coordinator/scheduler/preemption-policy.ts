@@ -16,12 +16,11 @@ export const GRACE_MS = 3_000;
  * planned to take this long, so fair queuing alone divides ordinary load.
  */
 export const OVERDUE_MS = 10_000;
-
 /**
- * Time for which a task waits before it preempts an owner that was recently preempted. Without it, a trickle of small
- * tasks would restart the same long proof every time.
+ * Part of its slot time since its last preemption that an owner may lose. A trickle of small tasks would otherwise
+ * restart the same long proof every time.
  */
-export const PATIENCE_MS = 20_000;
+const LOSS_MAX = 0.05;
 
 /** The unfinished tasks of one assignment. They occupy one slot. */
 export interface Holding extends CircuitView {
@@ -40,10 +39,8 @@ export interface Contention {
   /** The reservations of all workers, oldest first. */
   readonly reservations: readonly { readonly owner: string; readonly workerId: string }[];
   readonly weightOf: (owner: string) => number;
-  /** Returns whether an owner's assignments must not be ended for this task yet. */
-  readonly isExempt?: (owner: string) => boolean;
-  /** Returns the running time that an owner may lose to an owner that already has a slot. */
-  readonly lossMsMax?: (owner: string) => number;
+  /** Returns the time since an owner was last preempted. By default, it is infinite. */
+  readonly sparedMs?: (owner: string) => number;
 }
 
 export interface Preemption {
@@ -61,7 +58,7 @@ export interface Preemption {
  * worker's spare slot loses no work at all. It is available if the worker runs a slow assignment, and none of this owner.
  */
 export function choosePreemption(task: TaskView, contention: Contention): Preemption | undefined {
-  const { holdings, reservations, isExempt, lossMsMax } = contention;
+  const { holdings, reservations, sparedMs = () => Number.POSITIVE_INFINITY } = contention;
   const shares = new Shares(task.owner, contention);
   const hasSlot = shares.holdings.some(({ owner }) => owner === task.owner);
   if (hasSlot && !shares.hasRoom(task.owner)) return undefined;
@@ -86,8 +83,8 @@ export function choosePreemption(task: TaskView, contention: Contention): Preemp
     if (fits(worker.slots) && (hasSlot || isKept(worker.id))) continue;
     for (const holding of due.toReversed()) {
       if (fits()) break;
-      if (oldest.has(holding) || holding.owner === task.owner || isExempt?.(holding.owner)) continue;
-      if (hasSlot && lossMsMax && lostMs([...victims, holding]) > lossMsMax(holding.owner)) continue;
+      if (oldest.has(holding) || holding.owner === task.owner) continue;
+      if (lostMs([...victims, holding]) > LOSS_MAX * shares.slotsOf(holding.owner) * sparedMs(holding.owner)) continue;
       if (shares.exceeds(holding.owner, victims)) victims.push(holding);
     }
     if (fits() && (best === undefined || lostMs(victims) < lostMs(best.victims)))
@@ -155,6 +152,10 @@ class Shares {
   /** Returns a worker's assignments, oldest first. */
   on(workerId: string): readonly Holding[] {
     return this.#byWorker.get(workerId) ?? [];
+  }
+
+  slotsOf(owner: string): number {
+    return this.#used.get(owner)?.slots ?? 0;
   }
 
   /** Returns whether an owner is above its fair share even without the assignments in `ended`. */

@@ -16,14 +16,7 @@ import type { EvictedTasks } from './evicted-tasks.ts';
 import type { Fleet } from './fleet.ts';
 import type { LeaseTable } from './lease-table.ts';
 import { NO_COST, type SchedulingPolicy, type TaskView } from './policy.ts';
-import {
-  chooseChunkTails,
-  choosePreemption,
-  GRACE_MS,
-  type Holding,
-  OVERDUE_MS,
-  PATIENCE_MS,
-} from './preemption-policy.ts';
+import { chooseChunkTails, choosePreemption, GRACE_MS, type Holding, OVERDUE_MS } from './preemption-policy.ts';
 import { type Scheduler, taskViewOf } from './scheduler.ts';
 import type { WorkerSpeeds } from './speeds.ts';
 
@@ -39,7 +32,6 @@ export interface PreemptorOptions {
   readonly evicted: EvictedTasks;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
-  readonly wallNow: () => number;
   readonly logger: Logger;
 }
 
@@ -47,10 +39,6 @@ export const PREEMPTION_INTERVAL_MS = 500;
 /** Maximum number of owners that one round considers, and of tasks that it considers for each of them. */
 const OWNERS_MAX = 8;
 const TASKS_MAX = 4;
-/** Time for which an owner counts as recently preempted. */
-const RECENT_MS = 600_000;
-/** Part of the slot time since its last preemption that an owner may lose to an owner that already has a slot. */
-const LOSS_MAX = 0.05;
 
 export class Preemptor {
   readonly #options: PreemptorOptions;
@@ -101,23 +89,18 @@ export class Preemptor {
 
   /** Makes room for one of an owner's next tasks, if the owner is entitled to it. Returns whether it did. */
   async #serve(owner: string, weightOf: (owner: string) => number): Promise<boolean> {
-    const { scheduler, policy, fleet, now, wallNow } = this.#options;
+    const { scheduler, policy, fleet, now } = this.#options;
     if (!scheduler.results.hasRoom(owner)) return false;
     const window = this.#options.evicted.open();
     try {
       const rows = await this.#nextTasks(owner);
-      const all = { holdings: this.#holdings(), reservations: scheduler.reservations.list(), weightOf };
-      const workers = fleet.workers();
       const sparedMs = (rival: string): number => now() - (this.#preemptedMs.get(rival) ?? Number.NEGATIVE_INFINITY);
+      const all = { holdings: this.#holdings(), reservations: scheduler.reservations.list(), weightOf, sparedMs };
+      const workers = fleet.workers();
       let tails: (readonly LeaseRef[])[] = [];
       for (const { row, task } of rows) {
         if (this.#options.replica.state.tasks.has(row.id) || window.has(row.id)) continue;
-        const isExempt = (rival: string): boolean =>
-          Math.abs(wallNow() - row.createdAt.getTime()) < PATIENCE_MS && sparedMs(rival) < RECENT_MS;
-        const candidates = policy.candidates(task, workers);
-        const slots = candidates.reduce((sum, worker) => sum + worker.slots, 0);
-        const lossMsMax = (rival: string): number => LOSS_MAX * slots * Math.min(sparedMs(rival), RECENT_MS);
-        const contention = { ...all, isExempt, lossMsMax, workers: candidates };
+        const contention = { ...all, workers: policy.candidates(task, workers) };
         const preemption = choosePreemption(task, contention);
         if (preemption === undefined) {
           if (tails.length === 0) tails = chooseChunkTails(task, contention);

@@ -21,6 +21,8 @@ export interface Workload {
   readonly workers: number;
   readonly slots: number;
   readonly invitations: number;
+  /** Whether the invitations have `--slots`, which leaves the workers no spare slot. */
+  readonly isLimited?: boolean;
   /** Time for which the owners keep submitting. The run continues until all their tasks have ended. */
   readonly durationMs: number;
   readonly seed: number;
@@ -51,12 +53,13 @@ function keepSubmitting(network: Network, { proofsMs, circuits, workers, slots, 
 }
 
 /** Starts the fleet. Then stops, kills or restarts a third of the workers, at least three, and holds elections. */
-async function runFleet(network: Network, { proofsMs, workers, slots, invitations, durationMs }: Workload) {
+async function runFleet(network: Network, { proofsMs, workers, slots, invitations, durationMs, isLimited }: Workload) {
   const { clock, random } = network;
   const specOf = (i: number, position = random.below(101) / 100) => ({
     slots,
     slowdown: SLOWDOWN_MAX ** position,
     invitation: `invitation-${i % invitations}`,
+    ...(isLimited && { limits: { slots } }),
   });
   await network.join(...Array.from({ length: workers }, (_, i) => specOf(i, i / (workers - 1))));
   // The drain timeout suits the slowest worker's proofs, but every fourth stop comes at short notice.
@@ -104,8 +107,8 @@ export function runWorkload(workload: Workload, print: (figures: string) => void
 }
 
 export function testWorkload(workload: Workload): void {
-  const { proofsMs, circuits, workers, slots, invitations, seed } = workload;
+  const { proofsMs, circuits, workers, slots, invitations, seed, isLimited } = workload;
   const proofs = `${circuits} proofs of ${proofsMs.map((ms) => ms / SECOND).join(', ')} s`;
-  test(`${workers} workers stay useful with ${proofs} (slots ${slots}, invitations ${invitations}, seed ${seed})`, (t) =>
+  test(`${workers} workers stay useful with ${proofs} (slots ${slots}${isLimited ? ' at most' : ''}, invitations ${invitations}, seed ${seed})`, (t) =>
     runWorkload(workload, (figures) => t.diagnostic(figures)));
 }
