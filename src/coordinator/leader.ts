@@ -38,7 +38,7 @@ import {
   WorkerSpeeds,
   workersWanted,
 } from './scheduler/index.ts';
-import { CircuitSuspender, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
+import { CircuitSuspender, CRASH_CODES, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
 import {
   claimsUnprovable,
   identityOf,
@@ -78,14 +78,6 @@ const DATABASE_GRACE_MS = 800;
  * interval is `pauseFactor` times the duration of a count. The Kubernetes autoscaler reads its metrics every 15 s.
  */
 const QUEUE_COUNT = { msMin: 3_000, msMax: 15_000, pauseFactor: 100 };
-
-/** The errors with which a lease ends when its worker's process or prover fails as a whole. */
-const CRASH_CODES: ReadonlySet<string> = new Set([
-  'lease_expired',
-  'delivery_failed',
-  'prover_crashed',
-  'out_of_memory',
-]);
 
 type LeaseEnded = Extract<StateEvent, { kind: 'lease_ended' }>;
 
@@ -201,7 +193,6 @@ export class Leader {
       fleet,
       leases,
       speeds,
-      wallNow,
       evicted: this.#evicted,
     });
     this.#database = new DatabaseOwnership({
@@ -508,6 +499,7 @@ export class Leader {
       workerMs: this.speeds.of(lease.workerId, circuit.digest),
       fleetMs: this.speeds.estimateMs(circuit),
       missedMs: this.speeds.missedMsOf(lease.workerId, circuit.digest),
+      confirmsTimeout: failures?.recent.some(({ code }) => code === 'witness_timeout'),
       retries: failures?.recent.some(({ code }) => code === 'prover_timeout') ? attempt - 1 - failures.excused : 0,
     };
   }
@@ -526,7 +518,7 @@ export class Leader {
       this.speeds.missed(workerId, spec.circuitDigest, this.leases.ageMs(lease, now()));
     if (fault !== 'worker' && !(fault === 'infrastructure' && reported)) return;
     // A crash is attributed to the registered circuits that were running, if they have one owner.
-    const isCrash = CRASH_CODES.has(code);
+    const isCrash = CRASH_CODES.has(code) || code === 'delivery_failed';
     const ended = entry.flatMap((event) => (event.kind === 'lease_ended' ? this.#taskOf(event.lease) : []));
     const suspects = code === 'shutting_down' ? [] : [...ended, ...(isCrash ? tasksOf(replica.state, workerId) : [])];
     const owners = new Set(suspects.map((task) => scopeOf(this.fleet.taskViewOf(task.spec))));
@@ -538,16 +530,17 @@ export class Leader {
       this.#countFailure(spec, code, {
         workerId,
         epoch,
+        index: replica.state.index,
         isCrash,
         scope: owners.size > 1 || isRepeat ? undefined : scope,
       });
   }
 
-  #countFailure(spec: TaskSpec, code: string, failure: Omit<BreakerFailure, 'index' | 'hasHealthyPeer'>): void {
-    const { replica, metrics, logger } = this.#options;
+  #countFailure(spec: TaskSpec, code: string, failure: Omit<BreakerFailure, 'hasHealthyPeer'>): void {
+    const { metrics, logger } = this.#options;
     const { workerId, scope } = failure;
     const hasHealthyPeer = () => this.fleet.hasHealthyWorker(this.fleet.taskViewOf(spec));
-    const ms = this.fleet.breaker.recordFailure({ ...failure, index: replica.state.index, hasHealthyPeer });
+    const ms = this.fleet.breaker.recordFailure({ ...failure, hasHealthyPeer });
     this.fleet.touch(workerId);
     if (ms === 0) return;
     metrics.add('coordinator_ejections_total');
@@ -584,9 +577,9 @@ export class Leader {
     const scope = scopeOf(this.fleet.taskViewOf(spec));
     this.fleet.breaker.recordProof(lease.workerId, scope);
     // The proof refutes the faults that other workers reported.
-    for (const { workerId, code } of failures?.recent.filter(claimsUnprovable) ?? [])
+    for (const { workerId, code, epoch = 0, index = 0 } of failures?.recent.filter(claimsUnprovable) ?? [])
       if (workerId !== null && workerId !== lease.workerId)
-        this.#countFailure(spec, code, { workerId, scope, epoch: replica.state.index });
+        this.#countFailure(spec, code, { workerId, scope, epoch, index });
     this.scheduler.settle(lease.taskId, provingMs);
     this.scheduler.slotFreed();
   }
@@ -688,7 +681,7 @@ export class Leader {
     let slots = 0;
     let ejected = 0;
     for (const worker of state.workers.values()) {
-      if (this.fleet.breaker.isEjected(worker.id)) ejected += 1;
+      if (this.fleet.breaker.stateOf(worker.id) === 'ejected') ejected += 1;
       count[this.heartbeats.liveness(worker.id, now())] += 1;
       slots += worker.slots;
     }

@@ -33,7 +33,7 @@ export interface StatusPublisherOptions {
   readonly heartbeats: HeartbeatTable;
   readonly streams: Pick<TaskStreams, 'certificateExpiryOf' | 'isOpen'>;
   readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
-  readonly breaker: Pick<CircuitBreaker, 'ejectionsOf' | 'isEjected'>;
+  readonly breaker: Pick<CircuitBreaker, 'ejectionsOf' | 'stateOf'>;
   /** Returns the last count of the pending tasks: undefined before the first, and null if the count failed. */
   readonly backlog: () => Backlog | null | undefined;
   readonly store: StatusStore;
@@ -213,7 +213,7 @@ export class StatusPublisher {
     const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
     const isConnected = liveness === 'active' && (isCalling || streams.isOpen(workerId));
     if (worker?.draining && liveness === 'active') return { state: 'stopping', ...STOPPING_ADVICE };
-    if (isConnected && breaker.isEjected(workerId)) {
+    if (isConnected && breaker.stateOf(workerId) === 'ejected') {
       const reason = 'The leader ejected the worker, for some or all owners, after repeated failures.';
       const remedy =
         "Find the cause in the worker's log. Then wait for its trial task, or release the worker, with an admin key:";

@@ -10,6 +10,9 @@ export interface Failure {
   /** The lease holder's identity and invitation (see the coordinator's `Worker`). Absent if the holder is unknown. */
   readonly identity?: string;
   readonly invitation?: string;
+  /** Log indexes of the entries that granted and ended the lease. Present only for an input or circuit fault. */
+  readonly epoch?: number;
+  readonly index?: number;
   readonly fault: Fault;
   readonly code: string;
 }

@@ -10,6 +10,7 @@ import {
   type WorkerView,
   workersWanted,
 } from '../../src/coordinator/scheduler/index.ts';
+import { RELIABILITY } from '../../src/coordinator/scheduler/policy.ts';
 import type { ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
 
 const worker: WorkerView = {
@@ -29,8 +30,7 @@ const worker: WorkerView = {
   cachedCircuits: new Set(),
   identity: 'w1',
   invitation: 'token:shared',
-  isProven: true,
-  isEjected: false,
+  reliability: () => RELIABILITY.proven,
   loadMax: 2,
   admits: () => true,
 };
@@ -97,7 +97,7 @@ describe('ChunkPlan', () => {
   test("a retried task joins a chunk only if the chunk's worker is allowed to run the retry", () => {
     const plan = new ChunkPlan();
     plan.start(row(0), worker, 4);
-    plan.start(row(1), { ...worker, id: 'w2', isProven: false }, 4);
+    plan.start(row(1), { ...worker, id: 'w2' }, 4);
     const allowed = { ...worker, id: 'w3' };
     plan.start(row(2), allowed, 4);
     plan.join(row(3, { attempt: 1 }), () => [allowed]);

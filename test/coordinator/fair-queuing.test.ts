@@ -9,6 +9,7 @@ import {
   type TaskView,
   type WorkerView,
 } from '../../src/coordinator/scheduler/index.ts';
+import { RELIABILITY } from '../../src/coordinator/scheduler/policy.ts';
 import { WorkerIndex } from '../../src/coordinator/scheduler/worker-index.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { type SimulatedOwner, Simulation, WORKER_BYTES } from './scheduler-simulation.ts';
@@ -168,10 +169,11 @@ test("the worker index's shortlist gives the same decisions as the list of all w
   const circuits = (oneIn: number) => new Set(['x', 'y'].filter(() => rare(oneIn)));
   for (let step = 0; step < 1_500; step++) {
     const [id, isConnected, memoryBytes] = [`w${random.below(300)}`, !rare(10), 100 + random.below(900)];
+    const reliability = rare(40) ? RELIABILITY.proven : RELIABILITY.new;
     const view: WorkerView = {
       ...{ id, sessionId: 1, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
-      ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, isProven: rare(40) },
-      ...{ identity: id, invitation: `certificate:${id}`, loadMax: 5, isEjected: false, admits: () => true },
+      ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, reliability: () => reliability },
+      ...{ identity: id, invitation: `certificate:${id}`, loadMax: 5, admits: () => true },
       ...{ memoryBytes, freeBytes: memoryBytes - random.below(90), running: new Map() },
       ...{ taskKinds: rare(5) ? ['circuit'] : ['merkle'], cachedCircuits: circuits(5), loadedCircuits: circuits(30) },
     };
@@ -188,10 +190,18 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     assert.equal(policy.choose(small, index.shortlist(small)), policy.choose(small, all));
     assert.ok(index.shortlist(small).length <= 23);
     // For a large task or a retry, the index may choose another worker, but one of the same tier.
-    const failed = all.filter(({ isProven }) => isProven).slice(0, random.below(9));
+    const failed = all.filter(({ reliability }) => reliability() === RELIABILITY.proven).slice(0, random.below(9));
     const failures = failed.map((worker) => ({ workerId: worker.id, fault: 'worker', code: 'internal' }) as const);
-    const large = { ...small, cost: { keyBytes: 500 + random.below(500), proofBytes: 5 }, failures };
-    const tierOf = (worker: WorkerView | undefined) => worker && (failures.length < 2 || worker.isProven);
-    assert.equal(tierOf(policy.choose(large, index.shortlist(large))), tierOf(policy.choose(large, all)));
+    const large = {
+      ...small,
+      cost: { keyBytes: 500 + random.below(500), proofBytes: 5 },
+      failures,
+      isAtRisk: failures.length > 2,
+    };
+    const tierOf = (worker: WorkerView | undefined) => worker && (!large.isAtRisk || worker.reliability());
+    // Without a proven worker, a task at risk waits for the oldest worker in the list, so compare only the candidates.
+    const pick = (list: WorkerView[]) =>
+      large.isAtRisk ? policy.candidates(large, list)[0] : policy.choose(large, list);
+    assert.equal(tierOf(pick(index.shortlist(large))), tierOf(pick(all)));
   }
 });

@@ -67,6 +67,18 @@ describe('honest fleets', () => {
   });
 });
 
+scenario('an ephemeral worker that loses its task after a short silence keeps its certificate', async (network) => {
+  const [silent, other] = await network.join({ isEphemeral: true }, { isEphemeral: true });
+  const tasks = network.submit('alice', network.circuit(MINUTE), 1);
+  await network.until(() => silent.assignments.length === 1, SECOND);
+  silent.crash();
+  await network.until(() => other.assignments.length === 1, 15 * SECOND);
+  silent.start();
+  tasks.push(...network.submit('alice', network.circuit(SECOND), 1));
+  await network.until(() => silent.proofs === 1, 5 * SECOND);
+  await network.finish(tasks, 2 * MINUTE);
+});
+
 describe('ejection', () => {
   for (const fault of ['unsatisfied_constraint', 'prover_crashed'] as const) {
     scenario(`an ejected worker proves the tasks that the only other worker fails with ${fault}`, async (network) => {
@@ -170,18 +182,16 @@ describe('ejection', () => {
 
   scenario('preemptions do not count', async (network) => {
     const workers = await network.join(...times(2, { limits: { slots: 1 } }));
-    network.submit('alice', network.circuit(10 * MINUTE), 2);
-    const circuit = network.circuit(MINUTE);
+    const circuit = network.circuit(10 * MINUTE);
     for (let i = 0; i < 4; i++) {
+      const tasks = network.submit(`owner-${i}`, circuit, 2);
       await network.clock.sleep(5 * SECOND);
-      const [task] = network.submit('bob', circuit, 1);
-      await network.until(() => task?.written?.status === 'in_progress', MINUTE);
-      network.store.cancel(task as SimulatedTask);
+      const [task] = network.submit('bob', circuit, 1) as [SimulatedTask];
+      await network.until(() => task.written?.status === 'assigned', MINUTE);
+      for (const other of [...tasks, task]) network.store.cancel(other);
+      await network.until(() => network.store.unfinished.size === 0, 5 * SECOND);
     }
-    assert.deepEqual(
-      workers.map(({ assignments }) => assignments.length),
-      [1, 8],
-    );
+    assert.ok(workers.some(({ assignments }) => assignments.filter(({ owner }) => owner === 'bob').length === 4));
     assert.deepEqual([await network.count('preemptions'), await network.count('ejections')], [4, 0]);
   });
 
@@ -219,6 +229,58 @@ describe('ejection', () => {
       },
     );
   }
+
+  for (const owner of [undefined, 'alice']) {
+    const kind = owner === undefined ? 'built-in' : 'registered';
+    scenario(`14 broken workers fail no ${kind} task while no worker has sent a proof`, async (network) => {
+      await network.join(...times(14, always('internal')));
+      await network.join({}, {});
+      await network.finish(network.submit('alice', network.circuit(2 * MINUTE, owner), 20), 40 * MINUTE);
+    });
+  }
+
+  scenario('a worker that crashes and returns under a new ID each time fails no task', async (network) => {
+    await network.join({}, {});
+    const tasks = network.submit('alice', network.circuit(10 * MINUTE), 4);
+    for (let i = 0; i < 12; i++) {
+      const [worker] = await network.join({ slots: 2 });
+      await network.clock.sleep(40 * SECOND);
+      worker.crash();
+    }
+    await network.finish(tasks, 15 * MINUTE);
+  });
+
+  scenario('tasks that lost their workers twice spread over a new fleet beside a proven worker', async (network) => {
+    const circuit = network.circuit(MINUTE);
+    await network.join({});
+    await network.finish(network.submit('alice', circuit, 1), 2 * MINUTE);
+    const tasks = network.submit('alice', circuit, 20);
+    for (let i = 0; i < 2; i++) {
+      const workers = await network.join(...times(20));
+      await network.clock.sleep(10 * SECOND);
+      for (const worker of workers) worker.crash();
+      await network.clock.sleep(40 * SECOND);
+    }
+    await network.join(...times(20));
+    await network.finish(tasks, 70 * SECOND);
+  });
+
+  scenario('faults that a worker reported together count once when they are refuted', async (network) => {
+    const [worker] = await network.join({ slots: 8, ...always('witness_timeout') }, {});
+    await network.finish(network.submit('alice', network.circuit(SECOND, 'alice'), 8), MINUTE);
+    assert.deepEqual([worker.assignments.length, await network.count('ejections')], [7, 0]);
+  });
+
+  scenario("a failed trial with an owner's circuit does not renew an ejection for other owners", async (network) => {
+    const { decliner, tasks } = await ejectDecliner(network);
+    for (const task of tasks.slice(1)) network.store.cancel(task);
+    decliner.misbehave = ({ row }) => (row.owner === 'eve' ? 'prover_crashed' : undefined);
+    const before = decliner.assignments.length;
+    network.submit('eve', network.circuit(MINUTE, 'eve'), 10);
+    await network.until(() => decliner.assignments.length > before, MINUTE);
+    await network.finish(network.submit('bob', network.circuit(SECOND), 1), 5 * SECOND);
+    assert.equal(decliner.proofs, 1);
+  });
 
   scenario('after a storage outage for all workers, the whole fleet resumes and no task fails', async (network) => {
     const workers = await network.join(...times(8, always('storage_unavailable')));
@@ -268,6 +330,11 @@ describe('deadlines', () => {
     await network.finish(network.submit('alice', circuit, 1), MINUTE);
     worker.slowdown = 590;
     await network.finish(network.submit('alice', circuit, 1), MINUTE);
+  });
+
+  scenario("two workers that are 100 times slower do not confirm each other's witness timeouts", async (network) => {
+    await network.join(...times(2, { slowdown: 100 }));
+    await network.finish(network.submit('alice', network.circuit(2 * SECOND, 'alice'), 1), 15 * MINUTE);
   });
 
   for (const proofMs of scaled([2 * SECOND], [2 * SECOND, 30 * SECOND])) {
@@ -327,13 +394,14 @@ describe('small tasks beside long proofs', () => {
     const LIMITED = { memory: { memoryBytes: 2 * (KEY_BYTES + PROOF_BYTES) }, '--slots': { limits: { slots: 2 } } };
     for (const [limit, spec] of Object.entries(LIMITED)) {
       scenario(
-        `if ${limit} leaves no spare slot, small tasks restart a proof of ${proofMs / SECOND} s at most every 20 s`,
+        `if ${limit} leaves no spare slot, small tasks rarely restart a proof of ${proofMs / SECOND} s`,
         async (network) => {
           const { rounds, waitMs } = await compete(network, proofMs, spec);
           const preemptions = await network.count('preemptions');
-          assert.ok(preemptions > 0 && preemptions <= (rounds * proofMs) / (20 * SECOND), `${preemptions} preemptions`);
-          // Proofs that take much longer than 20 s finish only in the slot of the oldest one.
-          assert.ok(rounds < (proofMs < MINUTE ? 4.2 : 6.2) && waitMs < 30 * SECOND, `${rounds} rounds, ${waitMs} ms`);
+          const lost = (network.slotMs.get('preempted') ?? 0) / (2 * rounds * proofMs);
+          const figures = `${preemptions} preemptions lost ${lost}; ${rounds} rounds, ${waitMs} ms`;
+          // A small task can wait for a whole long proof, which includes loading the key.
+          assert.ok(preemptions > 0 && preemptions <= 3 && lost < 0.1 && waitMs < 1.1 * proofMs, figures);
         },
       );
     }

@@ -24,7 +24,14 @@ function largestAssignment(failedWorkers: number, signals = 1): Uint8Array {
   const worker = { slots: 1, chunkMax: 1e9, freeBytes: 1e9, running: new Map() } as WorkerView;
   const cost = { measured: true, witnessMs: 0, proveMs: 1, keyBytes: 1, proofBytes: 1 };
   const circuit = { cost, manifest: { publicSignals: new Array(signals).fill('out') } } as unknown as ScheduledVersion;
-  const failure = { workerId: NAME, identity: NAME, invitation: `certificate:${NAME}`, fault: 'infrastructure' };
+  const failure = {
+    workerId: NAME,
+    identity: NAME,
+    invitation: `certificate:${NAME}`,
+    fault: 'circuit',
+    epoch: 1e12,
+    index: 1e12,
+  };
   const item = {
     id: randomUUID(),
     requestId: 'r'.repeat(64),

@@ -16,6 +16,7 @@ import {
   type TaskView,
   type WorkerView,
 } from '../../src/coordinator/scheduler/index.ts';
+import { RELIABILITY } from '../../src/coordinator/scheduler/policy.ts';
 import { MARK_LAG_MS, ReadyMarks } from '../../src/coordinator/scheduler/ready-scan.ts';
 import type { LeaseRef } from '../../src/coordinator/state/index.ts';
 import { type LeasedTask, type ReadyKey, type ReadyTask, readyFromStart } from '../../src/store/index.ts';
@@ -45,12 +46,12 @@ const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
   cachedCircuits: new Set<string>(),
   identity: id,
   invitation: `certificate:${id}`,
-  isProven: false,
-  isEjected: false,
+  reliability: () => RELIABILITY.new,
   loadMax: 3,
   admits: () => true,
   ...fields,
 });
+const PROVEN = { reliability: () => RELIABILITY.proven };
 const task = (fields: Partial<TaskView> = {}): TaskView => ({
   owner: 'alice',
   circuitDigest: DIGEST,
@@ -101,17 +102,20 @@ describe('scheduling policy', () => {
 
   test('a retry goes to a proven worker if possible, otherwise to a worker that has not failed the task, otherwise to any worker', () => {
     const [a, b] = [worker('a'), worker('b')];
-    const proven = worker('z', { isProven: true });
+    const proven = worker('z', PROVEN);
     const choice = (workers: WorkerView[], ...failed: string[]) =>
       policy.choose(
-        task({ failures: failed.map((workerId) => ({ workerId, fault: 'worker', code: 'internal' })) }),
+        task({
+          failures: failed.map((workerId) => ({ workerId, fault: 'worker', code: 'internal' })),
+          isAtRisk: failed.length > 2,
+        }),
         workers,
       )?.id;
     assert.equal(choice([a, b, proven]), 'a', 'an earlier proof does not affect the first attempt');
     assert.equal(choice([a, b, proven], 'a'), 'z');
     const busy = { ...proven, freeSlots: 0 };
     assert.equal(choice([a, b, busy], 'a'), 'b', 'the first retry does not wait');
-    assert.equal(choice([a, b, busy], 'a', 'c'), undefined, 'the second retry waits for the busy proven worker');
+    assert.equal(choice([a, b, busy], 'a', 'c', 'd'), undefined, 'a task at risk waits for the busy proven worker');
     assert.equal(choice([a, b, proven], 'a', 'z'), 'b');
     assert.equal(choice([a, b, proven], 'a', 'b', 'z'), 'a', 'every worker has failed the task');
     assert.equal(choice([a, b], 'b', 'a'), 'b', 'the earliest failure ranks first');
@@ -123,8 +127,8 @@ describe('scheduling policy', () => {
       { workerId: 'a-1', identity: 'a', invitation: 'x', fault: 'input', code: 'invalid_input' },
     ] as const;
     const choice = (...workers: WorkerView[]) => policy.choose(task({ failures }), workers)?.id;
-    const sibling = worker('a-2', { identity: 'a', invitation: 'x', isProven: true });
-    const related = worker('b', { invitation: 'x', isProven: true });
+    const sibling = worker('a-2', { identity: 'a', invitation: 'x', ...PROVEN });
+    const related = worker('b', { invitation: 'x', ...PROVEN });
     assert.equal(choice(sibling, related, worker('c')), 'c');
     assert.equal(choice(sibling, related, worker('c', { freeSlots: 0 })), undefined);
     assert.equal(choice(sibling, related), 'b');

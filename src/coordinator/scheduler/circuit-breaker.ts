@@ -59,13 +59,11 @@ export class CircuitBreaker {
     if (epoch < Math.max(all.index, tally.index)) return 0;
     (isCrash ? all : tally).index = index;
     if (scope === undefined) return 0;
-    // A failed trial renews the ejection that led to it.
-    const failed = all.untilMs === undefined ? tally : all;
-    failed.failures += 1;
-    if (failed.failures < FAILURES_MAX || this.stateOf(workerId, scope) === 'ejected' || !hasHealthyPeer()) return 0;
-    const ms = Math.min(EJECTION_MS.max, EJECTION_MS.first * 2 ** failed.ejections);
-    if (ms < EJECTION_MS.max) failed.ejections += 1;
-    failed.untilMs = this.#now() + ms;
+    tally.failures += 1;
+    if (tally.failures < FAILURES_MAX || this.stateOf(workerId, scope) === 'ejected' || !hasHealthyPeer()) return 0;
+    const ms = Math.min(EJECTION_MS.max, EJECTION_MS.first * 2 ** tally.ejections);
+    if (ms < EJECTION_MS.max) tally.ejections += 1;
+    tally.untilMs = this.#now() + ms;
     return ms;
   }
 
@@ -78,8 +76,8 @@ export class CircuitBreaker {
     this.#records.delete(workerId);
   }
 
-  /** Returns a worker's state for the tasks of a scope. A worker that is only `failing` still receives tasks. */
-  stateOf(workerId: string, scope: string): 'healthy' | 'failing' | 'ejected' | 'trial' {
+  /** Returns a worker's state in a scope, or its worst state in any. A `failing` worker still receives tasks. */
+  stateOf(workerId: string, scope?: string): 'healthy' | 'failing' | 'ejected' | 'trial' {
     const failed = this.#tallies(workerId, scope).filter(({ failures }) => failures > 0);
     if (failed.length === 0) return 'healthy';
     const ends = failed.flatMap(({ untilMs }) => untilMs ?? []);
@@ -94,14 +92,12 @@ export class CircuitBreaker {
     );
   }
 
-  /** Returns whether a worker is ejected in any scope, and not yet on trial. */
-  isEjected(workerId: string): boolean {
-    return this.ejectionsOf(workerId).some(({ remainingMs }) => remainingMs > 0);
-  }
-
-  #tallies(workerId: string, scope: string): Tally[] {
+  #tallies(workerId: string, scope: string | undefined): Tally[] {
     const record = this.#records.get(workerId);
-    return record === undefined ? [] : [...new Set([ALL_OWNERS, scope])].flatMap((key) => record.get(key) ?? []);
+    if (record === undefined) return [];
+    return [...(scope === undefined ? record.keys() : new Set([ALL_OWNERS, scope]))].flatMap(
+      (key) => record.get(key) ?? [],
+    );
   }
 
   #tally(workerId: string, scope: string): Tally {

@@ -28,6 +28,8 @@ export interface Expectation {
   readonly missedMs?: number | undefined;
   /** Number of failed attempts of a task that has missed a deadline. */
   readonly retries?: number;
+  /** Whether the task's witness has exceeded its time limit on another worker, which may merely be slow. */
+  readonly confirmsTimeout?: boolean | undefined;
 }
 
 /**
@@ -55,7 +57,7 @@ const SHARING_MS = 30_000;
 export function circuitLimits(
   { cost, manifest, timeoutMs }: ScheduledVersion,
   defaults: Deadlines,
-  { tasks, hasCircuit, workerMs, fleetMs = 0, missedMs = 0, retries = 0 }: Expectation,
+  { tasks, hasCircuit, workerMs, fleetMs = 0, missedMs = 0, retries = 0, confirmsTimeout }: Expectation,
 ): CircuitLimits {
   const { zkey, wasm } = manifest.files;
   const slowdown = workerMs === undefined ? SLOWDOWN_MAX.unmeasured : SLOWDOWN_MAX.measured;
@@ -69,7 +71,7 @@ export function circuitLimits(
   const preparationMs = (zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX.unmeasured * cost.loadMs;
   const memoryBytes = witnessBytesMax(manifest, cost);
   const witnessBaseMs = Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX.unmeasured * cost.witnessMs);
-  const witnessMs = Math.ceil(timeoutMs ?? witnessBaseMs * (missedMs > 0 ? GROWTH_MAX.missed : 1));
+  const witnessMs = Math.ceil(timeoutMs ?? witnessBaseMs * (missedMs > 0 || confirmsTimeout ? GROWTH_MAX.missed : 1));
   return {
     staleMs: Math.ceil(Math.max(hasCircuit ? Math.min(defaults.staleMs, grownMs) : defaults.staleMs, preparationMs)),
     timeoutMs: Math.ceil(Math.min(grownMs, GROWTH_MAX.total * baseMs)),

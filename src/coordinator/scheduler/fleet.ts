@@ -2,10 +2,10 @@
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import { isDraining, isQuarantined, loadMaxOf, loadOf, type TaskSpec, tasksOf, type Worker } from '../state/index.ts';
-import { ALL_OWNERS, CircuitBreaker, scopeOf } from './circuit-breaker.ts';
+import { CircuitBreaker, scopeOf } from './circuit-breaker.ts';
 import type { TaskChannel } from './deliveries.ts';
 import type { HeartbeatTable } from './liveness.ts';
-import { addTasks, NO_COST, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
+import { addTasks, NO_COST, RELIABILITY, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
 import { WorkerIndex } from './worker-index.ts';
 
 export interface FleetOptions {
@@ -86,9 +86,8 @@ export class Fleet {
   takeSlot(view: WorkerView, task: TaskView): boolean {
     if (view.freeSlots > 0) view.freeSlots -= 1;
     else view.spareFor = undefined;
-    const health = this.breaker.stateOf(view.id, scopeOf(task));
-    if (health === 'trial') this.#trials.add(view.id);
-    return view.isProven && health === 'healthy';
+    if (this.breaker.stateOf(view.id, scopeOf(task)) === 'trial') this.#trials.add(view.id);
+    return view.reliability(task) === RELIABILITY.proven;
   }
 
   /** Lets an owner use a worker's spare slot whenever the worker is full of other owners' tasks. */
@@ -239,8 +238,11 @@ export class Fleet {
       freeSlots: isConnected ? Math.max(0, slots - load) : 0,
       freeBytes: memoryBytes,
       running: new Map(),
-      isProven: observed.hasProved && this.breaker.stateOf(id, ALL_OWNERS) === 'healthy',
-      isEjected: this.breaker.ejectionsOf(id).length > 0,
+      reliability: (task) => {
+        const health = this.breaker.stateOf(id, task && scopeOf(task));
+        if (health === 'healthy') return observed.hasProved ? RELIABILITY.proven : RELIABILITY.new;
+        return health === 'failing' ? RELIABILITY.failing : RELIABILITY.ejected;
+      },
       admits: (task) => this.#admits(worker, task),
     };
     if (isConnected && load === slots && load < loadMax) view.spareFor = this.#loans.get(id);

@@ -117,14 +117,14 @@ export class LivenessMonitor {
       const silentMs = heartbeats.silentMs(worker.id, nowMs);
       if (silentMs >= heartbeatTimeoutMs) this.#remove(worker, `no heartbeat for ${heartbeatTimeoutMs} ms`);
       else if (silentMs >= reassignTimeoutMs && this.#takeIdleWorker(worker.id, idleWorkers, taken, nowMs)) {
-        this.#remove(worker, `no heartbeat for ${reassignTimeoutMs} ms while another worker was idle`);
+        this.#remove(worker, `no heartbeat for ${reassignTimeoutMs} ms while another worker was idle`, true);
       }
     }
   }
 
-  #remove({ id: workerId, sessionId }: Pick<Worker, 'id' | 'sessionId'>, reason: string): void {
+  #remove({ id: workerId, sessionId }: Pick<Worker, 'id' | 'sessionId'>, reason: string, keepsPlace = false): void {
     this.#removing.add(workerId);
-    void this.#propose({ kind: 'worker_removed', workerId, sessionId, reason }).then(() =>
+    void this.#propose({ kind: 'worker_removed', workerId, sessionId, reason, keepsPlace }).then(() =>
       this.#removing.delete(workerId),
     );
   }

@@ -21,6 +21,9 @@ export interface CircuitView {
 
 export const NO_COST: CircuitView['cost'] = { keyBytes: 0, proofBytes: 0 };
 
+/** A worker without failures is `proven` once it has sent this leader a proof. `ejected` includes a worker on trial. */
+export const RELIABILITY = { ejected: 0, failing: 1, new: 2, proven: 3 };
+
 export interface TaskView extends CircuitView {
   readonly owner: string;
   /** Whether the task may go only to workers whose invitation names its owner. */
@@ -28,6 +31,8 @@ export interface TaskView extends CircuitView {
   readonly kind: string;
   /** See `FailureHistory.recent`. */
   readonly failures: readonly Failure[];
+  /** Whether the task has few attempts left. */
+  readonly isAtRisk?: boolean;
 }
 
 export interface WorkerView {
@@ -62,10 +67,8 @@ export interface WorkerView {
   readonly cachedCircuits: ReadonlySet<string>;
   /** Digests of the circuits whose keys are in the worker's memory. */
   readonly loadedCircuits: ReadonlySet<string>;
-  /** Whether the worker has sent this leader a proof, and has not failed since, apart from owners' circuits. */
-  readonly isProven: boolean;
-  /** Whether the worker is ejected or on trial, for any owner. */
-  readonly isEjected: boolean;
+  /** Returns the worker's `RELIABILITY` for a task, or the lowest for any task. */
+  readonly reliability: (task?: TaskView) => number;
   /** Returns whether the circuit breaker lets the worker receive the task. */
   readonly admits: (task: TaskView) => boolean;
 }
@@ -167,8 +170,11 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
   const candidates: SchedulingPolicy['candidates'] = (task, workers) => {
     const able = workers.filter((worker) => canRun(task, worker) && worker.admits(task));
     if (task.failures.length === 0) return able;
-    const best = Math.max(...able.map((worker) => retryTier(worker, task.failures)));
-    return able.filter((worker) => retryTier(worker, task.failures) === best);
+    const tier = Math.max(...able.map((worker) => retryTier(worker, task)));
+    const best = able.filter((worker) => retryTier(worker, task) === tier);
+    if (!task.isAtRisk || best[0]?.reliability(task) !== RELIABILITY.new) return best;
+    // No worker is proven. One that keeps crashing, perhaps under new IDs, is never the one that has run for longest.
+    return [best.reduce((a, b) => (isSenior(b, a) ? b : a))];
   };
 
   return {
@@ -195,15 +201,16 @@ export function createPolicy(options: PolicyOptions): SchedulingPolicy {
  * reconnecting workers, workers whose invitation has reported the task as unprovable, workers that failed the task (an
  * earlier failure ranks higher), and identities that reported the task as unprovable.
  *
- * After failing on two workers, a task waits for a proven worker, so that broken new workers cannot use up its attempts.
+ * A task that is at risk waits for the most reliable workers, so that broken ones cannot use up its attempts.
  */
-function retryTier(worker: WorkerView, failures: readonly Failure[]): number {
+function retryTier(worker: WorkerView, task: TaskView): number {
+  const { failures, isAtRisk } = task;
   const claims = failures.filter((failure) => failure.invitation === worker.invitation && claimsUnprovable(failure));
   if (claims.some(({ identity }) => identity === worker.identity)) return -failures.length;
   const index = failures.findIndex(({ workerId }) => workerId === worker.id);
   if (index >= 0) return -index;
-  const tier = worker.isConnected ? 2 + Number(worker.isProven && failures.length > 1) : 1;
-  return claims.length > 0 ? tier / 4 : tier;
+  const tier = worker.isConnected ? 2 + (isAtRisk ? worker.reliability(task) : 0) : 1;
+  return claims.length > 0 ? tier / 10 : tier;
 }
 
 export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircuits }: WorkerView): number {
@@ -213,7 +220,8 @@ export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircu
 
 function prefer(task: TaskView, a: WorkerView, b: WorkerView): boolean {
   if ((a.freeSlots === 0) !== (b.freeSlots === 0)) return a.freeSlots > 0;
-  if (task.failures.length > 0 && a.isProven !== b.isProven) return a.isProven;
+  const reliability = task.failures.length > 0 ? a.reliability(task) - b.reliability(task) : 0;
+  if (reliability !== 0) return reliability > 0;
   const locality = keyLocality(task.circuitDigest, a) - keyLocality(task.circuitDigest, b);
   if (locality !== 0) return locality > 0;
   const freeA = a.freeSlots / a.slots;

@@ -107,6 +107,8 @@ export const RESULT_BYTES_MAX = 32 * 1024 * 1024;
 export const SKIPPED_MAX = 4_096;
 /** Number of skipped tasks that await the confirmation of a fault, after which a pass reads no more such tasks. */
 const UNCONFIRMED_MAX = 64;
+/** Number of used attempts after which a task waits for a reliable worker. Until then, any worker can prove itself on it. */
+const AT_RISK_ATTEMPTS = 3;
 /** Number of skipped tasks that cost about as much as the query that finds a circuit blocked. */
 const BLOCKED_LOOKUP_ROWS = 64;
 /**
@@ -159,6 +161,7 @@ export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView
   cost,
   kind: row.payload.kind,
   failures: row.failures?.recent ?? [],
+  isAtRisk: row.attempt - (row.failures?.excused ?? 0) >= AT_RISK_ATTEMPTS,
 });
 
 export class Scheduler {

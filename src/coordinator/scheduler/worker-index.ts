@@ -17,6 +17,7 @@ import {
   isSenior,
   keyLocality,
   NO_COST,
+  RELIABILITY,
   type SchedulingPolicy,
   type TaskView,
   type WorkerView,
@@ -27,9 +28,8 @@ const SHORTLIST = 10;
 
 const newHeap = (): Heap<WorkerView> => new Heap(isSenior);
 
-/** Divides the workers into three tiers, so that those which a task cannot use do not hide the others. */
-const tierOf = ({ isConnected, isEjected, isProven }: WorkerView): number =>
-  isConnected && !isEjected ? 1 + Number(isProven) : 0;
+/** Divides the workers into tiers, so that those which a task cannot use do not hide the others. */
+const tierOf = ({ isConnected, reliability }: WorkerView): number => (isConnected ? reliability() : 0);
 
 /** The workers that support one kind of task. Each array has one heap for each tier. */
 interface KindIndex {
@@ -178,7 +178,7 @@ class Pool {
   constructor(policy: Policy, owner: string) {
     this.#policy = policy;
     this.#owner = owner;
-    const byTier = () => [newHeap(), newHeap(), newHeap()];
+    const byTier = () => Object.values(RELIABILITY).map(newHeap);
     for (const kind of TASK_KINDS)
       this.#kinds.set(kind, { byLoad: newHeap(), byFreeBytes: byTier(), bySize: byTier() });
   }

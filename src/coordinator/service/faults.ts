@@ -34,21 +34,18 @@ export function evaluateClaim(report: Failure, earlier: readonly Failure[], able
   return agreeing.length > 0 ? 'confirmed' : 'unconfirmed';
 }
 
-const CRASH_CODES: ReadonlySet<string> = new Set<ErrorCode>([
-  'prover_crashed',
-  'prover_timeout',
-  'out_of_memory',
-  'lease_expired',
-]);
+/** The errors with which a lease ends when its worker's process or prover fails as a whole. */
+export const CRASH_CODES: ReadonlySet<string> = new Set(['prover_crashed', 'out_of_memory', 'lease_expired']);
 
 /**
  * Returns whether a worker fault may have been caused by the circuit instead. An uploaded witness calculator can crash
  * or stall a prover thread or the whole worker process, and the leader cannot distinguish that from a faulty worker.
  */
 export const mayBeCircuitCrash = (
-  { fault, code }: Partial<Pick<Failure, 'fault' | 'code'>>,
+  { fault, code = '' }: Partial<Pick<Failure, 'fault' | 'code'>>,
   circuit: Pick<ScheduledVersion, 'owner'> | undefined,
-): boolean => circuit?.owner !== undefined && fault === 'worker' && CRASH_CODES.has(code ?? '');
+): boolean =>
+  circuit?.owner !== undefined && fault === 'worker' && (CRASH_CODES.has(code) || code === 'prover_timeout');
 
 /** Keeps a message within the 500 characters that the replicated state stores. */
 const CALLERS_CHARS_MAX = 280;

@@ -94,7 +94,8 @@ function decide(state: CoordinatorState, command: Command, index: number): State
     case 'worker_removed': {
       const { workerId, sessionId } = command;
       const isCurrent = sessionId === (state.workers.get(workerId)?.sessionId ?? 0);
-      if (isCurrent && isForgettable(state, workerId)) return revoke(state, workerId, command.reason, index);
+      if (isCurrent && !command.keepsPlace && isForgettable(state, workerId))
+        return revoke(state, workerId, command.reason, index);
       return removeWorker(state, command, index);
     }
     case 'worker_state':
@@ -399,7 +400,7 @@ function adoptOrphan(state: CoordinatorState, command: CommandOf<'task_orphaned'
   touch(state, taskId, index);
   const message = 'the lease exists in the database but not in the replicated state';
   const cause = { code: 'lease_expired', message, fault: 'infrastructure', retryable: true } as const;
-  return [settleFailure(task, cause, state.nowMs)];
+  return [settleFailure(task, cause, state)];
 }
 
 /**
@@ -429,7 +430,7 @@ function endLease(state: CoordinatorState, task: Task, cause: Cause, index: numb
   dropLease(state, task);
   const message = plainText(cause.message);
   const worker = state.workers.get(lease.workerId);
-  const outcome = settleFailure(task, { ...cause, message }, state.nowMs, worker);
+  const outcome = settleFailure(task, { ...cause, message }, state, worker);
   touch(state, lease.taskId, index);
   return [{ kind: 'lease_ended', lease, code: cause.code, fault: cause.fault, reported }, outcome];
 }
@@ -545,10 +546,10 @@ export function retryDelayMs(rule: RetryRule, attempt: number): number {
  * here, whether the worker reported a failure, the worker was removed, or the lease expired or was orphaned. The caller
  * must already have dropped the lease.
  */
-function settleFailure(task: Task, cause: Cause, nowMs: number, worker?: Worker): StateEvent {
+function settleFailure(task: Task, cause: Cause, { nowMs, index }: CoordinatorState, worker?: Worker): StateEvent {
   const taskId = task.spec.id;
   const { attempt } = task;
-  const excused = recordFailure(task, cause, worker);
+  const excused = recordFailure(task, cause, index, worker);
   task.epoch = null;
   task.assignedAtMs = null;
   if (cause.retryable && attempt - excused < task.retry.attemptsMax) {
@@ -575,11 +576,18 @@ function settleFailure(task: Task, cause: Cause, nowMs: number, worker?: Worker)
  * Adds a failure to the task's history. Returns the number of excused attempts, which do not count towards the attempt
  * limit.
  */
-function recordFailure(task: Task, { fault, code }: Cause, worker: Worker | undefined): number {
-  const { workerId, failures = { excused: 0, recent: [] } } = task;
+function recordFailure(task: Task, { fault, code }: Cause, index: number, worker: Worker | undefined): number {
+  const { workerId, epoch, failures = { excused: 0, recent: [] } } = task;
   const excused = Math.min(EXCUSED_ATTEMPTS_MAX, failures.excused + Number(fault !== 'worker'));
   const others = failures.recent.filter((failure) => failure.workerId !== workerId);
   const holder = worker && { identity: worker.identity, invitation: worker.invitation };
-  task.failures = { excused, recent: [...others, { workerId, ...holder, fault, code }].slice(-RECENT_FAILURES_MAX) };
+  const failure = {
+    workerId,
+    ...holder,
+    ...(claimsUnprovable({ fault }) && { epoch: epoch ?? 0, index }),
+    fault,
+    code,
+  };
+  task.failures = { excused, recent: [...others, failure].slice(-RECENT_FAILURES_MAX) };
   return excused;
 }

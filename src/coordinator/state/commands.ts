@@ -28,7 +28,14 @@ export type CommandBody =
       readonly hasJoined?: boolean;
     }
   /** End of a session. `sessionId` is 0 for an ephemeral worker that is not registered. */
-  | { readonly kind: 'worker_removed'; readonly workerId: string; readonly sessionId: number; readonly reason: string }
+  | {
+      readonly kind: 'worker_removed';
+      readonly workerId: string;
+      readonly sessionId: number;
+      readonly reason: string;
+      /** Whether an ephemeral worker stays joined, because it may not be dead. */
+      readonly keepsPlace?: boolean;
+    }
   | {
       readonly kind: 'worker_state';
       readonly workerId: string;

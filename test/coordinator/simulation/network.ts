@@ -182,8 +182,9 @@ export class Network {
         const worker = new SimulatedWorker(this, workerId, spec);
         this.workers.push(worker);
         const invitation = { secretHash: sha256Hex(spec.invitation ?? 'fleet'), expiresAtMs };
+        const terms = { uses: 10_000, limits: spec.limits, ...(spec.isEphemeral && { isEphemeral: true }) };
         if (!replica.state.invitations.has(invitation.secretHash))
-          await replica.propose({ kind: 'invitation_created', uses: 10_000, limits: spec.limits, ...invitation });
+          await replica.propose({ kind: 'invitation_created', ...terms, ...invitation });
         await replica.propose({ kind: 'worker_joined', workerId, keyFingerprint: workerId, ...invitation });
         worker.start();
         return worker;

@@ -33,6 +33,7 @@ export interface WorkerSpec {
   readonly invitation?: string;
   /** The limits of the invitation. */
   readonly limits?: WorkerLimits;
+  readonly isEphemeral?: true;
   /** Decides what the worker does with an assignment. If this returns undefined, the worker proves the tasks. */
   readonly misbehave?: ((task: SimulatedTask) => Misbehaviour | undefined) | undefined;
 }
