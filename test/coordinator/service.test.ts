@@ -139,6 +139,14 @@ describe('client certificate name check', () => {
     }
   });
 
+  it("a certificate that has another role than a worker's is rejected", () => {
+    const check = (OU: string | string[]) =>
+      requireCertificateName({ sslPeerCertificate: { subject: { CN: 'w', OU } } }, 'w');
+    for (const unit of ['zkraft-worker', 'proving team']) check(unit);
+    for (const unit of ['zkraft-server', 'zkraft-operator', ['team', 'zkraft-coordinator']])
+      assert.throws(() => check(unit), { code: 'forbidden', message: /--role worker/ });
+  });
+
   it('requireCertificateName accepts any worker ID on a connection without a client certificate', () => {
     requireCertificateName({}, 'any-worker');
   });

@@ -6,6 +6,7 @@ import { timingSafeEqual } from 'node:crypto';
 import type { Metadata } from '@grpc/grpc-js';
 import { invitationId, sha256, sha256Hex, workerIdPrefix, ZkraftError } from '../../common/index.ts';
 import { WORKER_KEY, WORKER_KEY_HEADER } from '../../common/rpc/index.ts';
+import { hasRole, ROLES, type SubjectFields } from '../../common/x509/index.ts';
 import type { CoordinatorState, Worker } from '../state/index.ts';
 
 /**
@@ -58,7 +59,7 @@ export interface TlsAuthContext {
   readonly sslPeerCertificate?: {
     readonly raw?: Buffer;
     readonly valid_to?: string;
-    readonly subject?: { readonly CN?: string | readonly string[] };
+    readonly subject?: SubjectFields;
   };
 }
 
@@ -124,12 +125,17 @@ export function requireWorkerId(state: CoordinatorState, caller: Caller, workerI
 
 /**
  * Throws `forbidden` unless the worker ID equals the prefix derived from the client certificate's common name,
- * optionally followed by a hyphen and a suffix. This check keeps a compromised worker from impersonating others. The
+ * optionally followed by a hyphen and a suffix, and the certificate has no other role. This check keeps a compromised worker from impersonating others. The
  * check is skipped if the call has no client certificate or no worker ID; request validation rejects a missing ID
  * later.
  */
 export function requireCertificateName(authContext: TlsAuthContext, workerId: string | undefined): void {
   if (authContext.sslPeerCertificate === undefined || workerId === undefined) return;
+  const role = ROLES.find((name) => name !== 'worker' && hasRole(authContext.sslPeerCertificate?.subject, name));
+  if (role !== undefined) {
+    const remedy = 'issue one with zkraft admin certs issue --role worker';
+    throw new ZkraftError('forbidden', `the client certificate has the role ${role}; ${remedy}`);
+  }
   const prefix = certificateName(authContext);
   if (prefix === '') {
     throw new ZkraftError(
