@@ -250,19 +250,34 @@ describe('ejection', () => {
     await network.finish(tasks, 15 * MINUTE);
   });
 
-  scenario('tasks that lost their workers twice spread over a new fleet beside a proven worker', async (network) => {
-    const circuit = network.circuit(MINUTE);
-    await network.join({});
-    await network.finish(network.submit('alice', circuit, 1), 2 * MINUTE);
-    const tasks = network.submit('alice', circuit, 20);
-    for (let i = 0; i < 2; i++) {
-      const workers = await network.join(...times(20));
-      await network.clock.sleep(10 * SECOND);
-      for (const worker of workers) worker.crash();
-      await network.clock.sleep(40 * SECOND);
-    }
-    await network.join(...times(20));
-    await network.finish(tasks, 70 * SECOND);
+  scenario(
+    'tasks that lost their workers three times spread over a new fleet beside a proven worker',
+    async (network) => {
+      const circuit = network.circuit(MINUTE);
+      await network.join({});
+      await network.finish(network.submit('alice', circuit, 1), 2 * MINUTE);
+      const tasks = network.submit('alice', circuit, 20);
+      for (let i = 0; i < 3; i++) {
+        const workers = await network.join(...times(20));
+        await network.clock.sleep(10 * SECOND);
+        for (const worker of workers) worker.crash();
+        await network.clock.sleep(40 * SECOND);
+      }
+      await network.join(...times(20));
+      await network.finish(tasks, 70 * SECOND);
+    },
+  );
+
+  scenario('ejected workers do not use up the attempts of tasks that the only healthy worker lost', async (network) => {
+    const [healthy, ...broken] = await network.join({ slots: 4 }, ...times(4, always('internal')));
+    const circuit = network.circuit(5 * SECOND);
+    for (let i = 0; i < 10 && !broken.every((worker) => network.isEjected(worker)); i++)
+      await network.finish(network.submit('alice', circuit, 12), 5 * MINUTE);
+    assert.ok(broken.every((worker) => network.isEjected(worker)));
+    const tasks = network.submit('alice', circuit, 4);
+    await network.clock.sleep(SECOND);
+    healthy.restart();
+    await network.finish(tasks, 10 * MINUTE);
   });
 
   scenario('faults that a worker reported together count once when they are refuted', async (network) => {
@@ -271,7 +286,7 @@ describe('ejection', () => {
     assert.deepEqual([worker.assignments.length, await network.count('ejections')], [7, 0]);
   });
 
-  scenario("a failed trial with an owner's circuit does not renew an ejection for other owners", async (network) => {
+  scenario("a failed trial with an owner's circuit renews the ejection only for that owner", async (network) => {
     const { decliner, tasks } = await ejectDecliner(network);
     for (const task of tasks.slice(1)) network.store.cancel(task);
     decliner.misbehave = ({ row }) => (row.owner === 'eve' ? 'prover_crashed' : undefined);
@@ -279,7 +294,10 @@ describe('ejection', () => {
     network.submit('eve', network.circuit(MINUTE, 'eve'), 10);
     await network.until(() => decliner.assignments.length > before, MINUTE);
     await network.finish(network.submit('bob', network.circuit(SECOND), 1), 5 * SECOND);
-    assert.equal(decliner.proofs, 1);
+    assert.deepEqual(
+      decliner.assignments.slice(before).map(({ owner }) => owner),
+      ['eve', 'bob'],
+    );
   });
 
   scenario('after a storage outage for all workers, the whole fleet resumes and no task fails', async (network) => {

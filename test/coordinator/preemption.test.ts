@@ -44,7 +44,7 @@ function fleetOf(slotsById: Record<string, number>, running: readonly Running[],
       isConnected: true,
     } as WorkerView;
   });
-  return { workers, holdings, reservations: [], weightOf: () => 1, ...rest };
+  return { workers, holdings, reservations: [], weightOf: () => 1, sparedMs: () => Number.POSITIVE_INFINITY, ...rest };
 }
 
 const BOB: TaskView = {

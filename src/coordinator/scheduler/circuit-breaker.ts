@@ -59,8 +59,9 @@ export class CircuitBreaker {
     if (epoch < Math.max(all.index, tally.index)) return 0;
     (isCrash ? all : tally).index = index;
     if (scope === undefined) return 0;
+    const state = this.stateOf(workerId, scope);
     tally.failures += 1;
-    if (tally.failures < FAILURES_MAX || this.stateOf(workerId, scope) === 'ejected' || !hasHealthyPeer()) return 0;
+    if (state === 'ejected' || (state !== 'trial' && tally.failures < FAILURES_MAX) || !hasHealthyPeer()) return 0;
     const ms = Math.min(EJECTION_MS.max, EJECTION_MS.first * 2 ** tally.ejections);
     if (ms < EJECTION_MS.max) tally.ejections += 1;
     tally.untilMs = this.#now() + ms;

@@ -47,6 +47,8 @@ export class Fleet {
   readonly #loans = new Map<string, string>();
   /** IDs of the workers for which the current pass has planned a trial task. */
   readonly #trials = new Set<string>();
+  /** The workers in service for each task of a pass. Each ejected worker would otherwise search the whole fleet. */
+  readonly #inService = new WeakMap<TaskView, Worker[]>();
 
   constructor(options: FleetOptions) {
     this.#options = options;
@@ -174,9 +176,9 @@ export class Fleet {
     if (isInService(worker) || (healthOf(worker) === 'trial' && !this.#hasTrial(worker.id))) return true;
     // An ejection must not stop a task that no other worker can run, or leave it to those that have failed it.
     const hasFailed = ({ identity }: Worker): boolean => task.failures.some((failure) => failure.identity === identity);
-    for (const other of this.#able(task))
-      if (isInService(other) && (hasFailed(worker) || !hasFailed(other))) return false;
-    return true;
+    const others = this.#inService.get(task) ?? [...this.#able(task)].filter(isInService);
+    this.#inService.set(task, others);
+    return !others.some((other) => hasFailed(worker) || !hasFailed(other));
   }
 
   #hasTrial(workerId: string): boolean {

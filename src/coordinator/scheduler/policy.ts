@@ -31,7 +31,7 @@ export interface TaskView extends CircuitView {
   readonly kind: string;
   /** See `FailureHistory.recent`. */
   readonly failures: readonly Failure[];
-  /** Whether the task has few attempts left. */
+  /** Whether the task has only one attempt left. */
   readonly isAtRisk?: boolean;
 }
 
@@ -207,6 +207,7 @@ function retryTier(worker: WorkerView, task: TaskView): number {
   const { failures, isAtRisk } = task;
   const claims = failures.filter((failure) => failure.invitation === worker.invitation && claimsUnprovable(failure));
   if (claims.some(({ identity }) => identity === worker.identity)) return -failures.length;
+  if (isAtRisk && worker.reliability(task) === RELIABILITY.ejected) return 0.5 - failures.length;
   const index = failures.findIndex(({ workerId }) => workerId === worker.id);
   if (index >= 0) return -index;
   const tier = worker.isConnected ? 2 + (isAtRisk ? worker.reliability(task) : 0) : 1;

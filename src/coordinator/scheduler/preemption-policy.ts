@@ -39,8 +39,8 @@ export interface Contention {
   /** The reservations of all workers, oldest first. */
   readonly reservations: readonly { readonly owner: string; readonly workerId: string }[];
   readonly weightOf: (owner: string) => number;
-  /** Returns the time since an owner was last preempted. By default, it is infinite. */
-  readonly sparedMs?: (owner: string) => number;
+  /** Returns the time since an owner was last preempted, which is infinite if this leader never did so. */
+  readonly sparedMs: (owner: string) => number;
 }
 
 export interface Preemption {
@@ -58,7 +58,7 @@ export interface Preemption {
  * worker's spare slot loses no work at all. It is available if the worker runs a slow assignment, and none of this owner.
  */
 export function choosePreemption(task: TaskView, contention: Contention): Preemption | undefined {
-  const { holdings, reservations, sparedMs = () => Number.POSITIVE_INFINITY } = contention;
+  const { holdings, reservations, sparedMs } = contention;
   const shares = new Shares(task.owner, contention);
   const hasSlot = shares.holdings.some(({ owner }) => owner === task.owner);
   if (hasSlot && !shares.hasRoom(task.owner)) return undefined;

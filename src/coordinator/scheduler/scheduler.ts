@@ -108,7 +108,7 @@ export const SKIPPED_MAX = 4_096;
 /** Number of skipped tasks that await the confirmation of a fault, after which a pass reads no more such tasks. */
 const UNCONFIRMED_MAX = 64;
 /** Number of used attempts after which a task waits for a reliable worker. Until then, any worker can prove itself on it. */
-const AT_RISK_ATTEMPTS = 3;
+const AT_RISK_ATTEMPTS = 4;
 /** Number of skipped tasks that cost about as much as the query that finds a circuit blocked. */
 const BLOCKED_LOOKUP_ROWS = 64;
 /**
