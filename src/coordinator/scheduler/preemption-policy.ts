@@ -21,6 +21,8 @@ export const OVERDUE_MS = 10_000;
  * restart the same long proof every time.
  */
 const LOSS_MAX = 0.05;
+/** Limit on that time if the waiting owner already has a slot, and so makes progress without a preemption. */
+const SPARED_MS_MAX = 600_000;
 
 /** The unfinished tasks of one assignment. They occupy one slot. */
 export interface Holding extends CircuitView {
@@ -67,6 +69,8 @@ export function choosePreemption(task: TaskView, contention: Contention): Preemp
   const isKept = (id: string) => reservations.some((claim) => claim.workerId === id && oldest.has(claim));
   const isReserved = (id: string) =>
     reservations.some(({ workerId, owner }) => workerId === id && owner !== task.owner);
+  const lossMsMax = (owner: string): number =>
+    LOSS_MAX * shares.slotsOf(owner) * (hasSlot ? Math.min(SPARED_MS_MAX, sparedMs(owner)) : sparedMs(owner));
   let best: Preemption | undefined;
   for (const worker of contention.workers) {
     if (!worker.isConnected) continue;
@@ -84,7 +88,7 @@ export function choosePreemption(task: TaskView, contention: Contention): Preemp
     for (const holding of due.toReversed()) {
       if (fits()) break;
       if (oldest.has(holding) || holding.owner === task.owner) continue;
-      if (lostMs([...victims, holding]) > LOSS_MAX * shares.slotsOf(holding.owner) * sparedMs(holding.owner)) continue;
+      if (lostMs([...victims, holding]) > lossMsMax(holding.owner)) continue;
       if (shares.exceeds(holding.owner, victims)) victims.push(holding);
     }
     if (fits() && (best === undefined || lostMs(victims) < lostMs(best.victims)))
