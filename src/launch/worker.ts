@@ -5,7 +5,6 @@ import { join, resolve } from 'node:path';
 import {
   checkBindAddress,
   isJoinToken,
-  isPortFree,
   type Logger,
   makePrivateDirectory,
   messageOf,
@@ -95,7 +94,8 @@ export async function launchWorker(
     keyDir: dir,
     access,
     rejoin: joined && ((signal) => joined.rejoin(signal)),
-    httpPort: await httpPortOf(config),
+    httpPort: config.get('metrics.port'),
+    mayMoveHttpPort: config.sourceOf('metrics.port') === 'default',
     unjoinedDir: hasNetwork ? undefined : resolve(config.get('data.dir')),
     ...dependencies.display,
     ...dependencies.limits,
@@ -154,12 +154,6 @@ function joinTokenOf(config: Config): string {
     'a worker that joins with a token gets its certificate from the coordinator; unset tls.cert_file or omit the token',
     { field: 'tls.cert_file' },
   );
-}
-
-/** Returns 0 if the default port is taken, so that a worker also starts beside `zkraft dev` or another worker. */
-async function httpPortOf(config: Config): Promise<number> {
-  const port = config.get('metrics.port');
-  return config.sourceOf('metrics.port') === 'default' && !(await isPortFree(port)) ? 0 : port;
 }
 
 /** Throws the error with which `launchWorker` would reject the settings, without opening anything. */

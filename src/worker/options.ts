@@ -52,6 +52,8 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly rejoin?: ((signal: AbortSignal) => Promise<boolean>) | undefined;
   /** Port of the health and metrics endpoints. Default: they are not served. */
   readonly httpPort?: number;
+  /** Whether to take any free port if `httpPort` is in use, as beside `zkraft dev` or another worker. */
+  readonly mayMoveHttpPort?: boolean;
   /** Host name shown to operators. Default: `os.hostname()`. */
   readonly hostName?: string;
   /** The data directory, if the worker has neither joined a network nor been given one. It says so if it cannot connect. */

@@ -243,12 +243,13 @@ class RunningWorker implements Worker {
   }
 
   async start(): Promise<void> {
-    const { 'metrics.host': httpHost, httpPort, coordinatorAddresses } = this.#options;
-    if (this.#http !== undefined && httpPort !== undefined) {
-      this.#listening = await listenHttp(this.#http, {
-        host: httpHost,
-        port: httpPort,
-        portSetting: 'metrics.port',
+    const { 'metrics.host': httpHost, httpPort, mayMoveHttpPort, coordinatorAddresses } = this.#options;
+    const http = this.#http;
+    if (http !== undefined && httpPort !== undefined) {
+      const listen = (port: number) => listenHttp(http, { host: httpHost, port, portSetting: 'metrics.port' });
+      this.#listening = await listen(httpPort).catch((error: unknown) => {
+        if (mayMoveHttpPort && ZkraftError.from(error).code === 'port_in_use') return listen(0);
+        throw error;
       });
     }
     await this.#circuits.scanCache();

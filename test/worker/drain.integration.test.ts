@@ -6,6 +6,7 @@ import type { Lease } from '../../src/common/rpc/index.ts';
 import { WORKER_METRICS, type Worker } from '../../src/worker/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import type { FakeCoordinator } from '../support/fake-coordinator.ts';
+import { freePort } from '../support/free-port.ts';
 import { assignmentFor, fakeProver, gatedProver, type StartOverrides } from '../support/worker-fixtures.ts';
 import { circuit, coordinatorWithCircuit, registeredWorker } from './support.ts';
 
@@ -238,6 +239,14 @@ describe('worker HTTP endpoints', () => {
     }
     assert.match(text, /worker_stage_duration_seconds_count\{stage="prove"\} 1/);
     assert.match(text, /nodejs_eventloop_lag_seconds/);
+  });
+
+  it('workers that start together move from a default port that is in use, but not from a configured one', async () => {
+    const httpPort = await freePort();
+    const both = await Promise.all(['w1', 'w2'].map((id) => worker({ id, httpPort, mayMoveHttpPort: true })));
+    assert.deepEqual(both.map(({ httpUrl }) => httpUrl?.endsWith(`:${httpPort}`)).sort(), [false, true]);
+    for (const started of both) assert.equal((await get(started, '/livez')).status, 200);
+    await assert.rejects(worker({ httpPort }), { code: 'port_in_use' });
   });
 
   it('a worker with metrics disabled serves only the health endpoints', async () => {
