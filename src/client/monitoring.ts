@@ -29,8 +29,7 @@ function gatewayProblem(error: ZkraftError): Problem {
     return { ...base, summary: "The gateway's certificate is not from a trusted CA", remedy, command };
   }
   if (fault === undefined) {
-    const remedy =
-      'Check the URL and the connection, and start the gateway. Other gateways of the network may still work.';
+    const remedy = 'Check the URL and the connection, and start the gateway or use another one of the network.';
     return { ...base, summary: 'The gateway is unreachable', remedy };
   }
   return {

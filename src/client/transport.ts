@@ -8,7 +8,15 @@
  * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.
  */
-import { backoffMs, type ErrorCode, isErrorCode, systemCodeOf, timerMs, ZkraftError } from '../common/core.ts';
+import {
+  backoffMs,
+  certificateFault,
+  type ErrorCode,
+  isErrorCode,
+  systemCodeOf,
+  timerMs,
+  ZkraftError,
+} from '../common/core.ts';
 import { GatewaySelector } from './gateways.ts';
 import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './types.ts';
 import { jsonOf } from './values.ts';
@@ -457,7 +465,10 @@ export function noResponse({ origin }: URL, cause: unknown, isTimeout: boolean):
     const message = `${origin} did not send a complete response before the request timed out; check the gateway and the network, then retry`;
     return new ZkraftError('request_timeout', message, { cause });
   }
-  const message = `${origin} cannot be reached or the connection was lost${reasonOf(cause)}; is the gateway running there?`;
+  const message =
+    certificateFault({ cause }) === 'untrusted'
+      ? `the certificate of ${origin} is not from a trusted CA, or the CA does not permit that name${reasonOf(cause)}; give the current CA certificate to zkraft login --ca-file, or to a Node.js program in NODE_EXTRA_CA_CERTS`
+      : `${origin} cannot be reached or the connection was lost${reasonOf(cause)}; check that the gateway is running there`;
   return new ZkraftError('gateway_unavailable', message, { field: 'url', cause });
 }
 

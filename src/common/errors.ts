@@ -108,10 +108,13 @@ export function invariant(condition: unknown, message: string): asserts conditio
 export const systemCodeOf = (thrown: unknown): unknown => (thrown as { code?: unknown } | null | undefined)?.code;
 
 /** Returns why `fetch` rejected a server's certificate, if that caused `error`. Browsers do not give the reason. */
-export function certificateFault(error: ZkraftError): 'untrusted' | 'expired' | undefined {
+export function certificateFault(error: { readonly cause?: unknown }): 'untrusted' | 'expired' | undefined {
   const code = String(systemCodeOf((error.cause as Error | undefined)?.cause));
   if (code === 'CERT_HAS_EXPIRED') return 'expired';
-  return /UNABLE_TO_(GET|VERIFY)|SELF_SIGNED/.test(code) ? 'untrusted' : undefined;
+  // Node.js has no name for a violation of the CA's name constraints, and reports it as UNSPECIFIED.
+  return /UNABLE_TO_(GET|VERIFY)|SELF_SIGNED|CERT_SIGNATURE_FAILURE|SUBTREE_VIOLATION|UNSPECIFIED/.test(code)
+    ? 'untrusted'
+    : undefined;
 }
 
 /** Returns the message of an `Error`, or any other thrown value as a string. */

@@ -365,7 +365,7 @@ describe('SDK transport', () => {
     const { port } = closedServer.address() as AddressInfo;
     await new Promise((resolve) => closedServer.close(resolve));
     const unreachable = client({ url: `http://127.0.0.1:${port}`, retry: { retriesMax: 1, initialMs: 1 } });
-    await rejects(unreachable.circuits(), 'gateway_unavailable', /is the gateway running/);
+    await rejects(unreachable.circuits(), 'gateway_unavailable', /check that the gateway is running/);
   });
 
   it('the client retries a request that times out, and rejects with request_timeout if the last retry also times out', async (t) => {

@@ -6,6 +6,8 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from '
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { callRaft } from '../../src/cli/raft-calls.ts';
+import { constrainCa } from '../../src/common/x509/index.ts';
+import { caFiles, nodeCaFile, readCa } from '../../src/dev/certs/index.ts';
 import { eventually } from '../store/support.ts';
 import { MAIN, zkraft } from '../support/cli.ts';
 import { startEgressProxy } from '../support/egress-proxy.ts';
@@ -47,6 +49,10 @@ it('one command starts a copied folder, and the first API key and the private CA
   const key = { ZKRAFT_API_KEY: readFileSync(join(dir, 'out/operator/api-key'), 'utf8').trim() };
   assert.match((await run(login, key)).stderr, /not from a trusted CA.*--ca-file/);
   assert.match((await run(`status --url https://127.0.0.1:${port}`)).stdout, /not from a trusted CA.*--ca-file/s);
+  // A client's copy of the CA from before a host was added does not permit that host's name.
+  const ca = await readCa({ ...caFiles(join(dir, 'out/operator')), certFile: nodeCaFile(join(dir, 'out/operator')) });
+  writeFileSync(join(dir, 'old.crt'), await constrainCa(ca, ['10.0.0.1'], new Date()));
+  assert.match((await run(`${login} --ca-file old.crt`, key)).stderr, /not from a trusted CA.*--ca-file/);
   assert.match(await succeed(`${login} --ca-file out/operator/ca.crt`, key), /as operator \(admin, access\)/);
   await eventually(async () => assert.match(await succeed('admin workers invite'), /^zkraft worker --join zkj1\./));
   const { code, stdout, stderr } = await run('status', { ZKRAFT_API_KEY: 'wrong' });

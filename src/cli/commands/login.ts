@@ -74,7 +74,7 @@ export const login = defineCommand(
 
 function checkTrust(error: ZkraftError, url: string): void {
   if (certificateFault(error) !== 'untrusted') return;
-  const message = `the certificate of ${url} is not from a trusted CA; name the CA's certificate with --ca-file`;
+  const message = `the certificate of ${url} is not from a trusted CA, or the CA does not permit that name; name the current CA certificate with --ca-file`;
   throw new ZkraftError('usage', message, { field: 'ca-file', cause: error });
 }
 
