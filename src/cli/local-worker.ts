@@ -39,7 +39,7 @@ export async function readLocalWorker(
     };
   }
   const advice = workerAdvice(
-    `The worker in ${dataDir} is not running, or is still starting or joining.`,
+    `The worker in ${dataDir} is not running, or is still starting, joining or waiting for a place.`,
     'Read its log. Start its service, or run this command with your usual options:',
     `zkraft worker --data-dir ${/^[\w./-]+$/.test(dataDir) ? dataDir : JSON.stringify(dataDir)}`,
   );

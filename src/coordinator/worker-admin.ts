@@ -202,7 +202,7 @@ export class WorkerAdmin {
     if (secretHash === undefined) {
       throw new ZkraftError(
         'worker_not_found',
-        `worker ${workerId} did not join with a token, or is already revoked; to block another worker, run zkraft admin workers quarantine ${workerId}`,
+        `worker ${workerId} did not join with a token, or is already revoked; to block another worker, run zkraft admin workers quarantine ${workerId}, and to cancel an invitation, zkraft admin workers uninvite ID`,
         { field: 'id' },
       );
     }

@@ -39,7 +39,10 @@ const init = defineCommand(
   'Write the settings, certificates, secrets and systemd units of a cluster on several hosts',
   (yargs) =>
     yargs
-      .option('hosts', stringOption('Comma-separated names or IP addresses of all hosts: 1, 3, 5 or 7'))
+      .option(
+        'hosts',
+        stringOption('Comma-separated names or IP addresses of all hosts; a new cluster has 1, 3, 5 or 7'),
+      )
       .option('database-url', stringOption('URL of a PostgreSQL database, which may be empty [env: DATABASE_URL]'))
       .option('out', {
         ...stringOption('Directory for one folder per host and one for the operator'),
@@ -122,7 +125,10 @@ function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
             ({ raftAddress }) => `  zkraft admin raft add-peer ${raftAddress} --config ${own('settings.yaml')}`,
           ),
         )),
-    ...section('These folders have changed. To apply that, restart one host at a time:', updated.map(startOf)),
+    ...section(
+      `These folders have changed. ${added.length > 0 ? 'The new host needs no restart of the others; to apply further changes' : 'To apply that'}, restart one host at a time:`,
+      updated.map(startOf),
+    ),
   ];
 }
 

@@ -9,6 +9,7 @@ import {
   invitationName,
   plural,
   systemCodeOf,
+  ZkraftError,
 } from '../../../common/index.ts';
 import { commandGroup } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
@@ -83,7 +84,10 @@ const invite = gatewayCommand(
       await writeFile(out, `${token}\n`, { mode: 0o600, flag: 'wx' }).catch(async (error: unknown) => {
         // Nobody has seen the token, so it is harmless if the caller lacks the scope to cancel it.
         await client.cancelInvitation(invitation.id).catch(() => {});
-        throw diskFailure(error, `--out ${out}`, systemCodeOf(error) === 'EEXIST' ? 'file_exists' : 'usage');
+        if (systemCodeOf(error) !== 'EEXIST') throw diskFailure(error, `--out ${out}`, 'usage');
+        throw new ZkraftError('file_exists', `--out ${out} already exists; delete the file or choose another name`, {
+          field: 'out',
+        });
       });
       await hideFromGit(out);
     }
@@ -133,7 +137,9 @@ const uninvite = gatewayCommand(
     ),
   async ({ id }, { client, terminal, signal }) => {
     await client.cancelInvitation(id, { signal });
-    terminal.result({ success: true, invitation_id: id }, [`Invitation ${id} is cancelled.`]);
+    terminal.result({ success: true, invitation_id: id }, [
+      `Invitation ${id} is cancelled. If it was ephemeral, its workers are revoked.`,
+    ]);
   },
 );
 
