@@ -1,6 +1,8 @@
 /** The API clients of a chaos run. Each has its own key, and records all responses in the run's history. */
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, type ClientOptions, createClient } from '../../src/client/index.ts';
+import { ZkraftError } from '../../src/common/index.ts';
 import { newApiKey } from '../../src/store/index.ts';
 import type { Network } from '../support/network/network.ts';
 import type { History } from './history.ts';
@@ -37,9 +39,16 @@ export class Clients {
     return this.connect('admin', key).client;
   }
 
-  /** Creates a key. A retry may leave a second key, which nobody uses. */
+  /** Creates a key. The SDK does not repeat that request, because a retry may leave a second key. Nobody uses that one. */
   async createKey(admin: Client, name: string) {
-    return await admin.createKey({ name }, PERSISTENT.retry);
+    for (;;) {
+      try {
+        return await admin.createKey({ name });
+      } catch (error) {
+        if (!ZkraftError.from(error).retryable) throw error;
+        await sleep(PERSISTENT.retry.initialMs);
+      }
+    }
   }
 
   connect(name: string, apiKey: string, gatewayUrls = this.network.gatewayUrls): Owner {
