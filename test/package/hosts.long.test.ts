@@ -243,7 +243,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
       await assert.rejects(get(TRUST, 'https', 7000), CLOSED);
     }
     const leader = await settled();
-    const stranger = `zkraft worker --worker-coordinator-address ${leader}:9090 --tls-ca-file cluster/operator/ca.crt`;
+    const stranger = `zkraft worker --data-dir stranger --worker-coordinator-address ${leader}:9090 --tls-ca-file cluster/operator/ca.crt`;
     await assert.rejects(operator.run(`exec ${stranger}`), /exit code 2.*unauthenticated/s);
   });
 
