@@ -149,7 +149,8 @@ export async function warmThreads(threads: ProvingThreads, target: WarmTarget, s
   const idle = circuit?.witnessLimits ? 1 : Math.max(1, wanted - threads.running - threads.waiting);
   const limits = { signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: circuit !== undefined };
   const warm = () => runUntilReleased(threads, { kind: 'warm', ...target }, limits);
-  await Promise.all(Array.from({ length: idle }, warm));
+  const calls = Array.from({ length: idle }, warm);
+  await Promise.all(calls).finally(() => Promise.allSettled(calls));
 }
 
 /**

@@ -176,6 +176,15 @@ class WorkloadRun {
   }
 }
 
+it('a warm-up in which one thread crashes ends only after its other calls', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const circuits = [{ domainSize: 2 ** 17, owner: 'a', calculatorBytes: 0, coefficientBytes: 0 }];
+  const jobs = [{ kind: 'warm', circuit: 0, items: 1, arrival: 0, cancelAfter: null }];
+  const limits = { threads: 32, circuitsMax: 1, tableBytesMax: 4 * MIB, memoryFactor: 1, addressFactor: 1.3 };
+  for (let seed = 0; seed < 50; seed++)
+    await new WorkloadRun({ ...limits, circuits, jobs, streams: [], crashPercent: 10, seed } as Workload, {}).run();
+});
+
 it('every job ends once and is not starved, and memory is never overcommitted, shared, leaked or freed with a secret [mutant:failed-area-not-wiped] [mutant:failed-scratch-not-wiped] [mutant:area-freed-before-exit] [mutant:large-job-starved]', async (t) => {
   // After a failure, the timeouts of the waiting jobs must not keep the process alive.
   t.mock.timers.enable({ apis: ['setTimeout'] });
