@@ -9,6 +9,7 @@ import { type Client, createClient } from '../../src/client/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { JoinedIdentity } from '../../src/worker/index.ts';
 import { start, zkraft } from '../support/cli.ts';
+import { hostileCircuit } from '../support/hostile-calculators.ts';
 import { ClusterUnderTest } from '../support/network/cluster-up.ts';
 import { send } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
@@ -21,6 +22,9 @@ let client: Client;
 before(async () => {
   cluster = await ClusterUnderTest.start(4, '--workers', '0');
   client = createClient({ url: cluster.gatewayUrl });
+  // The circuit's own cost would give its leases only the shortest deadline, of 60 s.
+  const { zkey, wasm } = await hostileCircuit('honest');
+  await client.addCircuit({ circuit_id: 'product', zkey, wasm, timeout: '2m' });
 });
 after(() => cluster?.remove());
 
@@ -42,14 +46,14 @@ function startWorker(t: TestContext, token: string, ...flags: string[]) {
 }
 
 /** Starts a worker whose prover sleeps for 65 s before it runs snarkjs, and sends it SIGTERM during a proof. */
-async function stopDuringProof(t: TestContext, token: string, leaf: string) {
-  const marker = join(root, `slow-${leaf}`);
+async function stopDuringProof(t: TestContext, token: string, a: string) {
+  const marker = join(root, `slow-${a}`);
   const script = 'if [ -e "$0" ]; then touch "$0.started"; sleep 65; fi; exec "$@"';
   const snarkjs = [process.execPath, snarkjsCli(), 'groth16', 'prove', '{zkey}', '{wtns}', '{proof}', '{public}'];
   const command = JSON.stringify(['sh', '-c', script, marker, ...snarkjs]);
   const worker = await startWorker(t, token, '--backend', 'command', '--zkp-command', command).untilReady();
   writeFileSync(marker, '');
-  const { task_id: taskId } = await client.submitMerkleTask({ leaves: [leaf], leaf_index: 0, depth: 4 });
+  const { task_id: taskId } = await client.submitProof({ circuit_id: 'product', input: { a, b: '7' } });
   await until(() => existsSync(`${marker}.started`));
   worker.signal('SIGTERM');
   await until(() => /waits for 1 running proof/.test(worker.stdout + worker.stderr));
