@@ -133,7 +133,7 @@ export function requireCertificateName(authContext: TlsAuthContext, workerId: st
   if (authContext.sslPeerCertificate === undefined || workerId === undefined) return;
   const role = ROLES.find((name) => name !== 'worker' && hasRole(authContext.sslPeerCertificate?.subject, name));
   if (role !== undefined) {
-    const remedy = 'issue one with zkraft admin certs issue --role worker';
+    const remedy = 'issue one with zkraft admin certs issue NAME --role worker';
     throw new ZkraftError('forbidden', `the client certificate has the role ${role}; ${remedy}`);
   }
   const prefix = certificateName(authContext);
