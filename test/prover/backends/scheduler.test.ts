@@ -1,6 +1,7 @@
 /** Tests the order of jobs and calls in the real scheduler and `wasm` backend, on the threads of model-threads.ts. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { BATCH_WINDOW } from '../../../src/prover/backends/backend.ts';
 import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
 import type { SharedCircuit } from '../../../src/prover/backends/shared-circuits.ts';
@@ -131,8 +132,14 @@ for (const [name, start] of Object.entries({
     const old = Array.from(model.memories.values(), ({ memory }) => new WeakRef(memory));
     const jobs = [start(model), prove(model, greedy)];
     await model.runExcept(() => model.replacements > 0);
-    collectGarbage();
-    const outcome = [model.replacements, model.scheduler.waiting, old.some((memory) => memory.deref())];
+    // The engine itself can hold an object for a moment, so one collection is not enough. The jobs do not advance meanwhile.
+    let isAlive = true;
+    for (let i = 0; i < 20 && isAlive; i++) {
+      await sleep(10 * i);
+      collectGarbage();
+      isAlive = old.some((memory) => memory.deref());
+    }
+    const outcome = [model.replacements, model.scheduler.waiting, isAlive];
     await finish(model, ...jobs);
     assert.deepEqual(outcome, [1, 1, false]);
   });
