@@ -14,7 +14,10 @@ export interface Budget {
 const MIB = 1024 * 1024;
 /** Memory reserved for the main thread, gRPC, the keys of loaded circuits and V8 overhead. */
 const RESERVED_BYTES = 384 * MIB;
-/** Memory reserved for each thread after the first, including the spare one: its V8 heap, its inputs and its cached witness calculators. */
+/**
+ * Memory reserved for each thread after the first: its V8 heap, its inputs and its cached witness calculators. A worker
+ * has one thread for each slot, and one for its spare slot.
+ */
 const THREAD_BYTES = 64 * MIB;
 /**
  * Memory per proving thread, for its V8 heap, the proving key and the witness calculator. The snarkjs backend gives the

@@ -77,7 +77,7 @@ export class CircuitBreaker {
     this.#records.delete(workerId);
   }
 
-  /** Returns a worker's state in a scope, or its worst state in any. A `failing` worker still receives tasks. */
+  /** Returns a worker's state in `scope`, or without it, the worst over all scopes. A `failing` worker still gets tasks. */
   stateOf(workerId: string, scope?: string): 'healthy' | 'failing' | 'ejected' | 'trial' {
     const failed = this.#tallies(workerId, scope).filter(({ failures }) => failures > 0);
     if (failed.length === 0) return 'healthy';

@@ -67,7 +67,7 @@ export interface WorkerView {
   readonly cachedCircuits: ReadonlySet<string>;
   /** Digests of the circuits whose keys are in the worker's memory. */
   readonly loadedCircuits: ReadonlySet<string>;
-  /** Returns the worker's `RELIABILITY` for a task, or the lowest for any task. */
+  /** Returns the worker's `RELIABILITY` for a task. Without a task, returns the lowest value over all owners. */
   readonly reliability: (task?: TaskView) => number;
   /** Returns whether the circuit breaker lets the worker receive the task. */
   readonly admits: (task: TaskView) => boolean;

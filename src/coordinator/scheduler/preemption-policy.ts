@@ -21,7 +21,7 @@ export const OVERDUE_MS = 10_000;
  * restart the same long proof every time.
  */
 const LOSS_MAX = 0.05;
-/** Limit on that time if the waiting owner already has a slot, and so makes progress without a preemption. */
+/** Limit on the time that counts towards `LOSS_MAX`, if the waiting owner already has a slot and so makes progress. */
 const SPARED_MS_MAX = 600_000;
 
 /** The unfinished tasks of one assignment. They occupy one slot. */
