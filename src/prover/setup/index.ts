@@ -11,6 +11,7 @@ export {
   setUpCircuit,
 } from './circuit-setup.ts';
 export { type CircomSource, type CompiledCircuit, type CompileOptions, compileCircuit } from './compile.ts';
+export { type HermezFile, hermezFileFor, recognizePtau } from './hermez.ts';
 export { phase2Setup } from './phase2.ts';
 export {
   type SetupProgress,
