@@ -12,6 +12,7 @@ import {
   nextCursor,
   pageCursor,
   pageLimit,
+  ptauFile,
   successResponse,
   time,
   trustedSetup,
@@ -80,6 +81,7 @@ const versionFields = {
   }),
   is_default: Type.Boolean({ description: 'whether tasks without a circuit_version use this version' }),
   trusted_setup: trustedSetup,
+  ptau_file: ptauFile,
   verification_key_id: Type.String({ description: 'SHA-256 of the verification key' }),
   created_at: time('time at which the version was added'),
 };
@@ -102,6 +104,15 @@ const circuit = Type.Object(
     contributions: Type.Optional(Type.Integer({ description: 'number of contributions that the proving key records' })),
     ptau_digest: Type.Optional(
       Type.String({ description: 'SHA-256 of the powers-of-tau file against which the key was verified' }),
+    ),
+    ceremony_ptau: Type.Object(
+      {
+        power: Type.Integer({ description: 'the circuit needs at least 2^power powers of tau' }),
+        name: Type.String(),
+        url: Type.String(),
+        blake2b: Type.String({ description: 'BLAKE2b-512 of the file, in hexadecimal' }),
+      },
+      { description: 'the smallest public Hermez file from which a ceremony for this circuit can start' },
     ),
     inputs: Type.Optional(
       Type.Array(

@@ -92,6 +92,12 @@ export const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
   description:
     'origin of the circuit keys; with single-party, the party that generated the keys could have retained the secrets needed to forge proofs',
 });
+export const ptauFile = Type.Optional(
+  Type.String({
+    description:
+      "the key's powers-of-tau file: the name of a public Hermez file, or unrecognized for any other file, whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key",
+  }),
+);
 
 export const METADATA_VALUE_BYTES_MAX = 256;
 /** Builds the schema of a task's metadata. The pattern of a value excludes what PostgreSQL or a terminal would interpret. */

@@ -1,10 +1,11 @@
 /** Compiles a circom file and generates development keys, for `setup --circom` and `circuits add --circom`. */
 import { mkdir, open, writeFile } from 'node:fs/promises';
 import { relative, resolve } from 'node:path';
-import { plural, ZkraftError } from '../common/index.ts';
+import { plural, type SetupStatus, UNRECOGNIZED_PTAU, UNRECOGNIZED_PTAU_RISK, ZkraftError } from '../common/index.ts';
 import { writeJson, writeOut } from './inputs.ts';
 import { stringOption, usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
+import type { Terminal } from './terminal.ts';
 
 const levelOption = (describe: string, ...conflicts: string[]) =>
   ({ type: 'boolean', describe, conflicts, implies: 'circom' }) as const;
@@ -50,6 +51,10 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
 
 export const DEVELOPMENT_KEYS =
   'these keys are for development only, because the machine that generated them could forge proofs; for production, use a key from a ceremony';
+
+export function warnOfPtau(terminal: Terminal, { ptau_file: file }: SetupStatus): void {
+  if (file === UNRECOGNIZED_PTAU) terminal.warn(`${UNRECOGNIZED_PTAU_RISK} See docs/guides/production-keys.md.`);
+}
 
 /** The files of one circuit in a directory. */
 export class CircomBuild {

@@ -1,8 +1,8 @@
 /** The flag and the output that `zkraft submit` and `zkraft prove` share for jobs. */
 import { resolve } from 'node:path';
 import type { JobSummary } from '../client/node.ts';
-import { plural } from '../common/index.ts';
-import { DEVELOPMENT_KEYS } from './circom-build.ts';
+import { plural, setupLabel } from '../common/index.ts';
+import { DEVELOPMENT_KEYS, warnOfPtau } from './circom-build.ts';
 import type { Terminal } from './terminal.ts';
 
 export const RESTART_OPTION = {
@@ -22,7 +22,7 @@ export function reportJob(terminal: Terminal, job: JobSummary, fields: object, r
     `${provedNow} proved now, ${kept} kept${origin}. Proofs for ${proved} of ${total} ${total === 1 ? 'row' : 'rows'} are in ${results}.`,
   ];
   if (circuit) {
-    lines.push(`Circuit ${circuit.circuit_id}, version ${circuit.circuit_version}, setup: ${circuit.trusted_setup}`);
+    lines.push(`Circuit ${circuit.circuit_id}, version ${circuit.circuit_version}, setup: ${setupLabel(circuit)}`);
   }
   for (const { tree_id: id, version, root } of trees) {
     lines.push(`Tree ${id}, version ${version}${root ? `, root ${root}` : ''}`);
@@ -46,5 +46,6 @@ export function reportJob(terminal: Terminal, job: JobSummary, fields: object, r
   const counts = { total, proved, proved_now: provedNow, kept, failed, failures };
   terminal.result({ success, ...counts, ...circuit, trees, warnings, results, previous, ...fields }, lines);
   if (circuit?.trusted_setup === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
+  if (circuit) warnOfPtau(terminal, circuit);
   return success ? 0 : 1;
 }

@@ -68,6 +68,11 @@ export interface Circuit {
    * secrets needed to forge proofs.
    */
   trusted_setup: TrustedSetup;
+  /**
+   * The key's powers-of-tau file: the name of a public Hermez file, or unrecognized for any other file,
+   * whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key.
+   */
+  ptau_file?: string;
   /** SHA-256 of the verification key. */
   verification_key_id: string;
   /** Time at which the version was added (UTC). */
@@ -82,6 +87,15 @@ export interface Circuit {
   contributions?: number;
   /** SHA-256 of the powers-of-tau file against which the key was verified. */
   ptau_digest?: string;
+  /** The smallest public Hermez file from which a ceremony for this circuit can start. */
+  ceremony_ptau: {
+    /** The circuit needs at least 2^power powers of tau. */
+    power: number;
+    name: string;
+    url: string;
+    /** BLAKE2b-512 of the file, in hexadecimal. */
+    blake2b: string;
+  };
   /** The signals of a complete input; absent for a built-in circuit, and if they are unknown. */
   inputs?: {
     /** Absent if the registration did not supply the name. */
@@ -168,6 +182,11 @@ export interface CircuitVersion {
    * secrets needed to forge proofs.
    */
   trusted_setup: TrustedSetup;
+  /**
+   * The key's powers-of-tau file: the name of a public Hermez file, or unrecognized for any other file,
+   * whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key.
+   */
+  ptau_file?: string;
   /** SHA-256 of the verification key. */
   verification_key_id: string;
   /** Time at which the version was added (UTC). */
@@ -1237,6 +1256,11 @@ export interface TaskOrBatchFields {
    * secrets needed to forge proofs.
    */
   trusted_setup?: TrustedSetup;
+  /**
+   * The key's powers-of-tau file: the name of a public Hermez file, or unrecognized for any other file,
+   * whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key.
+   */
+  ptau_file?: string;
   /** SHA-256 of the verification key for this proof. */
   verification_key_id?: string;
   /** Path of that key, valid after a key rotation. */

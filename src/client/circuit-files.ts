@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdtemp, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { declarationOf, diskFailure, makeDirectory, ZkraftError } from '../common/index.ts';
+import { declarationOf, diskFailure, makeDirectory, pickSetupStatus, ZkraftError } from '../common/index.ts';
 import type { Circuit } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import type { CallOptions, CircuitClient, CircuitFileName, NewCircuit } from './types.ts';
@@ -71,7 +71,7 @@ const OPTIONAL_FILES = ['circuit.r1cs', 'Verifier.sol', SAMPLE];
 
 /** The contents of `circuit.json`. */
 interface ExportDescription
-  extends Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup' | 'files'>,
+  extends Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup' | 'ptau_file' | 'files'>,
     Pick<NewCircuit, 'signal_declarations' | 'public_inputs' | 'timeout'> {
   /** The names of the files that the export wrote. */
   readonly exported: readonly string[];
@@ -151,9 +151,17 @@ export async function exportCircuit(
 const jsonText = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`;
 
 function describeExport(circuit: Circuit, exported: readonly string[]): ExportDescription {
-  const { circuit_id, circuit_version, trusted_setup, files, timeout_ms: timeoutMs } = circuit;
+  const { circuit_id, circuit_version, files, timeout_ms: timeoutMs } = circuit;
   const timeout = timeoutMs === undefined ? undefined : `${timeoutMs}ms`;
-  return { circuit_id, circuit_version, trusted_setup, ...signalNames(circuit), timeout, files, exported };
+  return {
+    circuit_id,
+    circuit_version,
+    ...pickSetupStatus(circuit),
+    ...signalNames(circuit),
+    timeout,
+    files,
+    exported,
+  };
 }
 
 /** Returns the fields of a registration that give the same names. Declarations cannot skip a signal without a name. */
@@ -211,7 +219,7 @@ export async function readExport(
   directory: string,
   { signal, onProgress }: ExportOptions = {},
 ): Promise<{
-  circuit: Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup'>;
+  circuit: Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup' | 'ptau_file'>;
   fields: Omit<NewCircuit, 'circuit_id'>;
 }> {
   const {

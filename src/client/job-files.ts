@@ -233,6 +233,7 @@ export class JobDirectory {
         task_id: taskId,
         circuit_version: proof && this.pins.circuit_version,
         trusted_setup: proof && this.pins.trusted_setup,
+        ptau_file: proof && this.pins.ptau_file,
         proof,
         public_signals: publicSignals,
         named_public_signals,

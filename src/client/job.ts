@@ -9,7 +9,7 @@
  * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
-import { checkSynced, type ErrorCode, sha256Hex, ZkraftError } from '../common/index.ts';
+import { checkSynced, type ErrorCode, pickSetupStatus, setupLabel, sha256Hex, ZkraftError } from '../common/index.ts';
 import type { BatchItem, Circuit, PathSelector, ProveBody, TaskOrBatch, Tree, UsedTree } from './api-types.ts';
 import { JobDirectory, type JobFailure, type JobPass, type JobResult, RESTART } from './job-files.ts';
 import {
@@ -85,7 +85,10 @@ export interface JobOptions {
 }
 
 /** The circuit version of all proofs of a job, as recorded in `job.json`. */
-export type JobCircuit = Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup' | 'verification_key_id'>;
+export type JobCircuit = Pick<
+  Circuit,
+  'circuit_id' | 'circuit_version' | 'trusted_setup' | 'ptau_file' | 'verification_key_id'
+>;
 
 export interface JobSummary {
   readonly total: number;
@@ -277,11 +280,13 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
   }
 }
 
-function circuitOf({ pins }: JobDirectory): JobCircuit | undefined {
-  const { circuit_id, circuit_version, trusted_setup, verification_key_id } = pins;
-  if (circuit_version === undefined) return undefined;
-  return { circuit_id, circuit_version, trusted_setup, verification_key_id } as JobCircuit;
+function pickCircuit(circuit: JobCircuit): JobCircuit {
+  const { circuit_id, circuit_version, verification_key_id } = circuit;
+  return { circuit_id, circuit_version, ...pickSetupStatus(circuit), verification_key_id };
 }
+
+const circuitOf = ({ pins }: JobDirectory): JobCircuit | undefined =>
+  pins.circuit_version === undefined ? undefined : pickCircuit(pins as JobCircuit);
 
 async function saveKey(client: Client, job: JobDirectory, circuit: JobCircuit, call: CallOptions): Promise<void> {
   const key = await client.verificationKey(circuit.circuit_id, circuit.circuit_version, call);
@@ -295,7 +300,7 @@ const exportAdvice = ({ circuit_id }: JobCircuit, version?: string): string =>
 /** Creates the error of a job that has tasks but cannot succeed. */
 function stopped(job: JobDirectory, code: ErrorCode, reason: string, field = 'out'): ZkraftError {
   const { proved, provedNow, pins, resultsPath } = job;
-  const version = `${String(pins.circuit_version).slice(0, 8)} (setup: ${pins.trusted_setup})`;
+  const version = `${String(pins.circuit_version).slice(0, 8)} (setup: ${setupLabel(pins as JobCircuit)})`;
   const counts = `${provedNow} proved now, ${proved - provedNow} kept from version ${version} in ${resultsPath}`;
   return new ZkraftError(code, `${counts}, but ${reason}`, { field });
 }
@@ -479,8 +484,8 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     const call = { signal: submitting.signal, retriesMax };
     const { circuit_id, circuit_version } = await client.getTask<TaskOrBatch>(taskId, call);
     if (pinned === undefined) {
-      const { trusted_setup, verification_key_id } = await client.getCircuit(circuit_id, circuit_version, call);
-      const circuit = { circuit_id, circuit_version, trusted_setup, verification_key_id };
+      const described = await client.getCircuit(circuit_id, circuit_version, call);
+      const circuit = pickCircuit({ ...described, circuit_id, circuit_version });
       await saveKey(client, job, circuit, call);
       const unversioned = request.circuit_version !== circuit_version && {
         unversioned_batch: idempotencyKey,

@@ -11,6 +11,7 @@ export * from './field.ts';
 export * from './leaf-checks.ts';
 export * from './plural.ts';
 export * from './poseidon.ts';
+export * from './setup-status.ts';
 export type * from './snarkjs-json.ts';
 export * from './sorted-entries.ts';
 export * from './sym-file.ts';

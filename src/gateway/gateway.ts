@@ -204,6 +204,7 @@ async function allowOrigins(app: HttpServer, options: Settings): Promise<void> {
       'X-Request-ID',
       'X-Cache',
       'X-Trusted-Setup',
+      'X-Ptau-File',
       'Retry-After',
       'Location',
       'ETag',

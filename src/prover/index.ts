@@ -73,6 +73,7 @@ export {
   checkProvingKey,
   checkVerificationKey,
   compileCircuit,
+  domainSizeOf,
   type HermezFile,
   hermezFileFor,
   recognizePtau,

@@ -33,7 +33,7 @@ async function newCluster(databaseUrl = DATABASE_URL) {
 
 it('a host folder has valid settings with TLS and API keys, wherever it is copied', async () => {
   const { out, read, result } = await newCluster();
-  assert.deepEqual(result.warnings, []);
+  assert.match(result.warnings.join('\n'), /^The gateways will reject every task for the development keys.*$/);
   const hash = sha256Hex(read('operator/api-key').trim());
   for (const [i, folder] of FOLDERS.entries()) {
     renameSync(join(out, folder), join(root, `moved-${i}`));
@@ -146,6 +146,13 @@ it("the operator's settings, choices and master keys reach every host and persis
     assert.equal(config.get('coordinator.raft.peers')[0]?.address, 'a.example:7100');
     assert.equal(config.get('circuits.allow_single_party_keys'), true);
     assert.equal(config.get('encryption.key'), keys);
+  }
+});
+
+it('a new cluster whose gateways accept development keys gives no warning about them', async () => {
+  for (const choices of [{ hosts: HOSTS, allow_single_party_keys: true }, { hosts: ['127.0.0.1'] }]) {
+    const options = { out: join(root, String(count++)), now: new Date(), choices, databaseUrl: DATABASE_URL };
+    assert.deepEqual((await initHosts(options)).warnings, []);
   }
 });
 

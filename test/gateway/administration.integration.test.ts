@@ -296,8 +296,9 @@ describe('zkraft setup --publish', () => {
     const { circuit } = await localKeys('first');
     assert.match((await setUp('first', await keyOf('user', DEFAULT_SCOPES))).stdout, /forbidden.*scopes admin/s);
     for (const name of ['first', 'second']) {
-      const { code, stdout, json } = await setUp(name);
+      const { code, stdout, stderr, json } = await setUp(name);
       assert.equal(code, 0, stdout);
+      assert.match(stderr, /rejects their tasks with single_party_key.*zkraft circuits set-key merkle-4/);
       const [{ digest, made, published }] = json().circuits as [Record<string, unknown>];
       assert.deepEqual([digest, made, published], [circuit.digest, false, true], name);
     }

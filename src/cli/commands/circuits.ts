@@ -5,8 +5,22 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import type { Circuit, CircuitInput, Client, NewCircuit, RegisterOptions, Registration } from '../../client/index.ts';
-import { formatDurationMs, parseDurationMs, sha256Hex, ZkraftError } from '../../common/index.ts';
-import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS, publicInputNames } from '../circom-build.ts';
+import {
+  formatDurationMs,
+  parseDurationMs,
+  pickSetupStatus,
+  setupLabel,
+  sha256Hex,
+  ZkraftError,
+} from '../../common/index.ts';
+import {
+  CIRCOM_OPTIONS,
+  type CircomArgs,
+  CircomBuild,
+  DEVELOPMENT_KEYS,
+  publicInputNames,
+  warnOfPtau,
+} from '../circom-build.ts';
 import { commandGroup } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
@@ -237,7 +251,7 @@ const ls = gatewayCommand(
       { success: true, circuits },
       table(
         ['CIRCUIT', 'STATUS', 'CONSTRAINTS', 'SETUP', 'VERSION'],
-        circuits.map((c) => [c.circuit_id, c.status, c.constraints, c.trusted_setup, c.circuit_version]),
+        circuits.map((c) => [c.circuit_id, c.status, c.constraints, setupLabel(c), c.circuit_version]),
       ),
     );
   },
@@ -278,7 +292,7 @@ const exportFiles = gatewayCommand(
       { signal, onProgress: ({ file, fraction }) => progress.update(fraction, file) },
     );
     terminal.result({ success: true, ...versionFields(circuit), out: resolve(out), files }, [
-      `Exported version ${circuit.circuit_version} (setup: ${circuit.trusted_setup}) to ${resolve(out)}:`,
+      `Exported version ${circuit.circuit_version} (setup: ${setupLabel(circuit)}) to ${resolve(out)}:`,
       ...files.map((file) => `  ${file}`),
     ]);
     if (files.includes('Verifier.sol')) terminal.note(LICENCE_NOTE);
@@ -320,10 +334,10 @@ const verifier = gatewayCommand(
   },
 );
 
-const versionFields = ({ circuit_id, circuit_version, trusted_setup }: Circuit) => ({
-  circuit_id,
-  circuit_version,
-  trusted_setup,
+const versionFields = (circuit: Circuit) => ({
+  circuit_id: circuit.circuit_id,
+  circuit_version: circuit.circuit_version,
+  ...pickSetupStatus(circuit),
 });
 
 function warnOfExportedKey(terminal: Terminal, circuit: Circuit): void {
@@ -335,6 +349,7 @@ function warnOfExportedKey(terminal: Terminal, circuit: Circuit): void {
       `${version} has the setup status unknown: the network has not verified that its key comes from a ceremony`,
     );
   }
+  warnOfPtau(terminal, circuit);
   if (circuit.status === 'retired') terminal.warn(`${version} is retired, and accepts no new tasks`);
 }
 
@@ -346,6 +361,7 @@ const activate = gatewayCommand(
     const before = await defaultVersion(client, id, signal);
     const circuit = await client.activateCircuitVersion(id, digest, { signal });
     printVersions(terminal, circuit);
+    warnOfPtau(terminal, circuit);
     warnOfNewKey(terminal, before, circuit);
   },
 );
@@ -466,6 +482,7 @@ async function register(
     throw new ZkraftError('cancelled', 'the upload was interrupted; run the same command to resume it', { cause });
   });
   printCircuit(terminal, circuit);
+  warnOfPtau(terminal, circuit);
   warnOfNewKey(terminal, before, circuit);
   if (!circuit.is_default) {
     const command = `zkraft circuits activate ${circuit.circuit_id} ${circuit.circuit_version}`;
@@ -483,7 +500,7 @@ const defaultVersion = (client: Client, id: string, signal: AbortSignal): Promis
 function warnOfNewKey(terminal: Terminal, before: Circuit | undefined, after: Circuit): void {
   if (before === undefined || !after.is_default || before.verification_key_id === after.verification_key_id) return;
   terminal.warn(
-    `new tasks use another key (setup: ${after.trusted_setup}, previously ${before.trusted_setup}). Export the verifier again: zkraft circuits verifier ${after.circuit_id} > Verifier.sol. That verifier rejects earlier proofs, so repeat their jobs with --restart`,
+    `new tasks use another key (setup: ${setupLabel(after)}, previously ${setupLabel(before)}). Export the verifier again: zkraft circuits verifier ${after.circuit_id} > Verifier.sol. That verifier rejects earlier proofs, so repeat their jobs with --restart`,
   );
 }
 
@@ -505,7 +522,7 @@ const REWRITES: Readonly<Record<Circuit['calculator_rewrite'], string>> = {
 };
 
 function printCircuit(terminal: Terminal, circuit: Circuit): void {
-  const { cost, signals, suspended_reason: suspendedReason, timeout_ms: timeoutMs } = circuit;
+  const { cost, signals, suspended_reason: suspendedReason, timeout_ms: timeoutMs, ceremony_ptau: needed } = circuit;
   const ms = (value: number): string => `${Math.ceil(value)} ms`;
   const mib = (bytes: number): string => `${Math.ceil(bytes / 2 ** 20)} MiB`;
   const basis = cost.measured ? 'measured' : 'estimated';
@@ -514,9 +531,12 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
     Version: circuit.circuit_version,
     Status: suspendedReason === undefined ? circuit.status : `${circuit.status}: ${suspendedReason}`,
     Constraints: circuit.constraints,
-    Setup: `${circuit.trusted_setup} (${SETUP_CHECKS[circuit.setup_check] ?? circuit.setup_check})`,
+    Setup: `${setupLabel(circuit)} (${SETUP_CHECKS[circuit.setup_check] ?? circuit.setup_check})`,
     Contributions: circuit.contributions,
+    'Ptau file': circuit.ptau_file,
     'Ptau SHA-256': circuit.ptau_digest,
+    'Ceremony needs': `2^${needed.power} powers of tau, as in ${needed.name}`,
+    'Download from': needed.url,
     Calculator: REWRITES[circuit.calculator_rewrite],
     Time: `witness ${ms(cost.witness_ms)}, proof ${ms(cost.prove_ms)} on one thread, key load ${ms(cost.load_ms)} (${basis})`,
     Memory: `key ${mib(cost.key_bytes)}, each proof ${mib(cost.proof_bytes)} (${basis})`,
@@ -562,7 +582,7 @@ const versionLines = ({ versions }: Circuit): string[] =>
     versions.map((v) => [
       v.circuit_version,
       `${v.status}${v.is_default ? ', default' : ''}`,
-      v.trusted_setup,
+      setupLabel(v),
       v.created_at,
     ]),
   );

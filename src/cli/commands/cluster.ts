@@ -111,14 +111,11 @@ function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
       added.map(startOf),
     ),
     ...(isNew
-      ? section(
-          'Then log in, publish keys (generated ones need cluster init --allow-single-party-keys) and invite a worker:',
-          [
-            `  zkraft login ${hosts.map(({ gatewayUrl }) => gatewayUrl).join()} --ca-file ${own('ca.crt')} < ${own('api-key')}`,
-            '  zkraft setup --depth 20 --publish',
-            '  zkraft admin workers invite',
-          ],
-        )
+      ? section('Then log in, publish development keys and invite a worker:', [
+          `  zkraft login ${hosts.map(({ gatewayUrl }) => gatewayUrl).join()} --ca-file ${own('ca.crt')} < ${own('api-key')}`,
+          '  zkraft setup --depth 20 --publish',
+          '  zkraft admin workers invite',
+        ])
       : section(
           'Then add it to the cluster:',
           added.map(

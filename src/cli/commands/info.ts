@@ -2,7 +2,7 @@
 
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
-import { plural, VERSION } from '../../common/index.ts';
+import { plural, setupLabel, setupStatusOf, VERSION } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { testGpu } from '../gpu-test.ts';
 import { localArtifacts } from '../local-prover.ts';
@@ -26,7 +26,7 @@ export const info = defineCommand(
     const circuits = (await artifacts.circuits.list()).map((c) => ({
       circuit_id: c.circuitId,
       digest: c.digest,
-      trusted_setup: c.manifest.trustedSetup,
+      ...setupStatusOf(c.manifest),
       constraints: c.manifest.constraints,
     }));
     const backends = await describeBackends({
@@ -61,7 +61,7 @@ export const info = defineCommand(
         `postgres: ${postgres ? `${postgres.version}, from ${postgres.source}` : 'no server is installed, so zkraft dev uses the embedded database'}`,
         `circuits in ${dataDir}: ${circuits.length === 0 ? 'none yet (create one with zkraft setup --depth 8)' : ''}`,
         ...circuits.map(
-          (c) => `  ${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}`,
+          (c) => `  ${c.circuit_id}  ${setupLabel(c)}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}`,
         ),
       ],
     );

@@ -5,7 +5,15 @@ import { rename } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
-import { makeDirectory, parseDurationMs, parseElement, plural, timerMs, ZkraftError } from '../../common/index.ts';
+import {
+  makeDirectory,
+  parseDurationMs,
+  parseElement,
+  plural,
+  setupStatusOf,
+  timerMs,
+  ZkraftError,
+} from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
 import type {
   BatchItem,
@@ -334,7 +342,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const version = {
     circuit_id: circuit.circuitId,
     circuit_version: circuit.digest,
-    trusted_setup: circuit.manifest.trustedSetup,
+    ...setupStatusOf(circuit.manifest),
     verification_key_id: circuit.manifest.files.vkey.digest,
   };
   // A job on a network also pins `request`, so neither kind of job can resume the other.

@@ -1,7 +1,7 @@
 /** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file or constraint system. */
 
 import { existsSync } from 'node:fs';
-import { makeDirectory, ZkraftError } from '../../common/index.ts';
+import { makeDirectory, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/index.ts';
 import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../circom-build.ts';
 import { defineCommand } from '../command.ts';
@@ -137,7 +137,7 @@ async function setUpBuiltIns(
     circuits.push({
       circuit_id: circuitId,
       digest,
-      trusted_setup: manifest.trustedSetup,
+      ...setupStatusOf(manifest),
       constraints: manifest.constraints,
       made: created,
       published: network !== undefined,
@@ -147,10 +147,16 @@ async function setUpBuiltIns(
   terminal.result({ success: true, artifacts: dir, circuits }, [
     ...circuits.map(
       (c) =>
-        `${c.circuit_id}  ${c.trusted_setup}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}  ${c.made ? 'generated' : 'already present'}${c.published ? ', published' : ''}${c.replaced_by ? `; the network's default version is ${c.replaced_by.slice(0, 16)}` : ''}`,
+        `${c.circuit_id}  ${setupLabel(c)}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}  ${c.made ? 'generated' : 'already present'}${c.published ? ', published' : ''}${c.replaced_by ? `; the network's default version is ${c.replaced_by.slice(0, 16)}` : ''}`,
     ),
     `The keys are stored in ${dir}.`,
   ]);
+  const development = circuits.filter((c) => c.published && c.replaced_by === undefined).map((c) => c.circuit_id);
+  if (development.length > 0) {
+    terminal.warn(
+      `the keys of ${development.join(', ')} are development keys. A gateway that listens beyond loopback rejects their tasks with single_party_key, unless circuits.allow_single_party_keys is set. For production, run a ceremony (docs/guides/production-keys.md) and install its key with zkraft circuits set-key ${development[0]} --zkey FILE --ptau FILE`,
+    );
+  }
   return 0;
 }
 

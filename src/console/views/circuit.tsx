@@ -1,6 +1,7 @@
 /** The page of one circuit version: its size, setup, cost and files, and the submission of an input. */
 import { Link, useSearchParams } from 'wouter';
 import type { Circuit, CircuitFileName } from '../../client/index.ts';
+import { UNRECOGNIZED_PTAU, UNRECOGNIZED_PTAU_RISK } from '../../common/core.ts';
 import { type Action, type ActionContext, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
 import { Badge, Card, Facts, Loaded, Notice, Page, Status, Table, Time, Value } from '../components.tsx';
 import { saveFile } from '../files.ts';
@@ -46,6 +47,11 @@ export function CircuitView({ circuitId }: { circuitId: string }) {
                 One party generated these keys and could forge proofs. Use keys from a ceremony in production.
               </Notice>
             )}
+            {circuit.ptau_file === UNRECOGNIZED_PTAU && (
+              <Notice tone="warning" title="Unrecognized powers of tau">
+                {UNRECOGNIZED_PTAU_RISK}
+              </Notice>
+            )}
             <div className="columns">
               <Details {...circuit} />
               <Cost {...circuit} />
@@ -70,9 +76,10 @@ const Details = (circuit: Circuit) => (
       facts={{
         Constraints: formatCount(circuit.constraints),
         'Proof system': `${labelOf(circuit.proof_system)} on ${circuit.curve.toUpperCase()}`,
-        'Trusted setup': <Setup trustedSetup={circuit.trusted_setup} />,
+        'Trusted setup': <Setup circuit={circuit} />,
         'Key origin': SETUP_CHECKS[circuit.setup_check] ?? circuit.setup_check,
         Contributions: circuit.contributions,
+        'Powers of tau': circuit.ptau_file,
         Version: <Value value={circuit.circuit_version} label="version" />,
         'Verification key': <Value value={circuit.verification_key_id} label="verification key digest" />,
       }}

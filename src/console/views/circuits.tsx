@@ -1,17 +1,24 @@
 /** The Circuits page: the built-in circuits and those that the owner registered. */
 import { Link } from 'wouter';
-import type { TrustedSetup } from '../../client/index.ts';
+import type { Circuit } from '../../client/index.ts';
+import { UNRECOGNIZED_PTAU } from '../../common/core.ts';
 import { useCircuits } from '../api.ts';
 import { Badge, Card, Empty, Loaded, Page, Status, Table } from '../components.tsx';
 import { formatBytes, formatCount, formatMs } from '../format.ts';
 import { circuitPath } from '../location.ts';
 
-export function Setup({ trustedSetup }: { trustedSetup: TrustedSetup }) {
-  if (trustedSetup === 'ceremony') return <Badge tone="good">Ceremony</Badge>;
-  return trustedSetup === 'single-party' ? (
-    <Badge tone="warning">Single party</Badge>
+const SETUPS = {
+  ceremony: ['good', 'Ceremony'],
+  'single-party': ['warning', 'Single party'],
+  unknown: ['neutral', 'Unknown'],
+} as const;
+
+export function Setup({ circuit }: { circuit: Circuit }) {
+  const [tone, name] = SETUPS[circuit.trusted_setup];
+  return circuit.ptau_file === UNRECOGNIZED_PTAU ? (
+    <Badge tone="warning">{`${name}, unrecognized ptau`}</Badge>
   ) : (
-    <Badge tone="neutral">Unknown</Badge>
+    <Badge tone={tone}>{name}</Badge>
   );
 }
 
@@ -37,7 +44,7 @@ export function CircuitsView() {
                   },
                   { title: 'Status', cell: ({ status }) => <Status status={status} /> },
                   { title: 'Source', cell: (circuit) => (circuit.built_in ? 'Built in' : 'Registered') },
-                  { title: 'Setup', cell: ({ trusted_setup: trustedSetup }) => <Setup trustedSetup={trustedSetup} /> },
+                  { title: 'Setup', cell: (circuit) => <Setup circuit={circuit} /> },
                   { title: 'Constraints', className: 'number', cell: ({ constraints }) => formatCount(constraints) },
                   {
                     title: 'Proving key',

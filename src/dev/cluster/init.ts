@@ -204,7 +204,8 @@ function serversOf(databaseUrl: string): string[] {
   }
 }
 
-function warningsFor({ hosts }: Choices, previous: Choices | undefined, databaseUrl: string): string[] {
+function warningsFor(choices: Choices, previous: Choices | undefined, databaseUrl: string): string[] {
+  const { hosts } = choices;
   const isLocal = serversOf(databaseUrl).every((host) => host.startsWith('/') || isLoopback(host));
   const removed = previous?.hosts.filter((host) => !hosts.includes(host)) ?? [];
   return [
@@ -220,6 +221,10 @@ function warningsFor({ hosts }: Choices, previous: Choices | undefined, database
       (host) =>
         `${host} is no longer listed. Run zkraft admin raft remove-peer ${nodeId(host)}, and delete its folder.`,
     ),
+    previous === undefined &&
+      !choices.allow_single_party_keys &&
+      !hosts.every(isLoopback) &&
+      'The gateways will reject every task for the development keys of zkraft setup, with single_party_key. After publishing those keys, replace them through a ceremony (docs/guides/production-keys.md). If every verifier trusts you, repeat this command with --allow-single-party-keys instead.',
   ].filter((warning) => warning !== false);
 }
 

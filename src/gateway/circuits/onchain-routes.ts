@@ -5,10 +5,17 @@ import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
+import type { PinnedCircuit } from '../../prover/index.ts';
 import type { BatchStore, TaskStore } from '../../store/index.ts';
 import { resultOf } from '../tasks/response.ts';
 import type { Circuits } from './cache.ts';
 import { solidityVerifier, withVersionHeader } from './solidity-verifier.ts';
+
+/** Returns the headers that give the setup status of a verifier or a verification key. */
+export const setupHeaders = ({ manifest: { trustedSetup, ptauFile } }: PinnedCircuit) => ({
+  'x-trusted-setup': trustedSetup,
+  ...(ptauFile !== undefined && { 'x-ptau-file': ptauFile }),
+});
 
 export function addOnChainRoutes(
   api: HttpServer,
@@ -37,7 +44,7 @@ export function addOnChainRoutes(
       const circuit = await circuits.get(request.owner, request.params.id, request.query.version);
       const key = JSON.parse(new TextDecoder().decode(await circuits.verificationKey(circuit)));
       const source = withVersionHeader(await solidityVerifier(key), circuit);
-      reply.type('text/plain; charset=utf-8').header('x-trusted-setup', circuit.manifest.trustedSetup);
+      reply.type('text/plain; charset=utf-8').headers(setupHeaders(circuit));
       return reply.send(source as never);
     },
   );

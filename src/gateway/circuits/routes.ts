@@ -6,11 +6,12 @@ import Type from 'typebox';
 import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { type ErrorCode, ZkraftError } from '../../common/index.ts';
-import { publicInputPositions } from '../../prover/index.ts';
+import { type ErrorCode, setupStatusOf, ZkraftError } from '../../common/index.ts';
+import { domainSizeOf, hermezFileFor, publicInputPositions } from '../../prover/index.ts';
 import type { AuditContext, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
 import { listInputs } from '../../tasks/index.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
+import { setupHeaders } from './onchain-routes.ts';
 
 export interface CircuitRouteDependencies {
   readonly circuits: Circuits;
@@ -82,6 +83,7 @@ function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRout
         description:
           'Returns the published file unchanged. The SHA-256 digest of the file is used as the verification_key_id and as the ETag. ' +
           'The X-Trusted-Setup header states how the key was generated: single-party, ceremony or unknown. ' +
+          'The X-Ptau-File header has the value of ptau_file, if there is one. ' +
           'With version, the key remains available after the version is retired or the circuit is removed.',
         tags,
         params: schemas.circuitParams,
@@ -106,7 +108,7 @@ function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRout
         // The default version can change at any time, so a cache must revalidate the response unless the request names
         // a version.
         .header('cache-control', request.query.version === undefined ? 'private, no-cache' : 'private, max-age=3600')
-        .header('x-trusted-setup', circuit.manifest.trustedSetup);
+        .headers(setupHeaders(circuit));
       if (bytes === undefined) return reply.code(304).send(null);
       return reply.type('application/json; charset=utf-8').send(Buffer.from(bytes) as never);
     },
@@ -301,7 +303,7 @@ const describeVersion = (version: VersionSummary) => ({
   circuit_version: version.digest,
   status: version.status,
   is_default: version.isDefault,
-  trusted_setup: version.trustedSetup,
+  ...setupStatusOf(version),
   verification_key_id: version.verificationKeyId,
   created_at: version.createdAt.toISOString(),
 });
@@ -311,6 +313,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
   const { circuitId, owner, manifest, cost, suspendedReason, timeoutMs } = circuit;
   const { zkey, wasm, r1cs, vkey } = manifest.files;
   const bound = publicInputPositions(manifest);
+  const domainSize = domainSizeOf({ constraints: manifest.constraints, publics: manifest.publicSignals.length });
   const inputs = listInputs(manifest)?.map(({ name, length, dimensions, position }) => ({
     ...(name !== undefined && { name }),
     length,
@@ -321,7 +324,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
     circuit_id: circuitId,
     circuit_type: manifest.circuitType,
     built_in: owner === undefined,
-    ...describeVersion({ ...circuit, trustedSetup: manifest.trustedSetup, verificationKeyId: vkey.digest }),
+    ...describeVersion({ ...manifest, ...circuit, verificationKeyId: vkey.digest }),
     ...(suspendedReason !== undefined && { suspended_reason: suspendedReason }),
     ...(manifest.depth !== undefined && { depth: manifest.depth }),
     proof_system: manifest.proofSystem,
@@ -329,6 +332,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
     setup_check: manifest.setupCheck,
     ...(manifest.contributions !== undefined && { contributions: manifest.contributions }),
     ...(manifest.ptauDigest !== undefined && { ptau_digest: manifest.ptauDigest }),
+    ceremony_ptau: { power: Math.log2(domainSize), ...hermezFileFor(domainSize) },
     ...(inputs && { inputs }),
     public_signals: [...manifest.publicSignals],
     signals: manifest.publicSignals.map((name, position) => ({ position, name, bound: bound.has(position) })),

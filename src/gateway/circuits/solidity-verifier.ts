@@ -9,7 +9,14 @@
 import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { type VerificationKey, ZkraftError } from '../../common/index.ts';
+import {
+  setupLabel,
+  setupStatusOf,
+  UNRECOGNIZED_PTAU,
+  UNRECOGNIZED_PTAU_RISK,
+  type VerificationKey,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 
 /**
@@ -50,7 +57,7 @@ export async function solidityVerifier(key: VerificationKey): Promise<string> {
 const SETUP_NOTES: Readonly<Record<PinnedCircuit['manifest']['trustedSetup'], string>> = {
   'single-party': 'WARNING: For development only. The party that generated the key can forge proofs.',
   unknown: 'WARNING: zkraft has not verified that the key comes from a ceremony.',
-  ceremony: 'zkraft verified the contributions to the key, but not who made them or the powers-of-tau file.',
+  ceremony: 'zkraft verified the contributions to the key, but not who made them.',
 };
 
 /**
@@ -61,9 +68,11 @@ export function withVersionHeader(source: string, { circuitId, digest, manifest 
   const lines = [
     `Circuit: ${circuitId}`,
     `Version: ${digest}`,
-    `Setup status: ${manifest.trustedSetup}`,
+    `Setup status: ${setupLabel(setupStatusOf(manifest))}`,
     SETUP_NOTES[manifest.trustedSetup],
+    ...(manifest.ptauFile === UNRECOGNIZED_PTAU ? [`WARNING: ${UNRECOGNIZED_PTAU_RISK}`] : []),
     `Verification key SHA-256: ${manifest.files.vkey.digest}`,
+    ...(manifest.ptauFile === undefined ? [] : [`Powers-of-tau file: ${manifest.ptauFile}`]),
     ...(manifest.ptauDigest === undefined ? [] : [`Powers-of-tau SHA-256: ${manifest.ptauDigest}`]),
   ];
   return source.replace('\n', () => `\n${lines.map((line) => `// ${line}\n`).join('')}`);

@@ -1,7 +1,7 @@
 /** Converts task and batch rows to API responses. */
 
 import type { TaskResponse } from '../../api/tasks.ts';
-import { invariant, unpackElements } from '../../common/index.ts';
+import { invariant, setupStatusOf, unpackElements } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { builtInCircuit, decodeProofUnchecked, transitionCalldata } from '../../prover/index.ts';
 import type { BatchRow, TaskRow, TaskSummary } from '../../store/index.ts';
@@ -103,12 +103,11 @@ export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined,
 
 function keysOf(
   circuit: PinnedCircuit | undefined,
-): Pick<TaskResponse, 'trusted_setup' | 'verification_key_id' | 'verification_key_url'> {
+): Pick<TaskResponse, 'trusted_setup' | 'ptau_file' | 'verification_key_id' | 'verification_key_url'> {
   if (circuit === undefined) return {};
-  const { trustedSetup, files } = circuit.manifest;
   return {
-    trusted_setup: trustedSetup,
-    verification_key_id: files.vkey.digest,
+    ...setupStatusOf(circuit.manifest),
+    verification_key_id: circuit.manifest.files.vkey.digest,
     verification_key_url: verificationKeyUrl(circuit),
   };
 }

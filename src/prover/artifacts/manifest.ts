@@ -82,7 +82,16 @@ const KEYS = [
   'wires',
   'files',
 ] as const;
-const OPTIONAL_KEYS = ['depth', 'owner', 'createdAt', 'contributions', 'ptauDigest', 'publicInputs', 'privateInputs'];
+const OPTIONAL_KEYS = [
+  'depth',
+  'owner',
+  'createdAt',
+  'contributions',
+  'ptauDigest',
+  'ptauFile',
+  'publicInputs',
+  'privateInputs',
+];
 
 function requireFields(json: unknown, path: string, required: readonly string[], optional: readonly string[] = []) {
   if (typeof json !== 'object' || json === null || Array.isArray(json)) fail(`is invalid: ${path} must be an object`);
@@ -187,6 +196,7 @@ function validateManifest(json: unknown): CircuitManifest {
     ...(owner === undefined ? {} : { owner: text(owner, 'owner', /^.{0,128}$/) }),
     ...(contributions === undefined ? {} : { contributions: count(contributions, 'contributions', 2 ** 32) }),
     ...(ptauDigest === undefined ? {} : { ptauDigest: text(ptauDigest, 'ptauDigest', DIGEST_HEX) }),
+    ...(object.ptauFile === undefined ? {} : { ptauFile: text(object.ptauFile, 'ptauFile', /^[\w.]{1,64}$/) }),
     ...(publicInputs === undefined
       ? {}
       : { publicInputs: readInputs(publicInputs, 'publicInputs', PUBLIC_INPUTS_MAX, signals.length) }),

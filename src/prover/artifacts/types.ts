@@ -67,6 +67,11 @@ export interface CircuitManifest {
   readonly contributions?: number;
   /** SHA-256 of the powers-of-tau file against which the key was verified. */
   readonly ptauDigest?: string;
+  /**
+   * The powers-of-tau file from which the key was generated or against which it was verified: the published name of a
+   * Hermez file, or `unrecognized`.
+   */
+  readonly ptauFile?: string;
   /** The public inputs of a registered circuit. All other public signals are outputs. */
   readonly publicInputs?: readonly InputSignal[];
   /** All other inputs of a registered circuit. Absent if they are unknown or more than `PRIVATE_INPUTS_MAX`. */

@@ -7,7 +7,7 @@
  */
 
 import { basename, dirname, join } from 'node:path';
-import { PACKAGE_ROOT, sha256Hex, ZkraftError } from '../../common/index.ts';
+import { PACKAGE_ROOT, sha256Hex, UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
 import {
   type ArtifactStore,
   type CircuitManifest,
@@ -25,6 +25,7 @@ import { type KernelModule, selectKernels } from '../kernels/index.ts';
 import { runInChild } from '../threads/child.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import { type CircomSource, compileCircuit, mainFileText } from './compile.ts';
+import { recognizePtau } from './hermez.ts';
 import { type Phase2Stage, phase2Setup } from './phase2.ts';
 import { singlePartySetup } from './single-party.ts';
 
@@ -145,6 +146,7 @@ export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> 
     // operator who runs this setup could keep the secret delta and forge proofs.
     trustedSetup: 'single-party',
     setupCheck: 'made-here',
+    ...(options.ptauPath && { ptauFile: (await recognizePtau(options.ptauPath, { signal })) ?? UNRECOGNIZED_PTAU }),
     publicSignals: compiled.publicSignals(key.publics),
     constraints: key.constraints,
     wires: key.wires,

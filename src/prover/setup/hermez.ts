@@ -58,13 +58,19 @@ export function hermezFileFor(domainSize: number): HermezFile {
   throw new ZkraftError('circuit_too_large', message);
 }
 
+interface RecognizeOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** Receives the fraction of the file that has been read, and the latest bytes, which are valid only during the call. */
+  readonly onProgress?: (fraction: number, chunk: Uint8Array) => void;
+}
+
 /**
  * Hashes all of a .ptau file and returns its published name if it is a Hermez file, whatever its name on disk.
- * `onProgress` receives the fraction that has been read. Rejects with `file_not_found`, `file_invalid` or `cancelled`.
+ * Rejects with `file_not_found`, `file_invalid` or `cancelled`.
  */
 export async function recognizePtau(
   source: FileSource,
-  { signal, onProgress }: { signal?: AbortSignal | undefined; onProgress?: (fraction: number) => void } = {},
+  { signal, onProgress }: RecognizeOptions = {},
 ): Promise<string | undefined> {
   const file = openFile(source, 'ptau');
   const hash = createHash('blake2b512');
@@ -73,7 +79,7 @@ export async function recognizePtau(
     if (signal?.aborted) throw new ZkraftError('cancelled', 'the hashing of the .ptau file was cancelled');
     hash.update(chunk);
     done += chunk.length;
-    onProgress?.(done / file.length);
+    onProgress?.(done / file.length, chunk);
     // Yield to the event loop after each chunk, which takes a few milliseconds.
     await setImmediate();
   }

@@ -13,6 +13,7 @@ export {
 export { type CircomSource, type CompiledCircuit, type CompileOptions, compileCircuit } from './compile.ts';
 export { type HermezFile, hermezFileFor, recognizePtau } from './hermez.ts';
 export { phase2Setup } from './phase2.ts';
+export { domainSizeOf } from './qap.ts';
 export {
   type SetupProgress,
   type SetupResult,

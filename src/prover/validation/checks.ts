@@ -55,7 +55,7 @@ export async function runValidation(request: ValidationRequest, report: Validati
     throw new ZkraftError('invalid_request', message, { field: 'r1cs' });
   }
   report('files', 0);
-  const circuit = openCircuit(request);
+  const circuit = await openCircuit(request, report);
   const cost = await loadAndProve(circuit, request, report);
   if (ptau !== undefined && r1cs !== undefined) {
     report('setup', 0);
@@ -64,7 +64,7 @@ export async function runValidation(request: ValidationRequest, report: Validati
   return { manifest: parseManifest(encodeManifest(circuit.manifest)), vkey: circuit.vkey, cost };
 }
 
-function openCircuit(request: ValidationRequest): OpenedCircuit {
+async function openCircuit(request: ValidationRequest, report: ValidationProgress): Promise<OpenedCircuit> {
   const { circuitId, paths, base, sampleInput, rewriteCalculators = true } = request;
   checkCircuitId(circuitId);
   const key = openZkey(openFile(paths.zkey, 'zkey'));
@@ -92,7 +92,7 @@ function openCircuit(request: ValidationRequest): OpenedCircuit {
   const described = base ? withoutSetupDetails(base) : describeNewCircuit(request, key, calculator);
   const manifest: CircuitManifest = {
     ...described,
-    ...describeSetup(key, contributions, paths.ptau && describeFile(paths.ptau, 'ptau').digest),
+    ...(await describeSetup(key, contributions, paths.ptau, (fraction) => report('files', fraction))),
     files: {
       ...described.files,
       zkey: describeFile(paths.zkey, 'zkey'),
@@ -122,7 +122,8 @@ function checkHeader(key: ZkeyFile): VerificationKey {
   }
 }
 
-const withoutSetupDetails = ({ createdAt: _createdAt, ptauDigest: _ptauDigest, ...rest }: CircuitManifest) => rest;
+const withoutSetupDetails = ({ createdAt: _at, ptauDigest: _digest, ptauFile: _file, ...rest }: CircuitManifest) =>
+  rest;
 
 /** Returns the manifest fields that remain the same when the key is replaced. */
 function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculator: WitnessCalculator) {

@@ -1,5 +1,6 @@
 /** Checks which constraint system a proving key belongs to, and how the key was generated. */
-import { R, ZkraftError } from '../../common/index.ts';
+import { createHash } from 'node:crypto';
+import { R, UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
 import type { CircuitManifest } from '../artifacts/types.ts';
 import {
   COEFFICIENT_BYTES,
@@ -16,6 +17,7 @@ import {
   ZKEY_SECTION_IDS,
   type ZkeyFile,
 } from '../formats/index.ts';
+import { recognizePtau } from '../setup/hermez.ts';
 
 const HASH_BYTES = 64;
 /** Size of the fixed part of a phase 2 contribution: the new delta, a proof of knowledge of the secret, and a hash. */
@@ -105,20 +107,30 @@ export const uncontributed = (problem: string): ZkraftError =>
     field: 'zkey',
   });
 
-/** Returns the manifest's setup fields. Pass `ptauDigest` only if the key was verified against that ptau file. */
-export function describeSetup(
+/** Returns the manifest's setup fields. Pass `ptau` only if the key must also verify against that file. */
+export async function describeSetup(
   { isFolded }: ZkeyFile,
   contributions: number,
-  ptauDigest: string | undefined,
-): Pick<CircuitManifest, 'trustedSetup' | 'setupCheck' | 'contributions' | 'ptauDigest'> {
+  ptau: string | undefined,
+  report: (fraction: number) => void,
+): Promise<Pick<CircuitManifest, 'trustedSetup' | 'setupCheck' | 'contributions' | 'ptauDigest' | 'ptauFile'>> {
   // A key from zkraft's single-party setup records no phase 2 contribution, but has folded points (`isFolded`).
   const isSingleParty = contributions === 1 || (contributions === 0 && isFolded);
-  return ptauDigest === undefined
-    ? { trustedSetup: isSingleParty ? 'single-party' : 'unknown', setupCheck: 'unverified', contributions }
-    : {
-        trustedSetup: contributions > 1 ? 'ceremony' : 'single-party',
-        setupCheck: 'verified',
-        contributions,
-        ptauDigest,
-      };
+  if (ptau === undefined) {
+    return { trustedSetup: isSingleParty ? 'single-party' : 'unknown', setupCheck: 'unverified', contributions };
+  }
+  const sha256 = createHash('sha256');
+  const name = await recognizePtau(ptau, {
+    onProgress(fraction, chunk) {
+      sha256.update(chunk);
+      report(fraction);
+    },
+  });
+  return {
+    trustedSetup: contributions > 1 ? 'ceremony' : 'single-party',
+    setupCheck: 'verified',
+    contributions,
+    ptauDigest: sha256.digest('hex'),
+    ptauFile: name ?? UNRECOGNIZED_PTAU,
+  };
 }

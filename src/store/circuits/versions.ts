@@ -47,6 +47,7 @@ export interface CircuitVersion extends ScheduledVersion {
 export interface VersionSummary
   extends Pick<CircuitVersion, 'owner' | 'circuitId' | 'digest' | 'status' | 'isDefault' | 'createdAt'> {
   readonly trustedSetup: PinnedCircuit['manifest']['trustedSetup'];
+  readonly ptauFile?: string;
   readonly verificationKeyId: string;
 }
 
@@ -176,12 +177,18 @@ export class CircuitStore implements CircuitRegistry {
   async listVersions(circuits: readonly CircuitName[]): Promise<readonly VersionSummary[]> {
     const rows = await this.#database.query(
       'listing circuit versions',
-      `SELECT ${STATE_COLUMNS}, manifest ->> 'trustedSetup' AS setup, manifest #>> '{files,vkey,digest}' AS vkey
+      `SELECT ${STATE_COLUMNS}, manifest ->> 'trustedSetup' AS setup, manifest ->> 'ptauFile' AS ptau,
+         manifest #>> '{files,vkey,digest}' AS vkey
        FROM circuit_versions WHERE (owner, circuit_id) IN (SELECT * FROM unnest($1::text[], $2::text[]))
        ORDER BY created_at DESC, digest`,
       [circuits.map(({ owner }) => owner ?? BUILT_IN), circuits.map(({ circuitId }) => circuitId)],
     );
-    return rows.map((row) => ({ ...stateOf(row), trustedSetup: row.setup, verificationKeyId: row.vkey }));
+    return rows.map((row) => ({
+      ...stateOf(row),
+      trustedSetup: row.setup,
+      ...(row.ptau !== null && { ptauFile: row.ptau }),
+      verificationKeyId: row.vkey,
+    }));
   }
 
   /** Returns whether any built-in or registered circuit exists. */

@@ -77,6 +77,7 @@ describe('the checks of a circuit', () => {
     const oldSetup = {
       setupCheck: 'verified',
       ptauDigest: files.zkey.digest,
+      ptauFile: 'powersOfTau28_hez_final_08.ptau',
       createdAt: '2026-01-01T00:00:00Z',
     } as const;
     const base = { ...kept, ...oldSetup, files: { ...files, wireNames: files.wasm } };
