@@ -1,7 +1,7 @@
-/** Runs the commands of docs/guides/production-keys.md, exactly as written, against a network that is under load. */
+/** Runs the commands of docs/guides/production-keys.md, exactly as written, against a new network and one that is under load. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -18,25 +18,29 @@ const CIRCUIT = 'merkle-1';
 const TREE = { leaves: ['11', '22'], depth: 1 };
 const dir = mkdtempSync(join(tmpdir(), 'zkraft-ceremony-'));
 const PTAU = join(dir, 'pot.ptau');
-const readJson = (name: string) => JSON.parse(readFileSync(join(dir, name), 'utf8'));
+const SOURCE = join(PACKAGE_ROOT, 'examples/range/range.circom');
+const read = (name: string): string => readFileSync(join(dir, name), 'utf8');
+const readJson = (name: string) => JSON.parse(read(name));
 const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/production-keys.md'), 'utf8');
 const blocks = [...guide.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map((match) => match[1] as string);
 let network: DevProcess;
 let client: Client;
 
 /**
- * Runs one shell code block of the guide, and supplies random text when snarkjs prompts for entropy. The shell variable
- * NEW carries over to the next block.
+ * Runs shell code of the guide and returns its output. In place of a download, `curl` records the URL and copies a file
+ * that the test made. The shell variable NEW carries over to the next block.
  */
-async function runBlock(block: string): Promise<void> {
+async function runBlock(block: string, variables: NodeJS.ProcessEnv = {}): Promise<string> {
   const script = `
     zkraft() { node "$ROOT/dist/src/cli/main.js" "$@"; }
-    snarkjs() { node "$ROOT/node_modules/.bin/snarkjs" "$@" <<< "text $RANDOM"; }
+    snarkjs() { node "$ROOT/node_modules/.bin/snarkjs" "$@"; }
+    curl() { cp download "$3"; echo "$4" > url; }
     [ ! -e variables ] || . ./variables
     ${block}
     echo "NEW=$NEW" > variables`;
-  const env = { PATH: process.env.PATH, ROOT: PACKAGE_ROOT, CIRCUIT, PTAU, ZKRAFT_URL: network.gatewayUrl };
-  await promisify(execFile)('bash', ['--norc', '-ec', script], { cwd: dir, env });
+  const common = { PATH: process.env.PATH, ROOT: PACKAGE_ROOT, CIRCUIT, SOURCE, BEACON: '0123456789abcdef' };
+  const env = { ...common, ZKRAFT_URL: network.gatewayUrl, ...variables };
+  return (await promisify(execFile)('bash', ['--norc', '-ec', script], { cwd: dir, env })).stdout;
 }
 
 /** Runs a code block, and submits tasks before, during and after the run. Returns the finished tasks. */
@@ -56,9 +60,8 @@ describe('the production keys guide', () => {
   before(async () => {
     network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [1]);
     client = createClient({ url: network.gatewayUrl });
-    const { constraints, signals } = await client.getCircuit(CIRCUIT);
-    const power = Math.ceil(Math.log2(constraints + signals.length + 1));
-    writeFileSync(PTAU, await cachedFixture(['ptau', power], () => smallPtau(power)));
+    const { power } = (await client.getCircuit(CIRCUIT)).ceremony_ptau;
+    writeFileSync(join(dir, 'download'), await cachedFixture(['ptau', power], () => smallPtau(power)));
   });
   after(async () => {
     await network?.stop();
@@ -66,9 +69,39 @@ describe('the production keys guide', () => {
     rmSync(dir, { recursive: true, force: true });
   });
 
+  it('a new network that rejects development keys accepts a task after the ceremony', async (t) => {
+    const flags = ['--auth-mode', 'keys', '--server-trust-proxy', '127.0.0.1'];
+    const strict = await startDev(join(dir, 'strict'), flags, []);
+    t.after(() => strict.stop());
+    const create = ['admin', 'keys', 'create', '--owner', 'operator', '--scopes', 'admin,access', '--json'];
+    const created = await zkraft([...create, '--data-dir', join(dir, 'strict')]);
+    const variables = { ZKRAFT_URL: strict.gatewayUrl, ZKRAFT_API_KEY: String(created.json().key) };
+    const [submit = '', fold = ''] = blocks.slice(-6);
+    const [publish = '', ...ceremony] = blocks.slice(0, -6);
+    await runBlock(publish, variables);
+    await assert.rejects(runBlock(submit, variables), /single_party_key/);
+    const output = await runBlock([...ceremony, submit, fold].join(''), variables);
+    assert.match(read('url'), /\/powersOfTau28_hez_final_09\.ptau$/m);
+    assert.match(output, /ZKey Ok!/);
+    const [task] = readdirSync(join(dir, 'proofs'));
+    const [signals, proof] = ['public', 'proof'].map((name) => readJson(`proofs/${task}/${name}.json`));
+    const key = await (await loadSnarkjs()).zKey.exportVerificationKey(join(dir, 'final.zkey'));
+    assert.ok(await snarkjsVerify(key, signals, proof));
+  });
+
+  it('a contributor reproduces the r1cs file of a registered circuit with zkraft and with circom', async () => {
+    await runBlock(`mkdir own; cd own
+      zkraft circuits add range --circom "$SOURCE"
+      zkraft circuits export range --out circuit
+      ${blocks.at(-4)}
+      cp "$SOURCE" copy.circom; mkdir circomlib; cp -r "$ROOT/node_modules/circomlib/circuits" circomlib
+      node "$ROOT/node_modules/circom2/cli.js" copy.circom --r1cs --O2 -l .
+      cmp copy.r1cs circuit/circuit.r1cs`);
+  });
+
   it('a ceremony with three phase 2 contributions rotates the key, no task fails, and an interrupted job resumes', async () => {
     const [stage, activate, retire] = blocks.slice(-3) as [string, string, string];
-    for (const block of blocks.slice(0, -3)) await runBlock(block);
+    await runBlock('zkraft circuits show "$CIRCUIT" --json > old.json');
     const items = [1n, 2n, 3n, 4n].map((externalHash) => ({ leaf_index: 0, external_hash: externalHash }));
     const runJob = (crashAt: number) =>
       proveItems(

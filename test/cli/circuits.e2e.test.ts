@@ -13,12 +13,13 @@ import { ProofCollector } from '../../src/cli/proof-collector.ts';
 import { Terminal } from '../../src/cli/terminal.ts';
 import { type Client, createClient, exportCircuit, proveRows, readExport, rowRef } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
-import { singlePartySetup } from '../../src/prover/index.ts';
+import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prover/index.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
+import { cachedFixture } from '../support/fixture-cache.ts';
 import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
-import { closeSnarkjs, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { closeSnarkjs, loadSnarkjs, smallPtau, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('circuits');
@@ -274,6 +275,40 @@ describe('registered circuits', () => {
       code: 'circuit_too_large',
       message: /4097 public signals, and the limit is 4096/,
     });
+  });
+
+  it('a ceremony key from an unrecognized ptau file is marked wherever its setup status appears', async () => {
+    const [ptau, zkey] = [join(dir, 'own.ptau'), join(dir, 'ceremony.zkey')];
+    writeFileSync(ptau, await cachedFixture(['ptau', 4], () => smallPtau(4)));
+    await initCeremony({ r1cs: files.r1cs, ptau, out: zkey }, { threads: 0 });
+    for (const name of ['first', 'second']) await contributeToKey({ zkey, out: zkey, name }, { threads: 0 });
+    const circuit = await client.addCircuit({ circuit_id: 'own', zkey, ptau, wasm: files.wasm, r1cs: files.r1cs });
+    writeJson('own-template.json', { input: { a: 6, b: rowRef('b') } });
+    writeJson('own-rows.json', [{ b: 7 }]);
+    const [show, ls, exported, job] = await Promise.all([
+      run('circuits show own'),
+      run('circuits ls'),
+      run('circuits export own --out own'),
+      run('submit --circuit own --template own-template.json --rows own-rows.json --out own-job'),
+    ]);
+    const verifier = read('own/Verifier.sol').toString();
+    for (const text of [show.stdout, ls.stdout, exported.stdout, job.stdout, verifier]) {
+      assert.match(text, /ceremony with unrecognized ptau/);
+      assert.doesNotMatch(text, /ceremony(?! with unrecognized ptau)/);
+    }
+    for (const text of [exported.stderr, job.stderr, verifier]) assert.match(text, /not one of the public Hermez/);
+    assert.match(show.stdout, /2\^\d powers of tau, as in (powersOfTau28_hez_final_08\.ptau)\n.*https:\S+\1\n/);
+
+    const { task_id: id } = await client.prove({ circuit_id: 'own', input: BENIGN_INPUT });
+    const saved = ['own/circuit.json', 'own-job/results.jsonl'].map(readJson);
+    for (const json of [circuit, circuit.versions[0], await client.getTask(id), ...saved]) {
+      assert.deepEqual([json.trusted_setup, json.ptau_file], ['ceremony', 'unrecognized']);
+    }
+    for (const name of ['verification-key', 'verifier.sol']) {
+      const { headers } = await fetch(`${network.gatewayUrl}/api/v1/circuits/own/${name}`);
+      assert.deepEqual([headers.get('x-trusted-setup'), headers.get('x-ptau-file')], ['ceremony', 'unrecognized']);
+    }
+    await client.deleteCircuit('own');
   });
 
   it('a circuit can be suspended, resumed and removed, and its verification keys remain available', async () => {
