@@ -65,23 +65,37 @@ export {
 } from './merkle-tree.ts';
 export { createProver, type ProverConfig } from './prover.ts';
 export {
+  applyBeacon,
   builtInSource,
+  type CeremonyOptions,
   type CircomSource,
   type CircuitSource,
   type CompiledCircuit,
   type CompileOptions,
+  type Contribution,
+  type ContributionRequest,
+  type ContributionResult,
   checkProvingKey,
   checkVerificationKey,
   compileCircuit,
+  contributeToKey,
   domainSizeOf,
+  estimateFolding,
+  type FoldingEstimate,
+  foldKey,
   type HermezFile,
   hermezFileFor,
+  initCeremony,
+  type KeyOutput,
   recognizePtau,
   type SetUpOptions,
   type SetUpResult,
   type SetUpStage,
   setUpCircuit,
   singlePartySetup,
+  type Transcript,
+  type VerificationRequest,
+  verifyCeremony,
 } from './setup/index.ts';
 export { type SetOptions, type SparseBuildOptions, SparseMerkleTree } from './sparse-tree.ts';
 export { allowedThreads } from './threads/thread-count.ts';

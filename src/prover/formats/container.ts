@@ -14,7 +14,7 @@ import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 
 export interface ContainerFormat {
-  readonly magic: 'r1cs' | 'wtns' | 'zkey';
+  readonly magic: 'r1cs' | 'wtns' | 'zkey' | 'ptau';
   readonly version: number;
   /** Allowed section IDs and their names for error messages. */
   readonly sections: Readonly<Record<number, string>>;
@@ -34,6 +34,7 @@ const KNOWN_FILES: ReadonlyMap<string, string> = new Map([
 ]);
 /** Limit on the section count. No supported format has more than eleven sections. */
 const SECTIONS_MAX = 32;
+const COPY_AGAIN = 'download or generate it again';
 
 function fail(format: ContainerFormat, reason: string): never {
   throw new ZkraftError(format.code, `the .${format.magic} file ${reason}`, { field: format.magic });
@@ -51,7 +52,7 @@ export function readContainer(bytes: Uint8Array, format: ContainerFormat): Reado
 /** Returns the location of each section's payload by ID, including unknown IDs. Reads only the section headers. */
 export function locateSections(file: BinaryFile, format: ContainerFormat): ReadonlyMap<number, ByteRange> {
   const total = file.length;
-  if (total < HEADER_BYTES) fail(format, `has ${total} bytes: too short for a header`);
+  if (total < HEADER_BYTES) fail(format, `has ${total} bytes: too short for a header; ${COPY_AGAIN}`);
   const header = readRange(file, { offset: 0, length: HEADER_BYTES });
   const magic = String.fromCharCode(...header.subarray(0, 4));
   if (magic !== format.magic) {
@@ -67,7 +68,8 @@ export function locateSections(file: BinaryFile, format: ContainerFormat): Reado
   const sections = new Map<number, ByteRange>();
   let at = HEADER_BYTES;
   for (let i = 0; i < count; i++) {
-    if (total - at < SECTION_HEADER_BYTES) fail(format, `is truncated in the header of section ${i + 1} of ${count}`);
+    if (total - at < SECTION_HEADER_BYTES)
+      fail(format, `is truncated in the header of section ${i + 1} of ${count}; ${COPY_AGAIN}`);
     const view = viewOf(readRange(file, { offset: at, length: SECTION_HEADER_BYTES }));
     const id = view.getUint32(0, true);
     const size = view.getBigUint64(4, true);
@@ -76,7 +78,10 @@ export function locateSections(file: BinaryFile, format: ContainerFormat): Reado
     if (sections.has(id)) fail(format, `has a duplicate section ${id} (${name})`);
     const remaining = total - at;
     if (size > BigInt(remaining))
-      fail(format, `is truncated: it declares ${size} bytes for section ${id} (${name}), but only ${remaining} follow`);
+      fail(
+        format,
+        `is truncated: it declares ${size} bytes for section ${id} (${name}), but only ${remaining} follow; ${COPY_AGAIN}`,
+      );
     sections.set(id, { offset: at, length: Number(size) });
     at += Number(size);
   }
@@ -97,23 +102,37 @@ export function requireSection<T>(sections: ReadonlyMap<number, T>, id: number, 
   return section;
 }
 
+/** Encodes the start of a container file that has `count` sections. */
+export function containerHeader(format: Pick<ContainerFormat, 'magic' | 'version'>, count: number): Uint8Array {
+  const bytes = new Uint8Array(HEADER_BYTES);
+  bytes.set(new TextEncoder().encode(format.magic));
+  viewOf(bytes).setUint32(4, format.version, true);
+  viewOf(bytes).setUint32(8, count, true);
+  return bytes;
+}
+
+/** Encodes the bytes that precede a section's payload of `length` bytes. */
+export function sectionHeader(id: number, length: number): Uint8Array {
+  const bytes = new Uint8Array(SECTION_HEADER_BYTES);
+  viewOf(bytes).setUint32(0, id, true);
+  viewOf(bytes).setBigUint64(4, BigInt(length), true);
+  return bytes;
+}
+
 /** Encodes a container file with the sections in the order given. */
 export function writeContainer(
   format: Pick<ContainerFormat, 'magic' | 'version'>,
   sections: readonly (readonly [id: number, payload: Uint8Array])[],
 ): Uint8Array {
-  const size = sections.reduce((sum, [, payload]) => sum + SECTION_HEADER_BYTES + payload.length, HEADER_BYTES);
-  const bytes = new Uint8Array(size);
-  const view = viewOf(bytes);
-  bytes.set(new TextEncoder().encode(format.magic));
-  view.setUint32(4, format.version, true);
-  view.setUint32(8, sections.length, true);
-  let at = HEADER_BYTES;
-  for (const [id, payload] of sections) {
-    view.setUint32(at, id, true);
-    view.setBigUint64(at + 4, BigInt(payload.length), true);
-    bytes.set(payload, at + SECTION_HEADER_BYTES);
-    at += SECTION_HEADER_BYTES + payload.length;
+  const parts = [
+    containerHeader(format, sections.length),
+    ...sections.flatMap(([id, payload]) => [sectionHeader(id, payload.length), payload]),
+  ];
+  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+  let at = 0;
+  for (const part of parts) {
+    bytes.set(part, at);
+    at += part.length;
   }
   return bytes;
 }
@@ -168,4 +187,15 @@ export class SectionReader {
     this.offset += count;
     return at;
   }
+}
+
+/** Returns a reader for the first kilobyte of a section, which is enough for the header section of every format. */
+export function prefixReader(
+  file: BinaryFile,
+  sections: ReadonlyMap<number, ByteRange>,
+  id: number,
+  format: ContainerFormat,
+): SectionReader {
+  const { offset, length } = requireSection(sections, id, format);
+  return new SectionReader(new Map([[id, readRange(file, { offset, length: Math.min(length, 1024) })]]), id, format);
 }

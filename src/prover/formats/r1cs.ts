@@ -6,8 +6,17 @@
  * large circuits have millions of rows. `visitTerms` iterates over the encoded terms.
  */
 import { R } from '../../common/index.ts';
-import { type ContainerFormat, readContainer, SectionReader, viewOf } from './container.ts';
-import { readInteger, SCALAR_BYTES } from './field-bytes.ts';
+import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
+import {
+  type ContainerFormat,
+  locateSections,
+  prefixReader,
+  rejectUnknownSections,
+  requireSection,
+  type SectionReader,
+  viewOf,
+} from './container.ts';
+import { isBelow, R_WORDS, readInteger, SCALAR_BYTES } from './field-bytes.ts';
 
 export const R1CS_FORMAT: ContainerFormat = {
   magic: 'r1cs',
@@ -36,17 +45,45 @@ export interface R1cs {
   readonly rows: Uint8Array;
 }
 
+/** The location of consecutive validated rows. A block is plain data and can be posted to threads. */
+export interface RowBlock extends ByteRange, Pick<R1cs, 'constraints' | 'terms'> {
+  readonly file: BinaryFile;
+  readonly firstRow: number;
+}
+
+/** A validated .r1cs file whose rows are not in memory. */
+export interface R1csFile extends Omit<R1cs, 'rows'> {
+  /** All rows, in order. */
+  readonly blocks: readonly RowBlock[];
+  /** Number of rows that have a term in A or B. The other rows are linear constraints. */
+  readonly products: number;
+}
+
 /** Matrix index: 0 for A, 1 for B, 2 for C. */
 export type Matrix = 0 | 1 | 2;
 export type TermVisitor = (matrix: Matrix, row: number, wire: number, coefficient: bigint) => void;
 
-const TERM_BYTES = 4 + SCALAR_BYTES;
+/** Size in bytes of a term: the wire (u32), then the coefficient. A u32 with their number precedes a matrix's terms. */
+export const TERM_BYTES = 4 + SCALAR_BYTES;
+/** A block ends with the row at which it reaches either limit. */
+const [BLOCK_ROWS, BLOCK_TERMS] = [2 ** 14, 2 ** 17];
+/** Number of bytes per read from the file. */
+const WINDOW_BYTES = 2 ** 20;
 const MATRICES: readonly Matrix[] = [0, 1, 2];
 
 /** Parses and validates an .r1cs file over BN254. The returned `rows` is a view of `bytes`. Throws `r1cs_invalid`. */
 export function parseR1cs(bytes: Uint8Array): R1cs {
-  const sections = readContainer(bytes, R1CS_FORMAT);
-  const header = new SectionReader(sections, 1, R1CS_FORMAT);
+  const { blocks, products: _, ...r1cs } = openR1cs(bytes);
+  const start = blocks[0]?.offset ?? 0;
+  return { ...r1cs, rows: bytes.subarray(start, start + blocks.reduce((sum, { length }) => sum + length, 0)) };
+}
+
+/** Validates an .r1cs file over BN254 of any size, in one pass and with constant memory. Throws `r1cs_invalid`. */
+export function openR1cs(file: BinaryFile): R1csFile {
+  const sections = locateSections(file, R1CS_FORMAT);
+  rejectUnknownSections(sections, R1CS_FORMAT);
+  const readerOf = (id: number): SectionReader => prefixReader(file, sections, id, R1CS_FORMAT);
+  const header = readerOf(1);
   const scalarBytes = header.u32();
   if (scalarBytes !== SCALAR_BYTES) header.fail(`has field elements of ${scalarBytes} bytes; BN254 has 32`);
   if (readInteger(viewOf(header.take(SCALAR_BYTES)), 0) !== R) {
@@ -64,59 +101,79 @@ export function parseR1cs(bytes: Uint8Array): R1cs {
     header.fail(`has ${wires} wires, too few for its outputs, its public inputs and the constant 1`);
   }
   if (sections.has(3) && (sections.get(3)?.length ?? 0) !== 8 * wires) {
-    new SectionReader(sections, 3, R1CS_FORMAT).fail(`must have 8 bytes for each of the ${wires} wires`);
+    readerOf(3).fail(`must have 8 bytes for each of the ${wires} wires`);
   }
   for (const id of [4, 5]) {
     if (!sections.has(id)) continue;
-    if (new SectionReader(sections, id, R1CS_FORMAT).u32() !== 0) {
-      new SectionReader(sections, id, R1CS_FORMAT).fail('is not empty, but Groth16 does not support custom gates');
+    if (readerOf(id).u32() !== 0) {
+      readerOf(id).fail('is not empty, but Groth16 does not support custom gates');
     }
   }
-  const reader = new SectionReader(sections, 2, R1CS_FORMAT);
-  const terms = checkRows(reader, constraints, wires);
-  return {
-    wires,
-    outputs,
-    publicInputs,
-    privateInputs,
-    publics: outputs + publicInputs,
-    constraints,
-    terms,
-    rows: reader.bytes,
-  };
+  const reader = readerOf(2);
+  const rows = scanRows(file, requireSection(sections, 2, R1CS_FORMAT), constraints, wires, (reason) =>
+    reader.fail(reason),
+  );
+  return { wires, outputs, publicInputs, privateInputs, publics: outputs + publicInputs, constraints, ...rows };
 }
 
-/** Validates all rows and counts their terms. The cost is bounded by the section size, not by the declared counts. */
-function checkRows(reader: SectionReader, constraints: number, wires: number): [number, number, number] {
-  const counts: [number, number, number] = [0, 0, 0];
-  const view = viewOf(reader.bytes);
-  for (let row = 0; row < constraints; row++) {
-    for (const matrix of MATRICES) {
-      const count = reader.u32();
-      if (count > reader.remaining / TERM_BYTES)
-        reader.fail(`is too short for the ${count} terms declared in row ${row}`);
-      counts[matrix] += count;
-      for (let i = 0; i < count; i++) {
-        const wire = reader.u32();
-        if (wire >= wires) reader.fail(`refers to wire ${wire} in row ${row}, but the circuit has ${wires} wires`);
-        if (readInteger(view, reader.offset) >= R)
-          reader.fail(`has a coefficient in row ${row} that is not below r, the scalar field modulus`);
-        reader.take(SCALAR_BYTES);
-      }
+/** Validates all rows and divides them into blocks. The cost is bounded by the section size, not by the declared counts. */
+function scanRows(
+  file: BinaryFile,
+  section: ByteRange,
+  constraints: number,
+  wires: number,
+  fail: (reason: string) => never,
+): Pick<R1csFile, 'terms' | 'blocks' | 'products'> {
+  const end = section.offset + section.length;
+  let [at, windowAt, view] = [section.offset, section.offset, viewOf(new Uint8Array())];
+  /** Consumes `count` bytes and returns their position in `view`. */
+  const take = (count: number): number => {
+    if (at + count > windowAt + view.byteLength) {
+      if (at + count > end) fail(`is truncated by at least ${at + count - end} bytes`);
+      windowAt = at;
+      view = viewOf(readRange(file, { offset: at, length: Math.min(WINDOW_BYTES, end - at) }));
     }
+    at += count;
+    return at - count - windowAt;
+  };
+  const blocks: RowBlock[] = [];
+  let products = 0;
+  for (let row = 0; row < constraints; ) {
+    const [offset, firstRow] = [at, row];
+    const terms: [number, number, number] = [0, 0, 0];
+    for (; row < constraints && row - firstRow < BLOCK_ROWS && terms[0] + terms[1] + terms[2] < BLOCK_TERMS; row++) {
+      const factorTerms = terms[0] + terms[1];
+      for (const matrix of MATRICES) {
+        const countAt = take(4);
+        const count = view.getUint32(countAt, true);
+        if (count > (end - at) / TERM_BYTES) fail(`is too short for the ${count} terms declared in row ${row}`);
+        terms[matrix] += count;
+        for (let i = 0; i < count; i++) {
+          const term = take(TERM_BYTES);
+          const wire = view.getUint32(term, true);
+          if (wire >= wires) fail(`refers to wire ${wire} in row ${row}, but the circuit has ${wires} wires`);
+          if (!isBelow(view, term + 4, R_WORDS))
+            fail(`has a coefficient in row ${row} that is not below r, the scalar field modulus`);
+        }
+      }
+      if (terms[0] + terms[1] > factorTerms) products++;
+    }
+    blocks.push({ file, offset, length: at - offset, firstRow, constraints: row - firstRow, terms });
   }
-  reader.end();
-  return counts;
+  if (at !== end) fail('has unexpected trailing bytes');
+  const total = (matrix: Matrix): number => blocks.reduce((sum, { terms }) => sum + terms[matrix], 0);
+  return { terms: [total(0), total(1), total(2)], blocks, products };
 }
 
 /**
  * Calls `visit` for every term, row by row. Within a row, the terms of matrix A come first, then those of B and C. A
  * wire may occur more than once in a row.
  */
-export function visitTerms(r1cs: R1cs, visit: TermVisitor): void {
-  const view = viewOf(r1cs.rows);
+export function visitTerms(source: R1cs | RowBlock, visit: TermVisitor): void {
+  const [rows, firstRow] = 'rows' in source ? [source.rows, 0] : [readRange(source.file, source), source.firstRow];
+  const view = viewOf(rows);
   let at = 0;
-  for (let row = 0; row < r1cs.constraints; row++) {
+  for (let row = firstRow; row < firstRow + source.constraints; row++) {
     for (const matrix of MATRICES) {
       const end = at + 4 + view.getUint32(at, true) * TERM_BYTES;
       for (at += 4; at < end; at += TERM_BYTES) {

@@ -35,9 +35,9 @@ import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 import {
   type ContainerFormat,
   locateSections,
+  prefixReader,
   rejectUnknownSections,
-  requireSection,
-  SectionReader,
+  type SectionReader,
   viewOf,
   writeContainer,
 } from './container.ts';
@@ -85,8 +85,6 @@ const GROTH16 = 1;
 const OTHER_PROTOCOLS: Readonly<Record<number, string>> = { 2: 'PLONK', 10: 'FFLONK' };
 /** Size in bytes of a base field element of BLS12-381, the only other curve that snarkjs supports. */
 const BLS12_381_BYTES = 48;
-/** Maximum number of bytes that `openZkey` reads from a section: enough for the 660-byte Groth16 header. */
-const SECTION_PREFIX_BYTES = 1024;
 
 /**
  * A proving key's sizes and header points. A `null` point is the point at infinity, which `checkZkeyPoints` rejects.
@@ -292,11 +290,7 @@ export interface ZkeyFile {
 /** Reads the header of a .zkey file of any size and checks the section lengths. Throws `zkey_invalid`. */
 export function openZkey(file: BinaryFile): ZkeyFile {
   const sections = locateSections(file, ZKEY_FORMAT);
-  const readerOf = (id: number): SectionReader => {
-    const { offset, length } = requireSection(sections, id, ZKEY_FORMAT);
-    const prefix = readRange(file, { offset, length: Math.min(length, SECTION_PREFIX_BYTES) });
-    return new SectionReader(new Map([[id, prefix]]), id, ZKEY_FORMAT);
-  };
+  const readerOf = (id: number): SectionReader => prefixReader(file, sections, id, ZKEY_FORMAT);
   // Check the protocol first, so that a key for another proof system is not reported as having unknown sections.
   requireGroth16Protocol(readerOf(1));
   rejectUnknownSections(sections, ZKEY_FORMAT);
@@ -323,9 +317,8 @@ export function parseZkey(bytes: Uint8Array, options: ParseZkeyOptions = {}): Zk
   return zkey;
 }
 
-/** Encodes a .zkey file with its sections in ID order. Does not validate the key. */
-export function writeZkey(zkey: Zkey): Uint8Array {
-  const { header, sections } = zkey;
+/** Encodes the protocol and header sections of a .zkey file. */
+export function zkeyHeaderSections(header: ZkeyHeader): (readonly [id: number, payload: Uint8Array])[] {
   const protocol = new Uint8Array(4);
   viewOf(protocol).setUint32(0, GROTH16, true);
   const numbers = new Uint8Array(2 * (4 + SCALAR_BYTES) + 12);
@@ -344,9 +337,16 @@ export function writeZkey(zkey: Zkey): Uint8Array {
     g1ToMontgomery([header.delta1]),
     g2ToMontgomery([header.delta2]),
   ]);
-  return writeContainer(ZKEY_FORMAT, [
+  return [
     [1, protocol],
     [2, headerSection],
+  ];
+}
+
+/** Encodes a .zkey file with its sections in ID order. Does not validate the key. */
+export function writeZkey({ header, sections }: Zkey): Uint8Array {
+  return writeContainer(ZKEY_FORMAT, [
+    ...zkeyHeaderSections(header),
     [3, sections.ic],
     [4, sections.coefficients],
     [5, sections.a],
@@ -388,7 +388,7 @@ export function checkZkeyPoints(zkey: Zkey, code: ErrorCode): void {
 }
 
 /** Validates the six header points, none of which may be infinity. */
-function checkHeaderPoints(header: ZkeyHeader, code: ErrorCode): void {
+export function checkHeaderPoints(header: ZkeyHeader, code: ErrorCode): void {
   for (const name of ['alpha1', 'beta1', 'delta1'] as const) {
     const point = header[name];
     if (point === null) rejectPoint(name, 'is the point at infinity', code);

@@ -1,36 +1,20 @@
 /** The arithmetic of the single-party setup, which runs on the WebAssembly kernels in a pool of threads. */
 
-import { invariant, ZkraftError } from '../../common/index.ts';
+import { invariant } from '../../common/index.ts';
 import {
   type FixedBaseTable,
   fixedBaseBytes,
   hasTwoPowerOrder,
   type KeyCounts,
   keyCounts,
-  MemoryRegions,
   multiplyWorkBytes,
   ORDER_WORK_PACKS,
   planFixedBase,
   SLICE_PRODUCTS_MAX,
-  wipeMemory,
 } from '../backends/wasm/index.ts';
 import { parseZkey, SCALAR_BYTES, sharedCopy, usedRows, type VerificationKey } from '../formats/index.ts';
-import {
-  createKernelMemory,
-  instantiateKernels,
-  type KernelModule,
-  type Kernels,
-  RESERVED_BYTES,
-} from '../kernels/index.ts';
-import {
-  type Call,
-  type CallOptions,
-  type CallResult,
-  type Executor,
-  InlineExecutor,
-  ThreadPool,
-} from '../threads/index.ts';
-import { type MultiplyCall, type SetupCalls, setupCalls, type ThreadKernels } from './calls.ts';
+import { createKernelMemory, type KernelModule } from '../kernels/index.ts';
+import { SetupPool, wipe } from './pool.ts';
 import { drawTrapdoor, type RandomBytes, TRAPDOOR_BYTES } from './trapdoor.ts';
 
 export type PointGroup = 'g1' | 'g2';
@@ -46,9 +30,6 @@ export interface PreparedKey {
   /** Number of points to compute in each of the groups G1 and G2. */
   readonly counts: KeyCounts;
 }
-
-/** Size limit of the memory that the setup threads share. It is below WebAssembly's 4 GiB address space. */
-const MEMORY_BYTES_MAX = 3 * 1024 ** 3;
 
 /**
  * The precomputed multiples of a group generator, and the address of the scalars by which to multiply the generator.
@@ -68,34 +49,28 @@ interface MultiplyInputs {
 export class KeyArithmetic {
   /** Maximum points per call. G2 calls are smaller, because a G2 multiplication takes about three times as long. */
   readonly slicePoints = { g1: SLICE_PRODUCTS_MAX, g2: SLICE_PRODUCTS_MAX / 2 };
-  readonly #kernels: Kernels;
+  readonly #pool: SetupPool;
   /**
    * Scratch memory of the call that computes the key's scalars. Kept here so that disposal can wipe it after a failure.
    */
   #scratch: WebAssembly.Memory | undefined;
-  readonly #regions: MemoryRegions;
   readonly #trapdoorAt: number;
-  readonly #executor: SetupExecutor;
-  /** Addresses of the work areas that no running call uses. */
-  readonly #freeWorkAreas: number[] = [];
   #products: Readonly<Record<PointGroup, MultiplyInputs>> | undefined;
 
   /** Creates an instance and starts its threads. With 0 threads, calls run on the calling thread. */
   static async create(kernel: KernelModule, threads: number, signal?: AbortSignal): Promise<KeyArithmetic> {
-    return new KeyArithmetic(kernel, await instantiateKernels(kernel, createKernelMemory()), threads, signal);
+    return new KeyArithmetic(await SetupPool.create({ kernel, threads, signal }));
   }
 
-  private constructor(kernel: KernelModule, kernels: Kernels, threads: number, signal?: AbortSignal) {
-    this.#kernels = kernels;
-    this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, MEMORY_BYTES_MAX);
-    this.#trapdoorAt = this.#allocate(TRAPDOOR_BYTES);
-    this.#executor = new SetupExecutor(threads, kernel, kernels, signal);
+  private constructor(pool: SetupPool) {
+    this.#pool = pool;
+    this.#trapdoorAt = pool.allocate(TRAPDOOR_BYTES);
   }
 
   drawTrapdoor(randomBytes: RandomBytes): void {
-    const work = this.#allocate(ORDER_WORK_PACKS * this.#kernels.packBytes);
-    const trapdoor = new Uint8Array(this.#kernels.memory.buffer, this.#trapdoorAt, TRAPDOOR_BYTES);
-    drawTrapdoor(trapdoor, randomBytes, () => hasTwoPowerOrder(this.#kernels, this.#trapdoorAt, work));
+    const work = this.#pool.allocate(ORDER_WORK_PACKS * this.#pool.kernels.packBytes);
+    const trapdoor = new Uint8Array(this.#pool.kernels.memory.buffer, this.#trapdoorAt, TRAPDOOR_BYTES);
+    drawTrapdoor(trapdoor, randomBytes, () => hasTwoPowerOrder(this.#pool.kernels, this.#trapdoorAt, work));
   }
 
   /**
@@ -104,19 +79,23 @@ export class KeyArithmetic {
    */
   async prepare(bytes: Uint8Array): Promise<PreparedKey> {
     // Copy the r1cs file to shared memory. All threads can read the copy, and the caller cannot change it.
-    const circuit = await this.#executor.run({ kind: 'read', r1cs: sharedCopy(bytes) });
+    const circuit = await this.#pool.run({ kind: 'read', r1cs: sharedCopy(bytes) });
     const { r1cs, domainSize } = circuit;
     const counts = keyCounts(r1cs, domainSize);
-    const [g1At, g2At] = [this.#allocate(counts.g1 * SCALAR_BYTES), this.#allocate(counts.g2 * SCALAR_BYTES)];
+    const [g1At, g2At] = [this.#pool.allocate(counts.g1 * SCALAR_BYTES), this.#pool.allocate(counts.g2 * SCALAR_BYTES)];
     const table = (group: PointGroup): Promise<FixedBaseTable> => {
       const shape = planFixedBase(group, counts[group]);
-      return this.#executor.run({ kind: 'table', shape, at: this.#allocate(fixedBaseBytes(this.#kernels, shape)) });
+      return this.#pool.run({
+        kind: 'table',
+        shape,
+        at: this.#pool.allocate(fixedBaseBytes(this.#pool.kernels, shape)),
+      });
     };
     // The tables do not depend on the scalars, so the two table calls can run in parallel with the scalars call.
     const scratch = createKernelMemory();
     this.#scratch = scratch;
     const [coefficients, g2, g1] = await Promise.all([
-      this.#executor.run({ kind: 'scalars', circuit, scratch, trapdoorAt: this.#trapdoorAt, g1At, g2At }),
+      this.#pool.run({ kind: 'scalars', circuit, scratch, trapdoorAt: this.#trapdoorAt, g1At, g2At }),
       table('g2'),
       table('g1'),
     ]);
@@ -130,94 +109,18 @@ export class KeyArithmetic {
   multiply(group: PointGroup, from: number, to: number): Promise<Uint8Array> {
     invariant(this.#products !== undefined, 'prepare must be called before multiply');
     const { table, scalarsAt } = this.#products[group];
-    const call: MultiplyCall = {
-      kind: 'multiply',
-      table,
-      scalarsAt: scalarsAt + from * SCALAR_BYTES,
-      count: to - from,
-    };
-    return this.#executor.run(call, {
-      onStart: () => {
-        call.workAt = this.#freeWorkAreas.pop() ?? this.#allocate(multiplyWorkBytes(this.#kernels));
-      },
-      onReleased: () => {
-        if (call.workAt !== undefined) this.#freeWorkAreas.push(call.workAt);
-      },
-    });
+    const call = { kind: 'multiply', table, scalarsAt: scalarsAt + from * SCALAR_BYTES, count: to - from } as const;
+    return this.#pool.run(call, multiplyWorkBytes(this.#pool.kernels));
   }
 
   verificationKey(zkey: Uint8Array): Promise<VerificationKey> {
     // Send only the header and the IC section, to avoid cloning the entire proving key into a thread.
     const { header, sections } = parseZkey(zkey, { level: 'header' });
-    return this.#executor.run({ kind: 'verification-key', header, ic: sections.ic.slice() });
+    return this.#pool.run({ kind: 'verification-key', header, ic: sections.ic.slice() });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#executor.close();
-    for (const memory of [this.#kernels.memory, this.#scratch]) if (memory) wipe(memory);
-  }
-
-  #allocate(bytes: number): number {
-    return this.#regions.allocate(bytes).at;
-  }
-}
-
-/** Zeroes the entire memory except the kernels' constants. */
-function wipe(memory: WebAssembly.Memory): void {
-  // Call grow(0) to update `memory.buffer` to the current size, because another thread may have grown the memory.
-  memory.grow(0);
-  wipeMemory(memory, RESERVED_BYTES, memory.buffer.byteLength - RESERVED_BYTES);
-}
-
-/** Runs setup calls in a thread pool or, with 0 threads, on the calling thread. */
-class SetupExecutor {
-  readonly #executor: Executor<SetupCalls>;
-  readonly #signal: AbortSignal | undefined;
-  readonly #released: Promise<void>[] = [];
-  readonly #onAbort = (): void => void this.#executor.close();
-
-  constructor(threads: number, kernel: KernelModule, kernels: Kernels, signal: AbortSignal | undefined) {
-    this.#signal = signal;
-    this.#throwIfAborted();
-    const queueMax = Number.POSITIVE_INFINITY;
-    const file = new URL('./setup-thread.js', import.meta.url);
-    this.#executor =
-      threads === 0
-        ? new InlineExecutor({ handlers: setupCalls(kernels), queueMax })
-        : new ThreadPool({
-            file,
-            threads,
-            threadsMin: 2,
-            queueMax,
-            workerData: { kernel, memory: kernels.memory } satisfies ThreadKernels,
-          });
-    signal?.addEventListener('abort', this.#onAbort, { once: true });
-  }
-
-  /** Runs a call. After an abort, rejects with `cancelled` regardless of the call's outcome. */
-  run<C extends Call<SetupCalls>>(
-    call: C,
-    hooks: Pick<CallOptions, 'onStart' | 'onReleased'> = {},
-  ): Promise<CallResult<SetupCalls, C>> {
-    let release = (): void => {};
-    this.#released.push(new Promise((resolve) => (release = resolve)));
-    const onReleased = (): void => {
-      hooks.onReleased?.();
-      release();
-    };
-    const result = this.#executor.run(call, { ...hooks, onReleased, timeoutMs: Number.POSITIVE_INFINITY });
-    return result.finally(() => this.#throwIfAborted());
-  }
-
-  /**
-   * Rejects unfinished calls and waits until no thread can write to shared memory. The caller can then wipe that memory.
-   */
-  async close(): Promise<void> {
-    this.#signal?.removeEventListener('abort', this.#onAbort);
-    await Promise.all([this.#executor.close(), ...this.#released]);
-  }
-
-  #throwIfAborted(): void {
-    if (this.#signal?.aborted) throw new ZkraftError('cancelled', 'the setup was cancelled; nothing was written');
+    await this.#pool[Symbol.asyncDispose]();
+    if (this.#scratch) wipe(this.#scratch);
   }
 }

@@ -1,11 +1,11 @@
 /**
- * The calls of the single-party setup and the code that runs them.
+ * The calls that setup threads serve: those of the single-party setup, which are defined here, and those of ceremonies.
  *
  * Calls receive and return secrets only in shared memory, because sending a secret in a thread message would create
  * copies that cannot be wiped.
  */
 
-import { invariant, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import {
   buildFixedBase,
   computeKeyScalars,
@@ -25,6 +25,7 @@ import {
   type ZkeyHeader,
 } from '../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../kernels/index.ts';
+import { ceremonyCalls, type WithScratch } from './ceremony/calls.ts';
 import { coefficientSection, domainSizeOf } from './qap.ts';
 import { TRAPDOOR_BYTES } from './trapdoor.ts';
 
@@ -70,17 +71,12 @@ type TableCall = {
 };
 
 /** A call that multiplies a generator by scalars in shared memory. It returns affine points in Montgomery form. */
-export interface MultiplyCall {
+type MultiplyCall = WithScratch & {
   readonly kind: 'multiply';
   readonly table: FixedBaseTable;
   readonly scalarsAt: number;
   readonly count: number;
-  /**
-   * Address of the call's scratch memory, assigned when the call starts. `multiplyWorkBytes` gives the size of that
-   * memory.
-   */
-  workAt?: number;
-}
+};
 
 /** A call that derives the verification key from a zkey's header and IC section. */
 type VerificationKeyCall = {
@@ -101,6 +97,8 @@ const SETUP_DOMAIN_MAX = 2 ** 22;
 const SETUP_KEY_MIB_MAX = 4_000;
 
 export const setupCalls = (kernels: Kernels) => ({
+  ...ceremonyCalls(kernels),
+
   read: ({ r1cs }: ReadCall) => readCircuit(r1cs),
 
   async scalars({ circuit, scratch, trapdoorAt, g1At, g2At }: ScalarsCall): Promise<Uint8Array> {
@@ -122,10 +120,8 @@ export const setupCalls = (kernels: Kernels) => ({
 
   table: ({ shape, at }: TableCall) => buildFixedBase(kernels, shape, at),
 
-  multiply({ table, scalarsAt, count, workAt }: MultiplyCall): Uint8Array {
-    invariant(workAt !== undefined, 'a point multiplication call requires the address of its scratch memory');
-    return multiplyFixedBase(kernels, table, scalarsAt, count, workAt);
-  },
+  multiply: ({ table, scalarsAt, count, workAt }: MultiplyCall) =>
+    multiplyFixedBase(kernels, table, scalarsAt, count, workAt),
 
   'verification-key': ({ header, ic }: VerificationKeyCall) => verificationKeyOf({ header, sections: { ic } }),
 });

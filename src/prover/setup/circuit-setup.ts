@@ -26,7 +26,7 @@ import { runInChild } from '../threads/child.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import { type CircomSource, compileCircuit, mainFileText } from './compile.ts';
 import { recognizePtau } from './hermez.ts';
-import { type Phase2Stage, phase2Setup } from './phase2.ts';
+import { phase2Setup } from './phase2.ts';
 import { singlePartySetup } from './single-party.ts';
 
 export type SetUpStage = 'compile' | 'key' | 'check' | 'store' | 'done';
@@ -48,12 +48,12 @@ export interface SetUpOptions {
   readonly source?: CircuitSource;
   readonly artifacts: ArtifactStore;
   /**
-   * Path of a powers-of-tau file that has been prepared for phase 2. If set, snarkjs's phase 2 replaces the
-   * single-party setup.
+   * Path of a powers-of-tau file that has been prepared for phase 2. If set, a ceremony with one contribution
+   * replaces the single-party setup.
    */
   readonly ptauPath?: string;
   /**
-   * Number of threads for key generation, from 0 to 256. Not used if `ptauPath` is set. Default: the number of CPUs
+   * Number of threads for key generation, from 0 to 256. Default: the number of CPUs
    * available to the process.
    */
   readonly threads?: number;
@@ -215,7 +215,7 @@ async function generateKey(
 ): Promise<GeneratedKey> {
   const { ptauPath, signal } = options;
   const threads = options.threads ?? allowedThreads();
-  // The single-party setup runs in a thread of its own, which starts further threads. Phase 2 runs in a child process.
+  // The single-party setup runs in a thread of its own, which starts further threads.
   if (ptauPath === undefined) {
     // Select the kernels before starting that thread, because the selection may set process-wide V8 flags.
     const request: KeyRequest = { r1cs, threads, kernel: (await selectKernels()).kernel };
@@ -225,12 +225,7 @@ async function generateKey(
     );
   }
   const { constraints, wires, publics } = parseR1cs(r1cs);
-  const stages: Readonly<Record<Phase2Stage, number>> = { key: 0, contribution: 0.4, verification: 0.6 };
-  const key = await phase2Setup(r1cs, ptauPath, {
-    ...(signal ? { signal } : {}),
-    timeoutMs: KEY_TIMEOUT_MS,
-    onProgress: (stage) => onFraction(stages[stage]),
-  });
+  const key = await phase2Setup(r1cs, ptauPath, { threads, signal, onProgress: (_, fraction) => onFraction(fraction) });
   return { ...key, constraints, wires, publics };
 }
 

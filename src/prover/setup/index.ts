@@ -2,6 +2,7 @@
 
 export { checkProvingKey } from '../formats/proving-key.ts';
 export { checkVerificationKey } from '../formats/verification-key.ts';
+export * from './ceremony/index.ts';
 export {
   builtInSource,
   type CircuitSource,

@@ -11,6 +11,8 @@ import {
   COEFFICIENT_BYTES,
   coefficientToStored,
   type R1cs,
+  type RowBlock,
+  TERM_BYTES,
   usedRows,
   viewOf,
   visitTerms,
@@ -25,27 +27,48 @@ export function domainSizeOf(r1cs: Pick<R1cs, 'constraints' | 'publics'>): numbe
   return size;
 }
 
-/**
- * Encodes the zkey's coefficients section, which holds in order:
- * - the total number of terms
- * - the terms of the constraint matrices A and B, row by row
- * - one additional term of A for the constant wire and for each public wire
- */
-export function coefficientSection(r1cs: R1cs): Uint8Array {
-  const count = r1cs.terms[0] + r1cs.terms[1] + r1cs.publics + 1;
-  const bytes = new Uint8Array(4 + count * COEFFICIENT_BYTES);
+/** Returns the rows that follow the constraints, in the encoding of an r1cs file. */
+export function publicRows({ constraints, publics }: Pick<R1cs, 'constraints' | 'publics'>): RowBlock {
+  const rowBytes = 3 * 4 + TERM_BYTES;
+  const file = new Uint8Array((publics + 1) * rowBytes);
+  const view = viewOf(file);
+  for (let wire = 0; wire <= publics; wire++) {
+    // One term in A, its wire, and the coefficient 1.
+    for (const [i, word] of [1, wire, 1].entries()) view.setUint32(wire * rowBytes + 4 * i, word, true);
+  }
+  const terms = [publics + 1, 0, 0] as const;
+  return { file, offset: 0, length: file.length, firstRow: constraints, constraints: publics + 1, terms };
+}
+
+/** Encodes the start of the zkey's coefficients section: the number of terms in A and B, with those of `publicRows`. */
+export function coefficientCount({ terms, publics }: Pick<R1cs, 'terms' | 'publics'>): Uint8Array {
+  const bytes = new Uint8Array(4);
+  viewOf(bytes).setUint32(0, terms[0] + terms[1] + publics + 1, true);
+  return bytes;
+}
+
+/** Encodes the terms of the matrices A and B, row by row, as entries of the zkey's coefficients section. */
+export function coefficientEntries(rows: R1cs | RowBlock): Uint8Array {
+  const bytes = new Uint8Array((rows.terms[0] + rows.terms[1]) * COEFFICIENT_BYTES);
   const view = viewOf(bytes);
-  view.setUint32(0, count, true);
-  let at = 4;
-  const write = (matrix: number, row: number, wire: number, coefficient: bigint): void => {
+  let at = 0;
+  visitTerms(rows, (matrix, row, wire, coefficient) => {
     if (matrix === 2) return;
     view.setUint32(at, matrix, true);
     view.setUint32(at + 4, row, true);
     view.setUint32(at + 8, wire, true);
     writeInteger(view, at + 12, coefficientToStored(coefficient));
     at += COEFFICIENT_BYTES;
-  };
-  visitTerms(r1cs, write);
-  for (let s = 0; s <= r1cs.publics; s++) write(0, r1cs.constraints + s, s, 1n);
+  });
   return bytes;
+}
+
+/** Encodes the zkey's coefficients section. */
+export function coefficientSection(r1cs: R1cs): Uint8Array {
+  const { buffer, byteOffset, length } = Buffer.concat([
+    coefficientCount(r1cs),
+    coefficientEntries(r1cs),
+    coefficientEntries(publicRows(r1cs)),
+  ]);
+  return new Uint8Array(buffer, byteOffset, length);
 }

@@ -17,7 +17,7 @@ import {
   writeZkey,
 } from '../formats/index.ts';
 import { type KernelModule, selectKernels } from '../kernels/index.ts';
-import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
+import { allowedThreads } from '../threads/thread-count.ts';
 import { KeyArithmetic, type PreparedKey } from './arithmetic.ts';
 import type { RandomBytes } from './trapdoor.ts';
 
@@ -63,7 +63,6 @@ export async function singlePartySetup(r1cs: Uint8Array, options: SinglePartyOpt
     if (!signal?.aborted) options.onProgress?.(progress);
   };
   const threads = options.threads ?? Math.min(allowedThreads(), 8);
-  checkThreads(threads, 'invalid_input');
   const kernel = options.kernel ?? (await selectKernels()).kernel;
   await using arithmetic = await KeyArithmetic.create(kernel, threads, signal);
   arithmetic.drawTrapdoor(randomBytes);

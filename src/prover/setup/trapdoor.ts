@@ -1,5 +1,5 @@
 /**
- * Samples the trapdoor of a single-party setup: tau, alpha, beta, gamma and delta.
+ * Samples the trapdoor of a single-party setup (tau, alpha, beta, gamma and delta), and the secret of a contribution.
  *
  * The trapdoor allows forging proofs, so it is sampled and compared as bytes in one buffer that is wiped afterwards.
  * It is never converted to BigInts, which cannot be wiped. It can still reach the disk through swap space or a core dump.
@@ -76,6 +76,10 @@ function draw(into: Uint8Array, randomBytes: RandomBytes, accept: () => boolean)
   invariant(false, `the random generator returned ${DRAWS_MAX} unusable values in a row`);
 }
 
+/** Samples a scalar other than 0, 1 and -1 into a buffer of 32 bytes, as a little-endian integer. */
+export const drawScalar = (into: Uint8Array, randomBytes: RandomBytes): void =>
+  draw(into, randomBytes, () => isNontrivial(into));
+
 /**
  * Samples a trapdoor into a buffer of `TRAPDOOR_BYTES`. `hasTwoPowerOrder` must test whether the multiplicative order
  * of the first scalar in the buffer (tau) divides 2^28.
@@ -92,9 +96,6 @@ export function drawTrapdoor(into: Uint8Array, randomBytes: RandomBytes, hasTwoP
   };
   const [tau, gamma, delta] = [of('tau'), of('gamma'), of('delta')];
   draw(tau, randomBytes, () => isNontrivial(tau) && !hasTwoPowerOrder());
-  for (const field of ['alpha', 'beta', 'gamma'] as const) {
-    const value = of(field);
-    draw(value, randomBytes, () => isNontrivial(value));
-  }
+  for (const field of ['alpha', 'beta', 'gamma'] as const) drawScalar(of(field), randomBytes);
   draw(delta, randomBytes, () => isNontrivial(delta) && !isEqual(delta, gamma) && !isNegation(delta, gamma));
 }

@@ -9,8 +9,8 @@ import { WasmBackend } from '../backends/wasm/backend.ts';
 import { incrementalBytes } from '../backends/wasm/index.ts';
 import {
   openFile,
+  openR1cs,
   openZkey,
-  parseR1cs,
   readChunks,
   readRange,
   type VerificationKey,
@@ -19,19 +19,13 @@ import {
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { selectKernels } from '../kernels/index.ts';
 import { PooledProver, startThreads } from '../prover.ts';
-import { verifyPhase2 } from '../setup/phase2.ts';
+import { checkFoldedPoints, verifyCeremony } from '../setup/ceremony/index.ts';
+import { countConstraints, requireSameConstraints, requireSameSizes } from '../setup/same-circuit.ts';
 import type { BoundSignal, CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 import { readSignals, signalNameHash } from '../witness/input.ts';
 import { deriveBinding } from './binding.ts';
-import {
-  countConstraints,
-  countContributions,
-  describeSetup,
-  requireSameConstraints,
-  requireSameSizes,
-  uncontributed,
-} from './key-origin.ts';
+import { countContributions, describeSetup, uncontributed } from './key-origin.ts';
 import type { ValidatedCircuit, ValidationProgress, ValidationRequest } from './types.ts';
 
 /** Duration below which the sample proof is timed again, because the first run includes WebAssembly compilation. */
@@ -57,9 +51,12 @@ export async function runValidation(request: ValidationRequest, report: Validati
   report('files', 0);
   const circuit = await openCircuit(request, report);
   const cost = await loadAndProve(circuit, request, report);
-  if (ptau !== undefined && r1cs !== undefined) {
-    report('setup', 0);
-    await verifyPhase2({ zkey, r1cs, ptau }, circuit.key.header.domainSize);
+  // A validation uses one core, so that it leaves the others to the gateway.
+  const options = { threads: 0, onProgress: (_stage: string, fraction: number) => report('setup', fraction) };
+  if (r1cs !== undefined) {
+    await (ptau === undefined
+      ? checkFoldedPoints({ zkey, r1cs }, options)
+      : verifyCeremony({ zkey, r1cs, ptau }, options));
   }
   return { manifest: parseManifest(encodeManifest(circuit.manifest)), vkey: circuit.vkey, cost };
 }
@@ -71,7 +68,7 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
   const verificationKey = checkHeader(key);
   const contributions = countContributions(key);
   if (base) requireSameSizes(key, { wires: base.wires, publics: base.publicSignals.length }, base.circuitId);
-  const r1cs = paths.r1cs === undefined ? undefined : parseR1cs(readRange(openFile(paths.r1cs, 'r1cs')));
+  const r1cs = paths.r1cs === undefined ? undefined : openR1cs(openFile(paths.r1cs, 'r1cs'));
   if (r1cs) requireSameConstraints(key, r1cs);
 
   const wasm = readRange(openFile(paths.wasm, 'wasm'));

@@ -7,7 +7,7 @@ export type ValidationStage = 'files' | 'key' | 'sample' | 'setup';
 export interface ValidationRequest extends SignalNames {
   readonly circuitId: string;
   readonly owner?: string | undefined;
-  /** The circuit's files. If `ptau` is given, `r1cs` is required and snarkjs verifies the phase 2 contributions. */
+  /** The circuit's files. If `ptau` is given, `r1cs` is required and the key's ceremony is verified. */
   readonly paths: {
     readonly zkey: string;
     readonly wasm: string;

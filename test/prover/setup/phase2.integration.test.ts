@@ -99,7 +99,7 @@ describe('phase2Setup', () => {
     );
   });
 
-  it('phase2Setup stops early and leaves no temporary files if it is aborted or times out', async () => {
+  it('phase2Setup stops early and leaves no temporary files if it is aborted', async () => {
     const controller = new AbortController();
     const stages: string[] = [];
     const running = phase2Setup(circuit.r1cs, path, {
@@ -112,7 +112,6 @@ describe('phase2Setup', () => {
     await assert.rejects(running, isCodedError('cancelled'));
     assert.deepEqual(stages, ['key'], 'no progress may be reported after the abort');
     await assert.rejects(phase2Setup(circuit.r1cs, path, { signal: AbortSignal.abort() }), isCodedError('cancelled'));
-    await assert.rejects(phase2Setup(circuit.r1cs, path, { timeoutMs: 20 }), isCodedError('prover_timeout'));
     assert.deepEqual(
       readdirSync(tmpdir()).filter((name) => name.startsWith('zkraft')),
       [],

@@ -2,9 +2,8 @@
  * Multi-scalar multiplication (MSM) over point tables by the bucket method. For each signed digit d of a scalar,
  * a multiple of the scalar's point is added to or subtracted from bucket |d|. The result is the sum of d * bucket[d].
  *
- * Additions run in batches with distinct buckets (slot-batch.ts). An addition whose bucket is already in the batch is
- * queued. If many digits are equal, as when the scalars are all 0 or 1, the queue fills up. The queued points are then
- * summed pairwise per bucket in temporary slots, so that batches stay large for any scalars.
+ * Additions run in batches with distinct buckets. If many digits are equal, as when the scalars are all 0 or 1, a
+ * `SlotQueue` keeps the batches large.
  *
  * The buckets are reduced as a binary tree. In step s, bucket p + 2^s is added to bucket p for each multiple p of
  * 2^(s + 1), and the same batches sum the buckets that were the operands of earlier steps. Finally bucket 2^j holds the
@@ -15,9 +14,10 @@
 import { randomFillSync } from 'node:crypto';
 import type { Kernels } from '../../../kernels/index.ts';
 import { align, GROUPS, type PlainPoint } from './groups.ts';
-import { bucketsOf, digitWidths, type MsmShape, QUEUE_MAX, slotsOf } from './plan.ts';
+import { bucketsOf, digitWidths, type MsmShape, slotsOf } from './plan.ts';
 import { magnitudeBits, RECODED_WORDS, Recoder } from './recode.ts';
 import { BATCH, SlotBatch } from './slot-batch.ts';
+import { SlotQueue, slotQueueBytes } from './slot-queue.ts';
 import type { PointTable } from './table.ts';
 
 /**
@@ -38,17 +38,10 @@ export class BucketMsm {
   /** For each recoded scalar, an upper bound on the bit position at which a nonzero digit can start. */
   readonly #lastBits: Uint8Array;
   readonly #batch: SlotBatch;
-  readonly #queueSlots: Uint32Array;
-  readonly #queueOperands: Int32Array;
-  /**
-   * For each bucket, 1 + the queue index of the point that `#sumQueue` has not yet paired. The value is 0 if the bucket
-   * has no unpaired point.
-   */
-  readonly #partner: Int32Array;
+  readonly #queue: SlotQueue;
   readonly #total: number;
-  readonly #firstPair: number;
-  #nextPair = 0;
-  #queued = 0;
+  /** Address of scratch space for the coordinates of the total. */
+  readonly #wordsAt: number;
 
   /**
    * Creates an MSM that accepts up to `pointsMax` points per call to `add`. `at` is the 16-byte-aligned address of the
@@ -71,12 +64,11 @@ export class BucketMsm {
     this.#recoded = new Uint32Array(buffer, allocate(pointsMax * RECODED_WORDS * 4), pointsMax * RECODED_WORDS);
     this.#references = new Uint32Array(buffer, allocate(4 * pointsMax), pointsMax);
     this.#lastBits = new Uint8Array(buffer, allocate(pointsMax), pointsMax);
-    this.#queueSlots = new Uint32Array(buffer, allocate(4 * QUEUE_MAX), QUEUE_MAX);
-    this.#queueOperands = new Int32Array(buffer, allocate(4 * QUEUE_MAX), QUEUE_MAX);
-    this.#partner = new Int32Array(buffer, allocate(4 * (buckets + 1)), buckets + 1).fill(0);
+    this.#wordsAt = allocate(GROUPS.g2.fileBytes);
+    const queueAt = allocate(slotQueueBytes(buckets + 2));
     this.#batch = new SlotBatch(kernels, GROUPS[shape.group], total, next);
+    this.#queue = new SlotQueue(this.#batch, buckets + 2, queueAt);
     this.#total = buckets + 1;
-    this.#firstPair = buckets + 2;
     this.clear();
   }
 
@@ -133,14 +125,11 @@ export class BucketMsm {
       bitOffset -= width;
       batch.clear(1, bucketsOf(width) + 1);
       this.#collect(points, bitOffset, width);
-      while (this.#queued > 0 || batch.adds > 0 || batch.copies > 0) {
-        batch.flush();
-        this.#sumQueue();
-      }
+      this.#queue.drain();
       this.#reduceBuckets(width);
     }
     if (!batch.isEmpty(RESULT)) {
-      this.#schedule(this.#total, batch.reference(RESULT));
+      this.#queue.schedule(this.#total, batch.reference(RESULT));
       batch.flush();
     }
   }
@@ -158,7 +147,7 @@ export class BucketMsm {
   /** Returns the running total of the calls to `add`, or null if the total is the point at infinity. */
   total(): PlainPoint | null {
     const parts = GROUPS[this.#shape.group].parts;
-    const words = new DataView(this.#kernels.memory.buffer, this.#queueSlots.byteOffset, 2 * 32 * parts);
+    const words = new DataView(this.#kernels.memory.buffer, this.#wordsAt, 2 * 32 * parts);
     if (!this.writeTotal(words.byteOffset)) return null;
     const part = (i: number): bigint =>
       [3, 2, 1, 0].reduce((sum, word) => (sum << 64n) | words.getBigUint64(32 * i + 8 * word, true), 0n);
@@ -230,120 +219,16 @@ export class BucketMsm {
           operands[adds++] = operand;
           if (adds < BATCH) continue;
           batch.adds = adds;
-          this.#flushAndRetry();
+          this.#queue.flushAndRetry();
         } else {
           batch.adds = adds;
-          this.#schedule(slot, operand);
+          this.#queue.schedule(slot, operand);
         }
         now = batch.now;
         adds = batch.adds;
       }
     }
     batch.adds = adds;
-  }
-
-  /**
-   * Schedules the addition of the point that `operand` refers to into slot `slot`. The addition joins the current
-   * batch, or is queued if that batch already writes to the slot.
-   */
-  #schedule(slot: number, operand: number): void {
-    const batch = this.#batch;
-    const stamp = batch.stamps[slot] as number;
-    if (stamp === batch.now) {
-      this.#queueSlots[this.#queued] = slot;
-      this.#queueOperands[this.#queued++] = operand;
-      if (this.#queued === QUEUE_MAX) this.#flushAndRetry();
-    } else if (stamp === 0) {
-      batch.copy(slot, operand);
-      if (batch.copies === BATCH) this.#flushAndRetry();
-    } else {
-      batch.add(slot, operand);
-      if (batch.adds === BATCH) this.#flushAndRetry();
-    }
-  }
-
-  /**
-   * Flushes the batch, then retries the queued additions. If the queue is more than half full, sums the queued points
-   * pairwise instead of retrying.
-   */
-  #flushAndRetry(): void {
-    this.#batch.flush();
-    if (this.#queued > QUEUE_MAX / 2) {
-      this.#sumQueue();
-      return;
-    }
-    const batch = this.#batch;
-    const queued = this.#queued;
-    let kept = 0;
-    for (let i = 0; i < queued; i++) {
-      const slot = this.#queueSlots[i] as number;
-      const stamp = batch.stamps[slot] as number;
-      // Stop one operation short of a full batch, because `#schedule` adds to the batch before checking the batch size.
-      if (stamp === batch.now || batch.adds === BATCH - 1 || batch.copies === BATCH - 1) {
-        this.#queueSlots[kept] = slot;
-        this.#queueOperands[kept++] = this.#queueOperands[i] as number;
-      } else if (stamp === 0) {
-        batch.copy(slot, this.#queueOperands[i] as number);
-      } else {
-        batch.add(slot, this.#queueOperands[i] as number);
-      }
-    }
-    this.#queued = kept;
-  }
-
-  /**
-   * Sums the queued operands of each bucket as a binary tree and adds the sum to the bucket. The batch must be empty.
-   */
-  #sumQueue(): void {
-    const batch = this.#batch;
-    this.#nextPair = this.#firstPair;
-    while (this.#pairQueue()) batch.flush();
-    const queued = this.#queued;
-    this.#queued = 0;
-    // Each bucket now occurs once, so none of these additions is queued again.
-    for (let i = 0; i < queued; i++) this.#schedule(this.#queueSlots[i] as number, this.#queueOperands[i] as number);
-    batch.flush();
-  }
-
-  /** Schedules one level of the trees of `#sumQueue`. Returns false if no bucket has two queued operands. */
-  #pairQueue(): boolean {
-    const batch = this.#batch;
-    const slots = this.#queueSlots;
-    const operands = this.#queueOperands;
-    const partners = this.#partner;
-    const queued = this.#queued;
-    // The references to temporary slots never have the sign bit set, so a range check identifies them.
-    const pairsFrom = batch.reference(this.#firstPair);
-    const pairsTo = batch.reference(this.#firstPair + QUEUE_MAX / 2);
-    let kept = 0;
-    let hasPaired = false;
-    for (let i = 0; i < queued; i++) {
-      const slot = slots[i] as number;
-      const operand = operands[i] as number;
-      const isPair = operand >= pairsFrom && operand < pairsTo;
-      if (isPair && batch.isEmpty(batch.slotOf(operand))) continue;
-      const partner = (partners[slot] as number) - 1;
-      if (partner < 0) {
-        slots[kept] = slot;
-        operands[kept++] = operand;
-        partners[slot] = kept;
-        continue;
-      }
-      hasPaired = true;
-      partners[slot] = 0;
-      const other = operands[partner] as number;
-      let sum = isPair ? operand : other;
-      if (sum < pairsFrom || sum >= pairsTo) {
-        batch.copy(this.#nextPair, other);
-        sum = batch.reference(this.#nextPair++);
-      }
-      operands[partner] = sum;
-      batch.add(batch.slotOf(sum), isPair ? other : operand);
-      if (batch.adds === BATCH) batch.flush();
-    }
-    this.#queued = kept;
-    for (let i = 0; i < kept; i++) partners[slots[i] as number] = 0;
-    return hasPaired;
   }
 
   /**
@@ -361,7 +246,7 @@ export class BucketMsm {
     for (let weight = buckets; weight >= 1; weight /= 2) {
       if (!batch.isEmpty(RESULT)) batch.double(RESULT);
       if (batch.isEmpty(weight)) continue;
-      this.#schedule(RESULT, batch.reference(weight));
+      this.#queue.schedule(RESULT, batch.reference(weight));
       batch.flush();
     }
   }
@@ -373,7 +258,7 @@ export class BucketMsm {
   #join(first: number, distance: number, buckets: number): void {
     const batch = this.#batch;
     for (let slot = first; slot + distance < buckets; slot += 2 * distance) {
-      if (!batch.isEmpty(slot + distance)) this.#schedule(slot, batch.reference(slot + distance));
+      if (!batch.isEmpty(slot + distance)) this.#queue.schedule(slot, batch.reference(slot + distance));
     }
   }
 }

@@ -13,6 +13,7 @@ import type { Kernels } from '../../../kernels/index.ts';
 import { align, GROUPS, type GroupName, pointBytes } from './groups.ts';
 import { RECODED_WORDS, SCALAR_BITS } from './recode.ts';
 import { slotBatchBytes } from './slot-batch.ts';
+import { QUEUE_SLOTS, slotQueueBytes } from './slot-queue.ts';
 
 export interface TableShape {
   readonly group: GroupName;
@@ -33,8 +34,6 @@ const WIDTH_MAX = 16;
 const SINGLE_DOUBLING_COST = 30;
 /** Overhead per bucket and pass, relative to a batched addition. */
 const BUCKET_COST = 1;
-/** Maximum number of queued additions. An addition is queued if the current batch already writes to its bucket. */
-export const QUEUE_MAX = 4096;
 
 /** Returns the bit widths of the digits that make up a block of `spacingBits` scalar bits, least significant first. */
 export function digitWidths({ spacingBits, passes }: MsmShape): number[] {
@@ -139,7 +138,7 @@ export const widestShape = (group: GroupName, points: number): MsmShape => ({
  */
 export const slotsOf = (shape: MsmShape): { readonly buckets: number; readonly total: number } => {
   const buckets = bucketsOf(Math.max(...digitWidths(shape)));
-  return { buckets, total: 2 + buckets + QUEUE_MAX / 2 };
+  return { buckets, total: 2 + buckets + QUEUE_SLOTS };
 };
 
 /** Returns the size in bytes of the scratch space needed by an MSM of at most `points` points. */
@@ -149,8 +148,8 @@ export function msmWorkBytes(kernels: Kernels, shape: MsmShape, points: number):
     align(points * RECODED_WORDS * 4) +
     align(points * 4) +
     align(points) +
-    2 * align(4 * QUEUE_MAX) +
-    align(4 * (buckets + 1)) +
+    GROUPS.g2.fileBytes +
+    slotQueueBytes(buckets + 2) +
     slotBatchBytes(kernels, GROUPS[shape.group], total)
   );
 }

@@ -12,6 +12,7 @@ import {
   readChunks,
   readInto,
   rejectPoint,
+  rejectPtau,
   SCALAR_BYTES,
   toWords,
 } from '../../../formats/index.ts';
@@ -21,7 +22,7 @@ import { align, GROUPS, type GroupName, g2Of, pointBytes, referenceTo } from './
 import { type MsmShape, msmWorkBytes } from './plan.ts';
 import type { PointTable } from './table.ts';
 
-/** The points [from, to) of an array of points in a zkey. */
+/** The points [from, to) of an array of points in a zkey or ptau file. */
 export interface PointSource {
   readonly file: BinaryFile;
   /** Byte offset of point 0 in the file. */
@@ -32,6 +33,8 @@ export interface PointSource {
   /** Name of the array in error messages. */
   readonly name: string;
   readonly allowsInfinity: boolean;
+  /** Whether an invalid point is reported as `ptau_invalid` instead of `key_refused`. */
+  readonly isPtau?: boolean;
 }
 
 /** Number of bytes per read from the file. A chunk of this size stays in the CPU's cache during conversion. */
@@ -103,7 +106,8 @@ export function readPoints(
   if (entries !== table.points) throw fileChanged('zkey');
 }
 
-function reject({ name }: PointSource, index: number, reason: string): never {
+function reject({ name, isPtau }: PointSource, index: number, reason: string): never {
+  if (isPtau) rejectPtau(`is damaged: its point ${name}[${index}] ${reason}; download it again`);
   return rejectPoint(`${name}[${index}]`, reason, 'key_refused');
 }
 

@@ -166,6 +166,18 @@ export class SlotBatch {
     this.#doubleAll(1);
   }
 
+  /** Doubles the points in the given slots `times` times, immediately. The slots must be distinct, and may be empty. */
+  doubleEach(slots: Uint32Array, times = 1): void {
+    for (let i = 0; i < slots.length; ) {
+      let n = 0;
+      for (; i < slots.length && n < BATCH; i++) {
+        const slot = slots[i] as number;
+        if (this.stamps[slot] !== 0) this.#doubled[n++] = this.firstReference + slot * this.referenceStep;
+      }
+      for (let done = 0; done < times && n > 0; done++) this.#doubleAll(n);
+    }
+  }
+
   /** Writes the canonical x and y of the point in slot `slot` to address `target`, 32 bytes per Fq component. */
   write(slot: number, target: number): void {
     const { fq_gather, fq_write } = this.#kernels.exports;

@@ -12,7 +12,7 @@ import {
   coefficientToStored,
   type R1cs,
   readInteger,
-  SCALAR_BYTES,
+  TERM_BYTES,
   viewOf,
   writeInteger,
 } from '../../../formats/index.ts';
@@ -31,7 +31,6 @@ import {
 const CHUNK_ENTRIES = 4096;
 /** Maximum number of memoized coefficient conversions. Most circuits have few distinct coefficients. */
 const DISTINCT_MAX = 65_536;
-const TERM_BYTES = 4 + SCALAR_BYTES;
 
 export type Column = 'a' | 'b' | 'c';
 

@@ -13,12 +13,13 @@
  * The table is public, but scalars, digits and partial sums are secret. The caller must wipe the memory.
  */
 import { invariant } from '../../../../common/index.ts';
-import { Fq, G1, type G1Point, G2, type G2Point } from '../../../bn254/index.ts';
+import { G1, type G1Point, G2, type G2Point } from '../../../bn254/index.ts';
 import type { Kernels } from '../../../kernels/index.ts';
 import { align, GROUPS, type GroupName, NEGATIVE, pointBytes } from '../msm/groups.ts';
 import { RECODED_WORDS, Recoder, SCALAR_BITS } from '../msm/recode.ts';
 import { BATCH, SlotBatch, slotBatchBytes } from '../msm/slot-batch.ts';
 import { WORDS_BYTES, writeWords } from '../quotient/kernel-memory.ts';
+import { PointSlots, pointSlotsBytes } from './point-slots.ts';
 
 /** Maximum number of scalars per `multiplyFixedBase` call, equal to the number of additions that share an inversion. */
 export const SLICE_PRODUCTS_MAX = BATCH;
@@ -150,14 +151,7 @@ function writePoint(kernels: Kernels, coordinates: readonly bigint[], at: number
 
 /** Returns the size in bytes of the scratch space that `multiplyFixedBase` needs for either group. */
 export function multiplyWorkBytes(kernels: Kernels): number {
-  return (
-    align(BATCH * RECODED_WORDS * 4) +
-    align(BATCH * GROUPS.g2.fileBytes) +
-    2 * align(kernels.packBytes) +
-    align(kernels.lanes * WORDS_BYTES) +
-    64 +
-    slotBatchBytes(kernels, GROUPS.g2, BATCH)
-  );
+  return align(BATCH * RECODED_WORDS * 4) + pointSlotsBytes(kernels, 'g2', BATCH);
 }
 
 /**
@@ -182,19 +176,15 @@ export function multiplyFixedBase(
     'the scratch space for fixed-base multiplication must fit in kernel memory',
   );
   const { buffer } = kernels.memory;
-  const stagedAt = workAt + align(BATCH * RECODED_WORDS * 4);
-  const convertAt = stagedAt + align(BATCH * GROUPS.g2.fileBytes);
-  const slotsAt = convertAt + 2 * align(kernels.packBytes) + align(kernels.lanes * WORDS_BYTES) + 64;
   const recoded = new Uint32Array(buffer, workAt, BATCH * RECODED_WORDS);
-  const slots = new SlotBatch(kernels, GROUPS[table.group], count, slotsAt);
-  slots.clear(0, count);
+  const slots = new PointSlots(kernels, table.group, count, workAt + align(BATCH * RECODED_WORDS * 4));
 
   recode(table, new Uint32Array(buffer, scalarsAt, 8 * count), count, recoded);
   for (let window = 0; window < table.windows; window++) {
     addWindow(table, window, recoded, slots, count, pointBytes(GROUPS[table.group], kernels.cellBytes));
     slots.flush();
   }
-  return writeOut(kernels, table.group, slots, count, stagedAt, convertAt);
+  return slots.encode(0, count);
 }
 
 function recode({ windowBits, windows }: FixedBaseShape, scalars: Uint32Array, count: number, to: Uint32Array): void {
@@ -231,38 +221,4 @@ function addWindow(
     if (slots.isEmpty(i)) slots.copy(i, operand);
     else slots.add(i, operand);
   }
-}
-
-/**
- * Returns the points in the first `count` slots in zkey encoding. `staged` is the address of a temporary buffer for the
- * encoded points. `work` is the address of scratch space that is one pack larger than `stagingBytes`.
- */
-function writeOut(
-  kernels: Kernels,
-  group: GroupName,
-  slots: SlotBatch,
-  count: number,
-  staged: number,
-  work: number,
-): Uint8Array {
-  const { exports: kernel, cellBytes, lanes, packBytes, memory } = kernels;
-  const { fileBytes, parts } = GROUPS[group];
-  const [pack, factor] = [work, work + align(packBytes)];
-  const words = factor + align(packBytes);
-  const list = new Uint32Array(memory.buffer, words + align(lanes * WORDS_BYTES), lanes);
-  writeWords(memory, words, Fq.create(1n << 256n));
-  kernel.fq_read(factor, words, 0, kernels.element('fq_plain'));
-  for (let i = 0; i < count; i += lanes) {
-    for (let lane = 0; lane < lanes; lane++) list[lane] = slots.reference(Math.min(i + lane, count - 1));
-    for (let part = 0; part < 2 * parts; part++) {
-      kernel.fq_gather(pack, list.byteOffset, part * cellBytes);
-      kernel.fq_mul(pack, pack, factor);
-      kernel.fq_write(staged + i * fileBytes + WORDS_BYTES * part, fileBytes, pack);
-    }
-  }
-  const points = new Uint8Array(memory.buffer, staged, count * fileBytes).slice();
-  for (let i = 0; i < count; i++) {
-    if (slots.isEmpty(i)) points.fill(0, i * fileBytes, (i + 1) * fileBytes);
-  }
-  return points;
 }
