@@ -9,6 +9,7 @@ import {
   type SetupResult,
   singlePartySetup,
 } from '../../../src/prover/setup/index.ts';
+import { isZero, trackAllocations } from '../../support/allocations.ts';
 import { type ChainCircuit, chainCircuit, writeR1cs } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
@@ -244,34 +245,6 @@ describe('the trapdoor', () => {
     assert.equal(plain.requests.length, 5);
     assert.equal(drawn.requests.length, 5 + Object.values(rejected).flat().length);
   });
-
-  /** Returns the WebAssembly memories and shared buffers that this thread allocates during `run`. */
-  const trackAllocations = async (run: () => Promise<unknown>) => {
-    const [memories, buffers]: [WebAssembly.Memory[], SharedArrayBuffer[]] = [[], []];
-    const { SharedArrayBuffer: Buffers } = globalThis;
-    const { Memory } = WebAssembly;
-    globalThis.SharedArrayBuffer = class extends Buffers {
-      constructor(byteLength: number) {
-        super(byteLength);
-        // Skip Piscina's message counters, which are too small to hold a scalar.
-        if (byteLength >= 32) buffers.push(this);
-      }
-    } as SharedArrayBufferConstructor;
-    WebAssembly.Memory = class extends Memory {
-      constructor(descriptor: ConstructorParameters<typeof Memory>[0]) {
-        super(descriptor);
-        memories.push(this);
-      }
-    };
-    try {
-      await run();
-    } finally {
-      globalThis.SharedArrayBuffer = Buffers;
-      WebAssembly.Memory = Memory;
-    }
-    return { memories, buffers };
-  };
-  const isZero = (bytes: Uint8Array): boolean => Buffer.from(bytes).equals(Buffer.alloc(bytes.length));
 
   for (const [scenario, threads, abort] of [
     ['a setup in one thread', 1, false],

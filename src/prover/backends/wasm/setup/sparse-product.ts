@@ -27,8 +27,6 @@ const BUCKETS = 2 ** (WIDE_BITS - 2) - 1;
 const WIDE_WORDS_MIN = 3;
 /** Maximum number of wires with buckets in one block. The terms of further wires use narrow digits. */
 const WIDE_WIRES_MAX = 4096;
-/** Number of words per coefficient's magnitude. The last word is zero, so that a digit may extend past bit 255. */
-const WORDS = 9;
 const BITS = 256;
 const HALF_TOP_WORD = toWords(R / 2n)[7] as number;
 
@@ -88,52 +86,45 @@ export function addSparseProduct(kernels: Kernels, product: SparseProduct, workA
   }
 }
 
-/** The terms of one matrix in a block, and the state of their conversion to signed digits. */
+/**
+ * The words of a term's record, which fills one cache line because the terms are visited in no particular order:
+ * - 0 to 8: the smaller of the coefficient and its negation. Word 8 is zero, so that a digit may extend past bit 255.
+ * - ROW: the slot of the row's point, with the bit NEGATIVE if the coefficient was negated.
+ * - SLOT: the slot of the wire.
+ * - BUCKET: the first bucket of the wire, or 0 if the term uses narrow digits.
+ * - CARRY: 1 if the previous digit was negative, so that 1 must be added to the remaining bits.
+ */
+const [ROW, SLOT, BUCKET, CARRY, RECORD_WORDS] = [9, 10, 11, 12, 16];
+
+/** The terms of one matrix in a block, which are converted to signed digits on demand. A term is its record's index. */
 class Terms {
-  /** The smaller of each coefficient and its negation, as WORDS words. */
-  readonly magnitudes: Uint32Array;
-  /** The slot of each term's row, with the bit NEGATIVE if the magnitude is the negated coefficient. */
-  readonly rows: Int32Array;
-  readonly slots: Uint32Array;
-  /** The first bucket of each term's wire, or 0 if the term uses narrow digits. */
-  readonly buckets: Uint32Array;
-  /** Whether the previous digit was negative, so that 1 must be added to the remaining bits. */
-  readonly carries: Uint8Array;
-  /** For each bit, a linked list of the terms whose next digit starts at that bit. The lists end with -1. */
-  readonly heads = new Int32Array(BITS).fill(-1);
-  readonly next: Int32Array;
+  readonly words: Int32Array;
+  /** For each bit, the terms whose next digit starts at that bit. */
+  readonly pending = Array.from({ length: BITS }, (): number[] => []);
 
   constructor(count: number) {
-    this.magnitudes = new Uint32Array(count * WORDS);
-    this.rows = new Int32Array(count);
-    this.slots = new Uint32Array(count);
-    this.buckets = new Uint32Array(count);
-    this.carries = new Uint8Array(count);
-    this.next = new Int32Array(count);
+    this.words = new Int32Array(count * RECORD_WORDS);
   }
 
-  /** Links a term into the list of its next nonzero digit, at or above bit `from`. Does nothing if no digit remains. */
+  /** Adds a term to the list of its next nonzero digit, at or above bit `from`. Does nothing if no digit remains. */
   advance(term: number, from: number): void {
-    const skipped = -(this.carries[term] as number);
+    const skipped = -(this.words[term + CARRY] as number);
     for (let word = from >> 5, mask = -1 << (from & 31); word < BITS / 32; word++, mask = -1) {
-      const bits = ((this.magnitudes[term * WORDS + word] as number) ^ skipped) & mask;
+      const bits = ((this.words[term + word] as number) ^ skipped) & mask;
       if (bits === 0) continue;
-      const bit = 32 * word + 31 - Math.clz32(bits & -bits);
-      this.next[term] = this.heads[bit] as number;
-      this.heads[bit] = term;
+      this.pending[32 * word + 31 - Math.clz32(bits & -bits)]?.push(term);
       return;
     }
   }
 
   /** Returns the odd signed digit of a term's magnitude at `bit`, and advances the term to its next digit. */
   takeDigit(term: number, bit: number): number {
-    const width = this.buckets[term] === 0 ? 2 : WIDE_BITS;
-    const [word, shift] = [term * WORDS + (bit >> 5), bit & 31];
-    const window =
-      ((this.magnitudes[word] as number) >>> shift) | (((this.magnitudes[word + 1] as number) << 1) << (31 - shift));
-    const value = (window & ((1 << width) - 1)) + (this.carries[term] as number);
+    const width = this.words[term + BUCKET] === 0 ? 2 : WIDE_BITS;
+    const [word, shift] = [term + (bit >> 5), bit & 31];
+    const window = ((this.words[word] as number) >>> shift) | (((this.words[word + 1] as number) << 1) << (31 - shift));
+    const value = (window & ((1 << width) - 1)) + (this.words[term + CARRY] as number);
     const carry = value >> (width - 1);
-    this.carries[term] = carry;
+    this.words[term + CARRY] = carry;
     this.advance(term, bit + width);
     return value - (carry << width);
   }
@@ -174,13 +165,13 @@ class BlockSums {
     const terms = this.#readTerms(matrix, lastBits);
     const rows = new Uint32Array(constraints).map((_, i) => firstRow + i);
     for (let bit = 0, count = constraints; count > 0; bit++) {
-      for (let term = terms.heads[bit] as number, next: number; term >= 0; term = next) {
-        next = terms.next[term] as number;
+      for (const term of terms.pending[bit]?.splice(0) ?? []) {
         const digit = terms.takeDigit(term, bit);
-        const row = terms.rows[term] as number;
+        const row = terms.words[term + ROW] as number;
         if (slots.isEmpty(row & ~NEGATIVE)) continue;
         const bucket = Math.abs(digit) >> 1;
-        const slot = bucket === 0 ? (terms.slots[term] as number) : (terms.buckets[term] as number) + bucket - 1;
+        const slot =
+          bucket === 0 ? (terms.words[term + SLOT] as number) : (terms.words[term + BUCKET] as number) + bucket - 1;
         this.#queue.schedule(slot, slots.reference(row & ~NEGATIVE) | ((row ^ digit) & NEGATIVE));
       }
       this.#queue.drain();
@@ -200,7 +191,7 @@ class BlockSums {
     for (let row = 0, at = 0, term = 0; row < this.#block.constraints; row++) {
       for (let current = 0; current < 3; current++) {
         const end = at + 4 + view.getUint32(at, true) * TERM_BYTES;
-        for (at += 4; current === matrix && at < end; at += TERM_BYTES, term++) {
+        for (at += 4; current === matrix && at < end; at += TERM_BYTES, term += RECORD_WORDS) {
           const isNegative = view.getUint32(at + 4 + 28, true) > HALF_TOP_WORD;
           let [nonzero, top] = [0, 0];
           for (let i = 0, borrow = 0; i < 8; i++) {
@@ -211,19 +202,19 @@ class BlockSums {
               word = difference >>> 0;
             }
             if (word === 0) continue;
-            terms.magnitudes[term * WORDS + i] = word;
+            terms.words[term + i] = word;
             nonzero++;
             top = i;
           }
-          const highest = terms.magnitudes[term * WORDS + top] as number;
+          const highest = terms.words[term + top] as number;
           const length = 32 * top + 32 - Math.clz32(highest);
           // A carry can put a digit just above the highest bit, except in a power of two.
           const lastBit = nonzero === 1 && (highest & (highest - 1)) === 0 ? length - 1 : length;
           if (lastBit > (lastBits[row] as number)) lastBits[row] = lastBit;
           const slot = this.#slotOf(view.getUint32(at, true));
-          terms.slots[term] = slot;
-          terms.rows[term] = (this.#layout.firstRow + row) | (isNegative ? NEGATIVE : 0);
-          if (nonzero >= WIDE_WORDS_MIN) terms.buckets[term] = this.#bucketsOf(slot);
+          terms.words[term + SLOT] = slot;
+          terms.words[term + ROW] = (this.#layout.firstRow + row) | (isNegative ? NEGATIVE : 0);
+          if (nonzero >= WIDE_WORDS_MIN) terms.words[term + BUCKET] = this.#bucketsOf(slot);
           terms.advance(term, 0);
         }
         at = end;
