@@ -13,6 +13,7 @@ const INSTALLED_BUNDLES = {
   'local-commands': 'src/cli/local-commands.js',
   prover: 'src/prover/index.js',
   'proving-thread': 'src/prover/proving-thread.js',
+  'setup-thread': 'src/prover/setup/setup-thread.js',
   snarkjs: 'src/prover/drop-in/index.js',
   verifier: 'src/prover/verifier/node.js',
 };
@@ -57,6 +58,7 @@ if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + 
 // File tracers, such as that of Next.js, recognize these expressions and deploy the files that the bundle opens.
 function __files(name, use) {
   use(require('node:path').join(__dirname, 'proving-thread.cjs'));
+  use(require('node:path').join(__dirname, 'setup-thread.cjs'));
   use(require('node:path').join(__dirname, '../src/common', name));
   use(require('node:path').join(__dirname, '../src/prover', name));
 }

@@ -1,5 +1,6 @@
 /** The commands that need only the prover. The build bundles this module, and main.ts loads the bundle. */
 import type { Argv, CommandModule } from 'yargs';
+import { ceremony } from './commands/ceremony.ts';
 import { prove } from './commands/prove.ts';
 import { verify } from './commands/verify.ts';
 import { localTreeFlags, POSITION_OPTIONS, printLocalPath, printLocalRoot } from './local-trees.ts';
@@ -26,4 +27,4 @@ const trees: CommandModule = {
 
 /** Builds a parser for the local commands. `argv` excludes the program name. */
 export const program = (argv: readonly string[]): Argv =>
-  createParser({ 'Work locally': [prove, verify, trees] }, argv);
+  createParser({ 'Work locally': [ceremony, prove, verify, trees] }, argv);

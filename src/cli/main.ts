@@ -14,7 +14,7 @@ const isLocalTree =
 const wantsHelp = argv.some((word) => word === '-h' || word.startsWith('--help'));
 // Start-up is a large part of the run time of these commands, so they run from a bundle, which loads faster.
 const { program } =
-  (command === 'prove' || command === 'verify' || isLocalTree) && !wantsHelp
+  (command === 'ceremony' || command === 'prove' || command === 'verify' || isLocalTree) && !wantsHelp
     ? (createRequire(import.meta.url)('../../bundles/local-commands.cjs') as typeof import('./local-commands.ts'))
     : await import('./program.ts');
 await program(argv).parseAsync();

@@ -3,6 +3,7 @@ import type { Argv } from 'yargs';
 import { admin } from './commands/admin/index.ts';
 import { bench } from './commands/bench.ts';
 import { calldata } from './commands/calldata.ts';
+import { ceremony } from './commands/ceremony.ts';
 import { circuits } from './commands/circuits.ts';
 import { cluster } from './commands/cluster.ts';
 import { coordinator } from './commands/coordinator.ts';
@@ -25,7 +26,7 @@ import { type CommandGroups, createParser } from './parser.ts';
 export const COMMAND_GROUPS: CommandGroups = {
   Start: [dev, login, status],
   'Use a network': [submit, tasks, circuits, trees, webhooks],
-  'Work locally': [setup, prove, verify, calldata, bench, info],
+  'Work locally': [setup, ceremony, prove, verify, calldata, bench, info],
   'Run a network': [gateway, coordinator, worker, cluster, admin],
 };
 

@@ -21,6 +21,10 @@ export function fromHex(hex: string): Uint8Array {
   return Uint8Array.from(Buffer.from(hex, 'hex'));
 }
 
+/** Formats a ceremony's hash as snarkjs does, for comparison by eye: rows of four groups of eight hexadecimal digits. */
+export const hashRows = (hash: Uint8Array): string[] =>
+  (toHex(hash).match(/.{1,32}/g) ?? []).map((row) => row.replace(/.{8}(?=.)/g, '$& '));
+
 const SLICE_BYTES = 4 * 1024 * 1024;
 
 /** Computes the hexadecimal SHA-256 of a large buffer, yielding to the event loop after every `SLICE_BYTES`. */

@@ -42,6 +42,8 @@ export { BATCH_SLICE } from './claims.ts';
 export {
   decodeProofUnchecked,
   type Groth16Proof,
+  openFile,
+  openZkey,
   parseProof,
   parsePublicSignals,
   parseR1cs,

@@ -34,7 +34,7 @@ test('zkraft --help lists the commands in four groups', async () => {
   assert.deepEqual(groups, [
     'Start: dev login status',
     'Use a network: submit tasks circuits trees webhooks',
-    'Work locally: setup prove verify calldata bench info',
+    'Work locally: setup ceremony prove verify calldata bench info',
     'Run a network: gateway coordinator worker cluster admin',
   ]);
 });

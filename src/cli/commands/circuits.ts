@@ -22,6 +22,7 @@ import {
   warnOfPtau,
 } from '../circom-build.ts';
 import { commandGroup } from '../command.ts';
+import { registerFolded } from '../folding.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
 import { argument, requiredOption, stringOption, usageError } from '../options.ts';
@@ -231,8 +232,11 @@ const setKey = gatewayCommand(
       .option('stage', STAGE_OPTION)
       .example('$0 circuits set-key merkle-20 --zkey final.zkey --ptau pot.ptau', 'Rotate the key'),
   async ({ id: circuitId, zkey, ptau, stage }, context) => {
-    await register(context, circuitId, (options) =>
-      context.client.setCircuitKey({ circuit_id: circuitId, zkey, ptau, stage }, options),
+    const current = await defaultVersion(context.client, circuitId, context.signal);
+    await registerFolded(current, { zkey, ptau, stage }, context, (path) =>
+      register(context, circuitId, (options) =>
+        context.client.setCircuitKey({ circuit_id: circuitId, zkey: path, ptau, stage }, options),
+      ),
     ).catch((error: ZkraftError) => {
       if (error.code !== 'zkey_invalid') throw error;
       const remedy = `set-key checks the key against the default version; if you have changed the circuit, run zkraft circuits add ${circuitId} --circom FILE --zkey ${zkey} --ptau ${ptau}`;

@@ -5,8 +5,10 @@ import { makeDirectory, setupLabel, setupStatusOf, ZkraftError } from '../../com
 import type { ArtifactStore } from '../../prover/index.ts';
 import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../circom-build.ts';
 import { defineCommand } from '../command.ts';
+import { foldFile } from '../folding.ts';
 import { connectUnlessDirect } from '../gateway-calls.ts';
-import { parseDepths, readBytes, writeOut } from '../inputs.ts';
+import { parseDepths, parseThreads, readBytes, writeOut } from '../inputs.ts';
+import { THREADS_OPTION } from '../key-files.ts';
 import type { NetworkKeys } from '../key-publishing.ts';
 import { artifactsDir, localArtifacts } from '../local-prover.ts';
 import { type NetworkArgs, networkFlags } from '../network.ts';
@@ -34,7 +36,7 @@ export const setup = defineCommand(
   (yargs) =>
     networkFlags(settingsFlags(yargs, ['data', 'database']))
       .option('depth', stringOption('Tree depth of the inclusion circuit, or a list such as 8,16,20,32'))
-      .option('circuit', stringOption('Built-in circuit or a list of them, such as merkle-20 or merkle-append-20-256'))
+      .option('circuit', stringOption('Built-in circuit, such as merkle-20, or a list of them'))
       .option(
         'ptau',
         stringOption('Powers-of-tau (.ptau) file from a ceremony. By default, all setup secrets are generated locally'),
@@ -56,10 +58,12 @@ export const setup = defineCommand(
         implies: 'main',
       })
       .option('r1cs', {
-        ...stringOption('Generate development keys for this constraint system, if it is too large for --circom'),
+        ...stringOption('Constraint system to set up in place of --circom, or that of --fold'),
         conflicts: 'circom',
       })
-      .option('out', stringOption('Directory for the files that --circom or --r1cs generates'))
+      .option('fold', stringOption('Add folded points to this key, for faster proofs. Takes --threads'))
+      .option('threads', { ...THREADS_OPTION, implies: 'fold', hidden: true })
+      .option('out', stringOption('Directory for the generated files, or the file that --fold writes'))
       .option('json', JSON_OPTION)
       .hide('O0')
       .hide('O1')
@@ -69,8 +73,19 @@ export const setup = defineCommand(
       .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
       .example('$0 setup --circuit merkle-append-20-256,merkle-update-20-4', 'Generate keys for tree transition proofs')
       .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
-      .example('$0 setup --depth 8,16 --publish', 'Generate keys and publish them to a network'),
+      .example('$0 setup --depth 8,16 --publish', 'Generate keys and publish them to a network')
+      .example('$0 setup --fold final.zkey --r1cs circuit.r1cs --out folded.zkey', ''),
   async (argv, { terminal, signal }) => {
+    if (argv.fold !== undefined) {
+      const { fold: zkey, r1cs, out, depth, circuit, ptau, publish } = argv;
+      if (r1cs === undefined || out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) {
+        throw usageError(
+          '--fold needs --r1cs FILE and --out FILE, and takes no --depth, --circuit, --ptau or --publish',
+        );
+      }
+      await foldFile({ zkey, r1cs, out }, { terminal, signal, threads: parseThreads(argv.threads) });
+      return 0;
+    }
     const file = argv.circom ?? argv.r1cs;
     if (file !== undefined) return await setUpSource(file, argv, { terminal, signal });
     if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw wrongFlags();

@@ -62,7 +62,7 @@ export class SetupPool {
     this.#signal = signal;
     this.throwIfAborted();
     const queueMax = Number.POSITIVE_INFINITY;
-    const file = new URL('./setup-thread.js', import.meta.url);
+    const file = new URL('../../../bundles/setup-thread.cjs', import.meta.url);
     const workerData: ThreadKernels = { kernel, memory: kernels.memory };
     this.#executor =
       threads === 0

@@ -1,0 +1,265 @@
+/** `zkraft ceremony`: the steps of a phase 2 ceremony, on files that snarkjs can also read and write. */
+import type { Argv } from 'yargs';
+import { fromHex, hashRows, plural, toHex, ZkraftError } from '../../common/index.ts';
+import type { CeremonyOptions, Contribution, ContributionResult, Transcript } from '../../prover/index.ts';
+import { commandGroup, defineCommand } from '../command.ts';
+import { parseThreads } from '../inputs.ts';
+import { checkNewKey, runOnKey, THREADS_OPTION } from '../key-files.ts';
+import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from '../options.ts';
+import type { CommandContext } from '../run.ts';
+import type { Progress, Terminal } from '../terminal.ts';
+
+const loadProver = () => import('../../prover/index.ts');
+
+const COMMON_OPTIONS = { threads: THREADS_OPTION, json: JSON_OPTION } as const;
+const OUT_OPTION = requiredOption('New .zkey file; it must not exist');
+
+/** Adds the flags that name the files from which a ceremony starts. */
+const originFlags = <T>(yargs: Argv<T>) =>
+  yargs
+    .option('r1cs', { ...stringOption('Constraint system of the circuit'), conflicts: 'circuit' })
+    .option('circuit', stringOption('Built-in circuit, such as merkle-20, to compile in place of --r1cs'))
+    .option('ptau', requiredOption('Powers-of-tau file that is prepared for phase 2'))
+    .check(({ r1cs, circuit }) => {
+      if ((r1cs ?? circuit) !== undefined) return true;
+      throw usageError('specify the circuit with --r1cs FILE, or a built-in circuit with --circuit ID', 'r1cs');
+    });
+
+const stepFlags = (yargs: Argv<object>) =>
+  yargs
+    .positional('key', argument('Latest .zkey file of the ceremony'))
+    .option('out', OUT_OPTION)
+    .option('name', stringOption('Public name to record in the key, of at most 64 characters'));
+
+const init = defineCommand(
+  'init',
+  'Create the initial key of a circuit',
+  (yargs) =>
+    originFlags(yargs)
+      .option('out', OUT_OPTION)
+      .options(COMMON_OPTIONS)
+      .example('$0 ceremony init --r1cs circuit.r1cs --ptau pot.ptau --out key-0.zkey', '')
+      .example('$0 ceremony init --circuit merkle-20 --ptau pot.ptau --out key-0.zkey', 'For a built-in circuit'),
+  async (argv, context) => {
+    const { out, ptau } = argv;
+    await checkNewKey(out);
+    const { initCeremony } = await loadProver();
+    const { result, ptauName } = await withOrigin(argv, context, (r1cs, options) =>
+      initCeremony({ r1cs, ptau, out }, options),
+    );
+    context.terminal.result(
+      { success: true, out, circuit_hash: toHex(result.circuitHash), hermez_file: ptauName ?? null },
+      [`Wrote ${out}`, ...originLines(result, ptauName)],
+    );
+    if (ptauName === undefined) await warnOfPtau(context.terminal, ptau, out);
+    context.terminal.note(
+      `Anyone can forge proofs for this key until it has a contribution. Run zkraft ceremony contribute ${out} --out FILE --name NAME`,
+    );
+  },
+);
+
+const contribute = defineCommand(
+  'contribute <key>',
+  'Add a secret contribution to a key',
+  (yargs) =>
+    stepFlags(yargs)
+      .options(COMMON_OPTIONS)
+      .example(
+        '$0 ceremony contribute key-0.zkey --out key-1.zkey --name Alice',
+        'The secret comes from the operating system, and is not stored',
+      ),
+  async (argv, context) => {
+    const { key: zkey, out, name } = argv;
+    const { contributeToKey } = await loadProver();
+    await runStep(argv, context, (options) => contributeToKey({ zkey, out, name }, options));
+    context.terminal.note('Publish the hash of your contribution, and check that the final key lists it.');
+  },
+);
+
+const beacon = defineCommand(
+  'beacon <key>',
+  'Add a contribution that is derived from a public random value',
+  (yargs) =>
+    stepFlags(yargs)
+      .option('hash', requiredOption('The random value, as 1 to 255 bytes in hexadecimal'))
+      .option('iterations-exp', requiredOption('Hash the value 2^N times, where N is from 10 to 63'))
+      .options(COMMON_OPTIONS)
+      .example(
+        '$0 ceremony beacon key-3.zkey --out final.zkey --hash HEX --iterations-exp 10',
+        'Use a value that nobody knew before the last contribution, such as a block hash',
+      ),
+  async (argv, context) => {
+    const { key: zkey, out, name, 'iterations-exp': exponent } = argv;
+    const hex = argv.hash.replace(/^0x/, '');
+    if (!/^([\da-f]{2}){1,255}$/i.test(hex)) {
+      throw usageError('--hash must be an even number of hexadecimal digits, from 2 to 510', 'hash');
+    }
+    const iterationsExp = Number(exponent);
+    if (!/^\d+$/.test(exponent) || iterationsExp < 10 || iterationsExp > 63) {
+      throw usageError(`--iterations-exp must be an integer from 10 to 63, got ${exponent}`, 'iterations-exp');
+    }
+    const { applyBeacon } = await loadProver();
+    await runStep(argv, context, (options) =>
+      applyBeacon({ zkey, out, name, hash: fromHex(hex), iterationsExp }, options),
+    );
+  },
+);
+
+const verify = defineCommand(
+  'verify <key>',
+  'Verify a key and list its contributions (exit code 0: valid, 3: invalid, 2: malformed input)',
+  (yargs) =>
+    originFlags(yargs.positional('key', argument('The .zkey file to verify')))
+      .options(COMMON_OPTIONS)
+      .example('$0 ceremony verify final.zkey --r1cs circuit.r1cs --ptau pot.ptau', '')
+      .example('$0 ceremony verify final.zkey --circuit merkle-20 --ptau pot.ptau', 'For a built-in circuit'),
+  async (argv, context) => {
+    const { key: zkey, ptau } = argv;
+    const { terminal } = context;
+    const { verifyCeremony } = await loadProver();
+    const outcome = await withOrigin(argv, context, (r1cs, options) =>
+      verifyCeremony({ zkey, r1cs, ptau }, options),
+    ).catch((error: ZkraftError) => (error.code === 'key_refused' ? error : Promise.reject(error)));
+    if (outcome instanceof ZkraftError) {
+      const { message: reason, code } = outcome;
+      terminal.result({ success: true, valid: false, reason }, [
+        `${printable(reason)} [${code}]`,
+        'The key does NOT verify.',
+      ]);
+      return 3;
+    }
+    const { result, ptauName } = outcome;
+    const { circuitHash, contributions, isFolded } = result;
+    terminal.result(
+      {
+        success: true,
+        valid: true,
+        circuit_hash: toHex(circuitHash),
+        hermez_file: ptauName ?? null,
+        folded: isFolded,
+        contributions: contributions.map(contributionJson),
+      },
+      [
+        ...originLines(result, ptauName),
+        ...contributions.flatMap(contributionLines),
+        isFolded ? 'Folded points: checked against the rest of the key' : 'Folded points: none',
+        `The key verifies, with ${plural(contributions.length, 'contribution')}.`,
+      ],
+    );
+    if (ptauName === undefined) await warnOfPtau(terminal, ptau, zkey);
+    const secrets = contributions.filter((contribution) => contribution.beacon === undefined).length;
+    if (secrets < 2) {
+      const risk =
+        secrets === 0
+          ? 'no secret contribution, so anyone can forge proofs'
+          : 'only one secret contribution, whose author could forge proofs';
+      terminal.warn(
+        `the key has ${risk}; have independent people run zkraft ceremony contribute ${zkey} --out FILE --name NAME`,
+      );
+    }
+    return 0;
+  },
+);
+
+export const ceremony = commandGroup(
+  'ceremony',
+  'Create and verify a production key in a phase 2 ceremony',
+  [init, contribute, beacon, verify],
+  ['$0 ceremony init --circuit merkle-20 --ptau pot.ptau --out key-0.zkey', 'Start a ceremony'],
+);
+
+interface OriginArgs {
+  readonly key?: string;
+  readonly r1cs: string | undefined;
+  readonly circuit: string | undefined;
+  readonly ptau: string;
+  readonly threads: number | undefined;
+}
+
+/** Runs `operation` on the circuit that the flags name, and meanwhile finds the public name of the ptau file. */
+async function withOrigin<T>(
+  { key: zkey, r1cs, circuit, ptau, threads: threadsFlag }: OriginArgs,
+  { terminal, signal }: CommandContext,
+  operation: (r1cs: string | Uint8Array, options: CeremonyOptions) => Promise<T>,
+): Promise<{ result: T; ptauName: string | undefined }> {
+  const threads = parseThreads(threadsFlag);
+  const { builtInSource, compileCircuit, openFile, recognizePtau, requireBuiltInCircuit } = await loadProver();
+  const compile = async (id: string): Promise<Uint8Array> => {
+    const source = builtInSource(requireBuiltInCircuit(id, 'circuit').circuitId);
+    terminal.note(`Compiling ${id}`);
+    return (await compileCircuit(source, { signal })).r1cs;
+  };
+  // Report a missing file before the compilation.
+  if (zkey !== undefined) openFile(zkey, 'zkey');
+  openFile(ptau, 'ptau');
+  const finished = new AbortController();
+  let progress: Progress | undefined;
+  const recognition = recognizePtau(ptau, {
+    signal: AbortSignal.any([signal, finished.signal]),
+    onProgress: (fraction) => progress?.update(fraction, `hashing ${ptau}`),
+  });
+  // If both fail, the operation has the more useful error.
+  recognition.catch(() => {});
+  try {
+    const source = r1cs ?? (await compile(circuit as string));
+    const files = { zkey, r1cs: r1cs ?? circuit, ptau };
+    const result = await runOnKey(files, { terminal, signal, threads }, (options) => operation(source, options));
+    progress = terminal.progress('');
+    return { result, ptauName: await recognition };
+  } finally {
+    finished.abort();
+  }
+}
+
+async function warnOfPtau(terminal: Terminal, ptau: string, zkey: string): Promise<void> {
+  const { hermezFileFor, openFile, openZkey } = await loadProver();
+  const { name, url } = hermezFileFor(openZkey(openFile(zkey, 'zkey')).header.domainSize);
+  terminal.warn(
+    `${ptau} is not one of the public Hermez powers-of-tau files, and whoever knows its secrets can forge proofs. Unless you trust its origin, start the ceremony from ${name} (${url})`,
+  );
+}
+
+/** Runs a step that adds a contribution to a key, and prints that contribution. */
+async function runStep(
+  { key: zkey, out, threads }: { readonly key: string; readonly out: string; readonly threads: number | undefined },
+  context: CommandContext,
+  operation: (options: CeremonyOptions) => Promise<ContributionResult>,
+): Promise<void> {
+  await checkNewKey(out);
+  const result = await runOnKey({ zkey }, { ...context, threads: parseThreads(threads) }, operation);
+  const index = result.contributions.length - 1;
+  const added = result.contributions[index] as Contribution;
+  context.terminal.result(
+    { success: true, out, circuit_hash: toHex(result.circuitHash), contribution: contributionJson(added, index) },
+    [`Wrote ${out}`, ...originLines(result), ...contributionLines(added, index)],
+  );
+  if (result.isFromCeremony) return;
+  context.terminal.warn(
+    `${zkey} does not come from a ceremony (it may be a development key), so ${out} can never be verified. To start a ceremony, run zkraft ceremony init --r1cs FILE --ptau FILE --out FILE`,
+  );
+}
+
+const hashLines = (hash: Uint8Array): string[] => hashRows(hash).map((row) => `  ${row}`);
+
+const originLines = ({ circuitHash }: Transcript, ptauName?: string): string[] => [
+  ...(ptauName === undefined ? [] : [`Powers of tau: the public Hermez file ${ptauName}`]),
+  'Circuit hash:',
+  ...hashLines(circuitHash),
+];
+
+/** Replaces the characters with which a stranger's text could control the terminal, or imitate other lines. */
+const printable = (text: string): string => text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, '\uFFFD');
+
+const contributionLines = ({ name, hash, beacon }: Contribution, index: number): string[] => [
+  `Contribution ${index + 1}${name ? `, named ${JSON.stringify(printable(name))}` : ''}:`,
+  ...hashLines(hash),
+  ...(beacon ? [`  Beacon ${toHex(beacon.hash)}, hashed 2^${beacon.iterationsExp} times`] : []),
+];
+
+const contributionJson = ({ name, hash, beacon }: Contribution, index: number) => ({
+  number: index + 1,
+  // JSON escapes only some control characters.
+  name: name && printable(name),
+  hash: toHex(hash),
+  beacon: beacon && { hash: toHex(beacon.hash), iterations_exp: beacon.iterationsExp },
+});

@@ -1,0 +1,98 @@
+/** Adds folded points to a proving key, for `setup --fold` and `circuits set-key`. */
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Circuit } from '../client/index.ts';
+import { diskFailure, plural, type ZkraftError } from '../common/index.ts';
+import type { FoldingEstimate } from '../prover/index.ts';
+import type { GatewayContext } from './gateway-calls.ts';
+import { checkNewKey, type KeyContext, runOnKey } from './key-files.ts';
+
+/** The longest estimated time for which `set-key` folds a key without being asked. */
+const UNASKED_SECONDS_MAX = 60;
+
+interface FoldFiles {
+  readonly zkey: string;
+  readonly r1cs: string;
+  readonly out: string;
+}
+
+const loadProver = () => import('../prover/index.ts');
+
+function describeEstimate({ seconds, gain }: FoldingEstimate): string {
+  const time = seconds < 120 ? plural(Math.ceil(seconds), 'second') : plural(Math.round(seconds / 60), 'minute');
+  const factors = new Set(gain.map((factor) => factor.toFixed(2)));
+  return `takes about ${time}, and should make proofs ${[...factors].join(' to ')} times as fast`;
+}
+
+/** Implements `setup --fold`. */
+export async function foldFile({ zkey, r1cs, out }: FoldFiles, context: KeyContext): Promise<void> {
+  const { terminal, threads } = context;
+  await checkNewKey(out);
+  const { estimateFolding, foldKey } = await loadProver();
+  const estimate = await runOnKey({ r1cs }, context, async () => estimateFolding(r1cs, threads));
+  terminal.note(`Folding ${describeEstimate(estimate)}`);
+  await runOnKey({ zkey, r1cs }, context, (options) => foldKey({ zkey, r1cs, out }, options));
+  terminal.result({ success: true, out, estimated_gain: estimate.gain }, [
+    `Wrote ${out}. It has the same verification key and setup status as ${zkey}.`,
+  ]);
+}
+
+/**
+ * Calls `register` with the path of a new key for `circuit`. If the circuit is built in and folding is quick, the path is
+ * that of a folded copy. Folding is deterministic, so an interrupted upload of the copy can be resumed.
+ */
+export async function registerFolded(
+  circuit: Circuit | undefined,
+  { zkey, ptau, stage }: { readonly zkey: string; readonly ptau: string; readonly stage: boolean | undefined },
+  context: GatewayContext,
+  register: (zkey: string) => Promise<unknown>,
+): Promise<void> {
+  const { client, terminal, signal } = context;
+  if (circuit?.files.r1cs === undefined || !(await isUnfolded(zkey, ptau))) return void (await register(zkey));
+  const { circuit_id: id, circuit_version: version } = circuit;
+  let advice = 'can make proofs faster';
+  if (circuit.built_in) {
+    const { estimateFolding, foldKey } = await loadProver();
+    const directory = await mkdtemp(join(tmpdir(), 'zkraft-fold-'));
+    try {
+      const [r1cs, out] = [join(directory, 'circuit.r1cs'), join(directory, 'folded.zkey')];
+      await writeFile(r1cs, client.circuitFile(id, 'r1cs', version, { signal })).catch((error: unknown) => {
+        throw diskFailure(error, r1cs, 'file_invalid');
+      });
+      const estimate = estimateFolding(r1cs);
+      advice = describeEstimate(estimate);
+      if (estimate.seconds <= UNASKED_SECONDS_MAX) {
+        terminal.note(`Folding the key, which ${advice}`);
+        const path = await runOnKey({ zkey }, context, (options) => foldKey({ zkey, r1cs, out }, options)).then(
+          () => out,
+          // The gateway explains what is wrong with a key.
+          (error: ZkraftError) => (['zkey_invalid', 'key_refused'].includes(error.code) ? zkey : Promise.reject(error)),
+        );
+        return void (await register(path));
+      }
+    } finally {
+      await rm(directory, { recursive: true, force: true });
+    }
+  }
+  await register(zkey);
+  terminal.note(
+    [
+      `\nThe key is not folded. Folding keeps the verification key, and ${advice}. To fold the key, run:`,
+      `  zkraft circuits export ${id} --circuit-version ${version.slice(0, 8)} --out ${id}-export`,
+      `  zkraft setup --fold ${zkey} --r1cs ${id}-export/circuit.r1cs --out ${id}-folded.zkey`,
+      `  zkraft circuits set-key ${id} --zkey ${id}-folded.zkey --ptau ${ptau}${stage ? ' --stage' : ''}`,
+    ].join('\n'),
+  );
+}
+
+/** Returns false also if a file is unusable, which the upload or the gateway then reports. */
+async function isUnfolded(zkey: string, ptau: string): Promise<boolean> {
+  const { openFile, openZkey } = await loadProver();
+  try {
+    openFile(ptau, 'ptau');
+    return !openZkey(openFile(zkey, 'zkey')).isFolded;
+  } catch {
+    return false;
+  }
+}

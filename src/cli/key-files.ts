@@ -1,0 +1,64 @@
+/** What the commands that turn one proving key into another have in common: `ceremony`, `setup --fold` and `set-key`. */
+import { access, constants, lstat } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
+import { type ErrorCode, messageOf, ZkraftError } from '../common/index.ts';
+import type { CeremonyOptions } from '../prover/index.ts';
+import type { CommandContext } from './run.ts';
+
+export const THREADS_OPTION = {
+  type: 'number',
+  requiresArg: true,
+  describe: 'Threads that compute [default: one per CPU]',
+} as const;
+
+export interface KeyContext extends CommandContext {
+  readonly threads?: number | undefined;
+}
+
+/** The names by which the user knows the input files of an operation. */
+type KeyFiles = Readonly<Partial<Record<'zkey' | 'r1cs' | 'ptau', string | undefined>>>;
+
+const FILE_AT_FAULT: Partial<Record<ErrorCode, keyof KeyFiles>> = {
+  zkey_invalid: 'zkey',
+  zkey_curve_unsupported: 'zkey',
+  key_refused: 'zkey',
+  r1cs_invalid: 'r1cs',
+  circuit_too_large: 'r1cs',
+  ptau_invalid: 'ptau',
+};
+
+/** Rejects unless a new file can be created at `out`. A key is never replaced, because a contribution cannot be repeated. */
+export async function checkNewKey(out: string): Promise<void> {
+  if (await lstat(out).catch(() => undefined)) {
+    const message = `--out ${out} already exists and was not changed; choose another file name`;
+    throw new ZkraftError('file_exists', message, { field: 'out' });
+  }
+  // The final slash makes the call fail for a file.
+  const directory = out.endsWith('/') ? out : `${dirname(resolve(out))}/`;
+  await access(directory, constants.W_OK).catch((cause: unknown) => {
+    const message = `--out ${out} cannot be written (${messageOf(cause)}); create the directory, or choose a file in a writable one`;
+    throw new ZkraftError('file_invalid', message, { field: 'out', cause });
+  });
+}
+
+/** Runs an operation under a progress bar. The prover's errors name no paths, so this function adds them from `files`. */
+export async function runOnKey<T>(
+  files: KeyFiles,
+  { terminal, signal, threads }: KeyContext,
+  operation: (options: CeremonyOptions) => Promise<T>,
+): Promise<T> {
+  const progress = terminal.progress('');
+  try {
+    return await operation({ threads, signal, onProgress: (stage, fraction) => progress.update(fraction, stage) });
+  } catch (cause) {
+    const { code, message, field } = ZkraftError.from(cause);
+    const atFault = FILE_AT_FAULT[code];
+    if (atFault === undefined) throw cause;
+    const names = Object.entries(files).flatMap(([kind, name]) =>
+      name !== undefined && (kind === atFault || message.includes(`${kind} file`)) ? [name] : [],
+    );
+    throw new ZkraftError(code, `${names.join(' and ') || files.zkey}: ${message}`, { field, cause });
+  } finally {
+    progress.stop();
+  }
+}

@@ -1,0 +1,160 @@
+/** Tests `zkraft ceremony` and `zkraft setup --fold`. The tests run in order. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { PACKAGE_ROOT, sha256Hex, toHex } from '../../src/common/index.ts';
+import { readContainer, writeContainer } from '../../src/prover/formats/index.ts';
+import { hermezFileFor, initCeremony } from '../../src/prover/index.ts';
+import { chainCircuit } from '../support/chain-circuit.ts';
+import { MAIN, start, zkraft } from '../support/cli.ts';
+import { cachedSetup } from '../support/compiled-circuits.ts';
+import { cachedFixture } from '../support/fixture-cache.ts';
+import { closeSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+const LARGE_PTAU = join(
+  PACKAGE_ROOT,
+  'node_modules/circom_tester/node_modules/snarkjs/test/plonk_circuit/powersOfTau15_final.ptau',
+);
+const ORIGIN = '--r1cs c.r1cs --ptau pot.ptau';
+const dir = temporaryDirectory('ceremony');
+const at = (name: string): string => join(dir, name);
+const read = (name: string): Buffer => readFileSync(at(name));
+const write = (name: string, bytes: Uint8Array | string): void => writeFileSync(at(name), bytes);
+/** Runs the CLI in the test's directory. `command` is split at spaces. */
+const run = (command: string, env?: NodeJS.ProcessEnv) => zkraft(command.split(' '), env, dir);
+
+const ptau = await cachedFixture(['ptau', 4], () => smallPtau(4));
+write('pot.ptau', ptau);
+write('c.r1cs', chainCircuit(6).r1cs);
+write('other.r1cs', chainCircuit(7).r1cs);
+after(closeSnarkjs);
+
+describe('a ceremony', () => {
+  it('init writes the initial key, and names the public file that replaces an unrecognized ptau file', async () => {
+    const { code, stdout, stderr } = await run(`ceremony init ${ORIGIN} --out 0.zkey --threads 1`);
+    assert.equal(code, 0, stderr);
+    const { circuitHash } = await initCeremony({ r1cs: at('c.r1cs'), ptau, out: at('expected.zkey') }, { threads: 0 });
+    assert.deepEqual(read('0.zkey'), read('expected.zkey'));
+    assert.match(stdout, /Circuit hash:\n( ( [\da-f]{8}){4}\n){4}$/);
+    assert.ok(stdout.replace(/\s/g, '').endsWith(toHex(circuitHash)));
+    assert.match(stderr, /Warning: pot\.ptau is not one of the public .* powersOfTau28_hez_final_08\.ptau/);
+  });
+
+  it('verify lists the hashes that contribute and beacon printed, and warns of fewer than two secrets', async () => {
+    const added: unknown[] = [];
+    for (const step of [
+      'beacon 0.zkey --out 1.zkey --hash 0x0012 --iterations-exp 10',
+      'contribute 1.zkey --out 2.zkey --name Eve\u001b[2J\u009b\u202e\nContribution',
+      'contribute 2.zkey --out 3.zkey',
+    ]) {
+      const finished = await run(`ceremony ${step} --threads 0 --json`);
+      assert.deepEqual([finished.code, finished.stderr], [0, '']);
+      added.push(finished.json().contribution);
+    }
+    const verify = (key: string) => run(`ceremony verify ${key} ${ORIGIN} --threads 0`);
+    const [none, one, two] = await Promise.all([verify('1.zkey'), verify('2.zkey'), verify('3.zkey --json')]);
+    assert.deepEqual([none.code, one.code, two.code], [0, 0, 0]);
+    assert.match(none.stdout, /Beacon 0012, hashed 2\^10 times\nFolded points: none/);
+    assert.match(none.stderr, /no secret contribution, so anyone can forge/);
+    assert.match(one.stdout, /^Contribution 2, named "Eve\uFFFD\[2J\uFFFD{3}Contribution":$/m);
+    assert.match(one.stderr, /only one secret contribution/);
+    assert.doesNotMatch(two.stderr, /secret contribution/);
+    const { valid, folded, hermez_file, contributions } = two.json();
+    assert.deepEqual([valid, folded, hermez_file, contributions], [true, false, null, added]);
+  });
+
+  it('setup --fold prints an estimate, and verify checks the folded points and names a public ptau file', async () => {
+    const folding = await run('setup --fold 3.zkey --r1cs c.r1cs --out folded.zkey --threads 0');
+    assert.match(folding.stderr, /^Folding takes about \d+ seconds?, and should make proofs \d.* times as fast\n$/);
+    // No public file is available offline, so this script gives the test's file the digest of one.
+    const { name, blake2b } = hermezFileFor(2 ** 10);
+    write(
+      'public-digest.cjs',
+      `const { prototype } = require('node:crypto').Hash;
+      const { digest } = prototype;
+      prototype.digest = function (encoding) {
+        const result = digest.call(this, encoding);
+        return result === '${createHash('blake2b512').update(ptau).digest('hex')}' ? '${blake2b}' : result;
+      };`,
+    );
+    const { stdout, stderr } = await run(`ceremony verify folded.zkey ${ORIGIN} --threads 0`, {
+      NODE_OPTIONS: '--require ./public-digest.cjs',
+    });
+    assert.match(stdout, /Folded points: checked.*\nThe key verifies, with 3 contributions/);
+    assert.deepEqual([stdout.includes(name), stderr], [true, '']);
+  });
+
+  it("verify exits with 3 for another circuit's key", async () => {
+    const finished = await run('ceremony verify 3.zkey --r1cs other.r1cs --ptau pot.ptau --threads 0 --json');
+    assert.deepEqual([finished.code, finished.json().valid], [3, false]);
+    assert.match(String(finished.json().reason), /^3\.zkey and other\.r1cs: .*use the r1cs file of the ceremony/);
+  });
+
+  it('contribute warns that the result cannot be verified if it starts from a development key', async () => {
+    write('dev.zkey', (await cachedSetup(chainCircuit(6).r1cs)).zkey);
+    const { stderr } = await run('ceremony contribute dev.zkey --out dev-1.zkey --threads 0');
+    assert.match(stderr, /Warning: dev\.zkey does not come from a ceremony/);
+  });
+
+  it('bad input exits with 2, names the file and the remedy, and changes no file', async () => {
+    const format = { magic: 'ptau', version: 1, sections: {}, code: 'ptau_invalid' } as const;
+    const sections = Object.fromEntries(Array.from({ length: 16 }, (_, id) => [id, '']));
+    const unprepared = [...readContainer(ptau, { ...format, sections })].filter(([id]) => id < 12);
+    write('raw.ptau', writeContainer(format, unprepared));
+    write('short.ptau', ptau.subarray(0, -100));
+    write('short.zkey', read('3.zkey').subarray(0, -100));
+    write('large.r1cs', chainCircuit(300).r1cs);
+    const snapshot = () => readdirSync(dir).map((name) => [name, sha256Hex(read(name))]);
+    const before = snapshot();
+    const cases = {
+      'ceremony init --r1cs c.r1cs --ptau short.ptau --out x': /: short\.ptau: .*truncated.*download/,
+      'ceremony init --r1cs c.r1cs --ptau raw.ptau --out x': /: raw\.ptau: .*not prepared.*prepare phase2/,
+      'ceremony init --r1cs large.r1cs --ptau pot.ptau --out x': /: pot\.ptau: .*hez_final_09\.ptau/,
+      [`ceremony init ${ORIGIN} --out missing/x`]: /missing\/x cannot be written.*create the directory/,
+      [`ceremony verify short.zkey ${ORIGIN}`]: /: short\.zkey: .*truncated.*\[zkey_invalid\]/,
+      'ceremony contribute 2.zkey --out 3.zkey': /3\.zkey already exists.*\[file_exists\]/,
+      'ceremony beacon 3.zkey --out x --hash 12g4 --iterations-exp 10': /--hash must be/,
+      'setup --fold 3.zkey --r1cs other.r1cs --out x': /: 3\.zkey and other\.r1cs: .*another circuit/,
+    };
+    const checks = Object.entries(cases).map(async ([command, expected]) => {
+      const { code, stderr } = await run(`${command} --threads 0`);
+      assert.match(stderr, expected);
+      assert.equal(code, 2, command);
+    });
+    await Promise.all(checks);
+    assert.deepEqual(snapshot(), before);
+  });
+
+  it('a full disk is reported with the path of the key, and leaves no file', () => {
+    const before = readdirSync(dir);
+    const script = 'ulimit -f 1; exec "$0" "$1" ceremony contribute 3.zkey --out full.zkey --threads 0';
+    const { status, stderr } = spawnSync('sh', ['-c', script, process.execPath, MAIN], { cwd: dir, encoding: 'utf8' });
+    assert.match(stderr, /full\.zkey.*free some space.*\[disk_full\]/);
+    assert.deepEqual([status, readdirSync(dir)], [4, before]);
+  });
+
+  it('SIGINT stops a command that has begun to write, and leaves no file', async () => {
+    write('long.r1cs', chainCircuit(30_000).r1cs);
+    mkdirSync(at('out'));
+    const args = [
+      'ceremony',
+      'init',
+      '--r1cs',
+      'long.r1cs',
+      '--ptau',
+      LARGE_PTAU,
+      '--out',
+      'out/key',
+      '--threads',
+      '1',
+    ];
+    const command = start(args, {}, { cwd: dir });
+    while (readdirSync(at('out')).length === 0 && !command.hasExited) await sleep(5);
+    assert.deepEqual([await command.stop('SIGINT'), readdirSync(at('out'))], [130, []]);
+  });
+});
