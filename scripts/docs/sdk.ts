@@ -53,7 +53,7 @@ const ENTRY_POINTS: readonly EntryPoint[] = [
     name: 'zkraft/snarkjs',
     file: 'src/prover/drop-in/groth16.ts',
     summary:
-      'A replacement for snarkjs. It implements `groth16`, and forwards everything else. Also packed as `@zkraft/snarkjs`.',
+      'A replacement for snarkjs. It implements `groth16` and the ceremony functions of `zKey`, and forwards everything else. Also packed as `@zkraft/snarkjs`.',
     prefix: 'groth16.',
   },
 ];

@@ -59,6 +59,17 @@ for (const [file, imports] of Object.entries({
   });
 }
 
+it('the drop-in runs a ceremony on its own threads, and exits by itself', async () => {
+  const circuit = join(PACKAGE_ROOT, 'node_modules/circom_tester/node_modules/snarkjs/test/plonk_circuit');
+  const program = `const { zKey } = require('snarkjs');
+    const files = ${JSON.stringify([join(circuit, 'circuit.r1cs'), join(circuit, 'powersOfTau15_final.ptau')])};
+    zKey.newZKey(...files, 'initial.zkey').then(async () => {
+      await zKey.contribute('initial.zkey', 'final.zkey');
+      console.log(await zKey.verifyFromR1cs(...files, 'final.zkey'));
+    });`;
+  assert.equal(await app.node(app.write('ceremony.cjs', program)), 'true');
+});
+
 it('the drop-in proves and the client can be cancelled with the globals of jsdom', async () => {
   const program = `
     const { setTimeout: start } = require('node:timers');

@@ -3,7 +3,7 @@
  * start on first use. Settings come from the environment, because snarkjs's signatures have no parameter for these
  * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
-import { formatCalldata, THREADS_MAX, toCalldata, ZkraftError } from '../../common/index.ts';
+import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
 import {
   isMalformedClaim,
   isOnDisk,
@@ -18,6 +18,7 @@ import { createVerifier } from '../verifier/node.ts';
 import { cloneableInput } from '../witness/input.ts';
 import { cachedCircuit, toFileSource, type ZKArtifact } from './circuit-cache.ts';
 import { defineCurve, forward } from './original.ts';
+import { threadSetting } from './thread-setting.ts';
 
 /** A proof in snarkjs JSON format. Coordinates are decimal strings. */
 export interface Groth16Proof {
@@ -64,15 +65,11 @@ function lazily<T>(create: () => Promise<T>): () => Promise<T> {
 
 const sharedVerifier = lazily(createVerifier);
 const sharedProver = lazily(async () => {
-  const { ZKRAFT_THREADS: threads, ZKRAFT_ZKP_REWRITE_CALCULATORS: rewrite = '' } = process.env;
-  if (threads && !(/^\d+$/.test(threads) && Number(threads) <= THREADS_MAX)) {
-    const message = `ZKRAFT_THREADS is ${JSON.stringify(threads)}; it must be an integer from 0 to ${THREADS_MAX}`;
-    throw new ZkraftError('config_invalid', message, { field: 'ZKRAFT_THREADS' });
-  }
+  const { ZKRAFT_ZKP_REWRITE_CALCULATORS: rewrite = '' } = process.env;
   return await createProver({
     queueMax: QUEUE_MAX,
     rewriteCalculators: !['0', 'false'].includes(rewrite),
-    ...(threads ? { threads: Number(threads) } : {}),
+    ...threadSetting(),
   });
 });
 

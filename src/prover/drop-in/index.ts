@@ -1,10 +1,12 @@
 /**
- * `zkraft/snarkjs`, also packed as `@zkraft/snarkjs`: the interface of snarkjs 0.7.6. zkraft implements `groth16`. All
- * other functions are those of the original snarkjs, which is loaded when one of them is first called.
+ * `zkraft/snarkjs`, also packed as `@zkraft/snarkjs`: the interface of snarkjs 0.7.6. zkraft implements `groth16` and
+ * the ceremony functions of `zKey`. All other functions are those of the original snarkjs, which is loaded when one of them
+ * is first called.
  */
 import type { SignalValue } from '../types.ts';
 import * as groth16 from './groth16.ts';
 import { type Forwarded, forward } from './original.ts';
+import { beacon, contribute, newZKey, verifyFromInit, verifyFromR1cs } from './zkey.ts';
 
 export type { ZKArtifact } from './circuit-cache.ts';
 export type { Groth16Proof, Logger, PublicSignals } from './groth16.ts';
@@ -38,19 +40,21 @@ export const powersOfTau = forward('powersOfTau', [
 ]);
 export const r1cs = forward('r1cs', ['exportJson', 'info', 'print']);
 export const wtns = forward('wtns', ['calculate', 'check', 'debug', 'exportJson']);
-export const zKey = forward('zKey', [
-  'beacon',
-  'bellmanContribute',
-  'contribute',
-  'exportBellman',
-  'exportJson',
-  'exportSolidityVerifier',
-  'exportVerificationKey',
-  'importBellman',
-  'newZKey',
-  'verifyFromInit',
-  'verifyFromR1cs',
-]);
+export const zKey = {
+  ...forward('zKey', [
+    'bellmanContribute',
+    'exportBellman',
+    'exportJson',
+    'exportSolidityVerifier',
+    'exportVerificationKey',
+    'importBellman',
+  ]),
+  beacon,
+  contribute,
+  newZKey,
+  verifyFromInit,
+  verifyFromR1cs,
+};
 
 /** @internal Compilers to CommonJS read a default import from `exports.default`. TypeScript infers its type. */
 export default { curves, fflonk, groth16, plonk, powersOfTau, r1cs, wtns, zKey };

@@ -1,0 +1,186 @@
+/**
+ * The ceremony functions of `zKey`, with the signatures and results of snarkjs 0.7. Calls that zkraft's ceremonies do not
+ * support go to the original snarkjs. See docs/guides/prove-locally.md.
+ */
+import { fromHex, hashRows, R, toHex, ZkraftError } from '../../common/index.ts';
+import {
+  locateSections,
+  openFile,
+  openZkey,
+  prefixReader,
+  R1CS_FORMAT,
+  readInteger,
+  viewOf,
+} from '../formats/index.ts';
+import {
+  applyBeacon,
+  type CeremonyOptions,
+  type Contribution,
+  contributeToKey,
+  initCeremony,
+  type KeyOutput,
+  type Transcript,
+  type VerificationRequest,
+  verifyCeremony,
+} from '../setup/index.ts';
+import { toFileSource, type ZKArtifact } from './circuit-cache.ts';
+import type { Logger } from './groth16.ts';
+import { defineCurve, type Forwarded, forward } from './original.ts';
+import { threadSetting } from './thread-setting.ts';
+
+const original = forward('zKey', ['beacon', 'contribute', 'newZKey', 'verifyFromInit', 'verifyFromR1cs']);
+
+/** The length, in UTF-16 units, to which snarkjs truncates the name of a contribution. */
+const NAME_CHARS_MAX = 64;
+
+/** The faults of a ptau file for which snarkjs returns -1. Any other fault rejects, because callers often ignore the -1. */
+const UNSUITABLE = /does not use the BN254 curve|but this circuit needs|is not prepared/;
+
+/** The result of an operation that only the original snarkjs supports. */
+const UNSUPPORTED = Symbol();
+
+/** Returns a function that runs `operation`, or the function of the original snarkjs where that is needed. */
+function withFallback<Args extends unknown[]>(
+  name: keyof typeof original,
+  operation: (...args: Args) => Promise<unknown>,
+): Forwarded {
+  return async (...args) => {
+    if (args.some((arg) => arg?.type === 'bigMem')) return await original[name](...args);
+    const result = await operation(...(args as Args)).catch((error: ZkraftError) =>
+      ['zkey_curve_unsupported', 'circuit_too_large'].includes(error.code) ? UNSUPPORTED : Promise.reject(error),
+    );
+    defineCurve();
+    return result === UNSUPPORTED ? await original[name](...args) : result;
+  };
+}
+
+/** Returns whether the header of an .r1cs file, which starts with a 4-byte size and the prime, is not that of BN254. */
+function hasOtherField(r1cs: ZKArtifact): boolean {
+  const file = openFile(toFileSource(r1cs), 'r1cs');
+  const header = prefixReader(file, locateSections(file, R1CS_FORMAT), 1, R1CS_FORMAT);
+  return readInteger(viewOf(header.take(36)), 4) !== R;
+}
+
+function toOutput(file: ZKArtifact): KeyOutput {
+  const target = file as { type?: string; data?: Uint8Array };
+  if (target?.type === 'mem') {
+    return async (chunks) => {
+      const parts: Uint8Array[] = [];
+      for await (const chunk of chunks) parts.push(new Uint8Array(chunk));
+      target.data = new Uint8Array(Buffer.concat(parts));
+    };
+  }
+  const path = toFileSource(file);
+  if (typeof path === 'string') return path;
+  throw new ZkraftError('file_invalid', "the new key must be a path or { type: 'mem' }", { field: 'zkey' });
+}
+
+const optionsFor = (logger?: Logger | null): CeremonyOptions => ({
+  ...threadSetting(),
+  onProgress: (stage, fraction) => logger?.debug?.(`${stage}: ${Math.floor(fraction * 100)}%`),
+});
+
+const toName = (name?: string | null): string | undefined => (name ? name.slice(0, NAME_CHARS_MAX) : undefined);
+
+const logHash = (logger: Logger | null | undefined, title: string, hash: Uint8Array): void =>
+  logger?.info?.([title, ...hashRows(hash)].join('\n\t\t'));
+
+/** Logs and returns the hash of the last contribution. */
+function reportContribution({ contributions }: Transcript, logger?: Logger | null): Uint8Array {
+  const { hash } = contributions.at(-1) as Contribution;
+  logHash(logger, 'Contribution Hash: ', hash);
+  return new Uint8Array(hash);
+}
+
+/** Writes the initial key. Resolves to the circuit hash, or to -1 if the ptau file does not suit the circuit. */
+export const newZKey = withFallback(
+  'newZKey',
+  async (r1cs: ZKArtifact, ptau: ZKArtifact, out: ZKArtifact, logger?: Logger | null) => {
+    if (hasOtherField(r1cs)) return UNSUPPORTED;
+    try {
+      const files = { r1cs: toFileSource(r1cs), ptau: toFileSource(ptau), out: toOutput(out) };
+      const { circuitHash } = await initCeremony(files, optionsFor(logger));
+      logHash(logger, 'Circuit hash: ', circuitHash);
+      return new Uint8Array(circuitHash);
+    } catch (error) {
+      if (!(error instanceof ZkraftError && error.code === 'ptau_invalid' && UNSUITABLE.test(error.message)))
+        throw error;
+      logger?.error?.(error.message);
+      return -1;
+    }
+  },
+);
+
+/** Adds a secret contribution, and resolves to its hash. `entropy` is optional, and supplements the system's. */
+export const contribute = withFallback(
+  'contribute',
+  async (zkey: ZKArtifact, out: ZKArtifact, name?: string | null, entropy?: unknown, logger?: Logger | null) => {
+    const transcript = await contributeToKey(
+      { zkey: toFileSource(zkey), out: toOutput(out), name: toName(name), entropy: String(entropy ?? '') },
+      optionsFor(logger),
+    );
+    logHash(logger, 'Circuit Hash: ', transcript.circuitHash);
+    return reportContribution(transcript, logger);
+  },
+);
+
+/** Applies a beacon. Resolves to the contribution's hash, or to false if `hex` or `exponent` is invalid. */
+export const beacon = withFallback(
+  'beacon',
+  async (zkey: ZKArtifact, out: ZKArtifact, name: string | null, hex: string, exponent: unknown, logger?: Logger) => {
+    // The empty hash that replaces malformed text is rejected below.
+    const hash = fromHex(/^([\da-f]{2})+$/i.test(hex) ? hex : '');
+    const iterationsExp = Number.parseInt(String(exponent), 10);
+    try {
+      const request = { zkey: toFileSource(zkey), out: toOutput(out), name: toName(name), hash, iterationsExp };
+      return reportContribution(await applyBeacon(request, optionsFor(logger)), logger);
+    } catch (error) {
+      if (!(error instanceof ZkraftError && error.code === 'invalid_input')) throw error;
+      logger?.error?.(error.message);
+      return false;
+    }
+  },
+);
+
+/** Returns whether a key verifies. Logs its contributions, newest first, or the reason for its rejection. */
+async function verify(files: VerificationRequest, logger?: Logger | null): Promise<boolean> {
+  try {
+    const { circuitHash, contributions } = await verifyCeremony(files, optionsFor(logger));
+    const separator = '-'.repeat(25);
+    // snarkjs logs this when it recomputes the initial key.
+    if ('r1cs' in files) logHash(logger, 'Circuit hash: ', circuitHash);
+    logHash(logger, 'Circuit Hash: ', circuitHash);
+    for (const [i, { name = '', hash, beacon }] of [...contributions.entries()].reverse()) {
+      logger?.info?.(separator);
+      logHash(logger, `contribution #${i + 1} ${name}:`, hash);
+      if (beacon === undefined) continue;
+      logger?.info?.(`Beacon generator: ${toHex(beacon.hash)}`);
+      logger?.info?.(`Beacon iterations Exp: ${beacon.iterationsExp}`);
+    }
+    logger?.info?.(separator);
+    logger?.info?.('ZKey Ok!');
+    return true;
+  } catch (error) {
+    if (!(error instanceof ZkraftError && ['key_refused', 'zkey_invalid'].includes(error.code))) throw error;
+    logger?.error?.(error.message);
+    return false;
+  }
+}
+
+/** Resolves to whether a key descends from a circuit and a ptau file. */
+export const verifyFromR1cs = withFallback(
+  'verifyFromR1cs',
+  async (r1cs: ZKArtifact, ptau: ZKArtifact, zkey: ZKArtifact, logger?: Logger | null) =>
+    hasOtherField(r1cs)
+      ? UNSUPPORTED
+      : await verify({ r1cs: toFileSource(r1cs), ptau: toFileSource(ptau), zkey: toFileSource(zkey) }, logger),
+);
+
+/** Resolves to whether a key descends from an initial key. Folded points cannot be checked without the circuit. */
+export const verifyFromInit = withFallback(
+  'verifyFromInit',
+  async (initial: ZKArtifact, ptau: ZKArtifact, zkey: ZKArtifact, logger?: Logger | null) =>
+    openZkey(openFile(toFileSource(zkey), 'zkey')).ranges.folded
+      ? UNSUPPORTED
+      : await verify({ initial: toFileSource(initial), ptau: toFileSource(ptau), zkey: toFileSource(zkey) }, logger),
+);
