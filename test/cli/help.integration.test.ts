@@ -81,7 +81,7 @@ test('a command in the wrong group suggests its full name', async () => {
     'worker invite': 'zkraft admin workers invite',
     'tasks prune': 'zkraft admin tasks prune',
     'admin trees ls': 'zkraft trees ls',
-    init: 'zkraft cluster init or zkraft admin certs init',
+    init: 'zkraft ceremony init or zkraft cluster init or zkraft admin certs init',
     'tasks ls --bad': undefined,
     nothing: undefined,
   };

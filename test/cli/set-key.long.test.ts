@@ -38,7 +38,12 @@ it('set-key folds the key of a built-in circuit, and for another circuit prints 
   assert.deepEqual([await keyDigest('merkle-4'), readdirSync(at('tmp'))], [sha256Hex(read('m2.zkey')), []]);
 
   const square = await cachedCompile(SQUARE_CIRCUIT);
-  await client.addCircuit({ circuit_id: 'square', ...square, zkey: (await cachedSetup(square.r1cs)).zkey });
+  await client.addCircuit({
+    circuit_id: 'square',
+    r1cs: square.r1cs,
+    wasm: square.wasm,
+    zkey: (await cachedSetup(square.r1cs)).zkey,
+  });
   await initCeremony({ r1cs: square.r1cs, ptau: PTAU, out: initial }, { threads: 0 });
   await contributeToKey({ zkey: initial, out: zkey }, { threads: 0 });
   const foreign = await run(`circuits set-key merkle-4 --zkey m1.zkey --ptau ${PTAU}`, env);
