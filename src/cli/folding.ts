@@ -29,7 +29,9 @@ function describeEstimate({ seconds, gain }: FoldingEstimate): string {
 export async function foldFile({ zkey, r1cs, out }: FoldFiles, context: KeyContext): Promise<void> {
   const { terminal, threads } = context;
   await checkNewKey(out);
-  const { estimateFolding, foldKey } = await loadProver();
+  const { estimateFolding, foldKey, openFile } = await loadProver();
+  // Report a missing key before the estimate.
+  openFile(zkey, 'zkey');
   const estimate = await runOnKey({ r1cs }, context, async () => estimateFolding(r1cs, threads));
   terminal.note(`Folding ${describeEstimate(estimate)}`);
   await runOnKey({ zkey, r1cs }, context, (options) => foldKey({ zkey, r1cs, out }, options));
