@@ -8,9 +8,6 @@ import type { FoldingEstimate } from '../prover/index.ts';
 import type { GatewayContext } from './gateway-calls.ts';
 import { checkNewKey, type KeyContext, runOnKey } from './key-files.ts';
 
-/** The longest estimated time for which `set-key` folds a key without being asked. */
-const UNASKED_SECONDS_MAX = 60;
-
 interface FoldFiles {
   readonly zkey: string;
   readonly r1cs: string;
@@ -64,7 +61,7 @@ export async function registerFolded(
       });
       const estimate = estimateFolding(r1cs);
       advice = describeEstimate(estimate);
-      if (estimate.seconds <= UNASKED_SECONDS_MAX) {
+      if (estimate.isQuick) {
         terminal.note(`Folding the key, which ${advice}`);
         const path = await runOnKey({ zkey }, context, (options) => foldKey({ zkey, r1cs, out }, options)).then(
           () => out,

@@ -6,12 +6,20 @@ import { ZkraftError } from '../../common/index.ts';
 import { openZkey, rejectPtau, sharedCopy } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { reportTo, stagesOf } from './ceremony/files.ts';
-import { type CeremonyOptions, contributeToKey, initCeremony, verifyCeremony } from './ceremony/index.ts';
+import {
+  type CeremonyOptions,
+  contributeToKey,
+  estimateFolding,
+  foldKey,
+  initCeremony,
+  verifyCeremony,
+} from './ceremony/index.ts';
 import type { SetupResult } from './single-party.ts';
 
 /**
- * Creates the initial key, adds one contribution and verifies the result. Users of the key must trust this process, which
- * knew the contribution's secret. The progress stages are `key`, `contribution` and `verification`.
+ * Creates the initial key, adds one contribution, folds the key if that is quick, and verifies the result. Users of the
+ * key must trust this process, which knew the contribution's secret. The progress stages are `key`, `contribution`,
+ * `folding` and `verification`.
  *
  * Rejects as `initCeremony` does, and with `ptau_invalid` if the points of the file are inconsistent.
  */
@@ -20,16 +28,19 @@ export async function phase2Setup(
   ptau: string,
   options: CeremonyOptions = {},
 ): Promise<SetupResult> {
-  const stages = stagesOf(reportTo(options), { key: 1, contribution: 1, verification: 1.5 });
+  const r1cs = sharedCopy(bytes);
+  const { isQuick } = estimateFolding(r1cs, options.threads);
+  const stages = stagesOf(reportTo(options), { key: 1, contribution: 1, folding: isQuick ? 6 : 0, verification: 1.5 });
   const during = (stage: keyof typeof stages): CeremonyOptions => ({
     ...options,
     onProgress: (_, fraction) => stages[stage](fraction),
   });
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-phase2-'));
   try {
-    const [r1cs, initial, final] = [sharedCopy(bytes), join(directory, 'initial.zkey'), join(directory, 'final.zkey')];
+    const [initial, final] = [join(directory, 'initial.zkey'), join(directory, 'final.zkey')];
     await initCeremony({ r1cs, ptau, out: initial }, during('key'));
     await contributeToKey({ zkey: initial, out: final, name: 'zkraft' }, during('contribution'));
+    if (isQuick) await foldKey({ zkey: final, r1cs, out: final }, during('folding'));
     await verifyCeremony({ zkey: final, r1cs, ptau }, during('verification'));
     const zkey = await readFile(final);
     return { zkey, verificationKey: checkKeyHeader(openZkey(zkey)) };

@@ -199,6 +199,8 @@ export async function checkFolded(pool: SetupPool, key: ZkeyFile, circuit: Circu
 export interface FoldingEstimate {
   /** The time that `foldKey` takes on a typical server. */
   readonly seconds: number;
+  /** Whether that time is at most a minute. Commands fold such a key without being asked. */
+  readonly isQuick: boolean;
   /** How many times as fast a warm proof becomes: with a witness of full-size values, and with a witness of bits. */
   readonly gain: readonly [least: number, most: number];
 }
@@ -215,5 +217,6 @@ export function estimateFolding(r1cs: FileSource, threads = allowedThreads()): F
   // per wire if the values are of full size, and 0.35 if they are bits. Linear constraints have zero folded scalars.
   const gain = (perWire: number): number =>
     (n + (6 * n) / 15 + perWire * wires) / (products + publics + 1 + (4 * n) / 15 + perWire * wires);
-  return { seconds: (multiplications * MULTIPLY_SECONDS) / busyThreads, gain: [gain(3.5), gain(0.35)] };
+  const seconds = (multiplications * MULTIPLY_SECONDS) / busyThreads;
+  return { seconds, isQuick: seconds <= 60, gain: [gain(3.5), gain(0.35)] };
 }
