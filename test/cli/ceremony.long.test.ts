@@ -71,17 +71,18 @@ describe('the production keys guide', () => {
 
   it('a new network that rejects development keys accepts a task after the ceremony', async (t) => {
     const flags = ['--auth-mode', 'keys', '--server-trust-proxy', '127.0.0.1'];
-    const strict = await startDev(join(dir, 'strict'), flags, []);
+    const strict = await startDev(join(dir, 'strict'), flags, [4]);
     t.after(() => strict.stop());
     const create = ['admin', 'keys', 'create', '--owner', 'operator', '--scopes', 'admin,access', '--json'];
-    const created = await zkraft([...create, '--data-dir', join(dir, 'strict')]);
+    const created = await zkraft(create, { DATABASE_URL: strict.ready.database_url });
+    assert.equal(created.code, 0, created.stdout);
     const variables = { ZKRAFT_URL: strict.gatewayUrl, ZKRAFT_API_KEY: String(created.json().key) };
     const [submit = '', fold = ''] = blocks.slice(-6);
     const [publish = '', ...ceremony] = blocks.slice(0, -6);
     await runBlock(publish, variables);
     await assert.rejects(runBlock(submit, variables), /single_party_key/);
     const output = await runBlock([...ceremony, submit, fold].join(''), variables);
-    assert.match(read('url'), /\/powersOfTau28_hez_final_09\.ptau$/m);
+    assert.match(read('url'), /\/powersOfTau28_hez_final_08\.ptau$/m);
     assert.match(output, /ZKey Ok!/);
     const [task] = readdirSync(join(dir, 'proofs'));
     const [signals, proof] = ['public', 'proof'].map((name) => readJson(`proofs/${task}/${name}.json`));

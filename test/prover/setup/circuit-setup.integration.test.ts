@@ -20,7 +20,9 @@ import {
 } from '../../../src/prover/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
+import { cachedFixture } from '../../support/fixture-cache.ts';
 import { FULL_SIZE } from '../../support/scale.ts';
+import { closeSnarkjs, smallPtau } from '../../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const text = (value: string): Uint8Array => new TextEncoder().encode(value);
@@ -64,6 +66,15 @@ describe('circuit setup', () => {
     assert.deepEqual(manifest.publicSignals, ['root', 'externalHash']);
     for (const file of Object.values(manifest.files)) assert.equal(await store.blobs.size(file.digest), file.bytes);
     assert.equal(sha256Hex(encodeManifest(manifest)), pinned.digest);
+  });
+
+  it('setUpCircuit records whether it recognized the ptau file', async () => {
+    const { dir, store: artifacts } = await freshStore();
+    const ptauPath = join(dir, 'powersOfTau28_hez_final_08.ptau');
+    await writeFile(ptauPath, await cachedFixture(['ptau', 4], () => smallPtau(4)).finally(closeSnarkjs));
+    const source = await cachedCompile(SQUARE_CIRCUIT);
+    const { manifest } = await setUpCircuit({ circuitId: 'square', source, artifacts, ptauPath, threads: 0 });
+    assert.deepEqual([manifest.ptauFile, pinned.manifest.ptauFile], ['unrecognized', undefined]);
   });
 
   it('setUpCircuit returns a circuit that is already set up without compiling it or generating keys again', async () => {
