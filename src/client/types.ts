@@ -266,7 +266,7 @@ export type CircuitFile = Blob | Uint8Array | string;
 export interface NewCircuitKey extends Omit<SetCircuitKeyBody, 'zkey' | 'ptau'> {
   readonly circuit_id: string;
   readonly zkey: CircuitFile;
-  /** The powers-of-tau file against which snarkjs verifies the key. */
+  /** The powers-of-tau file against which the network verifies the key. */
   readonly ptau: CircuitFile;
 }
 
@@ -277,7 +277,7 @@ export interface NewCircuit extends Omit<AddCircuitBody, 'files'> {
   readonly r1cs?: CircuitFile | undefined;
   /** circom's symbol file, from which the client derives `signal_declarations`. The file is not uploaded. */
   readonly sym?: CircuitFile | undefined;
-  /** The powers-of-tau file against which snarkjs verifies the key. Requires `r1cs`. */
+  /** The powers-of-tau file against which the network verifies the key. Requires `r1cs`. */
   readonly ptau?: CircuitFile | undefined;
 }
 
