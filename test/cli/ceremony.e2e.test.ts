@@ -64,8 +64,8 @@ describe('a ceremony', () => {
     assert.match(one.stdout, /^Contribution 2, named "Eve\uFFFD\[2J\uFFFD{3}Contribution":$/m);
     assert.match(one.stderr, /only one secret contribution/);
     assert.doesNotMatch(two.stderr, /secret contribution/);
-    const { valid, folded, hermez_file, contributions } = two.json();
-    assert.deepEqual([valid, folded, hermez_file, contributions], [true, false, null, added]);
+    const { valid, folded, ptau_file, contributions } = two.json();
+    assert.deepEqual([valid, folded, ptau_file, contributions], [true, false, 'unrecognized', added]);
   });
 
   it('setup --fold prints an estimate, and verify checks the folded points and names a public ptau file', async () => {

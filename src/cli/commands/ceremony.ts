@@ -1,6 +1,6 @@
 /** `zkraft ceremony`: the steps of a phase 2 ceremony, on files that snarkjs can also read and write. */
 import type { Argv } from 'yargs';
-import { fromHex, hashRows, plural, toHex, ZkraftError } from '../../common/index.ts';
+import { fromHex, hashRows, plural, toHex, UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
 import type { CeremonyOptions, Contribution, ContributionResult, Transcript } from '../../prover/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseThreads } from '../inputs.ts';
@@ -48,7 +48,7 @@ const init = defineCommand(
       initCeremony({ r1cs, ptau, out }, options),
     );
     context.terminal.result(
-      { success: true, out, circuit_hash: toHex(result.circuitHash), hermez_file: ptauName ?? null },
+      { success: true, out, circuit_hash: toHex(result.circuitHash), ptau_file: ptauName ?? UNRECOGNIZED_PTAU },
       [`Wrote ${out}`, ...originLines(result, ptauName)],
     );
     if (ptauName === undefined) await warnOfPtau(context.terminal, ptau, out);
@@ -135,7 +135,7 @@ const verify = defineCommand(
         success: true,
         valid: true,
         circuit_hash: toHex(circuitHash),
-        hermez_file: ptauName ?? null,
+        ptau_file: ptauName ?? UNRECOGNIZED_PTAU,
         folded: isFolded,
         contributions: contributions.map(contributionJson),
       },

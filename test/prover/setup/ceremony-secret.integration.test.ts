@@ -47,7 +47,7 @@ describe("a contribution's secret", () => {
       for (const value of [secret, Fr.inverse(secret)]) {
         const bytes = new Uint8Array(32);
         writeInteger(viewOf(bytes), 0, value);
-        assert.ok(!key.includes(bytes));
+        assert.ok(!key.includes(Buffer.from(bytes)));
       }
       // The only shared buffer holds the input key.
       assert.deepEqual(
