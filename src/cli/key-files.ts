@@ -3,6 +3,7 @@ import { access, constants, lstat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { type ErrorCode, messageOf, ZkraftError } from '../common/index.ts';
 import type { CeremonyOptions } from '../prover/index.ts';
+import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 
 export const THREADS_OPTION = {
@@ -29,6 +30,7 @@ const FILE_AT_FAULT: Partial<Record<ErrorCode, keyof KeyFiles>> = {
 
 /** Rejects unless a new file can be created at `out`. A key is never replaced, because a contribution cannot be repeated. */
 export async function checkNewKey(out: string): Promise<void> {
+  if (out === '') throw usageError('--out is empty; give the name of a new file', 'out');
   if (await lstat(out).catch(() => undefined)) {
     const message = `--out ${out} already exists and was not changed; choose another file name`;
     throw new ZkraftError('file_exists', message, { field: 'out' });
@@ -47,7 +49,8 @@ export async function runOnKey<T>(
   { terminal, signal, threads }: KeyContext,
   operation: (options: CeremonyOptions) => Promise<T>,
 ): Promise<T> {
-  const progress = terminal.progress('');
+  // With --json, the output is one object, without progress events.
+  const progress = terminal.json ? terminal.progress('') : terminal.stages('');
   try {
     return await operation({ threads, signal, onProgress: (stage, fraction) => progress.update(fraction, stage) });
   } catch (cause) {

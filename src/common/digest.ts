@@ -22,7 +22,7 @@ export function fromHex(hex: string): Uint8Array {
 }
 
 /** Formats a ceremony's hash as snarkjs does, for comparison by eye: rows of four groups of eight hexadecimal digits. */
-export const hashRows = (hash: Uint8Array): string[] =>
+export const formatHashRows = (hash: Uint8Array): string[] =>
   (toHex(hash).match(/.{1,32}/g) ?? []).map((row) => row.replace(/.{8}(?=.)/g, '$& '));
 
 const SLICE_BYTES = 4 * 1024 * 1024;

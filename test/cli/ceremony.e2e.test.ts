@@ -7,8 +7,9 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PACKAGE_ROOT, sha256Hex, toHex } from '../../src/common/index.ts';
-import { readContainer, writeContainer } from '../../src/prover/formats/index.ts';
-import { hermezFileFor, initCeremony } from '../../src/prover/index.ts';
+import { openZkey, readContainer, writeContainer } from '../../src/prover/formats/index.ts';
+import { contributeToKey, hermezFileFor, initCeremony, verifyCeremony } from '../../src/prover/index.ts';
+import { describeSetup } from '../../src/prover/validation/key-origin.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { MAIN, start, zkraft } from '../support/cli.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
@@ -70,7 +71,10 @@ describe('a ceremony', () => {
 
   it('setup --fold prints an estimate, and verify checks the folded points and names a public ptau file', async () => {
     const folding = await run('setup --fold 3.zkey --r1cs c.r1cs --out folded.zkey --threads 0');
-    assert.match(folding.stderr, /^Folding takes about \d+ seconds?, and should make proofs \d.* times as fast\n$/);
+    assert.match(
+      folding.stderr,
+      /^Folding takes about \d+ seconds?, and should make proofs \d.* times as fast\nNTT 1 of 3\n/,
+    );
     // No public file is available offline, so this script gives the test's file the digest of one.
     const { name, blake2b } = hermezFileFor(2 ** 10);
     write(
@@ -86,7 +90,7 @@ describe('a ceremony', () => {
       NODE_OPTIONS: '--require ./public-digest.cjs',
     });
     assert.match(stdout, /Folded points: checked.*\nThe key verifies, with 3 contributions/);
-    assert.deepEqual([stdout.includes(name), stderr], [true, '']);
+    assert.deepEqual([stdout.includes(name), stderr.includes('Warning')], [true, false]);
   });
 
   it("verify exits with 3 for another circuit's key", async () => {
@@ -97,8 +101,36 @@ describe('a ceremony', () => {
 
   it('contribute warns that the result cannot be verified if it starts from a development key', async () => {
     write('dev.zkey', (await cachedSetup(chainCircuit(6).r1cs)).zkey);
-    const { stderr } = await run('ceremony contribute dev.zkey --out dev-1.zkey --threads 0');
-    assert.match(stderr, /Warning: dev\.zkey does not come from a ceremony/);
+    await run('ceremony contribute dev.zkey --out dev-1.zkey --threads 0');
+    const { stderr } = await run('ceremony contribute dev-1.zkey --out dev-2.zkey --threads 0');
+    assert.match(stderr, /Warning: dev-1\.zkey does not come from a ceremony/);
+    const status = async (name: string) =>
+      (await describeSetup(openZkey(read(name)), 2, undefined, () => {})).trustedSetup;
+    assert.deepEqual([await status('dev-2.zkey'), await status('3.zkey')], ['single-party', 'unknown']);
+  });
+
+  it('of two concurrent contributions with the same output, the one that succeeds is in the file', async () => {
+    const out = { newFile: at('raced.zkey') };
+    const results = await Promise.allSettled(
+      ['A', 'Bobby'].map((name) => contributeToKey({ zkey: at('0.zkey'), out, name }, { threads: 0 })),
+    );
+    const { contributions } = await verifyCeremony({ zkey: out.newFile, r1cs: at('c.r1cs'), ptau }, { threads: 0 });
+    const outcomes = results.map((result) =>
+      result.status === 'fulfilled' ? result.value.contributions : result.reason.code,
+    );
+    assert.deepEqual(new Set(outcomes), new Set([contributions, 'file_exists']));
+  });
+
+  it("an earlier contributor's name that is not UTF-8 does not corrupt the next key", async () => {
+    const name = '\u00e9'.repeat(60);
+    await contributeToKey({ zkey: at('0.zkey'), out: at('named.zkey'), name }, { threads: 0 });
+    const zkey = read('named.zkey').fill(0xff, read('named.zkey').length - Buffer.byteLength(name));
+    await contributeToKey({ zkey, out: at('named.zkey') }, { threads: 0 });
+    const { contributions } = await verifyCeremony(
+      { zkey: at('named.zkey'), r1cs: at('c.r1cs'), ptau },
+      { threads: 0 },
+    );
+    assert.equal(contributions[0]?.name, '\uFFFD'.repeat(64));
   });
 
   it('bad input exits with 2, names the file and the remedy, and changes no file', async () => {

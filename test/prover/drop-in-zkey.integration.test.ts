@@ -88,7 +88,7 @@ it('bad arguments give the same results as in snarkjs', async () => {
   assert.equal(await zKey.verifyFromR1cs(chainCircuit(7).r1cs, ptau, contributed), false);
 });
 
-it('the original snarkjs handles bigMem files, BLS12-381, and verifyFromInit for a folded key', async () => {
+it('verifyFromInit accepts a folded key, and the original snarkjs handles bigMem files and BLS12-381', async () => {
   const big = { type: 'bigMem', data: [] as Uint8Array[] };
   await zKey.newZKey(r1cs, ptau, big);
   assert.deepEqual(new Uint8Array(Buffer.concat(big.data)), initial.data);

@@ -1,6 +1,6 @@
 /** `zkraft ceremony`: the steps of a phase 2 ceremony, on files that snarkjs can also read and write. */
 import type { Argv } from 'yargs';
-import { fromHex, hashRows, plural, toHex, UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
+import { formatHashRows, fromHex, plural, toHex, UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
 import type { CeremonyOptions, Contribution, ContributionResult, Transcript } from '../../prover/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseThreads } from '../inputs.ts';
@@ -45,7 +45,7 @@ const init = defineCommand(
     await checkNewKey(out);
     const { initCeremony } = await loadProver();
     const { result, ptauName } = await withOrigin(argv, context, (r1cs, options) =>
-      initCeremony({ r1cs, ptau, out }, options),
+      initCeremony({ r1cs, ptau, out: { newFile: out } }, options),
     );
     context.terminal.result(
       { success: true, out, circuit_hash: toHex(result.circuitHash), ptau_file: ptauName ?? UNRECOGNIZED_PTAU },
@@ -71,7 +71,7 @@ const contribute = defineCommand(
   async (argv, context) => {
     const { key: zkey, out, name } = argv;
     const { contributeToKey } = await loadProver();
-    await runStep(argv, context, (options) => contributeToKey({ zkey, out, name }, options));
+    await runStep(argv, context, (options) => contributeToKey({ zkey, out: { newFile: out }, name }, options));
     context.terminal.note('Publish the hash of your contribution, and check that the final key lists it.');
   },
 );
@@ -100,7 +100,7 @@ const beacon = defineCommand(
     }
     const { applyBeacon } = await loadProver();
     await runStep(argv, context, (options) =>
-      applyBeacon({ zkey, out, name, hash: fromHex(hex), iterationsExp }, options),
+      applyBeacon({ zkey, out: { newFile: out }, name, hash: fromHex(hex), iterationsExp }, options),
     );
   },
 );
@@ -239,7 +239,7 @@ async function runStep(
   );
 }
 
-const hashLines = (hash: Uint8Array): string[] => hashRows(hash).map((row) => `  ${row}`);
+const hashLines = (hash: Uint8Array): string[] => formatHashRows(hash).map((row) => `  ${row}`);
 
 const originLines = ({ circuitHash }: Transcript, ptauName?: string): string[] => [
   ...(ptauName === undefined ? [] : [`Powers of tau: the public Hermez file ${ptauName}`]),

@@ -2,11 +2,11 @@
  * The ceremony functions of `zKey`, with the signatures and results of snarkjs 0.7. Calls that zkraft's ceremonies do not
  * support go to the original snarkjs. See docs/guides/prove-locally.md.
  */
-import { fromHex, hashRows, R, toHex, ZkraftError } from '../../common/index.ts';
+import { formatHashRows, fromHex, R, toHex, ZkraftError } from '../../common/index.ts';
 import {
   locateSections,
+  NAME_CHARS_MAX,
   openFile,
-  openZkey,
   prefixReader,
   R1CS_FORMAT,
   readInteger,
@@ -29,9 +29,6 @@ import { defineCurve, type Forwarded, forward } from './original.ts';
 import { threadSetting } from './thread-setting.ts';
 
 const original = forward('zKey', ['beacon', 'contribute', 'newZKey', 'verifyFromInit', 'verifyFromR1cs']);
-
-/** The length, in UTF-16 units, to which snarkjs truncates the name of a contribution. */
-const NAME_CHARS_MAX = 64;
 
 /** The faults of a ptau file for which snarkjs returns -1. Any other fault rejects, because callers often ignore the -1. */
 const UNSUITABLE = /does not use the BN254 curve|but this circuit needs|is not prepared/;
@@ -83,7 +80,7 @@ const optionsFor = (logger?: Logger | null): CeremonyOptions => ({
 const toName = (name?: string | null): string | undefined => (name ? name.slice(0, NAME_CHARS_MAX) : undefined);
 
 const logHash = (logger: Logger | null | undefined, title: string, hash: Uint8Array): void =>
-  logger?.info?.([title, ...hashRows(hash)].join('\n\t\t'));
+  logger?.info?.([title, ...formatHashRows(hash)].join('\n\t\t'));
 
 /** Logs and returns the hash of the last contribution. */
 function reportContribution({ contributions }: Transcript, logger?: Logger | null): Uint8Array {
@@ -180,7 +177,5 @@ export const verifyFromR1cs = withFallback(
 export const verifyFromInit = withFallback(
   'verifyFromInit',
   async (initial: ZKArtifact, ptau: ZKArtifact, zkey: ZKArtifact, logger?: Logger | null) =>
-    openZkey(openFile(toFileSource(zkey), 'zkey')).ranges.folded
-      ? UNSUPPORTED
-      : await verify({ initial: toFileSource(initial), ptau: toFileSource(ptau), zkey: toFileSource(zkey) }, logger),
+    await verify({ initial: toFileSource(initial), ptau: toFileSource(ptau), zkey: toFileSource(zkey) }, logger),
 );

@@ -13,6 +13,8 @@ import { ZKEY_FORMAT, ZKEY_SECTION_IDS, type ZkeyFile } from './zkey.ts';
 /** Size in bytes of a BLAKE2b-512 hash. */
 const HASH_BYTES = 64;
 const [NAME_TAG, ITERATIONS_TAG, BEACON_TAG] = [1, 2, 3];
+/** The length in UTF-16 code units to which names are truncated when a key is written, as in snarkjs. */
+export const NAME_CHARS_MAX = 64;
 /** The largest exponent that snarkjs can apply. */
 export const ITERATIONS_EXP_MAX = 63;
 
@@ -82,11 +84,11 @@ function readParameters(
   return { name, beacon: hash && { hash, iterationsExp } };
 }
 
-/** Encodes the section. A name must not exceed 255 bytes in UTF-8. */
+/** Encodes the section. */
 export function writeContributions({ circuitHash, records }: ContributionsSection): Uint8Array {
   const u32 = (value: number): Uint8Array => Uint8Array.from([0, 8, 16, 24], (shift) => value >>> shift);
   const parts = records.flatMap(({ delta, s, sd, rd, challenge, name, beacon }) => {
-    const text = Buffer.from(name ?? '');
+    const text = Buffer.from(name?.slice(0, NAME_CHARS_MAX) ?? '');
     const parameters = Uint8Array.from([
       ...(name ? [NAME_TAG, text.length, ...text] : []),
       ...(beacon ? [ITERATIONS_TAG, beacon.iterationsExp, BEACON_TAG, beacon.hash.length, ...beacon.hash] : []),

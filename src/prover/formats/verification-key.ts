@@ -33,7 +33,7 @@ export function checkVerificationKey(key: VerificationKey): void {
     throw new ZkraftError(
       'key_refused',
       'delta equals gamma or its negation: the key has no phase 2 contribution, so anyone can forge proofs; ' +
-        'first run zkraft ceremony contribute KEY --out KEY, or pass --allow-insecure-key (library: allowInsecureKey) for local development',
+        'first run zkraft ceremony contribute KEY --out FILE, or pass --allow-insecure-key (library: allowInsecureKey) for local development',
       { field: 'delta' },
     );
   }

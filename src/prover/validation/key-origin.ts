@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
 import type { CircuitManifest } from '../artifacts/types.ts';
+import { G2 } from '../bn254/index.ts';
 import { readContributions, type ZkeyFile } from '../formats/index.ts';
 import { recognizePtau } from '../setup/hermez.ts';
 
@@ -20,7 +21,7 @@ export function countContributions(key: ZkeyFile): number {
 export const uncontributed = (problem: string): ZkraftError =>
   new ZkraftError(
     'key_refused',
-    `the zkey ${problem}, so anyone can forge proofs; first run zkraft ceremony contribute KEY --out KEY`,
+    `the zkey ${problem}, so anyone can forge proofs; first run zkraft ceremony contribute KEY --out FILE`,
     {
       field: 'zkey',
     },
@@ -28,13 +29,14 @@ export const uncontributed = (problem: string): ZkraftError =>
 
 /** Returns the manifest's setup fields. Pass `ptau` only if the key must also verify against that file. */
 export async function describeSetup(
-  { isFolded }: ZkeyFile,
+  { isFolded, header }: ZkeyFile,
   contributions: number,
   ptau: string | undefined,
   report: (fraction: number) => void,
 ): Promise<Pick<CircuitManifest, 'trustedSetup' | 'setupCheck' | 'contributions' | 'ptauDigest' | 'ptauFile'>> {
   // A key from zkraft's single-party setup records no phase 2 contribution, but has folded points (`isFolded`).
-  const isSingleParty = contributions === 1 || (contributions === 0 && isFolded);
+  // Contributions drop those points, but keep that setup's tau and its random gamma. A ceremony has gamma = 1.
+  const isSingleParty = contributions === 0 ? isFolded : contributions === 1 || !G2.equals(header.gamma2, G2.generator);
   if (ptau === undefined) {
     return { trustedSetup: isSingleParty ? 'single-party' : 'unknown', setupCheck: 'unverified', contributions };
   }

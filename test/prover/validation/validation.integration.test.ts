@@ -39,7 +39,7 @@ describe('the checks of a circuit', () => {
       [
         { zkey: writeZkey({ header: { ...header, delta2: header.gamma2 }, sections }) },
         'key_refused',
-        /no phase 2 contribution.*first$/,
+        /no phase 2 contribution.*--out FILE$/,
       ],
       [
         { zkey: writeZkey({ header, sections: { ...sections, b1: sections.b1.map(() => 1) } }) },
@@ -106,7 +106,7 @@ describe('the validation process', () => {
       files: Object.fromEntries(files),
     });
     assert.deepEqual(JSON.parse(Buffer.from(vkey).toString()), verificationKey);
-    assert.deepEqual([...stages], ['files', 'key', 'sample']);
+    assert.deepEqual([...stages], ['files', 'key', 'sample', 'setup']);
     assert.ok(cost.measured && cost.witnessBytes >= 65_536);
     assert.ok(cost.proofBytes > cost.witnessBytes + 2 ** 26 + 10 * wasm.length, 'the margin and the code count');
     assert.equal(cost.rewrite, 'applied');

@@ -15,7 +15,7 @@ import {
   pointWorkBytes,
   transformWorkBytes,
 } from '../../backends/wasm/index.ts';
-import { G1, type G1Point } from '../../bn254/index.ts';
+import { type G1Point, G2 } from '../../bn254/index.ts';
 import {
   type Beacon,
   checkHeaderPoints,
@@ -23,6 +23,7 @@ import {
   g1ToMontgomery,
   g2ToMontgomery,
   ITERATIONS_EXP_MAX,
+  NAME_CHARS_MAX,
   readContributions,
   readG2Montgomery,
   SCALAR_BYTES,
@@ -58,11 +59,10 @@ export interface ContributionRequest {
 
 /** The transcript of the new key. The new contribution is the last one. */
 export interface ContributionResult extends Transcript {
-  /** False if delta does not follow from the recorded contributions, as in a development key. Such a key never verifies. */
+  /** False if gamma is not 1, as in a development key. Such a key never verifies. */
   readonly isFromCeremony: boolean;
 }
 
-const NAME_CHARS_MAX = 64;
 const BEACON_BYTES_MAX = 255;
 const ITERATIONS_EXP_MIN = 10;
 
@@ -176,5 +176,5 @@ async function contribute(
     divided('h', stages['H points']),
     sectionOf('contributions', writeContributions(after)),
   ]);
-  return { ...describeTranscript(after), isFromCeremony: G1.equals(deltaAfter(before) ?? null, key.header.delta1) };
+  return { ...describeTranscript(after), isFromCeremony: G2.equals(key.header.gamma2, G2.generator) };
 }

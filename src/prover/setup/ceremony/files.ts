@@ -1,6 +1,9 @@
 /** The inputs, outputs and progress reports that all ceremony steps share. */
+import { randomBytes } from 'node:crypto';
+import { existsSync, renameSync } from 'node:fs';
+import { rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { diskFailure, replaceFile, syncDirectory, ZkraftError } from '../../../common/index.ts';
+import { diskFailure, syncDirectory, ZkraftError } from '../../../common/index.ts';
 import { type PointSource, partsOf } from '../../backends/wasm/index.ts';
 import {
   type BinaryFile,
@@ -34,10 +37,12 @@ export interface CeremonyOptions extends SetupPoolOptions {
 }
 
 /**
- * Where a new key goes. A file at a path is replaced atomically, and a failure leaves no file behind. A function must
- * consume each chunk before it requests the next, because chunks share memory.
+ * Where a new key goes:
+ * - a path, whose file is replaced atomically. A failure leaves no file behind.
+ * - `newFile`, a path at which no file may exist when the key is complete. Otherwise the step rejects with `file_exists`.
+ * - a function, which must consume each chunk before it requests the next, because chunks share memory.
  */
-export type KeyOutput = string | ((chunks: AsyncIterable<Uint8Array>) => Promise<void>);
+export type KeyOutput = string | { readonly newFile: string } | ((chunks: AsyncIterable<Uint8Array>) => Promise<void>);
 
 /** Maximum number of rows and of wires. One G2 point per wire must fit in an array, which Node.js 20 limits to 4 GiB. */
 const SIZE_MAX = 2 ** 24;
@@ -135,7 +140,7 @@ export function copiedSection({ file, ranges }: ZkeyFile, name: ZkeySectionName)
   return { name, length: range.length, chunks: readChunks(file, range, 2 ** 22) };
 }
 
-/** Writes a key. Rejects with the error of a section, `cancelled`, `disk_full` or `file_invalid`. */
+/** Writes a key. Rejects with the error of a section, `cancelled`, `disk_full`, `file_exists` or `file_invalid`. */
 export async function writeKey(
   pool: SetupPool,
   out: KeyOutput,
@@ -154,11 +159,26 @@ export async function writeKey(
       }
     }
   }
-  if (typeof out !== 'string') return await out(chunks());
-  await replaceFile(out, chunks(), 0o666).catch((error: unknown) => {
-    throw diskFailure(error, out, 'file_invalid');
-  });
-  await syncDirectory(dirname(out));
+  if (typeof out === 'function') return await out(chunks());
+  const path = typeof out === 'string' ? out : out.newFile;
+  // The random name keeps concurrent steps with the same output apart.
+  const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
+  try {
+    await writeFile(temporary, chunks(), { flag: 'wx', flush: true });
+    // A hard link would make the check atomic, but the file systems of removable drives have none.
+    if (path !== out && existsSync(path)) {
+      throw new ZkraftError(
+        'file_exists',
+        `${path} was created meanwhile and was not changed; choose another file name`,
+        { field: 'out' },
+      );
+    }
+    renameSync(temporary, path);
+  } catch (error) {
+    await rm(temporary, { force: true }).catch(() => {});
+    throw diskFailure(error, path, 'file_invalid');
+  }
+  await syncDirectory(dirname(path));
 }
 
 /** Receives the completed fraction of some work, from 0 to 1. `stage` names the part of it that is running. */

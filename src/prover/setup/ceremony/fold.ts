@@ -174,7 +174,7 @@ export async function checkFolded(pool: SetupPool, key: ZkeyFile, circuit: Circu
   const reject = (): never =>
     refuse(
       'its folded points do not match its other points and the circuit',
-      'derive them again with zkraft setup --fold KEY --r1cs FILE --out KEY',
+      'derive them again with zkraft setup --fold KEY --r1cs FILE --out FILE',
     );
   const { offset = 0, length } = key.ranges.folded ?? {};
   if (length !== (1 + wires + rows) * G1_BYTES) reject();

@@ -36,7 +36,7 @@ import { checkTranscript, deltaAfter, describeTranscript, refuse, type Transcrip
 export type VerificationRequest = { readonly zkey: FileSource; readonly ptau: FileSource } & (
   | { readonly r1cs: FileSource }
   | {
-      /** The ceremony's initial key, which the caller trusts. Folded points cannot be checked against it. */
+      /** The ceremony's initial key, which the caller trusts. Folded points cannot be checked against it, and are ignored. */
       readonly initial: FileSource;
     }
 );
@@ -48,8 +48,8 @@ const OTHER_CIRCUIT =
 const OTHER_PTAU = 'use the ptau file from which the ceremony started';
 
 /**
- * Makes every check of `snarkjs zkey verify`. Also checks that every point is on its curve and in its subgroup, and that
- * folded points match the rest of the key. Resolves with the key's contributions.
+ * Makes every check of `snarkjs zkey verify`. With an r1cs file, also checks that every point is on its curve and in its subgroup, and that
+ * folded points match the rest of the key. Resolves with the key's contributions, and with whether it checked folded points.
  *
  * A key without a secret contribution verifies, although anyone can forge proofs for it. The function does not verify
  * the ptau file.
@@ -63,7 +63,8 @@ export async function verifyCeremony(
 ): Promise<Transcript & { readonly isFolded: boolean }> {
   await using pool = await SetupPool.create(options);
   const key = openKey(request.zkey);
-  const { header, isFolded } = key;
+  const { header } = key;
+  const isFolded = 'r1cs' in request && key.ranges.folded !== undefined;
   const transcript = readContributions(key);
   const stages = stagesOf(reportTo(options), {
     contributions: 1,
@@ -77,12 +78,8 @@ export async function verifyCeremony(
     ({ wires, publics, domainSize }) => `${wires} wires, ${publics} public signals and a domain of ${domainSize} rows`,
   );
   if (sizes[0] !== sizes[1]) refuse(`it has ${sizes[0]}, but the circuit has ${sizes[1]}`, OTHER_CIRCUIT);
-  if (key.ranges.folded && (!isFolded || 'header' in origin)) {
-    const problem = isFolded
-      ? 'its folded points can be checked only with the r1cs file'
-      : 'its folded points belong to another delta';
-    refuse(problem, 'verify the key from before it was folded');
-  }
+  if (isFolded && !key.isFolded)
+    refuse('its folded points belong to another delta', 'verify the key from before it was folded');
   const ptau = openPowers(request.ptau, header.domainSize);
   const initial = 'header' in origin ? storedKey(origin) : new InitialKey(pool, origin, ptau, stages.sections);
 
