@@ -89,7 +89,7 @@ describe('a ceremony', () => {
     const { stdout, stderr } = await run(`ceremony verify folded.zkey ${ORIGIN} --threads 0`, {
       NODE_OPTIONS: '--require ./public-digest.cjs',
     });
-    assert.match(stdout, /Folded points: checked.*\nThe key verifies, with 3 contributions/);
+    assert.match(stdout, /Folded points: checked.*\nThe key verifies, with 2 secret contributions and 1 beacon/);
     assert.deepEqual([stdout.includes(name), stderr.includes('Warning')], [true, false]);
   });
 
@@ -110,15 +110,20 @@ describe('a ceremony', () => {
   });
 
   it('of two concurrent contributions with the same output, the one that succeeds is in the file', async () => {
-    const out = { newFile: at('raced.zkey') };
-    const results = await Promise.allSettled(
-      ['A', 'Bobby'].map((name) => contributeToKey({ zkey: at('0.zkey'), out, name }, { threads: 0 })),
-    );
+    const args = [MAIN, ...'ceremony contribute 0.zkey --out raced.zkey --name Bob --threads 0'.split(' ')];
+    // Bob runs his whole command while Alice's key is half written.
+    const onProgress = (stage: string, fraction: number): void => {
+      if (stage === 'H points' && fraction < 1) assert.equal(spawnSync(process.execPath, args, { cwd: dir }).status, 0);
+    };
+    const [zkey, out] = [at('0.zkey'), { newFile: at('raced.zkey') }];
+    await assert.rejects(contributeToKey({ zkey, out, name: 'Alice' }, { threads: 0, onProgress }), {
+      code: 'file_exists',
+    });
     const { contributions } = await verifyCeremony({ zkey: out.newFile, r1cs: at('c.r1cs'), ptau }, { threads: 0 });
-    const outcomes = results.map((result) =>
-      result.status === 'fulfilled' ? result.value.contributions : result.reason.code,
+    assert.deepEqual(
+      contributions.map(({ name }) => name),
+      ['Bob'],
     );
-    assert.deepEqual(new Set(outcomes), new Set([contributions, 'file_exists']));
   });
 
   it("an earlier contributor's name that is not UTF-8 does not corrupt the next key", async () => {

@@ -130,6 +130,7 @@ const verify = defineCommand(
     }
     const { result, ptauName } = outcome;
     const { circuitHash, contributions, isFolded } = result;
+    const secrets = contributions.filter((contribution) => contribution.beacon === undefined).length;
     terminal.result(
       {
         success: true,
@@ -143,11 +144,10 @@ const verify = defineCommand(
         ...originLines(result, ptauName),
         ...contributions.flatMap(contributionLines),
         isFolded ? 'Folded points: checked against the rest of the key' : 'Folded points: none',
-        `The key verifies, with ${plural(contributions.length, 'contribution')}.`,
+        `The key verifies, with ${plural(secrets, 'secret contribution')} and ${plural(contributions.length - secrets, 'beacon')}.`,
       ],
     );
     if (ptauName === undefined) await warnOfPtau(terminal, ptau, zkey);
-    const secrets = contributions.filter((contribution) => contribution.beacon === undefined).length;
     if (secrets < 2) {
       const risk =
         secrets === 0

@@ -238,7 +238,7 @@ const setKey = gatewayCommand(
         context.client.setCircuitKey({ circuit_id: circuitId, zkey: path, ptau, stage }, options),
       ),
     ).catch((error: ZkraftError) => {
-      if (error.code !== 'zkey_invalid') throw error;
+      if (error.code !== 'zkey_invalid' || !error.message.includes('another circuit')) throw error;
       const remedy = `set-key checks the key against the default version; if you have changed the circuit, run zkraft circuits add ${circuitId} --circom FILE --zkey ${zkey} --ptau ${ptau}`;
       throw new ZkraftError(error.code, `${error.message}. ${remedy}`, { field: error.field });
     });
@@ -505,6 +505,10 @@ function warnOfNewKey(terminal: Terminal, before: Circuit | undefined, after: Ci
   if (before === undefined || !after.is_default || before.verification_key_id === after.verification_key_id) return;
   terminal.warn(
     `new tasks use another key (setup: ${setupLabel(after)}, previously ${setupLabel(before)}). Export the verifier again: zkraft circuits verifier ${after.circuit_id} > Verifier.sol. That verifier rejects earlier proofs, so repeat their jobs with --restart`,
+  );
+  if (after.trusted_setup !== 'single-party' || before.trusted_setup === 'single-party') return;
+  terminal.warn(
+    `production gateways now reject new tasks of ${after.circuit_id} with single_party_key, because a trusted key needs a ceremony with at least two contributions. To go back, run zkraft circuits activate ${after.circuit_id} ${before.circuit_version.slice(0, 8)}`,
   );
 }
 
