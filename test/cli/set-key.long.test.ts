@@ -54,6 +54,13 @@ it('set-key folds the key of a built-in circuit, and for another circuit prints 
   assert.doesNotMatch(stderr, /not folded/);
   assert.ok(parseZkey(read('square-folded.zkey')).sections.folded);
   assert.equal(await keyDigest('square'), sha256Hex(read('square-folded.zkey')));
+
+  await contributeToKey({ zkey, out }, { threads: 0 });
+  const upgrade = await run(`circuits set-key square --zkey m2.zkey --ptau ${PTAU}`, env);
+  const downgrade = await run(`circuits set-key square --zkey m1.zkey --ptau ${PTAU}`, env);
+  assert.doesNotMatch(upgrade.stderr, /single_party_key/);
+  await run(/single_party_key.*run zkraft (circuits activate .*)/.exec(downgrade.stderr)?.[1] ?? '', env);
+  assert.equal(await keyDigest('square'), sha256Hex(read('m2.zkey')));
 });
 
 it('init --circuit compiles the r1cs file that a network has for that circuit', async () => {
