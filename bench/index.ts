@@ -27,6 +27,12 @@ export const BENCHMARKS: readonly Benchmark[] = [
     load: async () => (await import('./worker/index.ts')).worker,
   }),
   benchmark({
+    name: 'ceremony',
+    summary: 'Compare the commands of a key ceremony with snarkjs',
+    options: OPTIONS.ceremony,
+    load: async () => (await import('./ceremony/index.ts')).ceremony,
+  }),
+  benchmark({
     name: 'prove',
     summary: 'Compare one Merkle proof with snarkjs',
     options: OPTIONS.prove,

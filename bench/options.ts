@@ -28,6 +28,13 @@ export const CIRCUIT_NAMES = [
   'dense-19',
   'dense-20',
 ] as const;
+/** The circuits that have a source, and one that consists mostly of Poseidon hashes. */
+export const CEREMONY_CIRCUITS = [
+  ...CIRCUIT_NAMES.filter((name) => name !== 'semaphore-20'),
+  'merkle-append-20-256',
+] as const;
+/** In the order of a run. The beacon precedes the contribution, so that both tools apply it to the same key. */
+export const CEREMONY_STEPS = ['init', 'beacon', 'contribute', 'verify'] as const;
 const CIRCUIT_MEASURES = ['task', 'first', 'repeat', 'witness', 'warm'] as const;
 export const TREE_MEASURES = ['local', 'library', 'path', 'update', 'rollback', 'task', 'queue', 'references'] as const;
 
@@ -62,11 +69,13 @@ const sampling = (runs: number) => ({
 const merkle = { depth: option('Depth of the Merkle circuit, 1 to 32', 20, treeDepth), threads };
 const proving = { ...merkle, kernel: option('WebAssembly kernel: auto, fma2, fma4 or int2', 'auto', text) };
 
+const cacheDir = optional('Directory for the built-in circuits [default: bench in the data directory]', text);
+
 const ownCircuit = (input: string) => ({
   zkey: optional('Proving key of your own circuit', existingFile),
   wasm: optional('Witness calculator of your own circuit', existingFile),
   input: optional(input, existingFile),
-  'cache-dir': optional('Directory for the built-in circuits [default: bench in the data directory]', text),
+  'cache-dir': cacheDir,
 });
 
 const circuitSelection = (fallback: string) => ({
@@ -98,6 +107,18 @@ export const OPTIONS = {
     runs: optional('Samples per prover [default: 3, or 1 if a sample takes 20 s]', smallCount),
     threads,
     node: optional('Node.js executable to measure [default: the current one]', text),
+  },
+  ceremony: {
+    circuits: option(
+      'List of merkle-20, merkle-append-20-256, sha256, rsa, email and dense-16 to dense-20',
+      'merkle-20,sha256',
+      names(CEREMONY_CIRCUITS),
+    ),
+    'cache-dir': cacheDir,
+    measures: option('List of init, beacon, contribute and verify', 'init,contribute,verify', names(CEREMONY_STEPS)),
+    contenders: option('Tools to measure', 'zkraft,snarkjs', names(['zkraft', 'snarkjs'])),
+    runs: option('Samples of each command', 1, smallCount),
+    threads: { ...threads, describe: 'Threads for each tool [default: all cores]' },
   },
   prove: { ...proving, ...sampling(5) },
   batch: { ...proving, batch: option('Proofs per batch', 256, smallCount), ...sampling(2) },

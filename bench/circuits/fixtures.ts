@@ -7,7 +7,7 @@
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { R, sha256, ZkraftError } from '../../src/common/index.ts';
 import { parseZkey, writeZkey } from '../../src/prover/formats/index.ts';
 import {
@@ -18,7 +18,7 @@ import {
   singlePartySetup,
 } from '../../src/prover/index.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import type { CIRCUIT_NAMES } from '../options.ts';
+import type { CEREMONY_CIRCUITS, CIRCUIT_NAMES } from '../options.ts';
 import { snarkjsCli } from '../prover/snarkjs-curve.ts';
 import { type CircuitPaths, pathsIn } from './files.ts';
 import { type PinnedPackage, unpackPackage } from './npm-package.ts';
@@ -30,8 +30,8 @@ export interface FixtureContext {
 }
 
 interface BuiltInCircuit {
-  /** Writes the proving key and the witness calculator to `directory`. */
-  write(directory: string, context: FixtureContext): Promise<void>;
+  /** Returns the source, whose included files it may download to `directory`. */
+  source(directory: string, context: FixtureContext): CircomSource | Promise<CircomSource>;
   input(): object | Promise<object>;
 }
 
@@ -41,18 +41,15 @@ export const element = (label: string): bigint => integerOf(sha256(label)) % R;
 const integerOf = (bigEndian: Uint8Array): bigint => BigInt(`0x${Buffer.from(bigEndian).toString('hex')}`);
 
 const merkle: BuiltInCircuit = {
-  write: (directory, context) => compileAndSetUp(builtInSource('merkle-20'), directory, context),
+  source: () => builtInSource('merkle-20'),
   async input() {
     const leaves = Array.from({ length: 32 }, (_, i) => element(`leaf ${i}`));
     return (await MerkleTree.build({ depth: 20, leaves, threads: 0 })).circuitInput(21, element('external hash'));
   },
 };
 
-const semaphore: BuiltInCircuit = {
-  async write(directory, { signal, onStage }) {
-    onStage('downloading the ceremony key');
-    await downloadSemaphore(directory, signal);
-  },
+/** This circuit is not compiled, because it is published with its key. */
+const semaphore: Omit<BuiltInCircuit, 'source'> = {
   input: () => ({
     // The secret must be below the order of the Baby Jubjub subgroup, which is slightly above 2^250.
     secret: `${BigInt.asUintN(250, element('secret'))}`,
@@ -71,7 +68,7 @@ const SHA256_SOURCE: CircomSource = {
 };
 
 const sha256Circuit: BuiltInCircuit = {
-  write: (directory, context) => compileAndSetUp(SHA256_SOURCE, directory, context),
+  source: () => SHA256_SOURCE,
   input: () => ({ in: Array.from({ length: 512 }, (_, i) => `${element(`bit ${i}`) & 1n}`) }),
 };
 
@@ -111,7 +108,7 @@ component main = Dense(${2 ** (bits - 10)});
 }
 
 const dense = (bits: number): BuiltInCircuit => ({
-  write: (directory, context) => compileAndSetUp(denseSource(bits), directory, context),
+  source: () => denseSource(bits),
   input: () => ({ in: `${element('dense')}` }),
 });
 
@@ -146,7 +143,7 @@ function zkEmail(
   inputOf: (modulus: string[], signature: string[]) => object,
 ): BuiltInCircuit {
   return {
-    async write(directory, context) {
+    async source(directory, context) {
       context.onStage('downloading the sources');
       const sources = join(directory, 'sources');
       for (const pinned of ZK_EMAIL) {
@@ -154,7 +151,7 @@ function zkEmail(
         await unpackPackage(pinned, join(sources, pinned.name), { signal: context.signal });
       }
       const text = `pragma circom 2.1.6;\ninclude "@zk-email/circuits/${file}";\ncomponent main ${main};\n`;
-      await compileAndSetUp({ text, includePaths: [sources], simplification: 1 }, directory, context);
+      return { text, includePaths: [sources], simplification: 1 };
     },
     input() {
       const { privateKey, publicKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
@@ -185,8 +182,9 @@ const email = zkEmail(
 
 export type CircuitName = (typeof CIRCUIT_NAMES)[number];
 
-const BUILT_IN: Readonly<Record<CircuitName, BuiltInCircuit>> = {
+const BUILT_IN = {
   'merkle-20': merkle,
+  'merkle-append-20-256': { source: () => builtInSource('merkle-append-20-256') },
   'semaphore-20': semaphore,
   sha256: sha256Circuit,
   rsa,
@@ -198,13 +196,30 @@ const BUILT_IN: Readonly<Record<CircuitName, BuiltInCircuit>> = {
   'dense-20': dense(20),
 };
 
-async function compileAndSetUp(source: CircomSource, directory: string, context: FixtureContext): Promise<void> {
-  const { signal, onStage } = context;
-  onStage('compiling');
+/** Compiles a circuit. `directory` receives the sources that it downloads. */
+export async function compileBuiltIn(
+  name: (typeof CEREMONY_CIRCUITS)[number],
+  directory: string,
+  context: FixtureContext,
+): Promise<Record<'r1cs' | 'wasm', Uint8Array>> {
+  const source = await BUILT_IN[name].source(directory, context);
+  context.onStage('compiling');
   // The symbols of a large circuit have hundreds of megabytes, and are not needed.
   const symPath = join(directory, 'circuit.sym');
-  const { r1cs, wasm } = await compileCircuit(source, { signal, symPath });
+  const { r1cs, wasm } = await compileCircuit(source, { signal: context.signal, symPath });
   await rm(symPath);
+  return { r1cs, wasm };
+}
+
+/** Writes the proving key and the witness calculator to `directory`. */
+async function writeKey(name: CircuitName, directory: string, context: FixtureContext): Promise<void> {
+  const { signal, onStage } = context;
+  if (name === 'semaphore-20') {
+    onStage('downloading the ceremony key');
+    await downloadSemaphore(directory, signal);
+    return;
+  }
+  const { r1cs, wasm } = await compileBuiltIn(name, directory, context);
   const { zkey } = await singlePartySetup(r1cs, {
     signal,
     onProgress: ({ done, total }) => onStage(`generating the key (${total && 10 * Math.floor((10 * done) / total)}%)`),
@@ -237,18 +252,28 @@ export async function builtInCircuit(
   cacheDir: string,
   context: FixtureContext,
 ): Promise<CircuitPaths> {
-  const directory = join(cacheDir, name);
-  if (existsSync(directory)) return pathsIn(directory);
-  await mkdir(cacheDir, { recursive: true });
-  // Rename the directory only when it is complete, so that an interrupted run leaves no partial cache entry.
-  const staging = await mkdtemp(join(cacheDir, `.${name}-`));
+  const create = async (directory: string): Promise<void> => {
+    await mkdir(directory);
+    await writeFile(pathsIn(directory).input, JSON.stringify(await BUILT_IN[name].input()));
+    await writeKey(name, directory, context);
+    await deriveFiles(pathsIn(directory), context);
+  };
+  return pathsIn(await cached(join(cacheDir, name), create));
+}
+
+/**
+ * Returns the path of a cache entry, which is a file or a directory. If it is missing, `create` writes it at another
+ * path, so that an interrupted run leaves no partial entry. `scratch` is a temporary directory.
+ */
+export async function cached(entry: string, create: (path: string, scratch: string) => Promise<void>): Promise<string> {
+  if (existsSync(entry)) return entry;
+  await mkdir(dirname(entry), { recursive: true });
+  const scratch = await mkdtemp(join(dirname(entry), `.${basename(entry)}-`));
   try {
-    await writeFile(pathsIn(staging).input, JSON.stringify(await BUILT_IN[name].input()));
-    await BUILT_IN[name].write(staging, context);
-    await deriveFiles(pathsIn(staging), context);
-    await rename(staging, directory);
+    await create(join(scratch, 'entry'), scratch);
+    await rename(join(scratch, 'entry'), entry);
   } finally {
-    await rm(staging, { recursive: true, force: true });
+    await rm(scratch, { recursive: true, force: true });
   }
-  return pathsIn(directory);
+  return entry;
 }

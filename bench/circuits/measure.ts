@@ -1,5 +1,5 @@
 /** Times the provers on one circuit. The provers take turns, so that changes in background load affect every prover. */
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { VERSION, ZkraftError } from '../../src/common/index.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
@@ -8,7 +8,7 @@ import { usage } from '../harness/flags.ts';
 import type { Sample } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
 import { type RunningContender, startContender } from '../prover/compare.ts';
-import { loadSnarkjs, snarkjsCli, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
+import { loadSnarkjs, snarkjsArgs, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import type { CircuitPaths } from './files.ts';
 import { type CircuitSample, type Claim, MEASURES, type Measure, type ProverName } from './report.ts';
 
@@ -126,11 +126,8 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
   }
 
   async function callSnarkjs() {
-    // snarkjs starts one thread for each entry of `os.cpus()`, and has no option for the thread count.
-    const preload = join(workDir, 'threads.cjs');
-    await writeFile(preload, `require('node:os').cpus = () => new Array(${threads}).fill({});`);
     const args = ['groth16', 'fullprove', paths.input, paths.wasm, paths.zkey, proofPath, publicPath];
-    return await call(`snarkjs ${versionOf(snarkjsFile())}`, node, ['--require', preload, snarkjsCli(), ...args]);
+    return await call(`snarkjs ${versionOf(snarkjsFile())}`, node, [...(await snarkjsArgs(threads, workDir)), ...args]);
   }
 
   const callRapidsnark = () => call('rapidsnark', rapidsnark, [paths.zkey, paths.wtns, proofPath, publicPath]);

@@ -1,7 +1,5 @@
 /** Prepares the circuits that `--circuits`, `--zkey`, `--wasm` and `--input` select. */
-import { createReadStream } from 'node:fs';
 import { basename, join } from 'node:path';
-import { finished } from 'node:stream/promises';
 import {
   COEFFICIENT_BYTES,
   openFile,
@@ -11,6 +9,7 @@ import {
   type ZkeyFile,
 } from '../../src/prover/formats/index.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
+import { readIntoPageCache } from '../harness/external-process.ts';
 import { type Options, ownCircuitOf } from '../options.ts';
 import { pathsIn } from './files.ts';
 import { builtInCircuit, type CircuitName, deriveFiles } from './fixtures.ts';
@@ -35,8 +34,7 @@ export async function* selectedCircuits(
     const zkey = openZkey(openFile(paths.zkey, 'zkey'));
     const facts = { circuit, constraints: countConstraints(zkey), zkey_bytes: zkey.file.length };
     if (!isBuiltIn) await deriveFiles(paths, preparation);
-    // Read the whole key into the page cache. Otherwise, only the first prover would wait for the disk.
-    await finished(createReadStream(paths.zkey, { signal, highWaterMark: 2 ** 20 }).resume());
+    await readIntoPageCache(paths.zkey, signal);
     yield { paths, facts, part: { ...context, onProgress } };
   }
 }

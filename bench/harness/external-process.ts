@@ -6,6 +6,8 @@
  * Neither figure is available on other platforms. No other child of the calling process may exit during a measurement.
  */
 import { spawn } from 'node:child_process';
+import { createReadStream } from 'node:fs';
+import { finished } from 'node:stream/promises';
 import { processStatFields, tryReadFile, ZkraftError } from '../../src/common/index.ts';
 import type { Sample } from './statistics.ts';
 
@@ -79,6 +81,10 @@ export async function runMeasured(
     peakRssMb: peakKb === undefined ? undefined : peakKb / 1024,
   };
 }
+
+/** Reads a whole file. Otherwise, only the first of the processes that read it would wait for the disk. */
+export const readIntoPageCache = (path: string, signal: AbortSignal): Promise<void> =>
+  finished(createReadStream(path, { signal, highWaterMark: 2 ** 20 }).resume());
 
 /** Returns the user and system CPU time of all reaped children, in clock ticks. */
 function childrenTicks(): number | undefined {

@@ -6,6 +6,7 @@
  * message passing.
  */
 import { existsSync, readFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import os from 'node:os';
 import { dirname, join } from 'node:path';
@@ -67,3 +68,10 @@ export function versionOf(file: string): string {
 
 /** Returns the path of the script that implements the `snarkjs` command. */
 export const snarkjsCli = (): string => join(dirname(snarkjsFile()), 'cli.cjs');
+
+/** Returns the arguments with which Node.js runs the `snarkjs` command on `threads` threads. Writes to `workDir`. */
+export async function snarkjsArgs(threads: number, workDir: string): Promise<string[]> {
+  const preload = join(workDir, 'threads.cjs');
+  await writeFile(preload, `require('node:os').cpus = () => new Array(${threads}).fill({});`);
+  return ['--require', preload, snarkjsCli()];
+}
