@@ -60,6 +60,18 @@ describe('zkraft bench', () => {
     });
   }
 
+  it('bench ceremony compares each command with snarkjs, and can leave snarkjs out', async () => {
+    const args = ['ceremony', '--circuits', 'merkle-20', '--cache-dir', join(directory, 'cache'), '--measures'];
+    const steps = ['init', 'beacon', 'contribute', 'verify'];
+    checkComparisons(
+      await benchReport(...args, steps.join()),
+      steps.map((step) => `ceremony ${step} of merkle-20`),
+    );
+    const { results, headline } = await benchReport(...args, 'verify', '--contenders', 'zkraft');
+    assert.deepEqual([results.length, results[0]?.rows.length], [1, 1]);
+    assert.match(headline.figure, /with zkraft/);
+  });
+
   it('bench rejects invalid arguments with exit code 2', async () => {
     for (const args of [
       [],
