@@ -48,12 +48,15 @@ interface Snarkjs {
   readonly plonk: { setup(r1cs: File, ptau: File, zkey: File): Promise<unknown> };
   readonly fflonk: Snarkjs['plonk'];
   readonly zKey: {
-    contribute(from: File, to: File, name: string, entropy: string): Promise<unknown>;
-    beacon(from: File, to: File, name: string, hash: string, iterationsLog2: number): Promise<unknown>;
+    contribute(from: File, to: File, name: string | undefined, entropy: string): Promise<unknown>;
+    exportBellman(zkey: File, challenge: File): Promise<unknown>;
+    bellmanContribute(curve: SnarkjsCurve, challenge: File, response: File, entropy: string): Promise<unknown>;
+    importBellman(from: File, response: File, to: File, name: string): Promise<boolean>;
+    beacon(from: File, to: File, name: string | undefined, hash: string, iterationsLog2: number): Promise<unknown>;
     newZKey(r1cs: File, ptau: File, zkey: File): Promise<Uint8Array | -1>;
     exportVerificationKey(zkey: File): Promise<VerificationKey>;
     exportSolidityVerifier(zkey: File, templates: { groth16: string }): Promise<string>;
-    verifyFromR1cs(r1cs: File, ptau: File, zkey: File): Promise<boolean>;
+    verifyFromR1cs(r1cs: File, ptau: File, zkey: File, logger?: object): Promise<boolean>;
   };
   readonly powersOfTau: {
     newAccumulator(curve: SnarkjsCurve, power: number, file: File): Promise<unknown>;
