@@ -3,10 +3,12 @@
  * mutant with that ID is applied.
  */
 import { BOUND_MUTANTS } from './bounds.ts';
+import { CEREMONY_MUTANTS } from './ceremony.ts';
 import type { Mutant } from './checkout.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...BOUND_MUTANTS,
+  ...CEREMONY_MUTANTS,
   {
     id: 'first-key-pruned',
     description: 'The revoked first API key is pruned, so that the next start stores it again.',

@@ -27,8 +27,5 @@ export const requestFor = (
   ...options,
 });
 
-/**
- * Validates a circuit in this process, to avoid the cost of starting a child process. To verify a key against a ptau
- * file, use `validateCircuit`: that check starts snarkjs threads, which would keep this process alive.
- */
+/** Validates a circuit in this process, to avoid the cost of starting a child process. */
 export const validateHere = (...args: Parameters<typeof requestFor>) => runValidation(requestFor(...args), () => {});
