@@ -167,7 +167,7 @@ async function isCDivided(pool: SetupPool, key: ZkeyFile, initialC: Uint8Array, 
   const weights = randomWeights(source.to);
   const original = await combine(pool, { source: pointsIn(initialC) }, weights);
   if (original === null)
-    refuse('no constraint uses a private wire, and snarkjs rejects such keys', 'remove the unused signals');
+    refuse('no constraint uses a private wire, and snarkjs can reject such keys', 'remove the unused signals');
   return await isDivided(pool, key, initial, original, await combine(pool, { source }, weights));
 }
 
