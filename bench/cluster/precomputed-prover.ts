@@ -12,6 +12,7 @@ import {
 import type { Statement } from './statements.ts';
 
 export class PrecomputedProver implements Prover {
+  readonly slots: number;
   readonly usage = { busyThreads: 0, waiting: 0, memoryBytes: 0 };
   readonly backend = 'wasm';
   readonly threads: number;
@@ -19,7 +20,7 @@ export class PrecomputedProver implements Prover {
   #proofCount = 0;
 
   constructor(statements: readonly Statement[], threads: number) {
-    this.threads = threads;
+    this.threads = this.slots = threads;
     this.#byRoot = new Map(statements.map(({ root, result }) => [BigInt(root), result]));
   }
 

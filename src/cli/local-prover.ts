@@ -16,6 +16,7 @@ export function proverConfig(
     kernel: settings.get('zkp.kernel'),
     rewriteCalculators: settings.get('zkp.rewrite_calculators'),
     gpuAdapter: settings.get('zkp.gpu_adapter'),
+    forceGpu: true,
     cacheDir: resolve(settings.get('data.dir'), 'key-checks'),
     onWarning: (message) => terminal.warn(message),
     threads: parseThreads(argv.threads),

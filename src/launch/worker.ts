@@ -210,6 +210,7 @@ export async function createWorkerProver(
   config: Config,
   logger: Logger,
   signal: AbortSignal = new AbortController().signal,
+  { forceGpu = false } = {},
 ): Promise<Prover> {
   requireDeadlines();
   const [configuredMb, offeredMb] = [config.get('worker.memory_mb'), Math.floor(memoryBytesOf(config) / 2 ** 20)];
@@ -223,6 +224,7 @@ export async function createWorkerProver(
     kernel: config.get('zkp.kernel'),
     rewriteCalculators: config.get('zkp.rewrite_calculators'),
     gpuAdapter: config.get('zkp.gpu_adapter'),
+    forceGpu,
     command: config.get('zkp.command'),
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: threadsOf(config),

@@ -7,7 +7,7 @@
 
 import { totalmem } from 'node:os';
 import { setImmediate as immediately } from 'node:timers/promises';
-import { invariant, readCgroupLimits, ZkraftError } from '../common/index.ts';
+import { invariant, readCgroupLimits, THREADS_MAX, ZkraftError } from '../common/index.ts';
 import {
   BATCH_WINDOW,
   type Backend,
@@ -160,6 +160,10 @@ export class PooledProver implements Prover {
     this.#threads = threads;
     this.#circuits = new SharedCircuits(settings.circuitsMax ?? DEFAULT_CIRCUITS_MAX);
     this.#kernel = settings.kernel;
+  }
+
+  get slots(): number {
+    return Math.min(THREADS_MAX, this.#backend.slots ?? this.#scheduler.threads);
   }
 
   get usage(): ProverUsage {

@@ -290,6 +290,11 @@ export interface Prover extends AsyncDisposable {
   /** Name of the backend. */
   readonly backend: string;
   readonly threads: number;
+  /**
+   * Number of proofs or batches, from 1 to 256, that keep the prover busy when they are in progress together. With a
+   * GPU, it changes with the measured speeds.
+   */
+  readonly slots: number;
   readonly usage: ProverUsage;
   /** Human-readable name of the device on which the backend computes, such as a GPU. Undefined for the CPU. */
   readonly device?: string | undefined;

@@ -58,6 +58,7 @@ export function fakeProver(threads = 2): FakeProver {
   const prover: FakeProver = {
     backend: 'snarkjs',
     threads,
+    slots: threads,
     usage: { busyThreads: 0, waiting: 0, memoryBytes: 0 },
     statements: [],
     active: 0,

@@ -21,6 +21,8 @@ export interface Backend {
   readonly device?: string | undefined;
   /** See `ProverUsage.busyThreads`. Default: the number of the prover's threads that are running a call. */
   readonly busyThreads?: number;
+  /** See `Prover.slots`. Default: the number of threads. */
+  readonly slots?: number;
   /** See `Prover.loadedCircuits`. */
   readonly loadedCircuits?: readonly string[];
   /** Prepares to prove with a circuit. See `Prover.warm`. */
@@ -85,6 +87,11 @@ export interface ProverSettings {
   readonly rewriteCalculators?: boolean;
   /** Substring of the name of the GPU for the `webgpu` backend. Default: a high-performance adapter. */
   readonly gpuAdapter?: string;
+  /**
+   * If true, the `webgpu` backend sends every proof to the GPU, and the threads prove only after a failure. By default,
+   * the GPU and the threads share the proofs according to their measured speeds.
+   */
+  readonly forceGpu?: boolean;
   /**
    * The program of the `command` backend and its arguments, in which `{zkey}`, `{wtns}`, `{proof}` and `{public}` stand
    * for the paths of those files. At most one process runs for each thread.
