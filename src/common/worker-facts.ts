@@ -1,8 +1,10 @@
 /** The facts about a worker that its own host, the leader and the console all show, and their wording. */
 import { formatBytes } from './plural.ts';
 
-/** Maximum number of threads of a prover, and therefore of slots of a worker. */
+/** Maximum number of threads of a prover. */
 export const THREADS_MAX = 256;
+/** Maximum number of slots of a worker. One with a GPU has more slots than threads. */
+export const SLOTS_MAX = 512;
 
 /** Why a worker receives no tasks, and what to do about it. Each field is null if it does not apply. */
 export interface WorkerAdvice {
@@ -39,6 +41,15 @@ export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
   readonly slots: number;
   readonly memory_bytes: number;
   readonly reports_pending: number;
+  /** The part of `proofs_completed` that the GPU proved. Present only with the `webgpu` backend. */
+  readonly proofs_on_gpu?: number;
+}
+
+/** Formats the shares of the GPU and the threads in a worker's proofs. Returns undefined without a GPU or a proof. */
+export function describeShares({ proofs_completed, proofs_on_gpu }: WorkerHealth): string | undefined {
+  if (proofs_on_gpu === undefined || proofs_completed === 0) return undefined;
+  const percent = Math.round((100 * proofs_on_gpu) / proofs_completed);
+  return `GPU ${percent}%, threads ${100 - percent}%`;
 }
 
 /** The states in which a worker receives no tasks. An ejected worker still does if no other worker can take them. */

@@ -7,7 +7,7 @@
 
 import { totalmem } from 'node:os';
 import { setImmediate as immediately } from 'node:timers/promises';
-import { invariant, readCgroupLimits, THREADS_MAX, ZkraftError } from '../common/index.ts';
+import { invariant, readCgroupLimits, SLOTS_MAX, ZkraftError } from '../common/index.ts';
 import {
   BATCH_WINDOW,
   type Backend,
@@ -163,14 +163,14 @@ export class PooledProver implements Prover {
   }
 
   get slots(): number {
-    return Math.min(THREADS_MAX, this.#backend.slots ?? this.#scheduler.threads);
+    return Math.min(SLOTS_MAX, this.#backend.slots ?? this.#scheduler.threads);
   }
 
   get usage(): ProverUsage {
     const { waiting, usedBytes, threads } = this.#scheduler;
     return {
       busyThreads: Math.min(threads, this.#backend.busyThreads ?? this.#threads.running),
-      waiting,
+      waiting: waiting + (this.#backend.waiting ?? 0),
       memoryBytes: usedBytes,
     };
   }

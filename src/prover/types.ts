@@ -127,7 +127,7 @@ export interface BoundSignal {
   readonly isInput: boolean;
 }
 
-export interface ProveOptions extends WarmOptions {
+export interface ProveOptions extends WarmOptions, Pick<BatchOptions, 'owner'> {
   /**
    * Signals that `Prover.prove` compares with the witness before it proves. It rejects with `public_inputs_changed` for
    * a different input, and otherwise with `public_signals_mismatch` for a different output.
@@ -154,7 +154,7 @@ export interface ProveResult {
   readonly proof: Groth16Proof;
   /** The public signals as decimal strings: the circuit's outputs, followed by its public inputs. */
   readonly publicSignals: readonly string[];
-  /** Name of the backend that created the proof. After a GPU failure, it differs from `Prover.backend`. */
+  /** Name of the backend that created the proof. If a `webgpu` prover's threads did, it is `wasm`. */
   readonly backend: string;
   readonly timings: ProveTimings;
 }
@@ -252,6 +252,8 @@ export type BatchItem =
   | { readonly position: number; readonly error: ZkraftError };
 
 export interface BatchOptions {
+  /** Identifies the party for which the proofs are made. Proofs of different owners never share a GPU call. */
+  readonly owner?: string | undefined;
   readonly witnessLimits?: WitnessLimits | undefined;
   /** If this signal is aborted, the batch stops and the iterator throws `prover_aborted`. */
   readonly signal?: AbortSignal;
@@ -291,7 +293,7 @@ export interface Prover extends AsyncDisposable {
   readonly backend: string;
   readonly threads: number;
   /**
-   * Number of proofs or batches, from 1 to 256, that keep the prover busy when they are in progress together. With a
+   * Number of proofs or batches, from 1 to 512, that keep the prover busy when they are in progress together. With a
    * GPU, it changes with the measured speeds.
    */
   readonly slots: number;
@@ -304,6 +306,7 @@ export interface Prover extends AsyncDisposable {
    * Loads and validates the circuit, and builds its precomputed tables, so that the first proof runs at full speed.
    * Building the tables takes as long as 10 to 20 proofs. Without this call, the prover builds the tables only after
    * repeated use of the circuit. It builds none with `precompute: false`, or if the domain has more than 2^16 points.
+   * The `webgpu` backend also loads the key on the GPU and measures its speed, with `precompute: false` in the background.
    */
   warm(circuit: CircuitArtifacts, options?: WarmOptions & { readonly precompute?: boolean }): Promise<void>;
   /** Prepares the idle threads to verify with this key, so that their first verification is not delayed. */

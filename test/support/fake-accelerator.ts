@@ -1,6 +1,7 @@
 /** A fake GPU accelerator that computes the MSMs with the CPU kernels on the calling thread. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { Scheduler } from '../../src/prover/backends/scheduler.ts';
+import type { SharedCircuit } from '../../src/prover/backends/shared-circuits.ts';
 import { WasmBackend } from '../../src/prover/backends/wasm/backend.ts';
 import {
   computeMsm,
@@ -16,8 +17,8 @@ import {
   WasmThread,
 } from '../../src/prover/backends/wasm/index.ts';
 import { MSM_RESULT_BYTES } from '../../src/prover/backends/webgpu/assist-calls.ts';
-import { type MsmDevice, WebGpuBackend } from '../../src/prover/backends/webgpu/backend.ts';
-import type { ComputeMsms } from '../../src/prover/backends/webgpu/gpu-proving.ts';
+import { WebGpuBackend } from '../../src/prover/backends/webgpu/backend.ts';
+import type { MsmDevice } from '../../src/prover/backends/webgpu/gpu-proving.ts';
 import { G1 } from '../../src/prover/bn254/index.ts';
 import { g1ToMontgomery, g2ToMontgomery } from '../../src/prover/formats/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
@@ -28,6 +29,7 @@ export class FakeAccelerator implements MsmDevice {
   readonly #host: WasmHost;
   readonly #thread: WasmThread;
   readonly name = 'kernels';
+  readonly keys = new Map<string, SharedCircuit>();
   readonly requestSizes: number[] = [];
   /** Hook that runs before `computeMsms` returns. It may modify the MSM results or throw. */
   onResponse: (msms: Uint8Array, signal?: AbortSignal) => void | Promise<void> = () => {};
@@ -37,7 +39,13 @@ export class FakeAccelerator implements MsmDevice {
     this.#host = host;
   }
 
-  readonly computeMsms: ComputeMsms = async (circuit, witnesses, count, signal) => {
+  async loadKey(circuit: SharedCircuit): Promise<void> {
+    this.keys.set(circuit.digest, circuit);
+  }
+
+  readonly computeMsms: MsmDevice['computeMsms'] = async (digest, witnesses, count, signal) => {
+    const circuit = this.keys.get(digest);
+    if (circuit === undefined) return undefined;
     this.requestSizes.push(count);
     // Yield to the event loop, as a real GPU request would.
     await wait(1);
@@ -51,7 +59,7 @@ export class FakeAccelerator implements MsmDevice {
       );
     }
     await this.onResponse(msms, signal);
-    return { msms, ms: count };
+    return { msms, cpuMs: 0 };
   };
 
   async close(): Promise<void> {}
@@ -83,12 +91,13 @@ export async function proverWithFakeGpu(): Promise<{ prover: Prover; gpu: FakeAc
   return { prover: await proverOnDevice(gpu, 0, warnings), gpu, warnings };
 }
 
-/** Creates a `webgpu` prover that appends its warnings to `warnings`. */
+/** Creates a `webgpu` prover that sends every proof to the GPU, and appends its warnings to `warnings`. */
 export async function proverOnDevice(gpu: MsmDevice, threadCount: number, warnings: string[]): Promise<Prover> {
   const selected = await selectKernels('auto');
   const threads = await startThreads(threadCount, 1_000, { kernels: selected });
   const scheduler = new Scheduler(threads, { queueMax: 1_000, memoryBytesMax: 2 ** 32 });
   const cpu = new WasmBackend({ selected, circuitsMax: 8 }, threads, scheduler);
-  const backend = new WebGpuBackend(gpu, cpu, { threads, scheduler }, (message) => warnings.push(message));
+  const settings = { forceGpu: true, queueMax: 1_000, onWarning: (message: string) => warnings.push(message) };
+  const backend = new WebGpuBackend(gpu, cpu, { threads, scheduler, settings });
   return new PooledProver('webgpu', backend, { threads, scheduler });
 }

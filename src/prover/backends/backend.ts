@@ -21,6 +21,8 @@ export interface Backend {
   readonly device?: string | undefined;
   /** See `ProverUsage.busyThreads`. Default: the number of the prover's threads that are running a call. */
   readonly busyThreads?: number;
+  /** Number of requests that wait in a queue of the backend's own. */
+  readonly waiting?: number;
   /** See `Prover.slots`. Default: the number of threads. */
   readonly slots?: number;
   /** See `Prover.loadedCircuits`. */
@@ -29,7 +31,7 @@ export interface Backend {
   warm(circuit: SharedCircuit, options: WarmOptions & { readonly precompute?: boolean }): Promise<void>;
   prove(circuit: SharedCircuit, input: ProofInput, options: TimedProveOptions): Promise<ProveResult>;
   /**
-   * Yields the outcome of each input, in order, and reads at most two `BATCH_WINDOW`s of inputs ahead. Without this
+   * Yields the outcome of each input, in order, and reads a bounded number of inputs ahead. Without this
    * method, the prover calls `prove` for one input after another.
    */
   proveBatch?(circuit: SharedCircuit, inputs: Iterable<BatchInput>, options: BatchOptions): AsyncIterable<BatchItem>;
@@ -167,9 +169,9 @@ export async function warmThreads(threads: ProvingThreads, target: WarmTarget, s
 export async function* proveSequentially<T>(
   items: Iterable<T | ZkraftError>,
   prove: (item: T, options: ProveOptions) => Promise<ProveResult>,
-  { signal, witnessLimits, onItemStart }: BatchOptions = {},
+  { signal, witnessLimits, owner, onItemStart }: BatchOptions = {},
 ): AsyncGenerator<BatchItem, void> {
-  const options = { ...(signal && { signal }), ...(witnessLimits && { witnessLimits }) };
+  const options = { ...(signal && { signal }), ...(witnessLimits && { witnessLimits }), ...(owner && { owner }) };
   let position = 0;
   for (const item of items) {
     let outcome: BatchItem;

@@ -49,6 +49,11 @@ export interface WaitOptions {
   readonly timeoutMs?: number | undefined;
   /** True if the job continues work that was admitted before. It is exempt from the queue limit. */
   readonly accepted?: boolean | undefined;
+  /**
+   * True for a brief job that a GPU waits for. It needs memory, but no share of the threads: its calls run between those
+   * of the other jobs.
+   */
+  readonly isAssist?: boolean | undefined;
 }
 
 /** The memory for one running proof of a job. A job ends when its last reservation is released. */
@@ -63,6 +68,7 @@ export class Job<Space = unknown> implements Arrival {
   readonly number: number;
   readonly owner: string | undefined;
   readonly request: JobRequest<Space>;
+  readonly isAssist: boolean;
   /** Number of threads that the job could use. Change it with `Scheduler.demand`. */
   demand: number;
   /** Number of threads that the job may use now. Calls that are already running can exceed it. */
@@ -72,8 +78,9 @@ export class Job<Space = unknown> implements Arrival {
   queueMs = 0;
   #listeners: (() => void)[] = [];
 
-  constructor(number: number, request: JobRequest<Space>) {
+  constructor(number: number, request: JobRequest<Space>, isAssist = false) {
     this.number = number;
+    this.isAssist = isAssist;
     this.owner = request.circuit.owner;
     this.request = request;
     this.demand = request.threads ?? 1;
@@ -93,11 +100,12 @@ type Threads = Pick<Executor<unknown>, 'threads' | 'replaceThreads'>;
 
 export class Scheduler {
   readonly threads: number;
+  /** Number of jobs that can run at once, apart from those that assist a GPU. */
+  readonly jobsMax: number;
   readonly memoryBytesMax: number;
   /** Set by a backend that has WebAssembly memories. */
   memories: Memories = { sizeBytes: 0, usedBytes: 0, idleBytes: 0, clear() {} };
   readonly #executor: Threads;
-  readonly #jobsMax: number;
   readonly #queueMax: number;
   /** The waiting jobs in order of arrival, each with the function that ends its wait. */
   readonly #waiting = new Map<Job, (outcome: Reservation<unknown> | ZkraftError) => void>();
@@ -118,7 +126,7 @@ export class Scheduler {
   ) {
     this.#executor = executor;
     this.threads = Math.max(1, executor.threads);
-    this.#jobsMax = this.threads + Number(limits.hasSpareThread === true);
+    this.jobsMax = this.threads + Number(limits.hasSpareThread === true);
     this.#queueMax = limits.queueMax;
     this.memoryBytesMax = limits.memoryBytesMax;
   }
@@ -129,6 +137,11 @@ export class Scheduler {
 
   get running(): number {
     return this.#running.length;
+  }
+
+  /** Number of running jobs among which the threads are divided. */
+  get sharing(): number {
+    return this.#withThreads().length;
   }
 
   /** Memory of the loaded keys, and of the running proofs with their calculators. */
@@ -144,7 +157,7 @@ export class Scheduler {
     const { signal, timeoutMs = Number.POSITIVE_INFINITY, accepted } = options;
     throwIfAborted(signal);
     if (this.#isClosed) throw closedError();
-    const job = new Job(this.#arrivals++, request);
+    const job = new Job(this.#arrivals++, request, options.isAssist);
     if (calculatorLimit(request.circuit) > this.memoryBytesMax) throw this.#tooLargeError(job);
     const queuedAtMs = performance.now();
     return await new Promise((resolve, reject) => {
@@ -192,7 +205,7 @@ export class Scheduler {
 
   /** Starts the waiting jobs that fit. Call this after freeing memory other than with `Reservation.release`. */
   schedule(): void {
-    while (!this.#isReplacing && this.running < this.#jobsMax && this.waiting > 0 && this.#startNext());
+    while (!this.#isReplacing && this.waiting > 0 && this.#startNext());
     this.#divide();
   }
 
@@ -213,7 +226,9 @@ export class Scheduler {
   /** Starts or rejects one waiting job. Returns false if all must wait. */
   #startNext(): boolean {
     const isIdle = this.running === 0;
-    for (const job of isIdle && this.#isReplacementDue ? [] : eligible(this.#waiting.keys(), this.#running)) {
+    const isFull = this.sharing >= this.jobsMax;
+    const waiting = isFull ? [...this.#waiting.keys()].filter(({ isAssist }) => isAssist) : this.#waiting.keys();
+    for (const job of isIdle && this.#isReplacementDue ? [] : eligible(waiting, this.#running)) {
       let outcome: Reservation<unknown> | ZkraftError | undefined;
       try {
         outcome = this.#reserve(job);
@@ -258,7 +273,7 @@ export class Scheduler {
   /** The scheduler does not know which calculators the threads have kept, so it assumes the largest. */
   #noteCompiled(digest: string, bytes: number): void {
     const largestFirst = [...this.#compiled.set(digest, bytes)].sort(([, a], [, b]) => b - a);
-    for (const [other] of largestFirst.slice(this.#jobsMax)) this.#compiled.delete(other);
+    for (const [other] of largestFirst.slice(this.jobsMax)) this.#compiled.delete(other);
   }
 
   /** Returns the size of the kept calculators, except those for which a running job or the circuit `digest` pays. */
@@ -268,12 +283,17 @@ export class Scheduler {
     return [...this.#compiled].reduce((sum, [other, bytes]) => sum + (paid.has(other) ? 0 : bytes), 0);
   }
 
+  #withThreads(): Job[] {
+    return this.#running.filter(({ isAssist }) => !isAssist);
+  }
+
   #divide(): void {
+    const jobs = this.#withThreads();
     const shares = divideThreads(
-      this.#running.map(({ demand }) => demand),
+      jobs.map(({ demand }) => demand),
       this.threads,
     );
-    for (const [i, job] of this.#running.entries()) {
+    for (const [i, job] of jobs.entries()) {
       if ((shares[i] as number) > job.threads) job.notify();
       job.threads = shares[i] as number;
     }

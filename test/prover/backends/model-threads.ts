@@ -35,7 +35,7 @@ import { RESERVED_BYTES, selectKernels } from '../../../src/prover/kernels/index
 import { abortedError, allowManyListeners } from '../../../src/prover/threads/executor.ts';
 import type { Call, CallOptions } from '../../../src/prover/threads/index.ts';
 
-const selected = await selectKernels('auto');
+export const selected = await selectKernels('auto');
 const { kernels } = await WasmHost.create({ selected, circuitsMax: 1 });
 
 export interface CircuitShape {
@@ -125,7 +125,7 @@ function prepareEffect(step: Call<PrepareCalls>): Effect {
   }
 }
 
-function effectOf(call: Call<ThreadCalls>): Effect {
+export function effectOf(call: Call<ThreadCalls>): Effect {
   switch (call.kind) {
     case 'prepare':
       return prepareEffect(call.step);

@@ -37,8 +37,13 @@ it('proveWithGpu wipes a witness that one thread writes after another thread has
     onReleased?.();
     return isFirst ? assert.fail('injected failure') : [];
   };
-  const scheduler = { admit: async () => ({ release() {} }) };
-  const context = { threads: { threads: 2, run }, scheduler, circuit } as unknown as GpuProvingContext;
+  const scheduler = { run: (_circuit: unknown, _options: unknown, work: () => unknown) => work() };
+  const context = {
+    threads: { threads: 2, run },
+    track: (call: unknown) => call,
+    scheduler,
+    circuit,
+  } as unknown as GpuProvingContext;
   await assert.rejects(proveWithGpu(context, [{ signals: {} }, { signals: {} }]), /injected failure/);
   await nextTurn();
   assert.deepEqual(targets.map(isWiped), [true, true]);

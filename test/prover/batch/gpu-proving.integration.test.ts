@@ -86,10 +86,18 @@ describe('the webgpu backend', () => {
     await prover.close();
   });
 
-  it('the webgpu backend sends at most 128 proofs to the GPU at a time', async () => {
+  it('proofs that wait together share a call, and each gets its own result or error', async () => {
     await start();
-    assert.equal(count(await proveSquares(prover, 130), 'webgpu'), 130);
-    assert.deepEqual(gpu.requestSizes, [128, 2]);
+    await prover.warm(square);
+    const inputs = Array.from({ length: 20 }, (_, i) => ({ a: i % 7 === 3 ? 'x' : i + 2 }));
+    const ends = await Promise.allSettled(inputs.map((input) => prover.prove(square, input)));
+    assert.deepEqual(
+      ends.map((end) =>
+        end.status === 'rejected' ? end.reason.code : `${end.value.backend} ${end.value.publicSignals[0]}`,
+      ),
+      inputs.map(({ a }) => (a === 'x' ? 'invalid_input' : `webgpu ${Number(a) ** 2}`)),
+    );
+    assert.deepEqual(gpu.requestSizes, [17]);
     await prover.close();
   });
 
@@ -116,7 +124,7 @@ describe('the webgpu backend', () => {
       throw new ZkraftError('prover_crashed', 'injected GPU failure');
     };
     assert.equal(count(await proveSquares(prover, 300), 'wasm'), 300);
-    assert.deepEqual(gpu.requestSizes, [128, 128]);
+    assert.equal(gpu.requestSizes.length, 2);
     await prover.close();
   });
 

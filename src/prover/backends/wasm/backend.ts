@@ -9,19 +9,21 @@ import { selectKernels } from '../../kernels/index.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
 import {
+  BATCH_WINDOW,
   type Backend,
   type BackendContext,
   type BatchInput,
   type ProverSettings,
   type ProvingThreads,
+  readNext,
   type TimedProveOptions,
   warmThreads,
 } from '../backend.ts';
 import { usefulThreads } from '../policy.ts';
 import type { ProofInput } from '../proof-steps.ts';
-import type { Scheduler } from '../scheduler.ts';
+import type { Scheduler, WaitOptions } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
-import { BatchRun } from './batch-run.ts';
+import { BatchRun, type BatchSource } from './batch-run.ts';
 import type { WasmCalls } from './calls.ts';
 import type { HostOptions } from './host.ts';
 import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
@@ -59,7 +61,7 @@ export class WasmBackend implements Backend {
   /** Starts loading and validating the circuit's key if necessary, and keeps it in memory until `use` has settled. */
   async withKey<T>(
     circuit: SharedCircuit,
-    options: WarmOptions,
+    options: WarmOptions & WaitOptions,
     use: (loading: Promise<LoadedKey>) => Promise<T>,
   ): Promise<T> {
     const { memories } = this.#context;
@@ -111,7 +113,7 @@ export class WasmBackend implements Backend {
     loading.catch(() => {});
     // In a busy prover, the calls of many small split proofs would overload the main thread.
     const isSplit =
-      domainSize > SMALL_DOMAIN_MAX || Math.min(usefulThreads(domainSize), scheduler.threads / scheduler.running) >= 2;
+      domainSize > SMALL_DOMAIN_MAX || Math.min(usefulThreads(domainSize), scheduler.threads / scheduler.sharing) >= 2;
     const onDemand = (threads: number) => scheduler.demand(job, threads);
     try {
       const result = isSplit
@@ -151,6 +153,12 @@ export class WasmBackend implements Backend {
   }
 
   proveBatch(circuit: SharedCircuit, inputs: Iterable<BatchInput>, options: BatchOptions): AsyncIterable<BatchItem> {
-    return new BatchRun(this.#context, circuit, inputs, options.onItemStart).items(options.signal);
+    const iterator = inputs[Symbol.iterator]();
+    return this.proveFrom(circuit, { read: () => readNext(iterator, BATCH_WINDOW) }, options);
+  }
+
+  /** Like `proveBatch`, for inputs that the caller chooses while the batch runs. */
+  proveFrom(circuit: SharedCircuit, source: BatchSource, options: BatchOptions): AsyncIterable<BatchItem> {
+    return new BatchRun(this.#context, circuit, source, options.onItemStart).items(options.signal);
   }
 }

@@ -12,7 +12,7 @@
 import { invariant, ZkraftError } from '../../../common/index.ts';
 import { abortedError, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions } from '../../types.ts';
-import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS, readNext } from '../backend.ts';
+import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS } from '../backend.ts';
 import { usefulThreads } from '../policy.ts';
 import type { Job, Reservation } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
@@ -34,6 +34,13 @@ const SLICE_POINTS = SLICE_ITEMS * 2 ** 13;
 
 type Slice = readonly SliceItem[];
 
+export interface BatchSource {
+  /** Returns the next inputs, up to `BATCH_WINDOW`, or none at the end. It is called when all earlier ones have started. */
+  read(): readonly BatchInput[];
+  /** Returns the least number of threads for each loop. Default: 1. */
+  threadsPerProof?(): number;
+}
+
 interface Loop {
   readonly reservation: Reservation<Space>;
   /** Precomputed tables may be added during a long batch, so each slice uses the key's current descriptor. */
@@ -46,7 +53,7 @@ export class BatchRun {
   readonly #context: ProvingContext;
   readonly #circuit: SharedCircuit;
   readonly #domainSize: number;
-  readonly #inputs: Iterator<BatchInput>;
+  readonly #source: BatchSource;
   readonly #onItemStart: BatchOptions['onItemStart'];
   readonly #stop = new AbortController();
   readonly #ready = new Map<number, BatchItem>();
@@ -65,14 +72,14 @@ export class BatchRun {
   constructor(
     context: ProvingContext,
     circuit: SharedCircuit,
-    inputs: Iterable<BatchInput>,
+    source: BatchSource,
     onItemStart?: BatchOptions['onItemStart'],
   ) {
     this.#onItemStart = onItemStart;
     this.#context = context;
     this.#circuit = circuit;
     this.#domainSize = circuit.key.header.domainSize;
-    this.#inputs = inputs[Symbol.iterator]();
+    this.#source = source;
   }
 
   /**
@@ -134,13 +141,17 @@ export class BatchRun {
 
   /** Reserves the memory for another loop, if the job has a thread and an item for it. */
   #reserveLoop(job: Job<Space>): Reservation<Space> | undefined {
-    if (!this.#hasPending() || job.reservations >= Math.min(job.threads, this.#loopsMax)) return undefined;
+    if (!this.#hasPending() || job.reservations >= Math.min(this.#loopsFor(job), this.#loopsMax)) return undefined;
     try {
       return this.#context.scheduler.reserveMore(job);
     } catch {
       // The operating system has no memory left, so the existing loops finish the work.
       return undefined;
     }
+  }
+
+  #loopsFor({ threads }: Job): number {
+    return Math.max(1, Math.floor(threads / (this.#source.threadsPerProof?.() ?? 1)));
   }
 
   /** True if no loop will get another item. */
@@ -156,7 +167,7 @@ export class BatchRun {
   /** Number of threads that the batch could use. Small proofs are split only if they cannot run side by side. */
   get #demand(): number {
     const splits = this.#domainSize > SMALL_DOMAIN_MAX || this.#circuit.witnessLimits;
-    return this.#loopsMax * (splits ? usefulThreads(this.#domainSize) : 1);
+    return this.#loopsMax * (splits ? usefulThreads(this.#domainSize) : (this.#source.threadsPerProof?.() ?? 1));
   }
 
   /** Proves slices one after another, until none remain or the job must give up the loop's thread or memory. */
@@ -170,7 +181,7 @@ export class BatchRun {
       do {
         if (this.#hasPending()) await this.#proveNext(loop);
         else if (!this.#isExhausted && scheduler.waiting === 0) await job.changed();
-      } while (!this.#isExhausted && scheduler.waiting === 0 && this.#loops <= job.threads);
+      } while (!this.#isExhausted && scheduler.waiting === 0 && this.#loops <= this.#loopsFor(job));
     } catch (error) {
       if (!(error instanceof KeyOverflowError)) this.#fail(error);
     }
@@ -183,8 +194,8 @@ export class BatchRun {
   #hasPending(): boolean {
     while (this.#pending.length === 0 && !this.#isExhausted && this.#itemsRead - this.#itemsYielded < BATCH_WINDOW) {
       try {
-        const inputs = readNext(this.#inputs, BATCH_WINDOW);
-        this.#isAllRead = inputs.length < BATCH_WINDOW;
+        const inputs = this.#source.read();
+        this.#isAllRead = inputs.length === 0;
         for (const input of inputs) {
           const position = this.#itemsRead++;
           if (input instanceof ZkraftError) this.#ready.set(position, { position, error: input });

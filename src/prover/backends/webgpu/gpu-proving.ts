@@ -3,12 +3,15 @@
  * apply the blinding factors r and s and verify the proofs. The GPU therefore never sees r or s, and its errors cannot
  * reach the caller as invalid proofs.
  */
-import { type ErrorJson, invariant, ZkraftError } from '../../../common/index.ts';
-import { G1_BYTES, G2_BYTES, readRange } from '../../formats/index.ts';
+import { randomFillSync } from 'node:crypto';
+import { type ErrorJson, ZkraftError } from '../../../common/index.ts';
+import { G1_BYTES, G2_BYTES, isOnDisk } from '../../formats/index.ts';
+import { runUntilReleased } from '../../threads/executor.ts';
 import type { ProveResult } from '../../types.ts';
 import { divide, PROVE_TIMEOUT_MS, type ProvingThreads } from '../backend.ts';
 import type { ProofInput } from '../proof-steps.ts';
 import type { Scheduler } from '../scheduler.ts';
+import type { SharedCircuit } from '../shared-circuits.ts';
 import type { LoadedCircuit } from '../wasm/index.ts';
 import type { AssistedCalls } from './assist-calls.ts';
 import { MSM_RESULT_BYTES, type WitnessItem } from './assist-calls.ts';
@@ -17,23 +20,33 @@ import type { GpuHost } from './host/index.ts';
 /** Maximum number of inputs in one call to a thread, so that other requests do not wait long. */
 const SLICE_ITEMS = 16;
 
-/**
- * Computes the MSMs for `count` concatenated witnesses (32 little-endian bytes per wire). The result has
- * `MSM_RESULT_BYTES` bytes per witness, and `ms` is the device's time in milliseconds, excluding time in the queue.
- */
-export type ComputeMsms = (
-  circuit: LoadedCircuit,
-  witnesses: Uint8Array,
-  count: number,
-  signal: AbortSignal,
-) => Promise<{ readonly msms: Uint8Array; readonly ms: number }>;
+/** The GPU as the backend uses it. It runs its calls in order, and receives one while it runs another. */
+export interface MsmDevice {
+  readonly name: string | undefined;
+  /** Loads a validated key, unless the GPU holds it. The GPU may evict other keys. */
+  loadKey(circuit: SharedCircuit, signal: AbortSignal): Promise<void>;
+  /**
+   * Computes the MSMs for `count` concatenated witnesses (32 little-endian bytes per wire). The result has
+   * `MSM_RESULT_BYTES` bytes per witness, and the CPU time of the GPU process. It is undefined if the key is not loaded.
+   */
+  computeMsms(
+    digest: string,
+    witnesses: Uint8Array,
+    count: number,
+    signal: AbortSignal,
+  ): Promise<{ readonly msms: Uint8Array; readonly cpuMs: number } | undefined>;
+  close(): Promise<void>;
+}
 
 export interface GpuProvingContext {
   readonly threads: ProvingThreads<AssistedCalls>;
+  /** Receives and returns the promise of each call to a thread. */
+  readonly track: <T>(call: Promise<T>) => Promise<T>;
   readonly scheduler: Scheduler;
   readonly circuit: LoadedCircuit;
   readonly signal: AbortSignal;
-  readonly computeMsms: ComputeMsms;
+  /** Like `MsmDevice.computeMsms`. `ms` is the time for which the call occupied the GPU. */
+  readonly computeMsms: (witnesses: Uint8Array, count: number) => Promise<{ msms: Uint8Array; ms: number }>;
 }
 
 /**
@@ -41,48 +54,49 @@ export interface GpuProvingContext {
  * verification. Rejects without partial results if the GPU or a thread fails.
  */
 export async function proveWithGpu(
-  { threads, scheduler, circuit, signal, computeMsms }: GpuProvingContext,
+  { threads, track, scheduler, circuit, signal, computeMsms }: GpuProvingContext,
   inputs: readonly ProofInput[],
 ): Promise<(ProveResult | ZkraftError | undefined)[]> {
-  const limits = { signal, job: signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true };
+  // The GPU is idle while these calls wait, so they go before the threads' own proofs.
+  const limits = { signal, job: signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, isUrgent: true };
   const witnessBytes = circuit.key.header.wires * 32;
-  const slices = divide(inputs, Math.min(SLICE_ITEMS, Math.ceil(inputs.length / Math.max(1, threads.threads))));
-  const targets = slices.map(({ length }) => new Uint8Array(new SharedArrayBuffer(length * witnessBytes)));
-  const released: Promise<void>[] = [];
+  const sliceItems = Math.min(SLICE_ITEMS, Math.ceil(inputs.length / Math.max(1, threads.threads)));
+  const witnesses = new Uint8Array(new SharedArrayBuffer(inputs.length * witnessBytes));
+  const generating = divide(inputs, sliceItems).map((inputs, i) => {
+    const target = witnesses.subarray(i * sliceItems * witnessBytes, (i + 1) * sliceItems * witnessBytes);
+    const call = { kind: 'witness-slice', circuit, inputs, target } as const;
+    return scheduler.run(circuit, { signal, accepted: true, isAssist: true }, () =>
+      track(runUntilReleased(threads, call, limits)),
+    );
+  });
   let generated: (WitnessItem | { readonly error: ErrorJson })[];
-  let witnesses: Buffer;
-  const { release } = await scheduler.admit({ circuit, allocate: () => null }, { signal, accepted: true });
+  let valid: WitnessItem[];
+  let computed = { msms: new Uint8Array() as Uint8Array, ms: 0 };
   try {
-    const results = await Promise.all(
-      slices.map((inputs, i) => {
-        let onReleased = (): void => {};
-        released.push(new Promise((resolve) => (onReleased = resolve)));
-        const target = targets[i] as Uint8Array;
-        return threads.run({ kind: 'witness-slice', circuit, inputs, target }, { ...limits, onReleased });
-      }),
-    );
-    generated = results.flat();
-    witnesses = Buffer.concat(
-      results.map((items, i) => (targets[i] as Uint8Array).subarray(0, items.filter(hasWitness).length * witnessBytes)),
-    );
+    const slices = await Promise.all(generating);
+    generated = slices.flat();
+    valid = generated.filter(hasWitness);
+    // Close the gaps that failed inputs have left at the ends of their slices.
+    let end = 0;
+    for (const [i, slice] of slices.entries()) {
+      const [start, bytes] = [i * sliceItems * witnessBytes, slice.filter(hasWitness).length * witnessBytes];
+      if (end < start) witnesses.copyWithin(end, start, start + bytes);
+      end += bytes;
+    }
+    if (valid.length > 0) computed = await computeMsms(witnesses.subarray(0, end), valid.length);
   } finally {
     // After a failure, other threads can still write witnesses until their calls are released.
-    await Promise.all(released);
-    release();
-    for (const { buffer } of targets) new BigUint64Array(buffer).fill(0n);
+    await Promise.allSettled(generating);
+    new BigUint64Array(witnesses.buffer).fill(0n);
   }
 
-  const valid = generated.filter(hasWitness);
-  const { msms, ms } =
-    valid.length === 0
-      ? { msms: new Uint8Array(), ms: 0 }
-      : await computeMsms(circuit, witnesses, valid.length, signal).finally(() => witnesses.fill(0));
+  const { msms, ms } = computed;
   let end = 0;
-  const blinding = divide(valid, slices[0]?.length ?? 1).map((items) => {
+  const blinding = divide(valid, sliceItems).map((items) => {
     const start = end;
     end += items.length * MSM_RESULT_BYTES;
     const gpuMs = ms / valid.length;
-    return threads.run({ kind: 'blind-slice', circuit, msms: msms.slice(start, end), items, gpuMs }, limits);
+    return track(threads.run({ kind: 'blind-slice', circuit, msms: msms.slice(start, end), items, gpuMs }, limits));
   });
   const proofs = (await Promise.all(blinding)).flat();
   return generated.map((item) => {
@@ -103,16 +117,17 @@ const MSM_LAYOUT = [
   ['c', G1_BYTES],
 ] as const;
 
-/** Computes MSMs in the GPU process. Sends a proving key to that process only if the key is not loaded there. */
-export const computeMsmsIn =
-  (gpu: GpuHost): ComputeMsms =>
-  async ({ digest, key }, witnesses, count, signal) => {
-    let response = await gpu.run('msm', { digest, witnesses }, { signal });
-    if (response === null) {
-      await gpu.run('load-key', { digest, zkey: readRange(key.file).slice() }, { signal });
-      response = await gpu.run('msm', { digest, witnesses }, { signal });
-    }
-    invariant(response !== null, 'the GPU process must still hold the proving key that it has just loaded');
+/** Returns the device of a GPU process. */
+export const deviceOf = (gpu: GpuHost): MsmDevice => ({
+  name: gpu.device,
+  async loadKey({ digest, key: { file } }, signal) {
+    if (await gpu.run('has-key', { digest }, { signal })) return;
+    // The GPU process reads a key on disk itself, because copying it would block this thread for seconds.
+    await gpu.run('load-key', { digest, zkey: isOnDisk(file) ? file : file.slice() }, { signal });
+  },
+  async computeMsms(digest, witnesses, count, signal) {
+    const response = await gpu.run('msm', { digest }, { payload: witnesses, signal });
+    if (response === null) return undefined;
     const msms = new Uint8Array(count * MSM_RESULT_BYTES);
     let at = 0;
     for (let i = 0; i < count; i++) {
@@ -121,5 +136,14 @@ export const computeMsmsIn =
         at += bytes;
       }
     }
-    return { msms, ms: response.ms };
-  };
+    return { msms, cpuMs: response.cpuMs };
+  },
+  close: () => gpu.close(),
+});
+
+/** Returns `count` concatenated witnesses of random values below 2^253. They satisfy no circuit, but cost as much. */
+export function sampleWitnesses(wires: number, count: number): Uint8Array {
+  const witnesses = randomFillSync(new Uint8Array(32 * wires * count));
+  for (let at = 31; at < witnesses.length; at += 32) witnesses[at] = (witnesses[at] as number) & 0x1f;
+  return witnesses;
+}

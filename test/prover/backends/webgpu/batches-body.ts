@@ -3,8 +3,7 @@
  * verifies the proofs. If `kills` is set, this module kills the GPU process in the middle of a batch.
  */
 import { setTimeout as wait } from 'node:timers/promises';
-import type { MsmDevice } from '../../../../src/prover/backends/webgpu/backend.ts';
-import { type ComputeMsms, computeMsmsIn } from '../../../../src/prover/backends/webgpu/gpu-proving.ts';
+import { deviceOf, type MsmDevice } from '../../../../src/prover/backends/webgpu/gpu-proving.ts';
 import { GpuHost } from '../../../../src/prover/backends/webgpu/host/index.ts';
 import { type BatchItem, type CircuitArtifacts, MerkleTree, type Prover } from '../../../../src/prover/index.ts';
 import { proverOnDevice } from '../../../support/fake-accelerator.ts';
@@ -30,26 +29,29 @@ export interface BatchesResult {
   readonly warnings: readonly string[];
 }
 
-/** Maximum random delay before the GPU process is killed, so that calls are interrupted at different stages. */
-const KILL_WITHIN_MS = 1_500;
-
-class KillableGpu implements MsmDevice {
+export class KillableGpu implements MsmDevice {
   readonly name = 'killable';
   readonly killed: number[] = [];
   readonly #gpu: GpuHost;
   readonly #random: SeededRandom;
   /** Number of times that the GPU process is still to be killed during the current batch. */
   kills = 0;
+  /** Maximum random delay before the GPU process is killed, so that calls are interrupted at different stages. */
+  killWithinMs = 1_500;
 
   constructor(gpu: GpuHost, random: SeededRandom) {
     this.#gpu = gpu;
     this.#random = random;
   }
 
-  readonly computeMsms: ComputeMsms = async (...work) => {
+  readonly loadKey: MsmDevice['loadKey'] = (...key) => deviceOf(this.#gpu).loadKey(...key);
+
+  readonly computeMsms: MsmDevice['computeMsms'] = async (...work) => {
     const over = new AbortController();
     if (this.kills > 0) void this.#kill(work[2], over.signal);
-    return await computeMsmsIn(this.#gpu)(...work).finally(() => over.abort());
+    return await deviceOf(this.#gpu)
+      .computeMsms(...work)
+      .finally(() => over.abort());
   };
 
   close(): Promise<void> {
@@ -57,9 +59,9 @@ class KillableGpu implements MsmDevice {
   }
 
   async #kill(items: number, signal: AbortSignal): Promise<void> {
-    await wait(this.#random.below(KILL_WITHIN_MS), undefined, { signal }).catch(() => undefined);
+    await wait(this.#random.below(this.killWithinMs), undefined, { signal }).catch(() => undefined);
     while (this.#gpu.pid === undefined && !signal.aborted) await wait(5);
-    if (signal.aborted || this.#gpu.pid === undefined) return;
+    if (signal.aborted || this.#gpu.pid === undefined || this.kills === 0) return;
     this.kills -= 1;
     this.killed.push(items);
     process.kill(this.#gpu.pid, 'SIGKILL');

@@ -2,9 +2,30 @@ import assert from 'node:assert/strict';
 import { describe } from 'node:test';
 import { onEachGpuAdapter } from '../../../support/gpu-adapters.ts';
 import type { BatchesRequest, BatchesResult } from './batches-body.ts';
+import type { MergedCallsRequest, MergedCallsResult } from './merged-calls-body.ts';
 
 const BODY = new URL('./batches-body.js', import.meta.url);
 const OPTIONS = { timeoutMs: 3_600_000, tooSlow: ['swiftshader'] };
+
+describe('single proofs in merged calls', () => {
+  for (const isFolded of [false, true]) {
+    onEachGpuAdapter(
+      `killing the GPU process loses no task and swaps no result, with a ${isFolded ? 'folded' : 'standard'} key`,
+      async (run, { name }) => {
+        const kills = name === 'swiftshader' ? 1 : 4;
+        const body = new URL('./merged-calls-body.js', import.meta.url);
+        const { rounds, killed } = await run<MergedCallsResult>(body, { isFolded, kills } satisfies MergedCallsRequest);
+        assert.deepEqual(killed, Array(kills).fill(3));
+        for (const [i, { failures, onGpu }] of rounds.entries()) {
+          assert.deepEqual(failures, []);
+          // Every second round has a kill, which can come after the first of its three calls has ended.
+          assert.ok(i % 2 === 0 ? onGpu === 9 : onGpu < 9, `round ${i} has ${onGpu} proofs from the GPU`);
+        }
+      },
+      { timeoutMs: 3_600_000 },
+    );
+  }
+});
 
 describe('batch proving on a GPU', () => {
   onEachGpuAdapter(

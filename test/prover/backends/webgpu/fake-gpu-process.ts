@@ -1,6 +1,6 @@
 /** A GPU process with a fake device. It simulates driver crashes and hangs on request. */
 import { setTimeout as wait } from 'node:timers/promises';
-import { ZkraftError } from '../../../../src/common/index.ts';
+import { sha256Hex, ZkraftError } from '../../../../src/common/index.ts';
 import type { AdapterReport, Gpu } from '../../../../src/prover/backends/webgpu/device/index.ts';
 import type { CallHandlers, GpuProcessOptions } from '../../../../src/prover/backends/webgpu/host/protocol.ts';
 import { serveGpuCalls } from '../../../../src/prover/backends/webgpu/host/serve.ts';
@@ -8,6 +8,8 @@ import { serveGpuCalls } from '../../../../src/prover/backends/webgpu/host/serve
 export interface FakeCalls {
   /** Returns its input. */
   readonly echo: { readonly args: unknown; readonly result: unknown };
+  /** Returns the SHA-256 of its payload. */
+  readonly hash: { readonly args: null; readonly result: string };
   readonly fail: { readonly args: null; readonly result: never };
   /** Runs for at least `ms` milliseconds, checking the abort signal regularly. */
   readonly work: { readonly args: { readonly ms: number }; readonly result: 'worked' };
@@ -34,6 +36,10 @@ const reportStart = (): unknown => process.stderr.write(`started ${++starts}\n`)
 
 const CALLS: CallHandlers<FakeCalls> = {
   echo: async () => async (args) => args,
+  hash:
+    async () =>
+    async (_, { payload }) =>
+      sha256Hex(payload),
   fail: async () => async () => {
     throw new ZkraftError('zkey_invalid', 'simulated failure', { field: 'zkey' });
   },

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
+import { randomFillSync } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as wait } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { sha256Hex } from '../../../../src/common/index.ts';
 import { GpuHost, type GpuHostOptions } from '../../../../src/prover/backends/webgpu/host/index.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
 import { scaled } from '../../../support/scale.ts';
@@ -53,13 +55,33 @@ describe('GpuHost calls', () => {
 
   it('GPU calls run in submission order, and a call submitted to a full queue fails with the code "overloaded"', async () => {
     const ended: string[] = [];
-    const calls = ['first', 'second', 'third'].map(async (name) => {
+    const calls = ['first', 'second', 'third', 'fourth'].map(async (name) => {
       await host.run('work', { ms: 30 });
       ended.push(name);
     });
     await assert.rejects(host.run('echo', 4), isCodedError('overloaded', /queue is full \(2 calls\)/));
     await Promise.all(calls);
-    assert.deepEqual(ended, ['first', 'second', 'third']);
+    assert.deepEqual(ended, ['first', 'second', 'third', 'fourth']);
+  });
+
+  it('the next call and its payload are sent while a call runs, and a cancelled call does not shift later payloads', async () => {
+    const [stop, cancel] = [new AbortController(), new AbortController()];
+    const payloads = [3_000_001, 5, 70_000].map((length) =>
+      randomFillSync(new Uint8Array(new SharedArrayBuffer(length))),
+    );
+    const running = settled([host.run('work', { ms: HOUR_MS }, { signal: stop.signal })]);
+    const cancelled = settled([host.run('hash', null, { payload: payloads[0], signal: cancel.signal })]);
+    await host.nextStart();
+    assert.equal(host.waiting, 0);
+    const hashes = payloads.slice(1).map((payload) => host.run('hash', null, { payload }));
+    cancel.abort();
+    stop.abort();
+    assert.deepEqual([...(await running), ...(await cancelled)].map(codeOf), ['prover_aborted', 'prover_aborted']);
+    assert.deepEqual(
+      await Promise.all(hashes),
+      payloads.slice(1).map((payload) => sha256Hex(payload)),
+    );
+    assert.equal(await host.run('hash', null, { payload: payloads[0] }), sha256Hex(payloads[0] as Uint8Array));
   });
 
   it('queued and running GPU calls can be cancelled without restarting the process', async () => {

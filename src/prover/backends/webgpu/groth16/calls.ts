@@ -1,4 +1,5 @@
-/** Handlers for the `load-key` and `msm` calls. They run in the GPU process. */
+/** Handlers for the `has-key`, `load-key` and `msm` calls. They run in the GPU process. */
+import { readRange } from '../../../formats/index.ts';
 import { type Gpu, tune } from '../device/index.ts';
 import type { CallHandler, GpuCalls } from '../host/protocol.ts';
 import { ResidentKeys } from './resident-key.ts';
@@ -11,18 +12,18 @@ function residentKeys(gpu: Gpu): Promise<ResidentKeys> {
   return known;
 }
 
+export const hasKey: CallHandler<GpuCalls['has-key']> = async ({ digest }, { gpu }) =>
+  (await residentKeys(gpu)).get(digest) !== undefined;
+
 export const loadKey: CallHandler<GpuCalls['load-key']> = async ({ digest, zkey }, { gpu }) => {
-  await (await residentKeys(gpu)).load(digest, zkey);
+  await (await residentKeys(gpu)).load(digest, readRange(zkey));
 };
 
-export const computeMsms: CallHandler<GpuCalls['msm']> = async ({ digest, witnesses }, { gpu, signal }) => {
+export const computeMsms: CallHandler<GpuCalls['msm']> = async ({ digest }, { gpu, payload, signal }) => {
   const key = (await residentKeys(gpu)).get(digest);
-  const startMs = performance.now();
-  try {
-    if (key === undefined) return null;
-    const msms = await key.computeMsms(witnesses, signal);
-    return { ...msms, ms: performance.now() - startMs };
-  } finally {
-    witnesses.fill(0);
-  }
+  if (key === undefined) return null;
+  const before = process.cpuUsage();
+  const msms = await key.computeMsms(payload, signal);
+  const { user, system } = process.cpuUsage(before);
+  return { ...msms, cpuMs: (user + system) / 1_000 };
 };

@@ -23,12 +23,6 @@ export interface KeyMsms {
 const MSM_NAMES = ['a', 'b2', 'c'] as const;
 type MsmName = (typeof MSM_NAMES)[number];
 
-/**
- * Size limit in bytes for the witnesses uploaded to the GPU together. A witness that exceeds the limit is uploaded by
- * itself.
- */
-const WITNESSES_BYTES_MAX = 2 ** 26;
-
 export interface ResidentKeyOptions {
   /**
    * Budget in bytes for the key's MSM tables (default 1 GiB). The tables exceed the budget if the key's points alone do
@@ -105,8 +99,8 @@ class ResidentKey {
       const text = `expected a positive multiple of ${witnessBytes} witness bytes (${this.#wires} wires), got ${witnesses.length}; check that the witness matches the zkey`;
       throw new ZkraftError('wtns_invalid', text, { field: 'witnesses' });
     }
-    const budget = Math.min(WITNESSES_BYTES_MAX, this.#gpu.report.limits.bindingBytesMax);
-    const chunkSize = Math.max(1, Math.floor(budget / witnessBytes));
+    const proofBytes = Math.max(witnessBytes, this.#quotient.points * SCALAR_BYTES);
+    const chunkSize = Math.max(1, Math.floor(this.#gpu.report.limits.bindingBytesMax / proofBytes));
     const results: KeyMsms[] = [];
     for (let first = 0; first < proofs; first += chunkSize) {
       const chunk = witnesses.subarray(first * witnessBytes, (first + chunkSize) * witnessBytes);

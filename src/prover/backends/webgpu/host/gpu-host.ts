@@ -1,5 +1,6 @@
 /**
- * Runs GPU calls, one at a time, in a supervised child process.
+ * Runs GPU calls, one at a time, in a supervised child process. The next call is sent while one runs, so that the GPU
+ * does not wait for its arguments.
  *
  * Drivers can crash or hang, and only SIGKILL stops a hung dispatch. If the child dies, running and queued calls reject
  * with `prover_crashed`, so that callers can fall back to the CPU. New calls are rejected during a backoff period, after
@@ -18,7 +19,7 @@ export interface GpuHostOptions {
   readonly adapter?: string | undefined;
   /** Options for Dawn, the WebGPU implementation, such as `backend=null`. */
   readonly dawn?: readonly string[];
-  /** Maximum number of queued calls, excluding the running call. Default 64. */
+  /** Maximum number of queued calls, excluding the running call and the next. Default 64. */
   readonly queueMax?: number;
   /** Time without a message after which a busy child process is killed. Default 30 s. */
   readonly silenceMsMax?: number;
@@ -36,6 +37,8 @@ export interface GpuHostOptions {
 }
 
 export interface GpuCallOptions {
+  /** Bytes that the handler receives as `payload`. They are not copied, so they must not change until the call settles. */
+  readonly payload?: Uint8Array | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Time limit, including time in the queue. Default 10 minutes. */
   readonly timeoutMs?: number | undefined;
@@ -45,10 +48,14 @@ interface Entry {
   readonly id: number;
   readonly kind: string;
   readonly args: unknown;
+  readonly payload: Uint8Array | undefined;
+  isCancelled: boolean;
   readonly settle: (end: { readonly ok: unknown } | { readonly error: ZkraftError }) => void;
 }
 
 const QUEUE_MAX = 64;
+/** Number of calls that the child process holds: the running one and the next. */
+const SENT_MAX = 2;
 const SILENCE_MS_MAX = 30_000;
 const GRACE_MS = 2_000;
 const CRASH_BACKOFF = { initialMs: 1_000, capMs: 60_000 };
@@ -66,7 +73,8 @@ const EXIT_TIMEOUT_MS = 10_000;
 export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements AsyncDisposable {
   readonly #options: GpuHostOptions;
   readonly #waiting: Entry[] = [];
-  #running: Entry | undefined;
+  /** The calls that the child process has received. It is running the first. */
+  readonly #sent: Entry[] = [];
   #process: SupervisedProcess | undefined;
   /** Resolves when the most recent child has exited. */
   #exited: Promise<void> = Promise.resolve();
@@ -118,7 +126,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
   run<K extends keyof Calls & string>(
     kind: K,
     args: Calls[K]['args'],
-    { signal, timeoutMs = CALL_TIMEOUT_MS }: GpuCallOptions = {},
+    { signal, payload, timeoutMs = CALL_TIMEOUT_MS }: GpuCallOptions = {},
   ): Promise<Calls[K]['result']> {
     const rejection = this.#rejection(signal);
     if (rejection) return Promise.reject(rejection);
@@ -132,6 +140,8 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
         id: this.#nextId++,
         kind,
         args,
+        payload,
+        isCancelled: false,
         settle: (end) => {
           clearTimeout(timer);
           signal?.removeEventListener('abort', onAbort);
@@ -161,17 +171,18 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     entry.settle({ error });
     const at = this.#waiting.indexOf(entry);
     if (at >= 0) this.#waiting.splice(at, 1);
-    if (entry === this.#running) this.#stopRunning(entry);
+    entry.isCancelled = true;
+    if (this.#sent.includes(entry)) this.#process?.send({ type: 'abort', id: entry.id });
+    if (entry === this.#sent[0]) this.#killUnlessStopped(entry);
     this.#dispatch();
   }
 
-  #stopRunning(entry: Entry): void {
-    const child = this.#process;
-    child?.send({ type: 'abort', id: entry.id });
+  #killUnlessStopped(entry: Entry): void {
     const kill = (): void => {
-      if (this.#running !== entry || this.#process !== child) return;
-      // Killing the child to stop a call does not count as a crash: queued calls continue on a new child without backoff.
-      this.#detachProcess();
+      if (this.#sent[0] !== entry) return;
+      const child = this.#process;
+      // Killing the child to stop a call does not count as a crash: other calls continue on a new child without backoff.
+      this.#waiting.unshift(...this.#detachProcess().filter(({ isCancelled }) => !isCancelled));
       child?.kill(aborted());
       this.#dispatch();
     };
@@ -179,11 +190,10 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     setTimeout(kill, this.#options.graceMs ?? GRACE_MS).unref();
   }
 
-  /** Sends the next call to the child, starting the child if necessary. */
+  /** Sends the next calls to the child, starting the child if necessary. */
   #dispatch(): void {
-    const isIdle = this.#running === undefined && this.#waiting.length === 0;
-    this.#process?.setBusy(!isIdle);
-    if (isIdle || this.#running || this.#closing) return;
+    this.#process?.setBusy(this.#sent.length + this.#waiting.length > 0);
+    if (this.#waiting.length === 0 || this.#sent.length === SENT_MAX || this.#closing) return;
     if (this.#process === undefined) {
       void this.#start();
       return;
@@ -191,12 +201,13 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     if (!this.#process.isReady) return;
     const next = this.#waiting.shift() as Entry;
     try {
-      this.#process.send({ type: 'call', id: next.id, kind: next.kind, args: next.args });
-      this.#running = next;
+      const { id, kind, args, payload } = next;
+      this.#process.send({ type: 'call', id, kind, args, payloadBytes: payload?.length ?? 0 }, payload);
+      this.#sent.push(next);
     } catch (thrown) {
       next.settle({ error: ZkraftError.from(thrown) });
-      this.#dispatch();
     }
+    this.#dispatch();
   }
 
   async #start(): Promise<void> {
@@ -244,9 +255,10 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
 
   #onMessage(message: FromGpuProcess): void {
     if (message.type === 'ready') this.#report = message.report;
-    const entry = this.#running;
+    const [entry, next] = this.#sent;
     if (entry !== undefined && 'id' in message && message.id === entry.id) {
-      this.#running = undefined;
+      this.#sent.shift();
+      if (next?.isCancelled) this.#killUnlessStopped(next);
       if (message.type === 'done') {
         this.#crashes = 0;
         this.#backoff = undefined;
@@ -256,9 +268,10 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     this.#dispatch();
   }
 
-  #detachProcess(): void {
+  /** Forgets the child process, and returns the calls that it had received. */
+  #detachProcess(): Entry[] {
     this.#process = undefined;
-    this.#running = undefined;
+    return this.#sent.splice(0);
   }
 
   /** Rejects all calls and starts the backoff period after the child has died or failed to start. */
@@ -273,9 +286,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
   }
 
   #rejectAll(error: ZkraftError): void {
-    const inFlight = [...(this.#running ? [this.#running] : []), ...this.#waiting.splice(0)];
-    this.#detachProcess();
-    for (const entry of inFlight) entry.settle({ error });
+    for (const entry of [...this.#detachProcess(), ...this.#waiting.splice(0)]) entry.settle({ error });
   }
 
   /** Rejects all calls with `shutting_down` and stops the child process. Idempotent. */

@@ -19,6 +19,7 @@ const GPU_CALLS: CallHandlers<GpuCalls> = {
     async () =>
     (_, { gpu }) =>
       checkFields(gpu),
+  'has-key': async () => (await import('../groth16/calls.ts')).hasKey,
   'load-key': async () => (await import('../groth16/calls.ts')).loadKey,
   msm: async () => (await import('../groth16/calls.ts')).computeMsms,
   'hash-blocks': async () => (await import('../tree/tree-hasher.ts')).hashBlocks,

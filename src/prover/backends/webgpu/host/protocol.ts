@@ -1,15 +1,22 @@
 /**
  * The calls and IPC messages exchanged with the GPU process.
  *
- * Messages are structured clones. Field elements are 32 bytes, little-endian. Point coordinates are in Montgomery form
+ * Messages are structured clones. A call can also have a payload, which follows on a pipe of its own: cloning the witnesses
+ * of a call would block both processes for up to a second, and leave copies that cannot be wiped.
+ *
+ * Field elements are 32 bytes, little-endian. Point coordinates are in Montgomery form
  * with R = 2^256, as in a zkey; witness values are canonical.
  */
 
 import type { ErrorJson } from '../../../../common/index.ts';
+import type { BinaryFile } from '../../../formats/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
 import type { KeyMsms } from '../groth16/resident-key.ts';
 import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
+
+/** File descriptor of the pipe for payloads in the GPU process. */
+export const PAYLOAD_FD = 4;
 
 export interface CallShape {
   readonly args: unknown;
@@ -24,6 +31,8 @@ export type CallShapes<Calls> = { readonly [K in keyof Calls]: CallShape };
 
 export interface CallContext {
   readonly gpu: Gpu;
+  /** The call's payload, which is wiped when the handler ends. */
+  readonly payload: Uint8Array;
   /**
    * Abort signal that the handler must check between GPU submissions. If the handler does not stop within `graceMs` of
    * an abort, the parent kills the GPU process.
@@ -61,21 +70,19 @@ export interface GpuCalls extends KeyCalls {
 }
 
 interface KeyCalls {
-  /**
-   * Uploads a proving key, possibly evicting other keys. `zkey` is the content of the key file. The caller must already
-   * have validated the key's points.
-   */
+  readonly 'has-key': { readonly args: { readonly digest: string }; readonly result: boolean };
+  /** Uploads a proving key, possibly evicting other keys. The caller must already have validated the key's points. */
   readonly 'load-key': {
-    readonly args: { readonly digest: string; readonly zkey: Uint8Array };
+    readonly args: { readonly digest: string; readonly zkey: BinaryFile };
     readonly result: undefined;
   };
   /**
-   * Computes the MSMs for concatenated witnesses. `ms` is the compute time, excluding queueing. Returns null if the
-   * proving key is not in GPU memory, in which case the caller sends `load-key` and retries.
+   * Computes the MSMs for the concatenated witnesses in the payload. `cpuMs` is the CPU time of all threads of the GPU process. Returns
+   * null if the proving key is not in GPU memory.
    */
   readonly msm: {
-    readonly args: { readonly digest: string; readonly witnesses: Uint8Array };
-    readonly result: (KeyMsms & { readonly ms: number }) | null;
+    readonly args: { readonly digest: string };
+    readonly result: (KeyMsms & { readonly cpuMs: number }) | null;
   };
 }
 
@@ -86,10 +93,17 @@ export interface GpuProcessOptions {
 }
 
 export type ToGpuProcess =
-  | { readonly type: 'call'; readonly id: number; readonly kind: string; readonly args: unknown }
+  /** A call, which starts when the earlier ones have ended. */
+  | {
+      readonly type: 'call';
+      readonly id: number;
+      readonly kind: string;
+      readonly args: unknown;
+      readonly payloadBytes: number;
+    }
   /** Request to stop a call before it submits more work to the GPU. */
   | { readonly type: 'abort'; readonly id: number }
-  /** Request to abort the current call, release the device and exit. */
+  /** Request to abort all calls, release the device and exit. */
   | { readonly type: 'close' };
 
 export type FromGpuProcess =

@@ -7,11 +7,21 @@
  *
  * After a fatal error the process kills itself with SIGKILL, because a normal exit would wait for the GPU.
  */
+import { Socket } from 'node:net';
 import { setTimeout as wait } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { ZkraftError } from '../../../../common/index.ts';
 import type { Gpu } from '../device/index.ts';
-import type { CallHandler, CallHandlers, CallShape, CallShapes, FromGpuProcess, ToGpuProcess } from './protocol.ts';
+import {
+  type CallContext,
+  type CallHandler,
+  type CallHandlers,
+  type CallShape,
+  type CallShapes,
+  type FromGpuProcess,
+  PAYLOAD_FD,
+  type ToGpuProcess,
+} from './protocol.ts';
 
 const HEARTBEAT_INTERVAL_MS = 500;
 
@@ -47,17 +57,24 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
     killSelf();
   });
 
-  let current: { readonly id: number; readonly stop: AbortController; readonly finished: Promise<void> } | undefined;
+  const receive = payloadReceiver();
+  const unfinished = new Map<number, AbortController>();
+  let last: Promise<unknown> = Promise.resolve();
   process.on('message', async (message: ToGpuProcess) => {
     if (message.type === 'call') {
       const stop = new AbortController();
-      current = { id: message.id, stop, finished: runCall(loaders, message, gpu, stop.signal) };
+      unfinished.set(message.id, stop);
+      const receiving = receive(message.payloadBytes);
+      last = last.then(async () => {
+        await runCall(loaders, message, { gpu, signal: stop.signal, payload: await receiving });
+        unfinished.delete(message.id);
+      });
     } else if (message.type === 'abort') {
-      if (current?.id === message.id) current.stop.abort();
+      unfinished.get(message.id)?.abort();
     } else {
       closing = true;
-      current?.stop.abort();
-      await current?.finished;
+      for (const stop of unfinished.values()) stop.abort();
+      await last;
       await gpu.close();
       process.exit(0);
     }
@@ -65,23 +82,44 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
   await send({ type: 'ready', report: gpu.report });
 }
 
-async function runCall(
-  handlers: Loaders,
-  { id, kind, args }: CallMessage,
-  gpu: Gpu,
-  signal: AbortSignal,
-): Promise<void> {
+/** Returns a function that reads the next `length` bytes from the pipe for payloads. */
+function payloadReceiver(): (length: number) => Promise<Uint8Array> {
+  const expected: { readonly bytes: Uint8Array; filled: number; readonly resolve: (bytes: Uint8Array) => void }[] = [];
+  const pipe = new Socket({ fd: PAYLOAD_FD, writable: false }).pause().on('error', killSelf);
+  pipe.on('data', (chunk: Buffer) => {
+    let at = 0;
+    for (let [next] = expected; next !== undefined && at < chunk.length; [next] = expected) {
+      const copied = chunk.copy(next.bytes, next.filled, at);
+      [at, next.filled] = [at + copied, next.filled + copied];
+      if (next.filled === next.bytes.length) expected.shift()?.resolve(next.bytes);
+    }
+    chunk.fill(0, 0, at);
+    // A payload can arrive before its call.
+    if (expected.length === 0) pipe.pause().unshift(chunk.subarray(at));
+  });
+  return async (length) => {
+    const bytes = new Uint8Array(length);
+    if (length === 0) return bytes;
+    pipe.resume();
+    return await new Promise((resolve) => expected.push({ bytes, filled: 0, resolve }));
+  };
+}
+
+async function runCall(handlers: Loaders, { id, kind, args }: CallMessage, context: CallContext): Promise<void> {
+  const { gpu, signal, payload } = context;
   const finished = new AbortController();
   void sendHeartbeats(gpu, finished.signal);
   try {
     const load = handlers[kind];
     if (load === undefined) throw new ZkraftError('internal', `unknown GPU call kind: ${kind}`);
     const handler = await load();
-    const result = await handler(args, { gpu, signal });
+    signal.throwIfAborted();
+    const result = await handler(args, context);
     await send({ type: 'done', id, result });
   } catch (thrown) {
     await send({ type: 'failed', id, error: ZkraftError.from(thrown).toJSON() });
   } finally {
+    payload.fill(0);
     finished.abort();
   }
 }

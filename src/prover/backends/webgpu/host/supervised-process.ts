@@ -5,9 +5,10 @@
  * exited. A GPU driver can delay the exit even after SIGKILL.
  */
 import { type ChildProcess, fork } from 'node:child_process';
+import type { Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../../../common/index.ts';
-import type { FromGpuProcess, GpuProcessOptions, ToGpuProcess } from './protocol.ts';
+import { type FromGpuProcess, type GpuProcessOptions, PAYLOAD_FD, type ToGpuProcess } from './protocol.ts';
 
 /** Startup timeout. Opening a device normally takes less than a second; the rest is a margin for loaded machines. */
 const START_MS_MAX = 60_000;
@@ -26,6 +27,7 @@ export interface SupervisedOptions {
 export class SupervisedProcess {
   readonly exited: Promise<void>;
   readonly #child: ChildProcess;
+  readonly #payloads: Socket | undefined;
   readonly #options: SupervisedOptions;
   readonly #stderr: StderrFilter;
   #watchdog: NodeJS.Timeout | undefined;
@@ -43,10 +45,12 @@ export class SupervisedProcess {
     this.#stderr = new StderrFilter((line) => this.#isReady && options.onWarning(line));
     this.#child = fork(fileURLToPath(file), [JSON.stringify(selection)], {
       execArgv: [],
-      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc', 'pipe'],
       serialization: 'advanced',
     });
     this.#child.stderr?.setEncoding('utf8').on('data', (text: string) => this.#stderr.write(text));
+    // The 'close' event reports why the pipe broke. There is no pipe if the process could not be started.
+    this.#payloads = (this.#child.stdio?.[PAYLOAD_FD] as Socket | undefined)?.on('error', () => undefined);
     this.#child.on('message', (message: FromGpuProcess) => this.#onMessage(message));
     // This event covers spawn and IPC failures. The 'close' event reports an exit.
     this.#child.on('error', (cause) => this.#end(crashed(`spawn or IPC error: ${cause.message}`)));
@@ -75,14 +79,16 @@ export class SupervisedProcess {
   /**
    * Sends a message, or drops it if the process has ended or disconnected. Throws if the message cannot be serialized.
    */
-  send(message: ToGpuProcess): void {
-    if (!this.#hasEnded && this.#child.connected) this.#child.send(message, () => undefined);
+  send(message: ToGpuProcess, payload?: Uint8Array): void {
+    if (this.#hasEnded || !this.#child.connected) return;
+    this.#child.send(message, () => undefined);
+    if (payload !== undefined) this.#payloads?.write(payload);
   }
 
   /** Marks the process as busy or idle. A busy process must send heartbeats and prevents the parent from exiting. */
   setBusy(isBusy: boolean): void {
     const { stderr, channel } = this.#child;
-    for (const handle of [this.#child, channel, stderr as Partial<NodeJS.RefCounted> | null]) {
+    for (const handle of [this.#child, channel, this.#payloads, stderr as Partial<NodeJS.RefCounted> | null]) {
       if (isBusy) handle?.ref?.();
       else handle?.unref?.();
     }
