@@ -1,5 +1,12 @@
 /** Formats a worker for `zkraft worker`, `zkraft status` and `zkraft admin workers show`, within 80 columns. */
-import { describeFigures, formatBytes, plural, type WorkerAdvice, type WorkerHealth } from '../common/index.ts';
+import {
+  describeFigures,
+  describeShares,
+  formatBytes,
+  plural,
+  type WorkerAdvice,
+  type WorkerHealth,
+} from '../common/index.ts';
 import { fact, remedyLines } from './status-view.ts';
 
 /** Formats labelled values, without those that are absent or empty. */
@@ -24,6 +31,7 @@ export const healthLines = (health: WorkerHealth): string[] => [
     ...describeFigures(health, health.memory_bytes),
     Slots: `${health.running + health.queued} of ${health.slots} in use`,
     Backend: health.backend,
+    Shares: describeShares(health),
     Version: health.version,
     Leader: health.coordinator,
   }),
@@ -48,6 +56,7 @@ export const statusLineParts = (health: WorkerHealth): string[] => [
   `${health.busy_threads}/${health.threads} threads busy`,
   plural(health.proofs_completed, 'proof'),
   `${health.proofs_per_minute.toLocaleString('en')}/min`,
+  ...[describeShares(health) ?? []].flat(),
   `${health.proofs_failed.toLocaleString('en')} failed`,
   `${formatBytes(health.memory_used_bytes)} reserved`,
 ];

@@ -382,6 +382,9 @@ export class Leader {
         streams.end(event.workerId, removed, event.sessionId);
         break;
       }
+      case 'worker_resized':
+        this.scheduler.wake();
+        return;
       case 'worker_changed':
         logger.warn({ worker_id: event.workerId, to: event.to }, 'worker changed state');
         if (event.to === 'quarantined') {

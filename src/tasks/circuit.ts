@@ -232,13 +232,13 @@ export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' |
     return signals.length === names.length && sha256Hex(packElements(values)) === digest;
   },
 
-  async *prove(tasks, { prover, circuit, signal, witnessLimits, onItemStart }) {
+  async *prove(tasks, { prover, circuit, signal, witnessLimits, owner, onItemStart }) {
     const parts = tasks.map(readTask);
     const inputs = parts.map(({ signals }) =>
       Object.fromEntries(signals.map(({ name, values }) => [name, unpackElements(values, name)])),
     );
     // The worker enforces the task's deadline through `signal`, so the prover's own timeout must not apply.
-    const options = { signal, witnessLimits, timeoutMs: Number.POSITIVE_INFINITY };
+    const options = { signal, witnessLimits, owner, timeoutMs: Number.POSITIVE_INFINITY };
     const boundSignals = parts.map(({ bound }) => bound.map((each) => ({ ...each, value: fromBytesBE(each.value) })));
     const proveAlone = (input: CircuitInput) =>
       prover.prove(circuit, input, { onStage: () => onItemStart?.(0), ...options, boundSignals: boundSignals.flat() });

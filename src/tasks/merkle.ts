@@ -81,13 +81,14 @@ export const merkleOperations: TaskOperations<MerklePayload, MerkleDescription> 
   // otherwise is faulty or malicious, and another worker may succeed.
   faultOf: environmentFault,
 
-  async *prove(tasks, { prover, circuit, signal, onItemStart }) {
+  async *prove(tasks, { prover, circuit, signal, owner, onItemStart }) {
     const paths = tasks.map(readMerkleTask);
     const only = paths.length === 1 ? paths[0] : undefined;
     const onStage = () => onItemStart?.(0);
     // Unlike a batch item, a single proof can be split across idle threads.
-    if (only !== undefined) yield { position: 0, result: await prover.proveMerkle(circuit, only, { signal, onStage }) };
-    else yield* prover.proveMerkleBatch(circuit, { paths }, { signal, onItemStart });
+    if (only !== undefined)
+      yield { position: 0, result: await prover.proveMerkle(circuit, only, { signal, owner, onStage }) };
+    else yield* prover.proveMerkleBatch(circuit, { paths }, { signal, owner, onItemStart });
   },
 
   remainderBytes: ELEMENT_BYTES,

@@ -18,6 +18,8 @@ export interface ProvingContext {
   readonly circuit: CircuitArtifacts;
   readonly signal: AbortSignal;
   readonly witnessLimits?: WitnessLimits | undefined;
+  /** See `BatchOptions.owner`. */
+  readonly owner?: string | undefined;
   /** See `BatchOptions.onItemStart`. */
   readonly onItemStart?: (position: number) => void;
 }

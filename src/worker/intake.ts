@@ -117,11 +117,12 @@ export class AssignmentIntake {
     const limits = assignment.witnessLimits;
     const witnessLimits = limits && { memoryBytes: Number(limits.memoryBytes), timeoutMs: Number(limits.timeoutMs) };
     const circuitId = assignment.circuit?.circuitId ?? '';
+    const shared = { timeoutMs, preparationMs, witnessLimits, ownerTag: assignment.ownerTag };
     const accepted: Task[] = [];
     for (const { item, lease, requestId } of chunk) {
       const fields = taskLogFields({ lease, requestId });
       try {
-        accepted.push({ lease, ...checkItem(assignment, item), requestId, timeoutMs, preparationMs, witnessLimits });
+        accepted.push({ lease, ...checkItem(assignment, item), requestId, ...shared });
         // Consecutive tasks of one request share a log line.
         if (requestId === accepted.at(-2)?.requestId) continue;
         logger.debug({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');

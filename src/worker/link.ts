@@ -53,6 +53,8 @@ export interface LinkHost {
   /** Returns the manifest digests of the circuits whose keys are in memory. */
   loadedCircuits(): Uint8Array[];
   figures(): WorkerFigures;
+  /** Returns the number of slots that the worker offers now, and the most that it has offered. */
+  slots(): { readonly now: number; readonly peak: number };
   onAssignment(assignment: TaskAssignment, connection: Connection): void;
   onCancellation(cancellation: TaskCancellation): void;
   /** Called with the leases that the worker must give up, according to a registration or heartbeat response. */
@@ -71,7 +73,6 @@ export interface LinkOptions {
   readonly addresses: readonly string[];
   /** See `WorkerOptions.unjoinedDir`. */
   readonly unjoinedDir: string | undefined;
-  readonly slots: number;
   readonly memoryBytes: number;
   readonly chunkMax: number;
   readonly backends: Backend[];
@@ -192,6 +193,11 @@ export class Link {
   /** Makes all further heartbeats report that the worker is draining, and sends a heartbeat at once if connected. */
   drain(): void {
     this.#draining = true;
+    this.#heartbeatNow();
+  }
+
+  /** Sends a heartbeat at once if connected, so that the leader learns the worker's slots. */
+  announceSlots(): void {
     this.#heartbeatNow();
   }
 
@@ -353,8 +359,11 @@ export class Link {
 
   /** Registers and returns the heartbeat interval in milliseconds. */
   async #register(connection: Connection): Promise<number> {
-    const { workerId, softwareVersion, slots, chunkMax, backends, hostName, logger } = this.#options;
+    const { workerId, softwareVersion, chunkMax, backends, hostName, logger } = this.#options;
     const held = this.#host.heldLeases();
+    // The leader keeps only the assignments that have a slot, and some may date from a time with more slots.
+    const { now, peak } = this.#host.slots();
+    const slots = Math.min(peak, Math.max(now, new Set(held.map(({ epoch }) => epoch)).size));
     const response = await connection.register({
       workerId,
       softwareVersion,
@@ -456,8 +465,8 @@ export class Link {
         void beat(clock.nowMs() - dueMs);
       });
     };
-    // `#heartbeatNow` announces that the worker is draining. The function sends a heartbeat even if another is in
-    // flight, because the earlier heartbeat may have been sent before draining began.
+    // `#heartbeatNow` announces a change, such as draining. The function sends a heartbeat even if another is in
+    // flight, because the earlier heartbeat may have been sent before the change.
     this.#heartbeatNow = () => void this.#sendHeartbeat(connection, intervalMs, 0);
     schedule();
     return () => {
@@ -474,6 +483,7 @@ export class Link {
         const status = {
           heldLeases: this.#host.heldLeases(),
           draining: this.#draining,
+          slots: this.#host.slots().now,
           loadedCircuits: this.#host.loadedCircuits(),
           usage: toUsage(this.#host.figures()),
         };

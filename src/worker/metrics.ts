@@ -34,7 +34,7 @@ export const WORKER_METRICS = {
   worker_tasks_total: {
     type: 'counter',
     labels: ['circuit', 'backend', 'outcome'],
-    help: 'Tasks finished on this worker, by circuit, backend and outcome: completed, failed, timeout, cancelled, preempted or dropped (the coordinator revoked the lease), released (returned during shutdown), stale (the proof arrived after the lease ended) or refused (the proof was rejected for another reason).',
+    help: 'Tasks finished on this worker, by circuit, backend (on a webgpu worker, wasm for the proofs of its threads) and outcome: completed, failed, timeout, cancelled, preempted or dropped (the coordinator revoked the lease), released (returned during shutdown), stale (the proof arrived after the lease ended) or refused (the proof was rejected for another reason).',
   },
   worker_stage_duration_seconds: {
     type: 'histogram',

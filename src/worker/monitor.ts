@@ -1,5 +1,5 @@
 /** Samples a worker's health to measure its rate, and logs each change of its state and a periodic summary. */
-import type { Logger, WorkerHealth } from '../common/index.ts';
+import { describeShares, type Logger, type WorkerHealth } from '../common/index.ts';
 
 export const SAMPLE_MS = 500;
 const SUMMARY_MS = 60_000;
@@ -57,8 +57,9 @@ export class Monitor {
 
   summarize(health: WorkerHealth): void {
     const { state, reason, threads, busy_threads, memory_used_bytes, uptime_seconds } = health;
-    const { proofs_completed, proofs_failed, proofs_per_minute } = health;
-    const proofs = { proofs_completed, proofs_failed, proofs_per_minute };
+    const { proofs_completed, proofs_on_gpu, proofs_failed, proofs_per_minute } = health;
+    const shares = describeShares(health);
+    const proofs = { proofs_completed, ...(shares && { proofs_on_gpu, shares }), proofs_failed, proofs_per_minute };
     this.#logger.info(
       { state, ...(reason && { reason }), threads, busy_threads, ...proofs, memory_used_bytes, uptime_seconds },
       'worker summary',

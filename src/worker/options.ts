@@ -37,7 +37,7 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly loadCircuit?: LoadCircuit;
   readonly softwareVersion: string;
   readonly logger: Logger;
-  /** Number of assignments proved concurrently. Default: the prover's thread count, limited by `readBudget`. */
+  /** Number of assignments that the threads prove at once. Default: the prover's thread count, limited by `readBudget`. */
   readonly concurrency?: number;
   /** Memory that the worker offers for proving keys and proofs in progress. Default: see `provingMemoryBytes`. */
   readonly memoryBytes?: number;

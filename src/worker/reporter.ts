@@ -28,7 +28,7 @@ export interface ReporterOptions extends Omit<OutboxOptions, 'onSettled'> {
 export class Reporter {
   readonly outbox: Outbox;
   /** Accepted proofs and failed attempts. A task that was revoked or returned is in neither count. */
-  readonly totals = { completed: 0, failed: 0 };
+  readonly totals = { completed: 0, onGpu: 0, failed: 0 };
   readonly #options: ReporterOptions;
   readonly #finished = new LRUCache<string, true>({ max: FINISHED_LEASES_MAX });
 
@@ -122,15 +122,16 @@ export class Reporter {
     this.#finished.set(leaseKey(report.lease), true);
     this.#options.metrics.time('worker_stage_duration_seconds', elapsedMs, { stage: 'report' });
     if (report.kind === 'completion') {
-      this.#count(report.circuitId, settlement === 'acknowledged' ? 'completed' : settlement);
+      this.#count(report.circuitId, settlement === 'acknowledged' ? 'completed' : settlement, report.backend);
     }
   }
 
-  #count(circuitId: string, outcome: Outcome): void {
+  #count(circuitId: string, outcome: Outcome, backend = this.#options.prover.backend): void {
+    if (outcome === 'completed' && backend === 'webgpu') this.totals.onGpu += 1;
     if (outcome === 'completed') this.totals.completed += 1;
     else if (outcome === 'failed' || outcome === 'timeout' || outcome === 'refused') this.totals.failed += 1;
     const circuit = builtInCircuit(circuitId) ? circuitId : 'other';
-    this.#options.metrics.add('worker_tasks_total', { circuit, backend: this.#options.prover.backend, outcome });
+    this.#options.metrics.add('worker_tasks_total', { circuit, backend, outcome });
   }
 }
 

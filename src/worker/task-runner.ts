@@ -37,6 +37,8 @@ export interface Task extends CheckedItem {
   /** Time limit for proving the whole assignment, measured from the moment the circuit is loaded. */
   readonly timeoutMs: number;
   readonly witnessLimits: WitnessLimits | undefined;
+  /** Equal for the tasks of one owner. */
+  readonly ownerTag: string;
 }
 
 /** The result of a task. A `revoked` result is not reported, because the coordinator itself ended the lease. */
@@ -46,8 +48,8 @@ export type TaskResult =
   | { readonly kind: 'revoked'; readonly outcome: Outcome };
 
 export interface TaskRunnerOptions {
-  readonly concurrency: number;
-  readonly queueMax: number;
+  readonly concurrency: () => number;
+  readonly queueMax: () => number;
   readonly prover: Prover;
   readonly circuit: (name: CircuitName, signal: AbortSignal) => Promise<CircuitArtifacts>;
   readonly clock: Clock;
@@ -114,7 +116,7 @@ export class TaskRunner {
   }
 
   get isFull(): boolean {
-    return this.queued >= this.#options.queueMax;
+    return this.queued >= this.#options.queueMax();
   }
 
   has(key: string): boolean {
@@ -146,7 +148,7 @@ export class TaskRunner {
     };
     this.#chunks.add(chunk);
     for (const key of unfinished.keys()) this.#byKey.set(key, chunk);
-    this.#next();
+    this.startQueued();
   }
 
   /** Stops a task whose lease the coordinator revoked. Returns false if the task is not queued or running. */
@@ -192,17 +194,18 @@ export class TaskRunner {
     return true;
   }
 
-  #next(): void {
+  /** Starts the queued assignments that have a slot. Call this when `concurrency` has grown. */
+  startQueued(): void {
     if (this.#draining) return;
     for (const chunk of this.#chunks) {
-      if (this.#running >= this.#options.concurrency) return;
+      if (this.#running >= this.#options.concurrency()) return;
       if (chunk.running) continue;
       chunk.running = true;
       this.#running += 1;
       void this.#run(chunk).then((result) => {
         this.#running -= 1;
         for (const key of [...chunk.unfinished.keys()]) this.#finish(chunk, key, result);
-        this.#next();
+        this.startQueued();
         if (this.#running === 0) for (const resolve of this.#idleWaiters.splice(0)) resolve();
       });
     }
@@ -291,9 +294,16 @@ export class TaskRunner {
       cancelRestart ??= clock.after(RESTART_DELAY_MS, () => stop.abort());
     };
     const remaining = [...chunk.unfinished.values()];
-    const [{ payload, witnessLimits }] = chunk.tasks;
+    const [{ payload, witnessLimits, ownerTag: owner }] = chunk.tasks;
     const onItemStart = (position: number): void => void chunk.begun.add(remaining[position]);
-    const items = kindOf(payload).prove(remaining, { prover, circuit: artifacts, signal, witnessLimits, onItemStart });
+    const items = kindOf(payload).prove(remaining, {
+      prover,
+      circuit: artifacts,
+      signal,
+      witnessLimits,
+      owner,
+      onItemStart,
+    });
     try {
       let hasTimedOut = false;
       // Witness generation could also time out for each remaining task, so skip those tasks and free the slot.

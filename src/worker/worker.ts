@@ -8,6 +8,7 @@ import {
   type Logger,
   OUT_OF_SERVICE,
   plural,
+  SLOTS_MAX,
   type WorkerHealth,
   ZkraftError,
 } from '../common/index.ts';
@@ -33,6 +34,8 @@ import { openWorkerKey } from './worker-key.ts';
 /** Maximum number of loaded circuits that coordinators accept in a heartbeat. */
 const LOADED_CIRCUITS_MAX = 256;
 const HOST_NAME_CHARS_MAX = 128;
+/** The unneeded slots that a worker may go on offering, as a part of those that it needs beyond its threads. */
+const SLOTS_SURPLUS_MAX = 0.5;
 /** Time after which the worker reports ready even if it has not finished preloading keys. */
 const PRELOAD_MS_MAX = 120_000;
 /** Time for which a stopping worker waits for a leader to accept its last proofs. It covers a coordinator's restart. */
@@ -92,7 +95,9 @@ class RunningWorker implements Worker {
   readonly #abort = new AbortController();
   readonly #stopPreloading = new AbortController();
   readonly #http: HttpServer | undefined;
-  readonly #slots: number;
+  /** Number of assignments that the threads prove at once. */
+  readonly #concurrency: number;
+  readonly #slots: { now: number; peak: number };
   readonly #registry: Registry = createRegistry('worker');
   readonly #monitor: Monitor;
   readonly #startedMs: number;
@@ -110,7 +115,8 @@ class RunningWorker implements Worker {
     this.#options = options;
     this.#clock = options.clock ?? systemClock;
     this.#logger = logger;
-    this.#slots = options.concurrency ?? Math.min(prover.threads, readBudget().concurrency);
+    this.#concurrency = options.concurrency ?? Math.min(prover.threads, readBudget().concurrency);
+    this.#slots = { now: this.#wantedSlots(), peak: this.#wantedSlots() };
     this.done = new Promise((resolve, reject) => {
       this.#resolveDone = resolve;
       this.#rejectDone = reject;
@@ -129,7 +135,7 @@ class RunningWorker implements Worker {
     const metrics: WorkerMetrics = registerMetrics(registry, WORKER_METRICS, () => {
       metrics.set('worker_tasks_running', this.#tasks.running);
       metrics.set('worker_tasks_queued', this.#tasks.queued);
-      metrics.set('worker_slots', this.#slots);
+      metrics.set('worker_slots', this.#slots.now);
       metrics.set('worker_reports_pending', this.#reporter.outbox.size);
       const health = this.state();
       metrics.set('worker_connected', Number(health.connected));
@@ -143,8 +149,7 @@ class RunningWorker implements Worker {
         ...shared,
         workerId: id,
         addresses: options.coordinatorAddresses,
-        slots: this.#slots,
-        memoryBytes: options.memoryBytes ?? provingMemoryBytes(this.#slots),
+        memoryBytes: options.memoryBytes ?? provingMemoryBytes(this.#concurrency),
         chunkMax: options.chunkMax,
         backends: [{ name: prover.backend, device: prover.device ?? '' }],
         softwareVersion: options.softwareVersion,
@@ -161,6 +166,7 @@ class RunningWorker implements Worker {
         cachedCircuits: () => this.#circuits.cachedCircuits(),
         loadedCircuits: () => (prover.loadedCircuits ?? []).slice(-LOADED_CIRCUITS_MAX).map(fromHex),
         figures: () => this.state(),
+        slots: () => this.#slots,
         onAssignment: (assignment, connection) => this.#intake.receive(assignment, connection),
         onCancellation: ({ lease, reason }) => {
           if (lease !== undefined) this.#intake.revoke(lease, reason === 'preempted' ? reason : 'cancelled', reason);
@@ -196,8 +202,9 @@ class RunningWorker implements Worker {
     });
     this.#tasks = new TaskRunner({
       // The leader can lend a spare slot to an owner whose task would otherwise wait for long proofs.
-      concurrency: this.#slots + 1,
-      queueMax: options.queueMax,
+      concurrency: () => this.#slots.now + 1,
+      // The leader may have filled slots that the worker no longer offers.
+      queueMax: () => options.queueMax + this.#slots.peak - this.#slots.now,
       prover,
       circuit: (name, signal) => this.#circuits.get(name, signal),
       clock,
@@ -257,7 +264,7 @@ class RunningWorker implements Worker {
       {
         coordinators: coordinatorAddresses,
         threads: this.#options.prover.threads,
-        slots: this.#slots,
+        slots: this.#slots.now,
         backend: this.#options.prover.backend,
       },
       'worker started',
@@ -272,7 +279,25 @@ class RunningWorker implements Worker {
     this.#sampler = setInterval(() => this.#sample(), SAMPLE_MS).unref();
   }
 
+  /** A backend that proves beside the threads, as on a GPU, needs more slots than threads. */
+  #wantedSlots(): number {
+    const { slots, threads } = this.#options.prover;
+    return Math.min(SLOTS_MAX, this.#concurrency + Math.max(0, slots - Math.max(1, threads)));
+  }
+
+  /** Follows the prover's demand for slots. Each change costs a Raft entry, so a small surplus is kept. */
+  #resize(): void {
+    const [slots, wanted] = [this.#slots, this.#wantedSlots()];
+    const surplusMax = SLOTS_SURPLUS_MAX * (wanted - this.#concurrency);
+    if (slots.now >= wanted && slots.now - wanted <= surplusMax) return;
+    slots.now = wanted;
+    slots.peak = Math.max(slots.peak, wanted);
+    this.#tasks.startQueued();
+    this.#link.announceSlots();
+  }
+
   #sample(): void {
+    this.#resize();
     const health = this.state();
     this.#monitor.sample(health, this.#clock.nowMs());
     if (this.#isPreloaded && health.connected && !['incompatible', 'stopping'].includes(health.state))
@@ -280,7 +305,11 @@ class RunningWorker implements Worker {
   }
 
   async #preload(): Promise<void> {
-    const { prover, preloadCircuits: circuitsMax = 0, memoryBytes = provingMemoryBytes(this.#slots) } = this.#options;
+    const {
+      prover,
+      preloadCircuits: circuitsMax = 0,
+      memoryBytes = provingMemoryBytes(this.#concurrency),
+    } = this.#options;
     const stop = this.#stopPreloading;
     const leader = await this.#link.connected().catch(() => undefined);
     if (leader === undefined) return;
@@ -310,12 +339,13 @@ class RunningWorker implements Worker {
       draining: this.#tasks.draining || condition.state === 'drained',
       running: this.#tasks.running,
       queued: this.#tasks.queued,
-      slots: this.#slots,
+      slots: this.#slots.now,
       threads: prover.threads,
       busy_threads: usage.busyThreads,
       memory_bytes: memoryBytes,
       memory_used_bytes: Math.round(usage.memoryBytes),
       proofs_completed: this.#reporter.totals.completed,
+      ...(prover.backend === 'webgpu' && { proofs_on_gpu: this.#reporter.totals.onGpu }),
       proofs_failed: this.#reporter.totals.failed,
       proofs_per_minute: this.#monitor.proofsPerMinute,
       uptime_seconds: Math.floor((this.#clock.nowMs() - this.#startedMs) / 1_000),

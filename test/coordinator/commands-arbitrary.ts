@@ -5,7 +5,7 @@
  * therefore name a live lease exactly, and many others name a live lease with one incorrect field.
  */
 
-import type { CommandBody, CoordinatorState, LeaseRef } from '../../src/coordinator/state/index.ts';
+import { type CommandBody, type CoordinatorState, type LeaseRef, loadOf } from '../../src/coordinator/state/index.ts';
 import { fc } from '../support/fast-check.ts';
 
 const uuid = (n: number): string => `00000000-0000-4000-8000-${String(n).padStart(12, '0')}`;
@@ -108,6 +108,9 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
       if (step.pick > 3) return { kind: 'task_started', lease };
       return { kind: 'worker_removed', workerId, sessionId: Math.max(0, sessionId), reason: 'silent' };
     case 3: {
+      // The invariants assume that no worker gives up a slot that is in use.
+      const slots = Math.max(loadOf(state, workerId), 1 + (step.mutation % 4));
+      if (step.pick > 4) return { kind: 'worker_resized', workerId, sessionId: Math.max(0, sessionId), slots };
       const states = ['quarantined', 'draining', 'drained'] as const;
       const to = states[step.pick] ?? 'released';
       return { kind: 'worker_state', workerId, to };

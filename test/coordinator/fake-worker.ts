@@ -181,11 +181,11 @@ export class FakeWorker {
     }
   }
 
-  heartbeat(heldLeases: Lease[] = [], draining = false): Promise<SendHeartbeatResponse> {
+  heartbeat(heldLeases: Lease[] = [], draining = false, slots = 0): Promise<SendHeartbeatResponse> {
     const { id: workerId, sessionId } = this;
     return this.call((m, o, done) =>
       this.#client.sendHeartbeat(
-        { workerId, sessionId, heldLeases, draining, loadedCircuits: this.loadedCircuits },
+        { workerId, sessionId, heldLeases, draining, slots, loadedCircuits: this.loadedCircuits },
         m,
         o,
         done,

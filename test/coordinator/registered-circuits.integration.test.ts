@@ -359,6 +359,26 @@ describe('scheduling by cost', () => {
     );
   });
 
+  coordinatorTest(
+    "a heartbeat changes a worker's slots, and assignments tell owners apart without naming them",
+    async (fixture) => {
+      const circuit = await addCircuit(fixture);
+      const { client, next } = await addWorker(fixture, 'a');
+      const rows = ['alice', 'alice', 'bob'].map((owner) => circuit.submit({ owner }));
+      await next();
+      await client.heartbeat([], false, 3);
+      const assignments = [await client.assignment(0), await next(), await next()];
+      const [a, b, c] = rows.map(({ id }) => assignments.find(({ lease }) => lease.taskId === id)?.ownerTag);
+      assert.ok(a === b && a !== c && !/alice|bob/.test(`${a}${c}`), `${[a, b, c]}`);
+      await assert.rejects(client.heartbeat([], false, 513), /slots/);
+
+      // Changes beyond the rate limit are ignored, and do not fail the heartbeat.
+      for (let slots = 4; slots < 40; slots++) await client.heartbeat([], false, slots);
+      const { slots } = await fixture.store.workerRequests.send('show', { workerId: 'a' });
+      assert.ok(slots > 3 && slots < 39, `${slots}`);
+    },
+  );
+
   coordinatorTest('the scheduler does not read through a backlog that no worker can run', async (fixture) => {
     const [suspended, huge] = [await addCircuit(fixture), await addCircuit(fixture, { keyBytes: 500 })];
     suspended.update({ isSuspended: true });

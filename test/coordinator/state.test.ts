@@ -287,6 +287,28 @@ describe('workers', () => {
     assert.deepEqual(loads, [3, 2, 2]);
   });
 
+  test('a worker can change its slots, but keeps its leases and cannot exceed the limit of its invitation', () => {
+    const c = new StateFixture();
+    const resize = (sessionId: number, slots: number) =>
+      c.do({ kind: 'worker_resized', workerId: 'w1', sessionId, slots });
+    const first = c.worker('w1', 2);
+    resize(first, 5);
+    for (const taskId of [T1, T2]) c.assign(taskId, 'w1');
+    resize(first - 1, 9);
+    assert.equal(c.state.workers.get('w1')?.slots, 5);
+    resize(first, 1);
+    assert.deepEqual(c.assign(T3, 'w1'), [{ kind: 'rejected', taskId: T3, reason: 'no_free_slot' }]);
+    assert.equal(loadOf(c.state, 'w1'), 2);
+
+    c.state.joined.set('w1', { keyFingerprint: '', secretHash: '', expiresAtMs: 0, limits: { slots: 8 } });
+    resize(c.worker('w1', 1, [], 4), 8);
+    assert.equal(c.state.workers.get('w1')?.slots, 2);
+    // With shorter chunks it could have more slots, so it must give up the chunks that it holds.
+    c.assign(T3, 'w1');
+    c.worker('w1', 2, [c.lease(T3)], 1);
+    assert.equal(loadOf(c.state, 'w1'), 0);
+  });
+
   test('a returned task uses no attempt, and its worker keeps its other leases but gets no more in that session', () => {
     const c = new StateFixture();
     c.worker('w1', 3);

@@ -262,6 +262,7 @@ export function assignmentFor(
     timeoutMs: 60_000n,
     preparationMs: 60_000n,
     witnessLimits: undefined,
+    ownerTag: 'tag',
     circuit: { circuitId: circuit.circuitId, manifestDigest: fromHex(circuit.digest) },
     items: [itemFor(lease, statement)],
   };

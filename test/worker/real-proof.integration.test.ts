@@ -109,7 +109,7 @@ it("while one task's witness occupies a thread, the worker's other thread proves
       },
     });
   const runner = new TaskRunner({
-    ...{ concurrency: 3, queueMax: 8, prover, circuit: async () => circuit, clock: systemClock },
+    ...{ concurrency: () => 3, queueMax: () => 8, prover, circuit: async () => circuit, clock: systemClock },
     ...{ onStart() {}, onLongRunning() {}, onStageMs() {} },
     onEnd: ({ lease }, { kind }) => record(`${lease.taskId} ${kind}`),
   });
@@ -118,7 +118,7 @@ it("while one task's witness occupies a thread, the worker's other thread proves
       ...circuitTask(PRODUCT_MANIFEST, await encodeSignals({ a: '6', b })),
       circuit: { circuitId: circuit.circuitId, manifestDigest: circuit.digest },
       lease: { taskId, workerId: 'w1', attempt: 1, epoch: 1n },
-      ...{ requestId: '', preparationMs: 600_000, timeoutMs: 600_000 },
+      ...{ requestId: '', ownerTag: '', preparationMs: 600_000, timeoutMs: 600_000 },
       witnessLimits: { memoryBytes: 2 ** 24, timeoutMs: 600_000 },
     });
   try {

@@ -143,6 +143,41 @@ describe('assignments', () => {
     assert.equal(prover.statements.length, 2);
   });
 
+  it('a worker offers the slots that its prover needs, and keeps its assignments when it needs fewer', async () => {
+    const { prover, open } = gatedProver();
+    const { leader, worker } = await setUp({ concurrency: 2, queueMax: 1 }, prover);
+    const offer = async (slots: number): Promise<void> => {
+      Object.assign(prover, { slots });
+      await leader.until(() => leader.heartbeats.at(-1)?.slots === slots, `the worker offers ${slots} slots`);
+    };
+    const assign = (epoch: number): void => {
+      const lease = { ...assignmentFor('w1', circuit).lease, epoch: BigInt(epoch) };
+      leader.assign(assignmentFor('w1', circuit, undefined, lease));
+    };
+    await offer(9);
+    for (let epoch = 1; epoch <= 6; epoch++) assign(epoch);
+    await leader.until(() => prover.active === 6, 'six proofs are running');
+    await offer(2);
+    // The leader sent these before it learned of the change.
+    for (const epoch of [7, 8]) assign(epoch);
+    await leader.until(() => worker.state().queued === 2, 'the late assignments are queued');
+    leader.endStreams();
+    await leader.until(() => leader.of('registerWorker').length === 2, 'the worker has registered again');
+    assert.equal(leader.of<{ slots: number }>('registerWorker')[1]?.slots, 8);
+    open();
+  });
+
+  it("a worker passes each task's owner to the prover, and shows the shares of its GPU and its threads", async () => {
+    const prover = Object.assign(fakeProver(), { backend: 'webgpu' });
+    const { proveMerkle } = prover;
+    prover.proveMerkle = async (...args) => ({ ...(await proveMerkle(...args)), backend: args[2]?.owner ?? '' });
+    const { leader, worker } = await setUp({}, prover);
+    for (const ownerTag of ['webgpu', 'wasm', 'webgpu', 'webgpu'])
+      leader.assign({ ...assignmentFor('w1', circuit), ownerTag });
+    await leader.until(() => worker.state().proofs_completed === 4, 'the proofs are accepted');
+    assert.match(healthLines(worker.state()).join('\n'), /^Shares +GPU 75%, threads 25%$/m);
+  });
+
   it('an invalid assignment is reported as a failure and does not affect the next one', async () => {
     const { leader, prover } = await setUp();
     const poison = assignmentFor('w1', circuit, fakeStatement(3));

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import {
   describeFigures,
+  describeShares,
   messageOf,
   parseJoinToken,
   THREADS_MAX,
@@ -37,7 +38,7 @@ export const worker = serviceCommand({
       })
       .option('backend', {
         ...stringOption(
-          'Prove on the CPU (wasm, which auto selects), on a GPU (webgpu), or with another prover; sets zkp.backend [default: auto]',
+          'Prove on the CPU (wasm, which auto selects), on the CPU and a GPU together (webgpu), or with another prover; sets zkp.backend [default: auto]',
         ),
         choices: BACKEND_CHOICES,
         conflicts: 'zkp-backend',
@@ -86,7 +87,7 @@ export const worker = serviceCommand({
         line.stop();
         const health = service.health();
         const { Proofs, Rate, Uptime } = describeFigures(health, health.memory_bytes);
-        terminal.note(factLines({ Proofs, Rate, Uptime }).join('\n'));
+        terminal.note(factLines({ Proofs, Shares: describeShares(health), Rate, Uptime }).join('\n'));
       });
     }
     await recordWorker(config.get('data.dir'), service.health().worker_id, service.addresses.http ?? '').catch(

@@ -4,6 +4,7 @@
  * This module does not retry. The lease table requests a resend until the worker acknowledges the assignment or the
  * lease expires. Inputs are private, so the leader reads them for each send and does not cache them.
  */
+import { createHmac, randomBytes } from 'node:crypto';
 import type { Logger } from '../../common/index.ts';
 import { fromHex, SharedResource, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, ReceiveTasksResponse } from '../../common/rpc/index.ts';
@@ -43,6 +44,12 @@ export interface DeliveriesOptions {
  */
 const INPUT_BYTES_MAX = 16 * 1024 * 1024;
 const DELIVERY_BYTES_MIN = INPUT_BYTES_MAX / 128;
+
+const OWNER_TAG_KEY = randomBytes(32);
+
+/** Returns a value by which a worker can tell whether two assignments have the same owner, but not which. */
+const ownerTagOf = (owner: string, workerId: string): string =>
+  createHmac('sha256', OWNER_TAG_KEY).update(`${workerId}/${owner}`).digest('base64url').slice(0, 16);
 
 export class Deliveries {
   readonly #options: DeliveriesOptions;
@@ -167,6 +174,7 @@ export class Deliveries {
       // fault before the leader expires the lease.
       preparationMs: BigInt(Math.ceil(staleMs * 0.9)),
       witnessLimits: witness && { memoryBytes: BigInt(witness.memoryBytes), timeoutMs: BigInt(witness.timeoutMs) },
+      ownerTag: ownerTagOf(first.spec.owner, workerId),
       circuit,
       items,
     };

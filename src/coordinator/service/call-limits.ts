@@ -15,9 +15,11 @@ const BOUNDS = {
   calls: { base: 1_000, perWorker: 1_000 },
   /** Per window: registrations, changes between active and draining, joins and renewals. */
   'Raft entries': { base: 30, perWorker: 2 },
+  /** Per window. Each is a Raft entry too, but must not keep a worker from registering or draining. */
+  'changes of slots': { base: 5, perWorker: 5 },
 };
 type Bound = keyof typeof BOUNDS;
-type Rate = 'calls' | 'Raft entries';
+type Rate = 'calls' | 'Raft entries' | 'changes of slots';
 
 export const RATE_WINDOW_MS = 10_000;
 const CALLERS_MAX = 20_000;
@@ -50,13 +52,19 @@ export class CallLimits {
 
   /** Counts an event in the current window. Throws `overloaded` if the count has reached its bound. */
   spend(rate: Rate, identity: string, workers?: number): void {
+    if (!this.trySpend(rate, identity, workers)) this.check(rate, identity, Number.POSITIVE_INFINITY, workers);
+  }
+
+  /** Like `spend`, but returns false instead of throwing. */
+  trySpend(rate: Rate, identity: string, workers?: number): boolean {
     if (this.#now() - this.#windowStartMs >= RATE_WINDOW_MS) {
       this.#windowStartMs = this.#now();
       this.#counts.clear();
     }
-    const counts = this.#counts.get(identity) ?? { calls: 0, 'Raft entries': 0 };
-    this.check(rate, identity, counts[rate], workers);
+    const counts = this.#counts.get(identity) ?? { calls: 0, 'Raft entries': 0, 'changes of slots': 0 };
+    if (counts[rate] >= this.max(rate, identity, workers)) return false;
     counts[rate] += 1;
     this.#counts.set(identity, counts);
+    return true;
   }
 }

@@ -1,5 +1,5 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
-import { type ErrorCode, THREADS_MAX, toHex, type WorkerFigures, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, SLOTS_MAX, toHex, type WorkerFigures, ZkraftError } from '../../common/index.ts';
 import { type Lease, type RegisterWorkerRequest, RemoteError, type WorkerUsage } from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import { WORKER_CIRCUITS_MAX } from '../scheduler/index.ts';
@@ -63,13 +63,17 @@ export function checkLeases(leases: readonly Lease[], workerId: string): LeaseRe
   });
 }
 
+export function checkSlots(slots: number): number {
+  if (slots < 1 || slots > SLOTS_MAX) rejectField('slots', `must be 1 to ${SLOTS_MAX}`);
+  return slots;
+}
+
 export function checkRegistration(
   request: RegisterWorkerRequest,
   credentials: Pick<Worker, 'keyHash' | 'identity' | 'invitation'>,
 ): Extract<CommandBody, { kind: 'worker_added' }> {
   const id = checkWorkerId(request.workerId);
-  const { slots } = request;
-  if (slots < 1 || slots > THREADS_MAX) rejectField('slots', `must be 1 to ${THREADS_MAX}`);
+  const slots = checkSlots(request.slots);
   if (request.backends.length < 1 || request.backends.length > BACKENDS_MAX) {
     rejectField('backends', `must have 1 to ${BACKENDS_MAX} entries`);
   }

@@ -27,7 +27,16 @@ import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler, SchedulingPolicy } from '../scheduler/index.ts';
-import { isDrained, isQuarantined, type LeaseRef, mayAct, sameLease, taskUnder, type Worker } from '../state/index.ts';
+import {
+  allowedSlots,
+  isDrained,
+  isQuarantined,
+  type LeaseRef,
+  mayAct,
+  sameLease,
+  taskUnder,
+  type Worker,
+} from '../state/index.ts';
 import type { ArtifactCall, ArtifactSender } from './artifact-sender.ts';
 import { type Caller, certificateName, identify, requireWorkerId, type TlsAuthContext, workerKeyHash } from './auth.ts';
 import type { CallLimits } from './call-limits.ts';
@@ -40,6 +49,7 @@ import {
   checkLeases,
   checkLoadedCircuits,
   checkRegistration,
+  checkSlots,
   checkWorkerId,
   notLeaderError,
   readUsage,
@@ -296,6 +306,10 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       await replica.propose({ kind: 'worker_state', workerId: worker.id, to: 'draining' });
       leader.scheduler.wake();
     }
+    const slots = allowedSlots(replica.state, worker, checkSlots(request.slots || worker.slots));
+    // A change beyond the rate limit must not fail the heartbeat. The next one repeats it.
+    if (slots !== worker.slots && limits.trySpend('changes of slots', account))
+      await replica.propose({ kind: 'worker_resized', workerId: worker.id, sessionId: worker.sessionId, slots });
     // Confirm leadership before telling the worker to discard leases, because a deposed leader may not know about
     // leases that its successor granted.
     if (drop.length > 0) await replica.log.readIndex();

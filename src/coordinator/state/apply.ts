@@ -11,6 +11,7 @@ import type { Fault } from '../../tasks/index.ts';
 import { type Command, decodeCommand } from './commands.ts';
 import { pruneHistory, recordHistory } from './history.ts';
 import {
+  allowedSlots,
   cancelInvitation,
   countBadWorker,
   createInvitation,
@@ -98,6 +99,12 @@ function decide(state: CoordinatorState, command: Command, index: number): State
         return revoke(state, workerId, command.reason, index);
       return removeWorker(state, command, index);
     }
+    case 'worker_resized': {
+      const worker = state.workers.get(command.workerId);
+      if (worker?.sessionId !== command.sessionId) return [];
+      worker.slots = allowedSlots(state, worker, command.slots);
+      return [{ kind: 'worker_resized', workerId: worker.id }];
+    }
     case 'worker_state':
       return changeWorker(state, command, index);
     case 'invitation_created':
@@ -160,7 +167,8 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   // The worker may have left or been revoked since the proposal, and would then escape its invitation's limits.
   if (command.hasJoined && !state.joined.has(worker.id)) return [{ kind: 'worker_revoked', workerId: worker.id }];
   // A worker could otherwise exceed its limit on tasks by keeping one long chunk and asking for more slots.
-  const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && before?.slots !== worker.slots;
+  const isSame = before?.slots === worker.slots && before.chunkMax === worker.chunkMax;
+  const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && !isSame;
   const held = isResized ? [] : command.held;
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
   setWorker(state, worker.id, { ...worker, sessionId: index, draining: false });

@@ -36,6 +36,8 @@ export type CommandBody =
       /** Whether an ephemeral worker stays joined, because it may not be dead. */
       readonly keepsPlace?: boolean;
     }
+  /** A change in the number of slots that a worker offers. Its leases stay, even if they exceed the new number. */
+  | { readonly kind: 'worker_resized'; readonly workerId: string; readonly sessionId: number; readonly slots: number }
   | {
       readonly kind: 'worker_state';
       readonly workerId: string;
@@ -213,6 +215,8 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     Array.isArray(held) &&
     held.every(isLease),
   worker_removed: ({ workerId, sessionId, reason }) => isString(workerId) && isCount(sessionId) && isString(reason),
+  worker_resized: ({ workerId, sessionId, slots }) =>
+    isString(workerId) && isCount(sessionId) && isCount(slots) && slots !== 0,
   worker_state: ({ workerId, to }) => isString(workerId) && WORKER_STATES.includes(to),
   invitation_created: ({ secretHash, uses, expiresAtMs, limits = {} }) =>
     isString(secretHash) && isLimits(limits) && isCount(uses) && (expiresAtMs === null || isCount(expiresAtMs)),

@@ -1,7 +1,14 @@
 /** The coordinators' deterministic replicated state machine. */
 export * from './apply.ts';
 export * from './commands.ts';
-export { INVITATIONS_MAX, isForgettable, isObsolete, JOINED_WORKERS_MAX, joinRejection } from './joining.ts';
+export {
+  allowedSlots,
+  INVITATIONS_MAX,
+  isForgettable,
+  isObsolete,
+  JOINED_WORKERS_MAX,
+  joinRejection,
+} from './joining.ts';
 export * from './model.ts';
 export * from './snapshot.ts';
 export { STANDINGS_MAX, standingOf } from './standings.ts';

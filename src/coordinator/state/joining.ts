@@ -144,3 +144,9 @@ function deleteJoined(state: CoordinatorState, workerId: string): void {
   if (invitation?.ephemeral) invitation.usesLeft += 1;
   state.joined.delete(workerId);
 }
+
+/** Returns how many of the slots that a registered worker offers its invitation allows, with chunks of the same size. */
+export function allowedSlots(state: CoordinatorState, { id, chunkMax }: Worker, slots: number): number {
+  const tasksMax = state.joined.get(id)?.limits?.slots ?? Number.POSITIVE_INFINITY;
+  return Math.min(slots, Math.floor(tasksMax / chunkMax));
+}

@@ -99,7 +99,7 @@ export interface Worker {
   readonly invitation: string;
   /** Log index of the worker's latest registration. */
   readonly sessionId: number;
-  readonly slots: number;
+  slots: number;
   /** Memory that the worker offers for keys and running proofs. */
   readonly memoryBytes: number;
   readonly softwareVersion: string;
@@ -364,6 +364,7 @@ export type StateEvent =
   /** A rejected registration: the worker ID is already registered with a different key. */
   | { readonly kind: 'worker_refused'; readonly workerId: string }
   | { readonly kind: 'worker_removed'; readonly workerId: string; readonly sessionId: number; readonly reason: string }
+  | { readonly kind: 'worker_resized'; readonly workerId: string }
   | { readonly kind: 'worker_changed'; readonly workerId: string; readonly to: string }
   | { readonly kind: 'invitation_created' }
   | { readonly kind: 'join_rejected'; readonly reason: JoinRejection }

@@ -142,7 +142,11 @@ export interface SendHeartbeatRequest {
   draining: boolean;
   /** manifest digests of up to 256 circuits whose keys are in memory */
   loadedCircuits: Uint8Array[];
-  usage?: WorkerUsage | undefined;
+  usage?:
+    | WorkerUsage
+    | undefined;
+  /** replaces the number in the registration, unless it is 0; held assignments are not affected */
+  slots: number;
 }
 
 export interface SendHeartbeatResponse {
@@ -199,7 +203,11 @@ export interface TaskAssignment {
   items: AssignmentItem[];
   /** maximum time to download and load the circuit */
   preparationMs: bigint;
-  witnessLimits: WitnessLimits | undefined;
+  witnessLimits:
+    | WitnessLimits
+    | undefined;
+  /** equal for the assignments of one owner from one coordinator; it does not reveal the owner */
+  ownerTag: string;
 }
 
 /** Limits on each run of the circuit's witness calculator. */
@@ -1071,7 +1079,15 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
 };
 
 function createBaseSendHeartbeatRequest(): SendHeartbeatRequest {
-  return { workerId: "", sessionId: 0n, heldLeases: [], draining: false, loadedCircuits: [], usage: undefined };
+  return {
+    workerId: "",
+    sessionId: 0n,
+    heldLeases: [],
+    draining: false,
+    loadedCircuits: [],
+    usage: undefined,
+    slots: 0,
+  };
 }
 
 export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
@@ -1096,6 +1112,9 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
     }
     if (message.usage !== undefined) {
       WorkerUsage.encode(message.usage, writer.uint32(50).fork()).join();
+    }
+    if (message.slots !== 0) {
+      writer.uint32(56).uint32(message.slots);
     }
     return writer;
   },
@@ -1159,6 +1178,14 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
             }
 
             message.usage = WorkerUsage.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.slots = reader.uint32();
             continue;
           }
         }
@@ -1585,6 +1612,7 @@ function createBaseTaskAssignment(): TaskAssignment {
     items: [],
     preparationMs: 0n,
     witnessLimits: undefined,
+    ownerTag: "",
   };
 }
 
@@ -1619,6 +1647,9 @@ export const TaskAssignment: MessageFns<TaskAssignment> = {
     }
     if (message.witnessLimits !== undefined) {
       WitnessLimits.encode(message.witnessLimits, writer.uint32(98).fork()).join();
+    }
+    if (message.ownerTag !== "") {
+      writer.uint32(106).string(message.ownerTag);
     }
     return writer;
   },
@@ -1690,6 +1721,14 @@ export const TaskAssignment: MessageFns<TaskAssignment> = {
             }
 
             message.witnessLimits = WitnessLimits.decode(reader, reader.uint32());
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.ownerTag = reader.string();
             continue;
           }
         }
