@@ -24,7 +24,7 @@ describe('zkraft info', () => {
     const part = (adapters[0]?.name ?? '').slice(0, 5).toUpperCase();
     const tested = await zkraft(['info', '--gpu-test', '--zkp-gpu-adapter', part], adapter.env);
     assert.equal(tested.code, 0, tested.stderr);
-    assert.match(tested.stdout, /all \d{4} results are correct/);
+    assert.match(tested.stdout, /all \d{5} results are correct/);
   };
   onEachGpuAdapter(
     'zkraft info --gpu-test lists an adapter, whose results are correct',

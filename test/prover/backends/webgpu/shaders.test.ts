@@ -3,9 +3,11 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Gpu, productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
-import { knownAnswerShader } from '../../../../src/prover/backends/webgpu/device/known-answers.ts';
+import { fq2ProductsShader, knownAnswerShader } from '../../../../src/prover/backends/webgpu/device/known-answers.ts';
 import { digitsShader, scanShader } from '../../../../src/prover/backends/webgpu/wgsl/digits.ts';
+import { productSource } from '../../../../src/prover/backends/webgpu/wgsl/field.ts';
 import { hashesShader, type LimbBits, type Shader, shader } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
+import { machineSource } from '../../../../src/prover/backends/webgpu/wgsl/machine.ts';
 import { accumulateShader, collectShader, combineShader } from '../../../../src/prover/backends/webgpu/wgsl/msm.ts';
 import {
   affineShader,
@@ -34,6 +36,7 @@ const shadersOf = (
   { name: 'Fr known-answer tests', shader: knownAnswerShader('fr', bits) },
   { name: 'hashes', shader: hashesShader(bits) },
   { name: 'Fq known-answer tests', shader: knownAnswerShader('fq', bits) },
+  { name: 'Fq2 known-answer tests', shader: fq2ProductsShader(bits) },
   ...(['g1', 'g2'] as const).flatMap((group) => [
     { name: `enter in ${group}`, shader: enterShader(group, bits) },
     { name: `denominators in ${group}`, shader: denominatorsShader(group, bits) },
@@ -77,6 +80,27 @@ describe('shaders', () => {
   it('lintShader reports a var without an initialiser', () => {
     assert.deepEqual(lintShader('fn f() {\n  var x = 0u; var y: u32;\n}'), ['line 2: var y: u32; has no initialiser']);
     assert.deepEqual(lintShader('var<storage, read> a: array<u32>;\n// var x;\nvar x: u32 = 1u;'), []);
+  });
+});
+
+describe('shader generators', () => {
+  it('a sum of three products is rejected, because it can overflow with either limb size', () => {
+    assert.throws(() => productSource('f', 'fq', 13, 3), /a column of 3 products can exceed 32 bits/);
+    assert.throws(() => productSource('f', 'fq', 32, 3), /a sum of 3 products can exceed 256 bits/);
+  });
+
+  it('a jump to an earlier program, or to the start of its own, is rejected', () => {
+    const jumping = (target: string): string =>
+      machineSource({
+        registers: ['a'],
+        programs: { FIRST: ['a = [0]'], SECOND: ['a = a * a ? jump'], THIRD: ['[0] = a'] },
+        jumps: { jump: `next = select(END, ${target}, at.w == 1u);` },
+        load: 'Coordinate()',
+        store: '',
+      });
+    assert.throws(() => jumping('FIRST'), /backward jump to FIRST: a = a \* a \? jump/);
+    assert.throws(() => jumping('SECOND'), /backward jump to SECOND/);
+    assert.doesNotThrow(() => jumping('THIRD'));
   });
 });
 

@@ -1,9 +1,10 @@
 /**
- * Known-answer tests for `zkraft info --gpu-test`. They compare GPU arithmetic in both BN254 fields and both limb sizes with
- * BigInt results, on boundary and random values.
+ * Known-answer tests for `zkraft info --gpu-test`. They compare GPU arithmetic in Fr, Fq and Fq2, with both limb sizes,
+ * with BigInt results, on boundary and random values.
  */
 import { randomBytes } from 'node:crypto';
 import { Fq, Fr, type PrimeField } from '../../../bn254/index.ts';
+import { coordinateSource } from '../wgsl/curve.ts';
 import { type FieldName, LIMB_FORMS, type LimbBits, type Shader, shader } from '../wgsl/index.ts';
 import { integersOf, wordsOf } from './elements.ts';
 import type { Gpu } from './gpu.ts';
@@ -71,13 +72,32 @@ export function knownAnswerShader(field: FieldName, limbBits: LimbBits): Shader 
   });
 }
 
+/** Builds the shader that multiplies pairs of Fq2 elements as G2's formulas do, without converting or reducing them. */
+export const fq2ProductsShader = (limbBits: LimbBits): Shader =>
+  shader({
+    limbBits,
+    fields: ['fq'],
+    buffers: [
+      { name: 'operands', type: 'array<Coordinate>' },
+      { name: 'results', type: 'array<Coordinate>', writable: true },
+    ],
+    numbers: ['count'],
+    body: `${coordinateSource('g2', limbBits)}
+@compute @workgroup_size(64) fn main(@builtin(global_invocation_id) id: vec3u) {
+  let i = id.x;
+  if (i >= numbers.count) { return; }
+  results[i] = e_pack(e_mul(e_unpack(operands[2u * i]), e_unpack(operands[2u * i + 1u])));
+}`,
+  });
+
+const randomBelow = (limit: bigint): bigint => BigInt(`0x${randomBytes(40).toString('hex')}`) % limit;
+
 /** Returns all pairs of boundary values, followed by `random` pairs of random field elements. */
 function pairs({ modulus: p }: PrimeField, random: number): [bigint, bigint][] {
   const edges = [0n, 1n, 2n, p - 1n, p - 2n, p >> 1n, (1n << 253n) - 1n, 0x1fffn, 0xffffffffn, 1n << 128n, FACTOR % p];
-  const randomElement = (): bigint => BigInt(`0x${randomBytes(40).toString('hex')}`) % p;
   return [
     ...edges.flatMap((a) => edges.map((b): [bigint, bigint] => [a, b])),
-    ...Array.from({ length: random }, (): [bigint, bigint] => [randomElement(), randomElement()]),
+    ...Array.from({ length: random }, (): [bigint, bigint] => [randomBelow(p), randomBelow(p)]),
   ];
 }
 
@@ -102,12 +122,52 @@ export async function checkFields(gpu: Gpu, random = 200): Promise<KnownAnswerRe
         const found = integersOf(await gpu.read(results));
         checked += operands.length;
         for (const [i, [a, b]] of operands.entries()) {
-          if (found[i] === expected(F, a, b) || failures.length === 12) continue;
+          if (found[i] === expected(F, a, b)) continue;
           failures.push(`${field} with ${bits}-bit limbs: ${name}(${a}, ${b}) returned ${found[i]}`);
         }
       }
     }
     for (const buffer of [left, right, results]) buffer?.destroy();
   }
-  return { checked, failures };
+  const operands = fq2Operands(random);
+  for (const { bits } of Object.values(LIMB_FORMS)) {
+    failures.push(...(await wrongFq2Products(gpu, bits, operands)));
+    checked += operands.length;
+  }
+  return { checked, failures: failures.slice(0, 12) };
+}
+
+/** The operands of the Fq2 product (a0 + a1 * u) * (b0 + b1 * u). */
+type Fq2Operands = readonly [a0: bigint, a1: bigint, b0: bigint, b1: bigint];
+
+/** Returns all combinations of boundary values, followed by `random` random operands. All are partially reduced. */
+function fq2Operands(random: number): Fq2Operands[] {
+  const limit = 2n * Fq.modulus;
+  // 2p - 1 gives the largest results. `full` has every bit set below its highest 13-bit limb, which gives the largest
+  // column sums. The shader negates a1, so the list also has the negatives of these two.
+  const full = ((limit >> 247n) << 247n) - 1n;
+  const edges = [0n, limit - 1n, 1n, full, limit - full];
+  const elements = edges.flatMap((c0) => edges.map((c1) => [c0, c1] as const));
+  const some = (): bigint => randomBelow(limit);
+  return [
+    ...elements.flatMap((a) => elements.map((b): Fq2Operands => [...a, ...b])),
+    ...Array.from({ length: random }, (): Fq2Operands => [some(), some(), some(), some()]),
+  ];
+}
+
+/** Describes each product that is incorrect, or is not partially reduced. */
+async function wrongFq2Products(gpu: Gpu, bits: LimbBits, operands: readonly Fq2Operands[]): Promise<string[]> {
+  const kernel = await gpu.kernel(fq2ProductsShader(bits));
+  const [given, results] = [gpu.buffer(wordsOf(operands.flat())), gpu.buffer(64 * operands.length)];
+  await gpu.run([{ kernel, buffers: [given, results], threads: operands.length, numbers: [operands.length] }]);
+  const found = integersOf(await gpu.read(results));
+  for (const buffer of [given, results]) buffer.destroy();
+  const p = Fq.modulus;
+  const inverse = Fq.inverse(LIMB_FORMS[bits].factor % p);
+  return operands.flatMap(([a0, a1, b0, b1], i) => {
+    const expected = [a0 * b0 - a1 * b1, a0 * b1 + a1 * b0].map((sum) => Fq.create(sum * inverse));
+    const product = found.slice(2 * i, 2 * i + 2);
+    if (product.every((value, part) => value < 2n * p && value % p === expected[part])) return [];
+    return [`fq2 with ${bits}-bit limbs: mul((${a0}, ${a1}), (${b0}, ${b1})) returned (${product.join(', ')})`];
+  });
 }

@@ -39,7 +39,7 @@ export async function surveyGpus({ adapter, signal, onWarning }: SurveyOptions =
   return { adapters, chosen, chosenBecause: selectionReason(adapters.length, adapter), tuning };
 }
 
-/** Runs known-answer tests on the GPU for the BN254 base and scalar fields. */
+/** Runs known-answer tests on the GPU for the BN254 fields Fr, Fq and Fq2. */
 export async function checkGpu({ adapter, signal, onWarning }: SurveyOptions = {}): Promise<GpuCheck> {
   await using host = new GpuHost({ adapter, onWarning });
   const results = await host.run('check-fields', null, { signal });

@@ -9,7 +9,7 @@
  * operate.
  */
 import { Q } from '../../../../common/core.ts';
-import { literal } from './field.ts';
+import { literal, productSource } from './field.ts';
 import { each, hex, LIMB_FORMS, type LimbBits, limbsOf } from './limbs.ts';
 import { type Machine, machineSource, productsIn } from './machine.ts';
 
@@ -157,7 +157,7 @@ export const PRODUCTS = {
   mixedAddition: productsIn(MIXED_ADDITION),
   doubling: productsIn(DOUBLING),
 } as const;
-/** Fq multiplications per coordinate multiplication. */
+/** Cost of a coordinate multiplication, in Fq multiplications. Each of G2's two sums of products costs 1.5. */
 export const COORDINATE_PRODUCTS: Readonly<Record<GroupName, number>> = { g1: 1, g2: 3 };
 
 const curveSource = (group: GroupName, bits: LimbBits, machine: Machine): string =>
@@ -188,22 +188,19 @@ fn e_unpack(c: Coordinate) -> E { return E(unpack(c.c0), unpack(c.c1)); }
 fn e_pack(a: E) -> Coordinate { return Coordinate(pack(a.c0), pack(a.c1)); }
 fn e_add(a: E, b: E) -> E { return E(fq_add(a.c0, b.c0), fq_add(a.c1, b.c1)); }
 fn e_sub(a: E, b: E) -> E { return E(fq_sub(a.c0, b.c0), fq_sub(a.c1, b.c1)); }
+${productSource('fq_dot', 'fq', bits, 2)}
 fn e_mul(a: E, b: E) -> E {
-  // Karatsuba multiplication. The loop needs only one call site of fq_mul, which keeps the compile time low.
-  var x = a.c0;
-  var y = b.c0;
-  var low = a.c0;
-  var high = a.c0;
-  var cross = a.c0;
-  for (var part = 0u; part < 3u; part++) {
-    let p = fq_mul(x, y);
-    switch (part) {
-      case 0u: { low = p; x = a.c1; y = b.c1; }
-      case 1u: { high = p; x = fq_add(a.c0, a.c1); y = fq_add(b.c0, b.c1); }
-      default: { cross = p; }
-    }
+  // c1 = a1 * b0 + a0 * b1, and then c0 = a0 * b0 + (-a1) * b1. This takes as many limb products as Karatsuba's method,
+  // with fewer live values. The loop needs only one call site of fq_dot, which keeps the compile time low.
+  var x = E(a.c1, a.c0);
+  var c = E();
+  for (var part = 0u; ; part++) {
+    c.c0 = fq_dot(x.c0, b.c0, x.c1, b.c1);
+    if (part == 1u) { break; }
+    c.c1 = c.c0;
+    x = E(x.c1, fq_sub(F(), x.c0));
   }
-  return E(fq_sub(low, high), fq_sub(fq_sub(cross, low), high));
+  return c;
 }
 fn e_is_zero(a: E) -> bool { return fq_is_zero(a.c0) && fq_is_zero(a.c1); }
 fn e_conjugate(a: E) -> E { return E(a.c0, fq_sub(F(), a.c1)); }`;

@@ -59,7 +59,7 @@ export function fieldSource(field: FieldName, bits: LimbBits): string {
   // With 32-bit limbs, shaders use the same Montgomery factor as a zkey, so `enter` and `leave` need no multiplication.
   const same = factor === STORED;
   return `${declared.join('\n')}
-${product(field, form, p)}
+${productSource(`${field}_mul`, field, bits, 1)}
 ${sum(field, form, p)}
 ${difference(field, form, p)}
 ${reduction(field, form, p)}
@@ -102,32 +102,47 @@ export function negativeInverse(p: bigint, bits: number): number {
   return Number(((-x % modulus) + modulus) % modulus);
 }
 
-/** Generates `fr_mul(a, b)` or `fq_mul(a, b)`, which returns the Montgomery product a * b / form.factor modulo p. */
-function product(field: FieldName, form: LimbForm, p: bigint): string {
-  const body = form.bits === 13 ? productOfSmallLimbs(form, p) : productOfWords(form, p);
-  return `fn ${field}_mul(a: F, b: F) -> F {\n${body}}`;
+/**
+ * Generates the function `name(a0, b0, a1, b1, ...)`, which returns the sum of `terms` products a0 * b0 + a1 * b1 + ...,
+ * divided by the Montgomery factor, with one reduction. The operands and the result are partially reduced. Throws a
+ * `RangeError` if some operands could overflow an intermediate value.
+ */
+export function productSource(name: string, field: FieldName, bits: LimbBits, terms: number): string {
+  const form = LIMB_FORMS[bits];
+  const p = MODULI[field];
+  // The reduction adds less than factor * p to the sum, and divides by the factor. With as few terms as the two
+  // generators below accept, the result is below 3p, so it needs at most one subtraction of 2p.
+  const resultMax = (BigInt(terms) * (2n * p - 1n) ** 2n + (form.factor - 1n) * p) / form.factor;
+  const limb = (j: number): string => `r${j}`;
+  return `fn ${name}(${each(terms, (k) => `a${k}: F, b${k}: F`, ', ')}) -> F {
+${bits === 13 ? productOfSmallLimbs(form, p, terms) : productOfWords(form, p, terms)}
+${resultMax < 2n * p ? `  return F(${each(form.count, limb, ', ')});\n` : conditionalSubtract(form, limb, 2n * p)}}`;
 }
 
 /**
- * Generates multiplication with 13-bit limbs. A column sum is at most 40 * (2^13 - 1)^2 = 2.7e9 plus a carry, which
- * fits in 32 bits, so each step propagates only the lowest column's carry. The column variables rotate roles from step
- * to step, so that no values have to be copied.
+ * Generates WGSL that declares the 13-bit limbs r0, r1, ... of a Montgomery sum of products. A whole column sum fits in
+ * 32 bits, so each step propagates only the lowest column's carry. The column variables rotate roles from step to step,
+ * so that no values have to be copied.
  */
-function productOfSmallLimbs(form: LimbForm, p: bigint): string {
+function productOfSmallLimbs(form: LimbForm, p: bigint, terms: number): string {
   const { count } = form;
   const modulus = limbsOf(form, p);
-  const mask = hex(0x1fff);
+  const mask = 0x1fff;
+  // A column receives at most `count` limb products per term, one multiple of each limb of p, and one carry.
+  const columnMax = terms * count * mask * mask + mask * modulus.reduce((a, b) => a + b) + (0xffffffff >>> 13);
+  if (columnMax > 0xffffffff) throw new RangeError(`a column of ${terms} products can exceed 32 bits`);
   const column = (i: number, j: number): string => `t${(i + j) % count}`;
-  const row = (i: number): string => `  ${column(i, 0)} += a.l${i} * b.l0;
-  q = (${column(i, 0)} * ${hex(negativeInverse(p, 13))}) & ${mask};
+  // AMD's compiler turns `t = t + a * b + q * p` into two multiply-adds, but needs a third instruction for `t += ...`.
+  const withProducts = (i: number, j: number): string =>
+    `${column(i, j)} = ${column(i, j)}${each(terms, (k) => ` + a${k}.l${i} * b${k}.l${j}`)}`;
+  const row = (i: number): string => `  ${withProducts(i, 0)};
+  q = (${column(i, 0)} * ${hex(negativeInverse(p, 13))}) & ${hex(mask)};
   ${column(i, 1)} += (${column(i, 0)} + q * ${hex(modulus[0] as number)}) >> 13u;
-  ${each(count - 1, (j) => `${column(i, j + 1)} += a.l${i} * b.l${j + 1} + q * ${hex(modulus[j + 1] as number)};`, ' ')}
+  ${each(count - 1, (j) => `${withProducts(i, j + 1)} + q * ${hex(modulus[j + 1] as number)};`, ' ')}
   ${column(i, 0)} = 0u;
 `;
   return `  var q = 0u; ${each(count, (j) => `var t${j} = 0u;`, ' ')}
-${each(count, row)}  ${carried(form, (j) => `t${j}`)}
-  return F(${each(count, (j) => `r${j}`, ', ')});
-`;
+${each(count, row)}  ${carried(form, (j) => `t${j}`)}`;
 }
 
 /** Generates WGSL that propagates carries through the sums `column(i)` and declares the 13-bit limbs r0, r1, ... */
@@ -145,25 +160,29 @@ fn wide(a: u32, b: u32, c: u32, d: u32) -> Wide {
 `;
 
 /**
- * Generates the body of Montgomery multiplication modulo p for 32-bit limbs, by coarsely integrated operand scanning
- * (Koç, Acar and Kaliski, "Analyzing and Comparing Montgomery Multiplication Algorithms").
+ * Generates WGSL that declares the 32-bit limbs r0, r1, ... of a Montgomery sum of products, by coarsely integrated
+ * operand scanning (Koç, Acar and Kaliski, "Analyzing and Comparing Montgomery Multiplication Algorithms").
  */
-function productOfWords(form: LimbForm, p: bigint): string {
+function productOfWords(form: LimbForm, p: bigint, terms: number): string {
   const { count } = form;
   const modulus = limbsOf(form, p);
-  const row = (i: number): string => `  x = wide(a.l${i}, b.l0, t0, 0u); q = x.low * ${hex(negativeInverse(p, 32))};
-  y = wide(q, ${hex(modulus[0] as number)}, x.low, 0u);
-  ${each(
-    count - 1,
-    (j) =>
-      `x = wide(a.l${i}, b.l${j + 1}, t${j + 1}, x.high); y = wide(q, ${hex(modulus[j + 1] as number)}, x.low, y.high); t${j} = y.low;`,
-    '\n  ',
-  )}
-  t${count - 1} = x.high + y.high;
-`;
-  return `  var q = 0u; var x = Wide(0u, 0u); var y = Wide(0u, 0u); ${each(count, (j) => `var t${j} = 0u;`, ' ')}
-${each(count, row)}  return F(${each(count, (j) => `t${j}`, ', ')});
-`;
+  // After each row, the total is below p plus one operand per term. There is no word for an overflow.
+  if (p + BigInt(terms) * 2n * p > form.factor) throw new RangeError(`a sum of ${terms} products can exceed 256 bits`);
+  // Each term and the reduction have their own carry: x0.high, x1.high, ... and y.high.
+  const carry = (name: string, j: number): string => (j === 0 ? '0u' : `${name}.high`);
+  const last = `x${terms - 1}.low`;
+  const products = (i: number, j: number): string =>
+    each(
+      terms,
+      (k) => `x${k} = wide(a${k}.l${i}, b${k}.l${j}, ${k === 0 ? `r${j}` : `x${k - 1}.low`}, ${carry(`x${k}`, j)}); `,
+    );
+  const multiple = (j: number): string => `y = wide(q, ${hex(modulus[j] as number)}, ${last}, ${carry('y', j)});`;
+  const row = (i: number): string => `
+  ${products(i, 0)}q = ${last} * ${hex(negativeInverse(p, 32))}; ${multiple(0)}
+  ${each(count - 1, (j) => `${products(i, j + 1)}${multiple(j + 1)} r${j} = y.low;`, '\n  ')}
+  r${count - 1} = ${each(terms, (k) => `x${k}.high + `)}y.high;`;
+  return `  var q = 0u; ${each(terms, (k) => `var x${k} = Wide(0u, 0u); `)}var y = Wide(0u, 0u);
+  ${each(count, (j) => `var r${j} = 0u;`, ' ')}${each(count, row)}`;
 }
 
 /**

@@ -8,6 +8,10 @@
  * Instructions are `a = b * c`, `a = b * c - d`, `a = b + c`, `a = b - c` and `a = b`. The target and first operand may
  * be a memory slot, `[n]`. A suffix `? name` runs the WGSL in `jumps[name]`, which may set `next` to a program name or
  * `END`. Otherwise, each program falls through to the next.
+ *
+ * All threads step through the instructions with one counter, and a thread skips those before its own `next`. Threads
+ * that started in different programs, or took different jumps, therefore execute a multiplication together instead of
+ * one after another. For this reason, every jump must go forward.
  */
 import { each, hex } from './limbs.ts';
 
@@ -33,13 +37,15 @@ const LINE = /^(\w+|\[\d+\]) = (\w+|\[\d+\])(?: \* (\w+))?(?: ([+-]) (\w+))?(?: 
 /**
  * Generates `struct Registers`, a constant per program, and `fn run(program, registers, at) -> Registers`. Requires the
  * `e_*` functions from curve.ts. A shader should call `run` from only one place, because drivers inline every call,
- * which adds compile time.
+ * which adds compile time. Throws a `SyntaxError` if an instruction is invalid or can jump backward.
  */
 export function machineSource({ registers, programs, jumps, load, store }: Machine): string {
   const code: number[] = [];
+  const begun = new Set<string>();
   const starts = Object.entries(programs).map(([name, lines]) => {
     const start = code.length;
-    code.push(...lines.map((line) => instruction(registers, Object.keys(jumps), line)));
+    begun.add(name);
+    code.push(...lines.map((line) => instruction(registers, jumps, begun, line)));
     return `const ${name} = ${start}u;`;
   });
   const chosen = (name: string, shift: number): string => `switch ((code >> ${shift}u) & 15u) {
@@ -60,8 +66,9 @@ fn store(at: vec4u, slot: u32, value: Coordinate) { ${store} }
 fn run(program: u32, registers: Registers, at: vec4u) -> Registers {
   var r = registers;
   var next = program;
-  while (next < END) {
-    let code = instruction(next);
+  for (var step = 0u; next < END; step++) {
+    if (step != next) { continue; }
+    let code = instruction(step);
     next++;
     var value = Coordinate();
     if (${has(FLAGS.load)}) { value = load(at, code & 15u); } else {
@@ -94,7 +101,13 @@ ${Object.values(jumps)
 `;
 }
 
-function instruction(registers: readonly string[], jumps: readonly string[], line: string): number {
+/** Encodes one instruction. `begun` holds the names of the programs that start at or before it. */
+function instruction(
+  registers: readonly string[],
+  jumps: Machine['jumps'],
+  begun: ReadonlySet<string>,
+  line: string,
+): number {
   const [, target, first, factor, sign, term, jump] = LINE.exec(line) ?? [];
   const number = (name = registers[0] as string): number => {
     const i = name.startsWith('[') ? Number(name.slice(1, -1)) : registers.indexOf(name);
@@ -109,8 +122,11 @@ function instruction(registers: readonly string[], jumps: readonly string[], lin
   if (factor !== undefined) code |= FLAGS.product;
   if (sign !== undefined) code |= sign === '+' ? FLAGS.add : FLAGS.subtract;
   if (jump === undefined) return code;
-  if (!jumps.includes(jump)) throw new SyntaxError(`unknown jump ${jump}: ${line}`);
-  return code | (1 << (JUMPS + jumps.indexOf(jump)));
+  const source = jumps[jump];
+  if (source === undefined) throw new SyntaxError(`unknown jump ${jump}: ${line}`);
+  const behind = source.split(/\W+/).find((word) => begun.has(word));
+  if (behind !== undefined) throw new SyntaxError(`backward jump to ${behind}: ${line}`);
+  return code | (1 << (JUMPS + Object.keys(jumps).indexOf(jump)));
 }
 
 /** Counts the multiplications in a list of instructions. */
