@@ -56,18 +56,20 @@ describe('GPU-resident proving keys', () => {
     expected = expectedMsms(withoutFolded(zkey), witnesses);
   });
 
-  onEachGpuAdapter(
-    'MSMs over a proving key in GPU memory match the reference, whether or not the key has a folded points section',
-    async (run) => {
-      const { keys, rejection } = await run<Result>(BODY, { ...request, limbBits: 32 } satisfies Request);
-      assert.equal(rejection, 'wtns_invalid');
-      for (const [i, { msms, report }] of keys.entries()) {
-        assert.deepEqual(report.digests, [`key ${i}`], 'the previous key must be evicted');
-        assert.ok(report.bytes > 0 && report.bytes < 2 ** 27);
-        for (const name of ['a', 'b2', 'c'] as const) {
-          assert.equal(Buffer.from(msms[name]).toString('hex'), Buffer.from(expected[name]).toString('hex'), name);
+  for (const limbBits of [13, 32] as const) {
+    onEachGpuAdapter(
+      `MSMs over folded and standard keys in GPU memory match the reference with ${limbBits}-bit limbs`,
+      async (run) => {
+        const { keys, rejection } = await run<Result>(BODY, { ...request, limbBits } satisfies Request);
+        assert.equal(rejection, 'wtns_invalid');
+        for (const [i, { msms, report }] of keys.entries()) {
+          assert.deepEqual(report.digests, [`key ${i}`], 'the previous key must be evicted');
+          assert.ok(report.bytes > 0 && report.bytes < 2 ** 27);
+          for (const name of ['a', 'b2', 'c'] as const) {
+            assert.equal(Buffer.from(msms[name]).toString('hex'), Buffer.from(expected[name]).toString('hex'), name);
+          }
         }
-      }
-    },
-  );
+      },
+    );
+  }
 });
