@@ -139,6 +139,11 @@ export interface ProveOptions extends WarmOptions, Pick<BatchOptions, 'owner'> {
    */
   readonly timeoutMs?: number;
   readonly onStage?: (stage: ProveStage) => void;
+  /**
+   * Receives the standard output and error of the `command` backend's program, which are otherwise discarded. They can
+   * contain private values, so use this only with a public input. The callback must not throw.
+   */
+  readonly onOutput?: (chunk: Uint8Array) => void;
 }
 
 export interface ProveTimings {
@@ -328,7 +333,7 @@ export interface Prover extends AsyncDisposable {
   /**
    * Creates one proof per input, all for one circuit. With the `wasm` backend, a proof costs less the more wire values
    * it shares with the previous proof. Inputs are read lazily, and results are delivered as for `proveMerkleBatch`.
-   * `boundSignals` has one list for each input; see `ProveOptions`. With `witnessLimits`, one item is proved at a time.
+   * `boundSignals` has one list for each input; see `ProveOptions`. With `witnessLimits`, one calculator runs at a time.
    */
   proveBatch(
     circuit: CircuitArtifacts,

@@ -933,7 +933,14 @@ const WORKER: readonly Mutant[] = [
   {
     id: 'commands-unbounded',
     description: 'The command backend runs any number of programs at once.',
-    edits: [{ file: 'src/prover/backends/scheduler.ts', find: 'Math.max(1, executor.threads)', replace: '64' }],
+    edits: [
+      { file: 'src/prover/backends/command/backend.ts', find: 'this.held < this.#permits', replace: 'this.#permits' },
+    ],
+  },
+  {
+    id: 'standard-keys-unbounded',
+    description: 'The command backend keeps every key on disk.',
+    edits: [{ file: 'src/prover/backends/command/standard-keys.ts', find: 'idle.slice(idleMax)', replace: '[]' }],
   },
   {
     id: 'worker-queue-unbounded',

@@ -255,7 +255,7 @@ export function loadOf(state: CoordinatorState, workerId: string): number {
 
 /**
  * Returns the most assignments that a worker can hold. Beside its slots, it has a spare one that the leader can lend to a
- * waiting owner, unless its invitation limits its tasks or it runs an external prover, whose memory is unknown.
+ * waiting owner, unless its invitation limits its tasks or it runs an external prover, where the task would only wait.
  */
 export const loadMaxOf = (
   state: CoordinatorState,

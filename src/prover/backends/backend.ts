@@ -100,8 +100,8 @@ export interface ProverSettings {
    */
   readonly command?: readonly string[];
   /**
-   * Directory that records which keys have passed the G2 subgroup check, so that later loads skip the check. By
-   * default, nothing is recorded on disk.
+   * Directory that records which keys have passed the G2 subgroup check, so that later loads skip the check. The
+   * `command` backend also keeps the files for `{zkey}` there, instead of in a temporary directory. Default: none.
    */
   readonly cacheDir?: string;
   /** Called for non-fatal problems with the GPU or with `cacheDir`. Proving continues. */

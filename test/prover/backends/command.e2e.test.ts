@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, it } from 'node:test';
 import { snarkjsCli } from '../../../bench/prover/snarkjs-curve.ts';
 import { createClient } from '../../../src/client/index.ts';
-import { isProcessAlive, PACKAGE_ROOT, tryReadFile } from '../../../src/common/index.ts';
+import { isProcessAlive, PACKAGE_ROOT, sha256Hex, tryReadFile } from '../../../src/common/index.ts';
 import { type CircuitArtifacts, circuitFromFiles, createProver, type Prover } from '../../../src/prover/index.ts';
 import { areaCircuit } from '../../support/area-circuit.ts';
 import { start, startDev, zkraft } from '../../support/cli.ts';
@@ -50,10 +50,11 @@ const runs = () =>
     .split('\n')
     .slice(0, -1)
     .map((line) => JSON.parse(line));
-const scripted = () => createProver({ backend: 'command', command: SCRIPTED, threads: 1, queueMax: 1 });
+const scripted = () => createProver({ backend: 'command', command: SCRIPTED, threads: 1, queueMax: 1, cacheDir: dir });
+const witnesses = () => readdirSync(scratch).filter((name) => existsSync(join(scratch, name, 'witness.wtns')));
 const proveArgs = (command: readonly string[]) => [
   ...['prove', '--zkey', zkey, '--wasm', wasm, '--input', input, '--out', join(dir, 'out'), '--threads', '1', '--json'],
-  ...['--zkp-command', JSON.stringify(command)],
+  ...['--zkp-command', JSON.stringify(command), '--data-dir', join(dir, 'data')],
 ];
 
 before(async () => {
@@ -85,7 +86,8 @@ it('the program gets a private witness, the path of the key, literal arguments a
   assert.deepEqual([proof, publicSignals, backend], [JSON.parse(valid.proof), ['42'], 'command']);
   const [{ pids: _, env, ...seen }] = runs();
   const witness = Buffer.from(area.wtns).toString('hex');
-  assert.deepEqual(seen, { modes: [0o700, 0o600], zkey: realpathSync(zkey), witness, literal: '$HOME; *' });
+  const key = join(realpathSync(dir), 'standard-keys', `${sha256Hex(area.zkey)}.zkey`);
+  assert.deepEqual(seen, { modes: [0o700, 0o600], zkey: key, witness, literal: '$HOME; *' });
   assert.ok(env.includes('CUDA_VISIBLE_DEVICES') && !env.includes('AWS_SECRET_ACCESS_KEY'), env.join());
 });
 
@@ -124,18 +126,45 @@ it('a wrong result or a failure is an error that quotes no output of the program
   await assert.rejects(prover.prove(circuit, { w: 6 }), isCodedError('invalid_input'));
 });
 
-it('one program runs per thread, and a cancellation ends it and its children [mutant:commands-unbounded]', async () => {
+it('one program runs per thread, while one witness waits, and a cancellation ends it and its children [mutant:commands-unbounded]', async () => {
   setPlan({ hangs: true });
-  const cancel = new AbortController();
+  const [cancel, skip] = [new AbortController(), new AbortController()];
   const first = prover.prove(circuit, area.input, { signal: cancel.signal });
   await until(() => runs().length === 1);
   setPlan(valid);
-  const second = prover.prove(circuit, area.input);
+  const second = prover.prove(circuit, area.input, { signal: skip.signal });
+  await until(() => witnesses().length === 2);
+  const third = prover.prove(circuit, area.input);
   await assert.rejects(prover.prove(circuit, area.input), isCodedError('overloaded'));
-  assert.equal(readdirSync(scratch).length, 1);
+  assert.deepEqual([readdirSync(scratch).length, runs().length, prover.slots], [2, 1, 2]);
+  // The cancelled proof must leave the queue without taking the place of the running program.
+  skip.abort();
+  await assert.rejects(second, isCodedError('prover_aborted'));
+  await until(() => witnesses().length === 2 && prover.usage.waiting === 0);
+  assert.equal(runs().length, 1);
   cancel.abort();
   await assert.rejects(first, isCodedError('prover_aborted'));
-  assert.deepEqual((await second).publicSignals, ['42']);
+  assert.deepEqual((await third).publicSignals, ['42']);
+});
+
+it('a batch computes the next witness while the program runs, and ends both when it is cancelled or left', async () => {
+  setPlan({ hangs: true });
+  const [cancel, started] = [new AbortController(), new Set<number>()];
+  const options = { signal: cancel.signal, onItemStart: (position: number) => void started.add(position) };
+  const first = prover.proveBatch(circuit, Array(5).fill(area.input), options).next();
+  await until(() => runs().length === 1 && witnesses().length === 2);
+  cancel.abort();
+  await assert.rejects(first, isCodedError('prover_aborted'));
+  assert.deepEqual([[...started], runs().length], [[0, 1], 1]);
+  await assertClean();
+
+  setPlan(valid);
+  const seen: string[] = [];
+  for await (const item of prover.proveBatch(circuit, [area.input, { w: 6 }, area.input, area.input, area.input])) {
+    seen.push(`${item.position} ${'error' in item ? item.error.code : item.result.publicSignals}`);
+    if (item.position === 2) break;
+  }
+  assert.deepEqual(seen, ['0 42', '1 invalid_input', '2 42']);
 });
 
 it('a timeout and close() end the program', async (t) => {
@@ -180,18 +209,20 @@ it('a signal that the application does not handle ends the program and removes t
     const application = spawn(process.execPath, [script]);
     await until(() => runs().length === i + 1);
     application.kill(signal);
-    // The application's own handler finds the proof still running.
-    assert.deepEqual(await once(application, 'exit'), signal === 'SIGTERM' ? [1, null] : [null, signal]);
+    // The application's own handler still finds the directories of the key and of the proof.
+    assert.deepEqual(await once(application, 'exit'), signal === 'SIGTERM' ? [2, null] : [null, signal]);
     await assertClean();
   }
 });
 
-it('a worker does not start if its program cannot prove', async () => {
+it('a worker does not start if its program cannot prove, and shows the end of its output', async () => {
   const flags = ['--data-dir', join(dir, 'worker'), '--zkp-backend', 'command', '--worker-concurrency', '1'];
   setPlan(valid);
   const run = await zkraft(['worker', ...flags, '--zkp-command', JSON.stringify(SCRIPTED)]);
   assert.equal(run.code, 4);
   assert.match(run.stderr, /test proof failed: the program of zkp.command wrote other public signals/);
+  assert.match(run.stderr, /output ended with:\\n +\| .*secret secret/);
+  assert.ok(run.stderr.length < 4_096);
 });
 
 it('a missing program or placeholder is an error at start-up', async () => {

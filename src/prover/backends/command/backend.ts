@@ -1,15 +1,19 @@
 /**
  * The `command` backend, which runs another program for each proof. See docs/design/prover.md#backends.
  *
- * A proving thread writes the witness into a private directory, in which the program then runs. The program's output is
- * discarded and its files are never quoted, because both can contain private values.
+ * A proving thread writes the witness into a private directory, in which the program then runs. The program's files are
+ * never quoted, and its output is discarded unless the caller asks for it, because both can contain private values.
+ *
+ * A proof holds a job of the scheduler until its program starts. For each thread, one program can therefore run while
+ * the next witness is computed or waits.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { accessSync, constants, rmSync, statSync } from 'node:fs';
-import { lstat, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { lstat, mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { delimiter, join, resolve, sep } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import {
   diskFailure,
   lockDir,
@@ -19,12 +23,21 @@ import {
   tryReadFile,
   ZkraftError,
 } from '../../../common/index.ts';
-import { isOnDisk, parseProof, parsePublicSignals } from '../../formats/index.ts';
-import { abortedError, closedError, runUntilReleased, timeoutError, unlessAborted } from '../../threads/executor.ts';
-import type { ProveResult, WarmOptions } from '../../types.ts';
+import { parseProof, parsePublicSignals } from '../../formats/index.ts';
+import {
+  abortedError,
+  closedError,
+  runUntilReleased,
+  throwIfAborted,
+  timeoutError,
+  unlessAborted,
+} from '../../threads/executor.ts';
+import type { BatchItem, BatchOptions, ProveOptions, ProveResult, ProveStage, WarmOptions } from '../../types.ts';
 import {
   type Backend,
   type BackendContext,
+  type BatchInput,
+  PROVE_TIMEOUT_MS,
   type ProverSettings,
   type TimedProveOptions,
   warmThreads,
@@ -32,9 +45,10 @@ import {
 import type { ProofInput, ProofRequest } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import type { commandCalls } from './calls.ts';
+import { StandardKeys } from './standard-keys.ts';
 
-/** The file that each placeholder stands for. Some provers choose a format by the extension. */
-const FILES = { zkey: 'circuit.zkey', wtns: 'witness.wtns', proof: 'proof.json', public: 'public.json' };
+/** The files in the directory of a proof, by placeholder. Some provers choose a format by the extension. */
+const FILES = { wtns: 'witness.wtns', proof: 'proof.json', public: 'public.json' };
 const PLACEHOLDER = /\{(zkey|wtns|proof|public)\}/g;
 const DIRECTORY_PREFIX = 'zkraft-witness-';
 const LOCK = { file: 'lock', field: 'TMPDIR', code: 'storage_unavailable' } as const;
@@ -42,8 +56,11 @@ const LOCK = { file: 'lock', field: 'TMPDIR', code: 'storage_unavailable' } as c
 const INHERITED = /^(PATH|HOME|LANG|(DY)?LD_LIBRARY_PATH|(CUDA|NVIDIA|OMP)_\w+)$/;
 /** Limit on each result file. It allows for 65,536 public signals. */
 const RESULT_BYTES_MAX = 8 * 2 ** 20;
+/** Time to wait for the rest of the output after the exit. A process that has left the group can keep the pipes open. */
+const OUTPUT_WAIT_MS = 1_000;
 
 type Context = BackendContext<ReturnType<typeof commandCalls>>;
+type RunOptions = ProveOptions & { readonly signal: AbortSignal };
 type Command = readonly [program: string, ...args: string[]];
 
 export const describe = async (settings: ProverSettings): Promise<string> => `runs ${resolveCommand(settings)[0]}`;
@@ -63,7 +80,7 @@ function resolveCommand({ command = [] }: ProverSettings): Command {
     );
   const [name, ...args] = command;
   if (!name) throw unavailable('is not set');
-  const missing = Object.keys(FILES).find((file) => !args.some((arg) => arg.includes(`{${file}}`)));
+  const missing = ['zkey', ...Object.keys(FILES)].find((file) => !args.some((arg) => arg.includes(`{${file}}`)));
   if (missing) throw unavailable(`has no argument with {${missing}}`);
   const directories = name.includes(sep) ? [''] : (process.env.PATH ?? '').split(delimiter);
   const program = directories.map((directory) => resolve(directory, name)).find(isExecutable);
@@ -84,89 +101,196 @@ class CommandBackend implements Backend {
   readonly verifiesProofs = true;
   readonly #command: Command;
   readonly #context: Context;
-  /** The unfinished proofs, each with a promise that resolves when its directory is removed. */
-  readonly #proofs = new Map<AbortController, Promise<unknown>>();
+  readonly #keys: StandardKeys;
+  readonly #programs: Semaphore;
+  /** The unfinished proofs and key loads, each with a promise that resolves when it no longer uses any file. */
+  readonly #operations = new Map<AbortController, Promise<unknown>>();
+  /** The directory of the keys, if there is no usable `cacheDir`. */
+  #keyDirectory: Promise<PrivateDirectory> | undefined;
 
   constructor(command: Command, context: Context) {
     this.#command = command;
     this.#context = context;
+    this.#programs = new Semaphore(context.scheduler.threads);
+    this.#keys = new StandardKeys(context.settings, async () => {
+      this.#keyDirectory ??= createPrivateDirectory();
+      const directory = await this.#keyDirectory.catch((error) => {
+        this.#keyDirectory = undefined;
+        throw error;
+      });
+      return directory.path;
+    });
+  }
+
+  /** For each thread, one proof whose program runs and one whose witness is computed. */
+  get slots(): number {
+    return 2 * this.#context.scheduler.threads;
   }
 
   /** Each running program counts as a thread. */
   get busyThreads(): number {
-    return this.#context.scheduler.running;
+    return this.#programs.held + this.#context.threads.running;
   }
 
-  warm(circuit: SharedCircuit, { signal }: WarmOptions): Promise<void> {
+  get loadedCircuits(): readonly string[] {
+    return this.#keys.circuits;
+  }
+
+  warm(circuit: SharedCircuit, options: WarmOptions): Promise<void> {
     const { threads, scheduler } = this.#context;
     const target = { circuit, verificationKey: circuit.verificationKey };
-    return scheduler.run(circuit, { signal }, () => warmThreads(threads, target, signal));
+    return this.#stoppable(options.signal, ({ signal }) =>
+      scheduler.run(circuit, { signal }, () =>
+        this.#keys.use(circuit, { ...options, signal }, () => warmThreads(threads, target, signal)),
+      ),
+    );
   }
 
-  async prove(circuit: SharedCircuit, input: ProofInput, options: TimedProveOptions): Promise<ProveResult> {
-    const { signal, timeoutMs } = options;
-    if (signal?.aborted) throw abortedError();
-    const stop = new AbortController();
-    let timer: NodeJS.Timeout | undefined;
-    const proving = this.#context.scheduler
-      .run(circuit, { signal: stop.signal, timeoutMs }, ({ queueMs }) => {
-        timer = setTimeout(() => stop.abort(timeoutError(timeoutMs)), timerMs(timeoutMs));
-        return this.#prove({ circuit, input }, queueMs, { ...options, signal: stop.signal });
-      })
-      .finally(() => this.#proofs.delete(stop));
-    const ended = proving.catch(() => {});
-    this.#proofs.set(stop, ended);
+  prove(circuit: SharedCircuit, input: ProofInput, options: TimedProveOptions): Promise<ProveResult> {
+    return this.#stoppable(options.signal, (stop) => this.#prove({ circuit, input }, options, stop));
+  }
+
+  /** Starts each item when the program of the previous one starts. At most two items are in progress. */
+  async *proveBatch(
+    circuit: SharedCircuit,
+    inputs: Iterable<BatchInput>,
+    { signal: cancelled, onItemStart }: BatchOptions,
+  ): AsyncGenerator<BatchItem, void> {
+    const left = new AbortController();
+    const { signal } = left;
+    const leave = (): void => left.abort();
+    const proveItem = async (position: number, input: BatchInput, onProving: () => void): Promise<BatchItem> => {
+      if (input instanceof ZkraftError) return { position, error: input };
+      const onStage = (stage: ProveStage): void => (stage === 'prove' ? onProving() : onItemStart?.(position));
+      return await this.prove(circuit, input, { signal, onStage, timeoutMs: PROVE_TIMEOUT_MS }).then(
+        (result) => ({ position, result }),
+        (error) => ({ position, error: ZkraftError.from(error) }),
+      );
+    };
+    const pending: Promise<BatchItem>[] = [];
+    const next = async (): Promise<BatchItem> => {
+      const item = await (pending.shift() as Promise<BatchItem>);
+      throwIfAborted(cancelled);
+      return item;
+    };
+    cancelled?.addEventListener('abort', leave);
     try {
-      return await unlessAborted(proving, signal);
+      let position = 0;
+      for (const input of inputs) {
+        throwIfAborted(cancelled);
+        const isProving = new Promise<boolean>((resolve) => {
+          pending.push(proveItem(position++, input, () => resolve(true)).finally(() => resolve(false)));
+        });
+        if (pending.length > 1) yield await next();
+        // After a witness that failed, the caller may not want the next item.
+        if (!(await isProving)) yield await next();
+      }
+      if (pending.length > 0) yield await next();
+    } finally {
+      cancelled?.removeEventListener('abort', leave);
+      leave();
+      await Promise.all(pending);
+    }
+  }
+
+  async close(): Promise<void> {
+    for (const stop of this.#operations.keys()) stop.abort(closedError());
+    await Promise.all(this.#operations.values());
+    await (await this.#keyDirectory)?.remove();
+  }
+
+  /** Runs `work`, which must end when its controller aborts. `signal` and `close` abort that controller. */
+  async #stoppable<T>(signal: AbortSignal | undefined, work: (stop: AbortController) => Promise<T>): Promise<T> {
+    throwIfAborted(signal);
+    const stop = new AbortController();
+    const working = work(stop).finally(() => this.#operations.delete(stop));
+    const ended = working.catch(() => {});
+    this.#operations.set(stop, ended);
+    try {
+      return await unlessAborted(working, signal);
     } catch (error) {
       throw stop.signal.reason ?? error;
     } finally {
       stop.abort(abortedError());
       await ended;
-      clearTimeout(timer);
     }
   }
 
-  async close(): Promise<void> {
-    for (const stop of this.#proofs.keys()) stop.abort(closedError());
-    await Promise.all(this.#proofs.values());
-  }
-
-  /** Proves in a new directory. */
-  async #prove(
-    request: ProofRequest,
-    queueMs: number,
-    { signal, onStage }: TimedProveOptions & { readonly signal: AbortSignal },
-  ): Promise<ProveResult> {
-    const { threads } = this.#context;
+  async #prove(request: ProofRequest, options: TimedProveOptions, stop: AbortController): Promise<ProveResult> {
+    const { threads, scheduler } = this.#context;
+    const [{ circuit }, { timeoutMs, onStage }, { signal }] = [request, options, stop];
     const limits = { signal, timeoutMs: Number.POSITIVE_INFINITY, accepted: true, onEvent: onStage };
-    return await withPrivateDirectory(async (directory) => {
-      const { publicSignals, witnessMs } = await runUntilReleased(
-        threads,
-        { kind: 'save-witness', ...request, path: join(directory, FILES.wtns) },
-        limits,
-      );
+    const reservation = await scheduler.admit({ circuit, allocate: () => null }, { signal, timeoutMs });
+    let hasProgram = false;
+    let timer: NodeJS.Timeout | undefined;
+    const restartTimer = (): void => {
+      clearTimeout(timer);
+      timer = setTimeout(() => stop.abort(timeoutError(timeoutMs)), timerMs(timeoutMs));
+    };
+    const proveIn = async (directory: string, zkey: string) => {
+      restartTimer();
+      const call = { kind: 'save-witness', ...request, path: join(directory, FILES.wtns) } as const;
+      const { publicSignals, witnessMs } = await runUntilReleased(threads, call, limits);
+      const queuedAtMs = performance.now();
+      await this.#programs.acquire(signal);
+      hasProgram = true;
+      reservation.release();
+      restartTimer();
       const startedAtMs = performance.now();
       onStage?.('prove');
-      const [{ file }, zkey] = [request.circuit.key, join(directory, FILES.zkey)];
-      await (isOnDisk(file) ? symlink(file.path, zkey) : writeFile(zkey, file)).catch((error) => {
-        throw diskFailure(error, zkey, LOCK.code);
-      });
-      await run(this.#command, directory, signal);
+      await run(this.#command, zkey, directory, { ...options, signal });
       const proof = await readResult(directory, 'proof', parseProof);
       const claimed = await readResult(directory, 'public', (json) => parsePublicSignals(json, publicSignals.length));
       if (claimed.join() !== publicSignals.join()) throw failed('wrote other public signals than those of the witness');
-      const proveMs = performance.now() - startedAtMs;
-      const { circuitId, verificationKey } = request.circuit;
+      const queueMs = reservation.job.queueMs + startedAtMs - queuedAtMs;
+      return { proof, publicSignals, timings: { queueMs, witnessMs, proveMs: performance.now() - startedAtMs } };
+    };
+    try {
+      const { timings, ...claim } = await this.#keys
+        .use(circuit, { ...options, signal }, async (zkey) => {
+          const { path, remove } = await createPrivateDirectory();
+          return await proveIn(path, zkey).finally(remove);
+        })
+        .finally(() => (hasProgram ? this.#programs.release() : reservation.release()));
+      const { circuitId, verificationKey } = circuit;
       const verifyMs = await threads
-        .run({ kind: 'self-check', circuitId, verificationKey, proof, publicSignals }, { ...limits, isUrgent: true })
+        .run({ kind: 'self-check', circuitId, verificationKey, ...claim }, { ...limits, isUrgent: true })
         .catch((error) => {
           // A network would blame `self_check_failed` on the circuit, but the program is the likelier cause.
           if (ZkraftError.from(error).code !== 'self_check_failed') throw error;
           throw failed('wrote an invalid proof, unless the witness does not fit the zkey');
         });
-      return { proof, publicSignals, backend: 'command', timings: { queueMs, witnessMs, proveMs, verifyMs } };
+      return { ...claim, backend: 'command', timings: { ...timings, verifyMs } };
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}
+
+/** Grants a fixed number of permits, in order of arrival. */
+class Semaphore {
+  held = 0;
+  readonly #permits: number;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(permits: number) {
+    this.#permits = permits;
+  }
+
+  async acquire(signal: AbortSignal): Promise<void> {
+    throwIfAborted(signal);
+    if (this.held < this.#permits) return void this.held++;
+    await new Promise<void>((resolve, reject) => {
+      this.#waiting.add(resolve);
+      signal.addEventListener('abort', () => this.#waiting.delete(resolve) && reject(abortedError()));
     });
+  }
+
+  release(): void {
+    const [next] = this.#waiting;
+    if (next === undefined) return void this.held--;
+    this.#waiting.delete(next);
+    next();
   }
 }
 
@@ -176,17 +300,24 @@ const failed = (problem: string): ZkraftError =>
     `the program of zkp.command ${problem}; zkraft discards its output, so run it by hand with a test witness`,
   );
 
-/** Calls `use` with a new directory of mode 0700, whose lock marks it as in use, and then removes the directory. */
-async function withPrivateDirectory<T>(use: (directory: string) => Promise<T>): Promise<T> {
-  const directory = await mkdtemp(join(resolve(tmpdir()), DIRECTORY_PREFIX)).catch((error) => {
+interface PrivateDirectory {
+  readonly path: string;
+  remove(): Promise<void>;
+}
+
+/** Creates a directory of mode 0700, whose lock marks it as in use. It is removed at the latest when the process ends. */
+async function createPrivateDirectory(): Promise<PrivateDirectory> {
+  const path = await mkdtemp(join(resolve(tmpdir()), DIRECTORY_PREFIX)).catch((error) => {
     throw diskFailure(error, tmpdir(), LOCK.code);
   });
-  const forget = atExit(() => rmSync(directory, { recursive: true, force: true }));
+  const forget = atExit(() => rmSync(path, { recursive: true, force: true }));
+  const remove = (): Promise<void> => removeDirectory(path).finally(forget);
   try {
-    await lockDir(directory, LOCK);
-    return await use(directory);
-  } finally {
-    await removeDirectory(directory).finally(forget);
+    await lockDir(path, LOCK);
+    return { path, remove };
+  } catch (error) {
+    await remove();
+    throw error;
   }
 }
 
@@ -234,15 +365,30 @@ function atExit(action: () => void): () => void {
 }
 
 /** Runs the program in a process group of its own, and kills that group when the program exits or `signal` aborts. */
-async function run([program, ...args]: Command, directory: string, signal: AbortSignal): Promise<void> {
+async function run(
+  [program, ...args]: Command,
+  zkey: string,
+  directory: string,
+  { signal, onOutput }: RunOptions,
+): Promise<void> {
   signal.throwIfAborted();
   const inherited = Object.entries(process.env).filter(([name]) => INHERITED.test(name));
-  const pathOf = (_: string, file: keyof typeof FILES): string => join(directory, FILES[file]);
+  const pathOf = (_: string, file: 'zkey' | keyof typeof FILES): string =>
+    file === 'zkey' ? zkey : join(directory, FILES[file]);
+  const output = onOutput ? 'pipe' : 'ignore';
   const child = spawn(
     program,
     args.map((arg) => arg.replace(PLACEHOLDER, pathOf)),
-    { cwd: directory, env: { ...Object.fromEntries(inherited), TMPDIR: directory }, stdio: 'ignore', detached: true },
+    {
+      cwd: directory,
+      env: { ...Object.fromEntries(inherited), TMPDIR: directory },
+      stdio: ['ignore', output, output],
+      detached: true,
+    },
   );
+  const closed = once(child, 'close').catch(() => {});
+  const pipes = [child.stdout, child.stderr];
+  for (const pipe of pipes) pipe?.on('data', (chunk) => onOutput?.(chunk));
   const kill = (): void => {
     try {
       if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
@@ -262,6 +408,8 @@ async function run([program, ...args]: Command, directory: string, signal: Abort
     signal.removeEventListener('abort', kill);
     forget();
     kill();
+    if (onOutput) await Promise.race([closed, sleep(OUTPUT_WAIT_MS, undefined, { ref: false })]);
+    for (const pipe of pipes) pipe?.destroy();
   }
 }
 
