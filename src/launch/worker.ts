@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { join, resolve } from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
 import {
   checkBindAddress,
   isJoinToken,
@@ -28,6 +29,7 @@ import {
   checkOptions,
   JoinedIdentity,
   offeredMemoryBytes,
+  printable,
   readBudget,
   startWorker,
   type WorkerAccess,
@@ -50,6 +52,12 @@ template Power() {
   signal output y <== s[999] * x;
 }
 component main = Power();`;
+/** Time limit on the test proof. It allows for a driver that compiles its kernels on first use. */
+const TEST_TIMEOUT_MS = 120_000;
+/** A program that prints more during the test proof is assumed to be in an endless loop. */
+const TEST_OUTPUT_MIB_MAX = 16;
+/** Limits on the output that a failed test proof quotes. */
+const [TEST_TAIL_BYTES, TEST_TAIL_LINES] = [2_048, 20];
 /** A worker that has any of these settings is meant to run without joining. */
 const NETWORK_SETTINGS = ['worker.coordinator_address', 'worker.token', 'tls.cert_file'] as const;
 
@@ -235,14 +243,41 @@ export async function createWorkerProver(
   });
   if (prover.backend !== 'command') return prover;
   try {
-    const { r1cs, wasm } = await compileCircuit({ text: TEST_CIRCUIT }, { signal });
-    const { zkey } = await singlePartySetup(r1cs, { threads: 0, signal });
-    await prover.prove(await circuitFromFiles({ zkey, wasm }), { x: 3 }, { signal });
+    await proveTestCircuit(prover, signal);
     return prover;
-  } catch (cause) {
+  } catch (error) {
     await prover.close();
     signal.throwIfAborted();
-    const message = `the worker's test proof failed: ${messageOf(cause)}`;
+    throw error;
+  }
+}
+
+/** Rejects with `backend_unavailable`, and quotes the program's last output, which is safe because the input is public. */
+async function proveTestCircuit(prover: Prover, signal: AbortSignal): Promise<void> {
+  const flooded = new AbortController();
+  let [tail, outputBytes] = [Buffer.alloc(0), 0];
+  const onOutput = (chunk: Uint8Array): void => {
+    tail = Buffer.concat([tail, chunk]).subarray(-TEST_TAIL_BYTES);
+    outputBytes += chunk.length;
+    if (outputBytes > TEST_OUTPUT_MIB_MAX * 2 ** 20) flooded.abort();
+  };
+  try {
+    const { r1cs, wasm } = await compileCircuit({ text: TEST_CIRCUIT }, { signal });
+    const { zkey } = await singlePartySetup(r1cs, { threads: 0, signal });
+    const options = { signal: AbortSignal.any([signal, flooded.signal]), timeoutMs: TEST_TIMEOUT_MS, onOutput };
+    await prover.prove(await circuitFromFiles({ zkey, wasm }), { x: 3 }, options);
+  } catch (cause) {
+    const problem = flooded.signal.aborted
+      ? `the program of zkp.command printed more than ${TEST_OUTPUT_MIB_MAX} MiB; if it reads commands from standard input, it needs a wrapper (see docs/guides/gpu.md)`
+      : // This error's remedy says that the output is discarded.
+        messageOf(cause).replace(/; zkraft discards.*/, '');
+    const lines = stripVTControlCharacters(tail.toString())
+      .split(/[\r\n]+/)
+      .filter((line) => line.trim() !== '')
+      .slice(-TEST_TAIL_LINES)
+      .map((line) => `\n  | ${printable(line)}`);
+    const output = lines.length > 0 ? `. The program's output ended with:${lines.join('')}` : '';
+    const message = `the worker's test proof failed: ${problem}${output}`;
     throw new ZkraftError('backend_unavailable', message, { field: 'zkp.command', cause });
   }
 }
