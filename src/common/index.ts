@@ -2,6 +2,7 @@
 
 export * from './addresses.ts';
 export * from './admission.ts';
+export * from './beacon-limits.ts';
 export * from './cgroup.ts';
 export * from './core.ts';
 export * from './digest.ts';

@@ -1,6 +1,16 @@
 /** `zkraft ceremony`: the steps of a phase 2 ceremony, on files that snarkjs can also read and write. */
 import type { Argv } from 'yargs';
-import { formatHashRows, fromHex, plural, toHex, UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
+import {
+  BEACON_BYTES_MAX,
+  formatHashRows,
+  fromHex,
+  ITERATIONS_EXP_MAX,
+  ITERATIONS_EXP_MIN,
+  plural,
+  toHex,
+  UNRECOGNIZED_PTAU,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { CeremonyOptions, Contribution, ContributionResult, Transcript } from '../../prover/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseThreads } from '../inputs.ts';
@@ -76,13 +86,15 @@ const contribute = defineCommand(
   },
 );
 
+const EXPONENTS = `from ${ITERATIONS_EXP_MIN} to ${ITERATIONS_EXP_MAX}`;
+
 const beacon = defineCommand(
   'beacon <key>',
   'Add a contribution that is derived from a public random value',
   (yargs) =>
     stepFlags(yargs)
-      .option('hash', requiredOption('The random value, as 1 to 255 bytes in hexadecimal'))
-      .option('iterations-exp', requiredOption('Hash the value 2^N times, where N is from 10 to 63'))
+      .option('hash', requiredOption(`The random value, as 1 to ${BEACON_BYTES_MAX} bytes in hexadecimal`))
+      .option('iterations-exp', requiredOption(`Hash the value 2^N times, where N is ${EXPONENTS}`))
       .options(COMMON_OPTIONS)
       .example(
         '$0 ceremony beacon key-3.zkey --out final.zkey --hash HEX --iterations-exp 10',
@@ -91,12 +103,15 @@ const beacon = defineCommand(
   async (argv, context) => {
     const { key: zkey, out, name, 'iterations-exp': exponent } = argv;
     const hex = argv.hash.replace(/^0x/, '');
-    if (!/^([\da-f]{2}){1,255}$/i.test(hex)) {
-      throw usageError('--hash must be an even number of hexadecimal digits, from 2 to 510', 'hash');
+    if (!/^([\da-f]{2})+$/i.test(hex) || hex.length > 2 * BEACON_BYTES_MAX) {
+      throw usageError(
+        `--hash must be an even number of hexadecimal digits, from 2 to ${2 * BEACON_BYTES_MAX}`,
+        'hash',
+      );
     }
     const iterationsExp = Number(exponent);
-    if (!/^\d+$/.test(exponent) || iterationsExp < 10 || iterationsExp > 63) {
-      throw usageError(`--iterations-exp must be an integer from 10 to 63, got ${exponent}`, 'iterations-exp');
+    if (!/^\d+$/.test(exponent) || iterationsExp < ITERATIONS_EXP_MIN || iterationsExp > ITERATIONS_EXP_MAX) {
+      throw usageError(`--iterations-exp must be an integer ${EXPONENTS}, got ${exponent}`, 'iterations-exp');
     }
     const { applyBeacon } = await loadProver();
     await runStep(argv, context, (options) =>

@@ -5,6 +5,7 @@
  * four points, a 64-byte hash, a type (u32: 0, or 1 for a beacon), and the size (u32) and bytes of its parameters.
  * Each parameter starts with a one-byte tag, and the tags ascend.
  */
+import { ITERATIONS_EXP_MAX } from '../../common/index.ts';
 import { readRange } from './binary-file.ts';
 import { SectionReader } from './container.ts';
 import { G1_BYTES, G2_BYTES } from './field-bytes.ts';
@@ -15,8 +16,6 @@ const HASH_BYTES = 64;
 const [NAME_TAG, ITERATIONS_TAG, BEACON_TAG] = [1, 2, 3];
 /** The length in UTF-16 code units to which names are truncated when a key is written, as in snarkjs. */
 export const NAME_CHARS_MAX = 64;
-/** The largest exponent that snarkjs can apply. */
-export const ITERATIONS_EXP_MAX = 63;
 
 /** Public randomness from which the factor of a contribution is derived. */
 export interface Beacon {

@@ -6,7 +6,13 @@
  * memory however the step ends. The arithmetic is not constant-time; see variable-base.ts.
  */
 import { randomBytes } from 'node:crypto';
-import { sha256, ZkraftError } from '../../../common/index.ts';
+import {
+  BEACON_BYTES_MAX,
+  ITERATIONS_EXP_MAX,
+  ITERATIONS_EXP_MIN,
+  sha256,
+  ZkraftError,
+} from '../../../common/index.ts';
 import {
   type GroupName,
   invertScalar,
@@ -22,7 +28,6 @@ import {
   type FileSource,
   g1ToMontgomery,
   g2ToMontgomery,
-  ITERATIONS_EXP_MAX,
   NAME_CHARS_MAX,
   readContributions,
   readG2Montgomery,
@@ -62,9 +67,6 @@ export interface ContributionResult extends Transcript {
   /** False if gamma is not 1, as in a development key. Such a key never verifies. */
   readonly isFromCeremony: boolean;
 }
-
-const BEACON_BYTES_MAX = 255;
-const ITERATIONS_EXP_MIN = 10;
 
 const invalid = (field: string, reason: string): ZkraftError =>
   new ZkraftError('invalid_input', `${field} ${reason}`, { field });
