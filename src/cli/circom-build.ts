@@ -52,8 +52,12 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
 export const DEVELOPMENT_KEYS =
   'these keys are for development only, because the machine that generated them could forge proofs; for production, use a key from a ceremony';
 
-export function warnOfPtau(terminal: Terminal, { ptau_file: file }: SetupStatus): void {
-  if (file === UNRECOGNIZED_PTAU) terminal.warn(`${UNRECOGNIZED_PTAU_RISK} See docs/guides/production-keys.md.`);
+export function warnOfPtau(
+  terminal: Terminal,
+  { ptau_file: file }: Pick<SetupStatus, 'ptau_file'>,
+  remedy = 'See docs/guides/production-keys.md.',
+): void {
+  if (file === UNRECOGNIZED_PTAU) terminal.warn(`${UNRECOGNIZED_PTAU_RISK} ${remedy}`);
 }
 
 /** The files of one circuit in a directory. */

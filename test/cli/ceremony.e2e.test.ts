@@ -43,7 +43,10 @@ describe('a ceremony', () => {
     assert.deepEqual(read('0.zkey'), read('expected.zkey'));
     assert.match(stdout, /Circuit hash:\n( ( [\da-f]{8}){4}\n){4}$/);
     assert.ok(stdout.replace(/\s/g, '').endsWith(toHex(circuitHash)));
-    assert.match(stderr, /Warning: pot\.ptau is not one of the public .* powersOfTau28_hez_final_08\.ptau/);
+    assert.match(
+      stderr,
+      /Warning: The powers-of-tau file is not one of the public .* powersOfTau28_hez_final_08\.ptau/,
+    );
   });
 
   it('verify lists the hashes that contribute and beacon printed, and warns of fewer than two secrets', async () => {

@@ -12,12 +12,13 @@ import {
   ZkraftError,
 } from '../../common/index.ts';
 import type { CeremonyOptions, Contribution, ContributionResult, Transcript } from '../../prover/index.ts';
+import { warnOfPtau } from '../circom-build.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseThreads } from '../inputs.ts';
 import { checkNewKey, runOnKey, THREADS_OPTION } from '../key-files.ts';
 import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from '../options.ts';
 import type { CommandContext } from '../run.ts';
-import type { Progress, Terminal } from '../terminal.ts';
+import type { Progress } from '../terminal.ts';
 
 const loadProver = () => import('../../prover/index.ts');
 
@@ -61,7 +62,7 @@ const init = defineCommand(
       { success: true, out, circuit_hash: toHex(result.circuitHash), ptau_file: ptauName ?? UNRECOGNIZED_PTAU },
       [`Wrote ${out}`, ...originLines(result, ptauName)],
     );
-    if (ptauName === undefined) await warnOfPtau(context.terminal, ptau, out);
+    warnOfPtau(context.terminal, { ptau_file: ptauName ?? UNRECOGNIZED_PTAU }, await ptauRemedy(out));
     context.terminal.note(
       `Anyone can forge proofs for this key until it has a contribution. Run zkraft ceremony contribute ${out} --out FILE --name NAME`,
     );
@@ -162,7 +163,7 @@ const verify = defineCommand(
         `The key verifies, with ${plural(secrets, 'secret contribution')} and ${plural(contributions.length - secrets, 'beacon')}.`,
       ],
     );
-    if (ptauName === undefined) await warnOfPtau(terminal, ptau, zkey);
+    warnOfPtau(terminal, { ptau_file: ptauName ?? UNRECOGNIZED_PTAU }, await ptauRemedy(zkey));
     if (secrets < 2) {
       const risk =
         secrets === 0
@@ -226,12 +227,10 @@ async function withOrigin<T>(
   }
 }
 
-async function warnOfPtau(terminal: Terminal, ptau: string, zkey: string): Promise<void> {
+async function ptauRemedy(zkey: string): Promise<string> {
   const { hermezFileFor, openFile, openZkey } = await loadProver();
   const { name, url } = hermezFileFor(openZkey(openFile(zkey, 'zkey')).header.domainSize);
-  terminal.warn(
-    `${ptau} is not one of the public Hermez powers-of-tau files, and whoever knows its secrets can forge proofs. Unless you trust its origin, start the ceremony from ${name} (${url})`,
-  );
+  return `Unless you trust its origin, start the ceremony from ${name} (${url})`;
 }
 
 /** Runs a step that adds a contribution to a key, and prints that contribution. */
