@@ -21,7 +21,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   }),
   benchmark({
     name: 'worker',
-    summary: "Measure this host's proofs per second, and choose a worker's threads and backend",
+    summary: "Measure this host's proofs per second, test its GPU, and choose a worker's threads and backend",
     options: OPTIONS.worker,
     settings: WORKER_SETTINGS,
     load: async () => (await import('./worker/index.ts')).worker,

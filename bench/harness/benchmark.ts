@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Client } from '../../src/client/index.ts';
-import { ZkraftError } from '../../src/common/index.ts';
+import { VERSION, ZkraftError } from '../../src/common/index.ts';
 import type { Config, SettingKey } from '../../src/config/index.ts';
 import { type OptionTable, parseFlags, type ValuesOf } from './flags.ts';
 import { describeMachine, loadWarnings, otherLoadPercent } from './machine.ts';
@@ -40,7 +40,8 @@ export interface Benchmark {
   readonly settings?: readonly SettingKey[];
   /**
    * Runs the benchmark. Calls `onReport` with any partial reports, and then with the whole report. Rejects with `usage`
-   * for an invalid flag, `cancelled` after the signal aborts, and `bench_failed` if a process fails or a result is wrong.
+   * for an invalid flag, `cancelled` after the signal aborts, and `bench_failed` if a process fails or a result is wrong,
+   * unless the report can list that among its `failures`.
    */
   run(
     flags: Readonly<Record<string, unknown>>,
@@ -68,6 +69,7 @@ export function benchmark<Table extends OptionTable>({ load, ...definition }: De
         const other_load_percent = Math.round(loads.reduce((sum, percent) => sum + percent) / loads.length);
         return {
           bench: definition.name,
+          version: VERSION,
           date,
           machine: { ...describeMachine(), other_load_percent },
           node: process.versions.node,

@@ -1,5 +1,5 @@
 /** Describes the machine of a run, and detects other work that distorts the figures. */
-import { arch, availableParallelism, cpus, platform, totalmem } from 'node:os';
+import { arch, availableParallelism, cpus, platform, release, totalmem } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readCgroupLimits } from '../../src/common/index.ts';
 import { formatNumber, type Report, type Result } from './report.ts';
@@ -19,6 +19,7 @@ export function describeMachine(): Report['machine'] {
     cores: Math.min(availableParallelism(), limits.cpus),
     memory_gb: Number((Math.min(totalmem(), limits.memoryBytes) / 2 ** 30).toFixed(1)),
     platform: `${platform()}-${arch()}`,
+    os_release: release(),
   };
 }
 

@@ -6,6 +6,7 @@ import {
   columnsOf,
   dateText,
   formatNumber,
+  gpuTexts,
   type Headline,
   headingOf,
   machineText,
@@ -155,9 +156,7 @@ ${beside === undefined ? '' : headlineHtml(beside)}
 ${command === undefined ? '' : `<section><h2>Recommended command</h2><pre>${html(command)}</pre></section>`}
 </div>
 ${results.map(resultHtml).join('\n')}
-<footer>${explanationsOf(report)
-    .map((note) => `<p>${html(note)}</p>`)
-    .join('\n')}</footer>
+<footer>${[...gpuTexts(report), ...explanationsOf(report)].map((note) => `<p>${html(note)}</p>`).join('\n')}</footer>
 <details><summary>JSON report</summary><pre>${html(JSON.stringify(report, null, 2))}</pre></details>
 </body>
 </html>

@@ -4,6 +4,7 @@ import {
   cautionsOf,
   columnsOf,
   dateText,
+  gpuTexts,
   headingOf,
   machineText,
   paramsText,
@@ -33,7 +34,7 @@ export function reportLines(report: Report): string[] {
   const { headline, beside, results, command } = report;
   const headlines = beside ? [headline, beside] : [headline];
   return separated([
-    paragraphs([`zkraft bench ${report.bench}, ${dateText(report)}`, machineText(report)]),
+    paragraphs([`zkraft bench ${report.bench}, ${dateText(report)}`, machineText(report), ...gpuTexts(report)]),
     ...results.map(resultLines),
     paragraphs(explanationsOf(report)),
     paragraphs(cautionsOf(report)),

@@ -49,6 +49,10 @@ export interface Findings {
   readonly notes: readonly string[];
   /** Reasons to doubt the results. */
   readonly warnings?: readonly string[];
+  /** What failed or gave an incorrect result. The report is still written, but the command exits with an error. */
+  readonly failures?: readonly string[];
+  /** Facts about the GPU and its driver, if the benchmark tested one. */
+  readonly gpu?: Params | undefined;
   /** What was replaced by a stand-in, if anything was. `asSimulated` sets this field. */
   readonly simulated?: string | undefined;
   /** The command line that the results recommend. */
@@ -57,6 +61,8 @@ export interface Findings {
 
 export interface Report extends Findings {
   readonly bench: string;
+  /** Version of zkraft. Some saved reports have none. */
+  readonly version?: string;
   /** Start of the run, in ISO 8601 and UTC. Some saved reports have none. */
   readonly date?: string;
   /** The hardware. Host and user names are deliberately omitted. */
@@ -65,6 +71,8 @@ export interface Report extends Findings {
     readonly cores: number;
     readonly memory_gb: number;
     readonly platform: string;
+    /** Release of the operating system's kernel. */
+    readonly os_release?: string;
     /** Mean share of the CPUs that other processes used before, between and after the steps. */
     readonly other_load_percent?: number;
   };
@@ -90,6 +98,7 @@ const TITLES: Readonly<Record<string, string>> = {
   ratio_wall: 'Time ratio',
   ratio_cpu: 'CPU ratio',
   wal_bytes: 'WAL',
+  gpu_share_percent: 'GPU share',
   warm_task_speedup: 'Speedup',
   first_call_speedup: 'Speedup',
 };
@@ -102,9 +111,10 @@ export const headingOf = (title: string, simulated = false): string =>
   `${capitalized(title)}${simulated ? ' [simulated]' : ''}`;
 
 /** Returns what a reader must know before using the figures. */
-export const cautionsOf = ({ simulated, warnings = [] }: Findings): string[] => [
+export const cautionsOf = ({ simulated, warnings = [], failures = [] }: Findings): string[] => [
   ...(simulated === undefined ? [] : [`Simulated: ${simulated}`]),
   ...warnings.map((warning) => `Warning: ${warning}`),
+  ...failures.map((failure) => `FAILED: ${failure}`),
 ];
 
 export const formatNumber = (value: number): string =>
@@ -163,6 +173,9 @@ export const paramsText = (params: Params): string =>
 
 export const machineText = ({ machine, node }: Report): string =>
   `${machine.cpu}, ${plural(machine.cores, 'core')}, ${machine.memory_gb} GiB, ${machine.platform}, Node ${node}`;
+
+/** Returns a line about the GPU, if the report has one. */
+export const gpuTexts = ({ gpu }: Report): string[] => (gpu === undefined ? [] : [`GPU: ${paramsText(gpu)}`]);
 
 export const dateText = ({ date }: Report): string =>
   date === undefined ? 'date not recorded' : `${date.slice(0, 10)} ${date.slice(11, 16)} UTC`;

@@ -1,70 +1,86 @@
 /**
- * `zkraft bench worker`: the throughput, latency and memory of this host as a worker. A step measures one circuit,
- * backend and number of threads, in a new process. docs/guides/bench.md describes the method.
+ * `zkraft bench worker`: the throughput, latency and memory of this host as a worker, and the correctness of its GPU.
+ * docs/guides/bench.md describes the method.
  */
 import { readFile } from 'node:fs/promises';
-import { ZkraftError } from '../../src/common/index.ts';
+import { homedir } from 'node:os';
+import { messageOf, ZkraftError } from '../../src/common/index.ts';
 import { type Config, flagOf } from '../../src/config/index.ts';
 import { type CircuitManifest, describeBackends, type WitnessLimits, witnessBytesMax } from '../../src/prover/index.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { readBudget } from '../../src/worker/index.ts';
 import type { CircuitPaths } from '../circuits/files.ts';
-import { checkProofs } from '../circuits/measure.ts';
 import { selectedCircuits } from '../circuits/selection.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
-import { Child } from '../harness/child.ts';
 import { names } from '../harness/flags.ts';
+import { describeMachine } from '../harness/machine.ts';
 import type { Findings } from '../harness/report.ts';
-import { significant } from '../harness/statistics.ts';
 import { type Options, WORKER_SETTINGS } from '../options.ts';
-import type { ProverMethods, ProverRequest } from './prover-process.ts';
-import { type CircuitSteps, nameOf, type Setup, type Step, workerFindings } from './report.ts';
+import { examineGpu } from './gpu.ts';
+import { type CircuitSteps, nameOf, type Setup, type Step, withoutPaths, workerFindings } from './report.ts';
+import { measureSteps } from './steps.ts';
 
 /** The length of the deadline does not affect the cost of enforcing it. */
 const WITNESS_TIMEOUT_MS = 10 * 60_000;
-/** Duration of the warm-up, and of the single tasks, as a part of `--seconds`. */
-const SHORT_PHASE = 0.4;
 /** snarkjs is about ten times as slow as `wasm`, so by default it runs only if `wasm` reaches this rate per thread. */
 const SNARKJS_PROOFS_PER_S_MIN = 1;
+/** Two provers and a GPU process, each about as large as one prover, run together in a comparison. */
+const COMPARISON_PROCESSES = 3;
 
 export async function worker(options: Options<'worker'>, context: BenchContext): Promise<Findings> {
   const { config, signal } = context;
   const { threads = threadCounts(readBudget().concurrency), seconds } = options;
-  const described = await describeBackends({
-    gpuAdapter: config.get('zkp.gpu_adapter'),
-    command: config.get('zkp.command'),
-  });
-  const { setups, notes } = planSteps(described, options.backends, threads);
+  const gpuAdapter = config.get('zkp.gpu_adapter');
+  const described = await describeBackends({ gpuAdapter, command: config.get('zkp.command') });
+  const { setups, notes, device } = planSteps(described, options.backends, threads);
   const changed = WORKER_SETTINGS.filter((key) => config.sourceOf(key) !== 'default');
-  if (changed.length > 0) notes.push(`Give the worker the same ${changed.join(', ')} as this run.`);
   const flags = Object.fromEntries(changed.map((key) => [flagOf(key), config.get(key)]));
+  // The program's paths can be private, so they stay out of the report.
+  const { 'zkp-command': program, ...publicFlags } = flags;
+  if (program !== undefined) notes.push('With backend command, give the worker the same zkp.command as this run.');
   const memory_limit_mb = config.get('worker.memory_mb');
 
   const circuits: CircuitSteps[] = [];
-  const warnings: string[] = [];
+  const [warnings, failures] = [new Set<string>(), new Set<string>()];
+  const onWarning = (message: string): void => void warnings.add(message);
+  const gpu: Record<string, string | number> | undefined = device === undefined ? undefined : { adapter: device };
   const findings = (): Findings => {
-    const found = workerFindings(circuits);
-    return { ...found, notes: [...found.notes, ...notes], warnings };
+    const found = workerFindings(circuits, { flags: publicFlags, isGpuEmulated: isEmulated(device) });
+    const known = [options.zkey, options.wasm, options.input, options['cache-dir'], context.dataDir, homedir()];
+    const shown = (texts: Set<string>): string[] => [...texts].map((text) => withoutPaths(text, known));
+    return { ...found, gpu, notes: [...found.notes, ...notes], warnings: shown(warnings), failures: shown(failures) };
   };
+
+  if (gpu !== undefined) {
+    context.onProgress(0, "testing the GPU's arithmetic");
+    await examineGpu({ signal, onWarning, adapter: gpuAdapter || undefined }, gpu).catch((cause: unknown) => {
+      signal.throwIfAborted();
+      failures.add(`the test of the GPU failed: ${messageOf(cause)}`);
+    });
+  }
+  const unusable = failures.size > 0 ? ['webgpu'] : [];
   for await (const { paths, facts, part } of selectedCircuits(options, ['merkle-20'], context)) {
-    const request = { flags, paths, witnessLimits: await witnessLimitsOf(paths, config) };
+    const witnessLimits = await witnessLimitsOf(paths, config);
+    const request = { flags, paths, witnessLimits, durationMs: 1_000 * seconds, onWarning };
     const steps: Step[] = [];
     circuits.push({ params: { ...facts, seconds, ...(memory_limit_mb > 0 && { memory_limit_mb }) }, steps });
-    const dropped = new Set<string>();
+    const dropped = new Set(unusable);
     for (const [i, setup] of setups.entries()) {
-      if (dropped.has(setup.backend)) continue;
-      const isOptional = options.backends === undefined && setup.backend !== 'wasm';
+      const { backend } = setup;
       const isSlow = (steps[0]?.figures.proofs_per_s ?? 0) < SNARKJS_PROOFS_PER_S_MIN * setup.threads;
-      if (isOptional && setup.backend === 'snarkjs' && isSlow) continue;
+      if (dropped.has(backend) || (backend === 'snarkjs' && isSlow && options.backends === undefined)) continue;
       try {
-        steps.push(await measureStep(setup, request, 1_000 * seconds, partOf(part, i, setups.length)));
+        const rival = rivalOf(setup, steps);
+        const measured = await measureSteps(rival ? [rival, setup] : [setup], request, partOf(part, i, setups.length));
+        if (rival) steps[steps.indexOf(rival)] = measured.shift() as Step;
+        steps.push(...measured);
       } catch (cause) {
         const { code, message, field } = ZkraftError.from(cause);
         const text = `${facts.circuit} failed with ${nameOf(setup)}: ${message}`;
-        if (!isOptional || signal.aborted) throw new ZkraftError(code, text, { field, cause });
-        warnings.push(text);
-        dropped.add(setup.backend);
-        steps.splice(0, steps.length, ...steps.filter(({ backend }) => backend !== setup.backend));
+        steps.splice(0, steps.length, ...steps.filter((step) => step.backend !== backend));
+        if (steps.length === 0 || signal.aborted) throw new ZkraftError(code, text, { field, cause });
+        failures.add(text);
+        dropped.add(backend);
       }
       // An interrupted run has not compared all setups, so its report recommends none.
       const headline = { subject: 'unfinished run', figure: 'no recommendation' };
@@ -74,37 +90,57 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   return findings();
 }
 
+/** Returns the `wasm` step to repeat in turns with a setup that shares the GPU, if the memory suffices for both. */
+function rivalOf({ backend, threads, forceGpu }: Setup, steps: readonly Step[]): Step | undefined {
+  if (backend !== 'webgpu' || forceGpu) return undefined;
+  const roomMb = (1_024 * describeMachine().memory_gb) / COMPARISON_PROCESSES;
+  return steps.find(
+    (step) => step.backend === 'wasm' && step.threads === threads && (step.figures.peak_rss_mb ?? 0) < roomMb,
+  );
+}
+
+const isEmulated = (device = ''): boolean => device.endsWith(', software');
+
 /** Returns 1 and the quarters of `most`, so that a large host needs no more steps than one with eight cores. */
 export const threadCounts = (most: number): number[] => [
   ...new Set([1, ...[1, 2, 3, 4].map((quarters) => Math.ceil((most * quarters) / 4))]),
 ];
 
 /**
- * Returns the setups to measure, and notes that say what is left out. Throws `usage` or `backend_unavailable` if a
- * backend in `requested`, the value of `--backends`, is unknown or cannot run.
+ * Returns the setups to measure, notes that say what is left out, and the GPU's name if a setup uses it. Throws `usage`
+ * or `backend_unavailable` if a backend in `requested`, the value of `--backends`, is unknown or cannot run.
  */
 export function planSteps(
   described: Awaited<ReturnType<typeof describeBackends>>,
   requested: string | undefined,
   counts: readonly number[],
-): { setups: Setup[]; notes: string[] } {
+): { setups: Setup[]; notes: string[]; device: string | undefined } {
   const selected = requested && names(described.map(({ name }) => name))(requested, 'backends');
   const notes: string[] = [];
-  const setups = described.flatMap(({ name: backend, available, detail }) => {
+  let device: string | undefined;
+  const setups = described.flatMap(({ name: backend, available, detail }): Setup[] => {
     const all = counts.map((threads) => ({ backend, threads }));
-    const [device = ''] = detail.split(';');
-    if (selected && !selected.includes(backend)) return [];
-    if (!available) {
+    if (selected && !selected.includes(backend)) {
+      // The GPU is always compared with the CPU.
+      return backend === 'wasm' && selected.includes('webgpu') ? all.slice(-1) : [];
+    }
+    // A driver that crashes belongs in the report, to which the test of the GPU adds it.
+    if (!available && !detail.startsWith('the GPU process died')) {
       const message = `${backend} is not available: ${detail}`;
       if (selected) throw new ZkraftError('backend_unavailable', message, { field: 'backends' });
       notes.push(`Backend ${backend} is not available; zkraft info gives the reason.`);
       return [];
     }
-    if (!selected && device.endsWith(', software')) {
-      notes.push(
-        `Backend ${backend} is left out, because its adapter only emulates a GPU. To measure it, add --backends wasm,${backend}.`,
-      );
-      return [];
+    if (backend === 'webgpu') {
+      const [name] = available ? detail.split(';') : ['unknown'];
+      if (!selected && isEmulated(name)) {
+        notes.push(
+          'Backend webgpu is left out, because its adapter only emulates a GPU. To measure it, add --backends wasm,webgpu.',
+        );
+        return [];
+      }
+      device = name;
+      return all.slice(-1).flatMap((setup) => [{ ...setup, forceGpu: true }, setup]);
     }
     if (!selected && backend === 'snarkjs') {
       notes.push(
@@ -112,11 +148,10 @@ export function planSteps(
       );
       return all.slice(0, 1);
     }
-    if (backend === 'webgpu') notes.push(`Backend webgpu uses ${device}. The memory excludes the GPU and its process.`);
     if (backend === 'command') notes.push("The memory of backend command excludes the program's own.");
     return all;
   });
-  return { setups, notes };
+  return { setups, notes, device };
 }
 
 /** Returns the limits of the calculator, with the memory that it would get if it were registered with this input. */
@@ -127,38 +162,4 @@ async function witnessLimitsOf(paths: CircuitPaths, config: Config): Promise<Wit
   const cost = { witnessBytes: calculator.memoryBytes, measured: true };
   const memoryBytes = witnessBytesMax({ circuitType: 'custom' } as CircuitManifest, cost);
   return memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: WITNESS_TIMEOUT_MS };
-}
-
-async function measureStep(
-  setup: Setup,
-  request: ProverRequest,
-  durationMs: number,
-  { signal, onProgress, workDir }: BenchContext,
-): Promise<Step> {
-  const { backend, threads } = setup;
-  const name = nameOf(setup);
-  const script = new URL('./prover-process.js', import.meta.url);
-  const child = new Child<ProverMethods>({ name: "the prover's process", script, signal });
-  const run = async (fraction: number, stage: string, atOnce: number, part: number) => {
-    onProgress(fraction, `${name}, ${stage}`);
-    return { name, ...(await child.call('run', { atOnce, durationMs: part * durationMs })) };
-  };
-  try {
-    onProgress(0, `${name}, loading the key`);
-    const flags = { ...request.flags, 'zkp-backend': backend, 'worker-concurrency': threads, 'data-dir': workDir };
-    await child.call('start', { ...request, flags });
-    await run(0.2, 'warming up', threads, SHORT_PHASE);
-    const loaded = await run(0.4, 'backlog', threads, 1);
-    const alone = threads === 1 ? loaded : await run(0.8, 'single tasks', 1, SHORT_PHASE);
-    await checkProofs(request.paths, [loaded, alone]);
-    const figures = {
-      proofs_per_s: significant(loaded.perSecond),
-      loaded_ms: significant(loaded.medianMs),
-      alone_ms: significant(alone.medianMs),
-      peak_rss_mb: Math.round(alone.peakRssMb),
-    };
-    return { ...setup, figures };
-  } finally {
-    await child.close();
-  }
 }

@@ -6,9 +6,9 @@ import { createWorkerProver } from '../../src/launch/worker.ts';
 import { circuitFromFiles, type ProveResult, type Prover, type WitnessLimits } from '../../src/prover/index.ts';
 import type { CircuitPaths } from '../circuits/files.ts';
 import { failure } from '../harness/benchmark.ts';
-import { serve } from '../harness/child.ts';
+import { notify, serve } from '../harness/child.ts';
 import { ownPeakRssMb } from '../harness/external-process.ts';
-import { type Backlog, runBacklog } from './backlog.ts';
+import { type Backlog, keepBusy, runBacklog } from './backlog.ts';
 
 export interface ProverRequest {
   /** The worker's settings, by the names of their flags. */
@@ -17,28 +17,57 @@ export interface ProverRequest {
   readonly witnessLimits: WitnessLimits | undefined;
 }
 
+/** Number of recent proofs of each backend that are kept for an independent verification. */
+const PROOFS_KEPT = 4;
+/** A warning about the GPU means that it failed, unless it only passes on a line of the driver's output. */
+const GPU_FAILURE = /^(?!GPU process: ).*\bGPU\b/;
+
 let prover: Prover;
-let prove: () => Promise<void>;
-let last: ProveResult;
+let run: () => Promise<string>;
+const slots = (): number => prover.slots;
+const recent = new Map<string, ProveResult[]>();
 
 const methods = {
-  async start({ flags, paths: { zkey, wasm, input }, witnessLimits }: ProverRequest): Promise<void> {
-    const logger = createLogger({ level: 'warn', format: 'console', output: 'stderr' });
-    prover = await createWorkerProver(loadConfig({ flags }), logger);
+  /** Sends each warning of the prover as a notification. A GPU failure, which the prover survives, fails a later call. */
+  async start({ flags, paths, witnessLimits, forceGpu }: ProverRequest & { forceGpu: boolean }): Promise<void> {
+    let gpuFailure: string | undefined;
+    const warn = (message: string): void => {
+      if (GPU_FAILURE.test(message)) gpuFailure ??= message;
+      else notify(message);
+    };
+    const logger = Object.assign(createLogger({ level: 'warn', format: 'json', output: 'stderr' }), { warn });
+    prover = await createWorkerProver(loadConfig({ flags }), logger, undefined, { forceGpu });
     // The proofs are discarded, so a development key is harmless.
-    const circuit = await circuitFromFiles({ zkey, wasm, allowInsecureKey: true });
-    const signals = JSON.parse(await readFile(input, 'utf8'));
+    const circuit = await circuitFromFiles({ zkey: paths.zkey, wasm: paths.wasm, allowInsecureKey: true });
+    const signals = JSON.parse(await readFile(paths.input, 'utf8'));
     await prover.warm(circuit, { witnessLimits });
-    prove = async () => {
-      last = await prover.prove(circuit, signals, { witnessLimits, timeoutMs: Number.POSITIVE_INFINITY });
-      if (last.backend !== prover.backend)
-        throw failure('the GPU failed and the CPU took over; run zkraft info --gpu-test');
+    run = async () => {
+      const result = await prover.prove(circuit, signals, { witnessLimits, timeoutMs: Number.POSITIVE_INFINITY });
+      const { backend } = result;
+      if (gpuFailure !== undefined) throw failure(gpuFailure);
+      if (forceGpu && backend !== 'webgpu') throw failure('the GPU failed, and the CPU took over');
+      recent.set(backend, [result, ...(recent.get(backend) ?? [])].slice(0, PROOFS_KEPT));
+      return backend;
     };
   },
-  async run(backlog: Backlog) {
-    const timing = await runBacklog(prove, backlog);
-    return { ...timing, peakRssMb: ownPeakRssMb(), proof: last.proof, publicSignals: last.publicSignals };
+  /** Runs a backlog, which makes the prover load the key on the GPU, until a proof comes from there. */
+  async awaitGpu(timeoutMs: number): Promise<void> {
+    const deadlineMs = performance.now() + timeoutMs;
+    await keepBusy({ run, slots }, ({ backend, endMs }) => backend === 'webgpu' || endMs > deadlineMs);
+    if (!recent.has('webgpu')) throw failure(`the GPU proved nothing within ${timeoutMs / 1_000} s`);
   },
+  backlog: (backlog: Backlog) => runBacklog({ run, slots }, backlog),
+  /** Returns the times of tasks that run one after another. */
+  async alone(durationMs: number): Promise<number[]> {
+    const timesMs: number[] = [];
+    const deadlineMs = performance.now() + durationMs;
+    await keepBusy({ run, slots: () => 1 }, ({ startMs, endMs }) => {
+      timesMs.push(endMs - startMs);
+      return endMs >= deadlineMs;
+    });
+    return timesMs;
+  },
+  state: () => ({ slots: slots(), peakRssMb: ownPeakRssMb(), results: [...recent.values()].flat() }),
   close: () => prover.close(),
 };
 export type ProverMethods = typeof methods;

@@ -1,11 +1,14 @@
 /** Turns the steps of `zkraft bench worker` into one table for each circuit, and a recommendation. */
 import { plural } from '../../src/common/index.ts';
-import { type Figures, type Findings, formatNumber, type Params } from '../harness/report.ts';
+import { type Figures, type Findings, formatNumber, type Headline, type Params } from '../harness/report.ts';
+import { significant } from '../harness/statistics.ts';
 
-/** The two settings that the benchmark varies. */
+/** The settings that the benchmark varies. */
 export interface Setup {
   readonly backend: string;
   readonly threads: number;
+  /** True if the GPU proves everything. A worker has no such setting. */
+  readonly forceGpu?: boolean;
 }
 
 export interface Step extends Setup {
@@ -19,44 +22,101 @@ export interface CircuitSteps {
 
 /** More threads cost memory, so a smaller gain than this does not justify them. */
 const TOLERANCE_PERCENT = 5;
+/** A smaller gain than this can be noise, and does not justify depending on a GPU driver. */
+const GPU_GAIN_PERCENT = 10;
 
 const NOTES = [
-  'Proofs/s, Loaded: the rate, and the median time of a task, with one task in progress for each thread. Alone: the time of a task on an idle worker.',
+  'Proofs/s, Loaded: the rate, and the median time of a task, under an endless backlog. Alone: the time of a task on an idle worker.',
   'A task is a witness, its proof and the verification, for a registered circuit whose key is loaded. Batches of similar inputs and built-in circuits can be faster. The network is not included.',
   `The recommendation has the fewest threads within ${TOLERANCE_PERCENT}% of the best rate. On a host that has not joined a network, add --join TOKEN.`,
 ];
+const GPU_NOTES = [
+  'GPU alone: the GPU gets every proof, and the threads only compute witnesses, blind and verify. webgpu: the GPU and the threads share the proofs, as on a worker.',
+  "Speedup: the rate over that of wasm with the same threads. GPU share: the GPU's part of the proofs. Slots: the number of tasks in progress. The memory excludes the GPU and its process.",
+  `snarkjs accepted the last proofs from the GPU. webgpu is recommended only on hardware, and if it gains at least ${GPU_GAIN_PERCENT}%.`,
+];
 
-export const nameOf = ({ backend, threads }: Setup): string => `${backend}, ${plural(threads, 'thread')}`;
+const seriesOf = ({ backend, forceGpu }: Setup): string => (forceGpu ? 'GPU alone' : backend);
+export const nameOf = (setup: Setup): string => `${seriesOf(setup)}, ${plural(setup.threads, 'thread')}`;
 
-/** Builds the findings. Every circuit must have a step. */
-export function workerFindings(circuits: readonly CircuitSteps[]): Findings {
-  const { params, steps } = circuits[0] as CircuitSteps;
+const rateOf = (setup: Setup, { steps }: CircuitSteps): number =>
+  steps.find((step) => nameOf(step) === nameOf(setup))?.figures.proofs_per_s ?? 0;
+
+function speedupOf({ backend, threads, figures }: Step, circuit: CircuitSteps): number | undefined {
+  const cpuRate = rateOf({ backend: 'wasm', threads }, circuit);
+  return backend === 'webgpu' && cpuRate > 0 ? significant(figures.proofs_per_s / cpuRate, 3) : undefined;
+}
+
+/** Compares the GPU and the threads together with the threads alone, if both were measured. */
+function gpuHeadline(circuit: CircuitSteps): Headline | undefined {
+  const shared = circuit.steps.find((step) => seriesOf(step) === 'webgpu');
+  const speedup = shared && speedupOf(shared, circuit);
+  if (speedup === undefined) return undefined;
+  const share = significant(shared?.figures.gpu_share_percent ?? 0, 2);
+  return {
+    subject: 'the GPU and the CPU together',
+    figure: `${speedup} times the CPU's rate, with ${share}% of the proofs from the GPU and ${significant(100 - share)}% from the CPU`,
+  };
+}
+
+const shellWord = (text: string): string => (/^[\w.-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
+
+export interface Conditions {
+  /** The settings of the run that a worker needs too, by the names of their flags. */
+  readonly flags?: Readonly<Record<string, unknown>>;
+  readonly isGpuEmulated?: boolean;
+}
+
+/** Builds the findings. Every circuit must have a step that does not use the GPU. */
+export function workerFindings(
+  circuits: readonly CircuitSteps[],
+  { flags = {}, isGpuEmulated = false }: Conditions = {},
+): Findings {
+  const first = circuits[0] as CircuitSteps;
   // The geometric mean gives slow and fast circuits the same weight. A setup that lacks a circuit scores 0.
   const scoreOf = (setup: Setup): number =>
-    circuits.reduce((product, circuit) => {
-      const rate = circuit.steps.find((step) => nameOf(step) === nameOf(setup))?.figures.proofs_per_s ?? 0;
-      return product * rate ** (1 / circuits.length);
-    }, 1);
+    circuits.reduce((product, circuit) => product * rateOf(setup, circuit) ** (1 / circuits.length), 1);
+  const onCpu = first.steps.filter(({ backend }) => backend !== 'webgpu');
+  const worthGpu = Math.max(...onCpu.map(scoreOf)) * (1 + GPU_GAIN_PERCENT / 100);
+  const onGpu = first.steps.filter((step) => seriesOf(step) === 'webgpu' && scoreOf(step) >= worthGpu);
+  const steps = isGpuEmulated ? onCpu : [...onCpu, ...onGpu];
   const enough = Math.max(...steps.map(scoreOf)) * (1 - TOLERANCE_PERCENT / 100);
   const best = steps
     .filter((step) => scoreOf(step) >= enough)
     .sort((a, b) => a.threads - b.threads || scoreOf(b) - scoreOf(a))[0] as Step;
+  const settings = Object.entries(flags).map(([flag, value]) => ` --${flag}=${shellWord(String(value))}`);
+  const hasGpuRows = circuits.some((circuit) => circuit.steps.some(({ backend }) => backend === 'webgpu'));
   return {
     headline: {
-      subject: `throughput of ${params.circuit} with the recommended command`,
+      subject: `throughput of ${first.params.circuit} with the recommended command`,
       figure: `${formatNumber(best.figures.proofs_per_s)} proofs/s`,
     },
+    beside: gpuHeadline(first),
     results: circuits.map((circuit) => ({
       title: `a worker that proves ${circuit.params.circuit}`,
       params: circuit.params,
       axis: 'threads',
-      rows: circuit.steps.map((step) => ({
-        name: nameOf(step),
-        series: step.backend,
-        figures: { ...step.figures, threads: step.threads },
-      })),
+      rows: circuit.steps.map((step) => {
+        const { proofs_per_s, gpu_share_percent, ...others } = step.figures;
+        const speedup = speedupOf(step, circuit);
+        return {
+          name: nameOf(step),
+          series: seriesOf(step),
+          figures: { proofs_per_s, speedup, gpu_share_percent, ...others, threads: step.threads },
+        };
+      }),
     })),
-    notes: NOTES,
-    command: `zkraft worker --threads ${best.threads} --backend ${best.backend}`,
+    notes: hasGpuRows ? [...NOTES, ...GPU_NOTES] : NOTES,
+    command: `zkraft worker --threads ${best.threads} --backend ${best.backend}${settings.join('')}`,
   };
+}
+
+/**
+ * Removes the absolute paths from a message, because they can name the user or a project. Those of the system's devices
+ * and libraries stay. `known` lists paths that may contain spaces.
+ */
+export function withoutPaths(message: string, known: readonly (string | undefined)[]): string {
+  return known
+    .reduce<string>((text, path = '') => (path.includes(' ') ? text.replaceAll(path, '/path') : text), message)
+    .replace(/(?<![\w.)])(?!\/(dev|usr)\/)(file:|[A-Z]:)?[/\\][^\s'"():;,]+/g, 'PATH');
 }

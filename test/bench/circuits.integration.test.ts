@@ -6,6 +6,7 @@ import { pathsIn } from '../../bench/circuits/files.ts';
 import { deriveFiles } from '../../bench/circuits/fixtures.ts';
 import { measureCircuit } from '../../bench/circuits/measure.ts';
 import { parseFlags } from '../../bench/harness/flags.ts';
+import type { Report } from '../../bench/index.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
@@ -82,16 +83,19 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
       assert.match(stderr, /circuit failed with wasm, 1 thread: .*memory/);
     });
 
-    it('bench worker warns of a backend that writes wrong proofs, and fails if that backend was requested', async () => {
+    it('bench worker reports a backend that writes wrong proofs as a failure, without its path', async () => {
       const command = `${fakeRapidsnark(writesProof(16))},{zkey},{wtns},{proof},{public}`;
-      const args = [...worker, '--threads', '1', '--zkp-command', command];
-      const report = await benchReport(...args);
-      assert.match(`${report.warnings}`, /failed with command, 1 thread/);
+      const args = ['bench', ...worker, '--threads', '1', '--zkp-command', command, '--json'];
+      const { code, stdout } = await zkraft(args);
+      const report: Report = JSON.parse(stdout);
+      assert.equal(code, 1);
+      assert.match(`${report.failures}`, /failed with command, 1 thread/);
+      assert.ok(!stdout.includes(directory));
       assert.deepEqual(
         rowsOf(report, /worker/).filter(({ series }) => series === 'command'),
         [],
       );
-      assert.notEqual((await zkraft(['bench', ...args, '--backends', 'command'])).code, 0);
+      assert.equal((await zkraft([...args, '--backends', 'command'])).json().success, false);
     });
 
     it('bench circuits reports every measurement of every prover for a circuit given with --zkey, --wasm and --input', async () => {

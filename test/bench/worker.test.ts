@@ -4,16 +4,16 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Report, reportHtml, reportLines } from '../../bench/index.ts';
 import { runBacklog } from '../../bench/worker/backlog.ts';
 import { planSteps, threadCounts } from '../../bench/worker/index.ts';
-import { type CircuitSteps, nameOf, workerFindings } from '../../bench/worker/report.ts';
+import { type CircuitSteps, nameOf, withoutPaths, workerFindings } from '../../bench/worker/report.ts';
 
-/** Returns a circuit with the given proofs per second, by backend and threads. */
+/** Returns a circuit with the given proofs per second, by backend and threads. `forced` is the GPU alone. */
 const circuit = (rates: Record<string, Record<number, number>>): CircuitSteps => ({
   params: { circuit: 'c' },
   steps: Object.entries(rates).flatMap(([backend, byThreads]) =>
     Object.entries(byThreads).map(([threads, proofs_per_s]) => ({
-      backend,
+      ...(backend === 'forced' ? { backend: 'webgpu', forceGpu: true } : { backend }),
       threads: Number(threads),
-      figures: { proofs_per_s },
+      figures: { proofs_per_s, ...(backend === 'webgpu' && { gpu_share_percent: 62.4 }) },
     })),
   ),
 });
@@ -25,11 +25,11 @@ it('a host of any size gets at most five thread counts, from one to all', () => 
   );
 });
 
-it('the default steps include a hardware GPU, but no software GPU and only one step of snarkjs', () => {
+it('the default steps include two of a hardware GPU, but no software GPU and only one step of snarkjs', () => {
   const plan = (gpu: string, requested?: string) => {
     const described = [
       { name: 'wasm', available: true, detail: '' },
-      { name: 'webgpu', available: true, detail: `${gpu}; used only on request` },
+      { name: 'webgpu', available: !gpu.includes('died'), detail: `${gpu}; used only on request` },
       { name: 'snarkjs', available: true, detail: '' },
       { name: 'command', available: false, detail: 'set zkp.command' },
     ] as const;
@@ -38,41 +38,114 @@ it('the default steps include a hardware GPU, but no software GPU and only one s
       .join('; ')
       .replaceAll(/,| threads?/g, '');
   };
-  assert.equal(plan('Radeon'), 'wasm 1; wasm 8; webgpu 1; webgpu 8; snarkjs 1');
+  for (const gpu of ['Radeon', 'the GPU process died: SIGSEGV'])
+    assert.equal(plan(gpu), 'wasm 1; wasm 8; GPU alone 8; webgpu 8; snarkjs 1');
   assert.equal(plan('llvmpipe, software'), 'wasm 1; wasm 8; snarkjs 1');
-  assert.equal(plan('llvmpipe, software', 'webgpu,snarkjs'), 'webgpu 1; webgpu 8; snarkjs 1; snarkjs 8');
+  assert.equal(plan('llvmpipe, software', 'webgpu,snarkjs'), 'wasm 8; GPU alone 8; webgpu 8; snarkjs 1; snarkjs 8');
   assert.throws(() => plan('', 'command'), { code: 'backend_unavailable', message: /set zkp.command/ });
   assert.throws(() => plan('', 'cuda'), { code: 'usage', field: 'backends' });
 });
 
-it('a backlog of short or long proofs ends with the first whole round after its duration', async (t) => {
+it('a backlog gives the steady rate of each backend, with short, long, merged and queued proofs', async (t) => {
   let nowMs = 0;
   t.mock.method(performance, 'now', () => nowMs);
-  const simulate = async (atOnce: number, msOf: (proof: number) => number) => {
+  /** `next` gives the backend and the end of a task, from the backends of the tasks in progress. Returns the rates. */
+  const simulate = async (slots: () => number, next: (busy: string[]) => [string, number]) => {
     nowMs = 0;
-    let proofs = 0;
-    const running: { endMs: number; resolve(): void }[] = [];
-    const prove = () => new Promise<void>((resolve) => running.push({ endMs: nowMs + msOf(proofs++), resolve }));
-    const result = runBacklog(prove, { atOnce, durationMs: 5_000 });
+    const running: { backend: string; endMs: number; resolve(backend: string): void }[] = [];
+    const run = () =>
+      new Promise<string>((resolve) => {
+        const [backend, endMs] = next(running.map((task) => task.backend));
+        running.push({ backend, endMs, resolve });
+      });
+    const result = runBacklog({ run, slots }, { warmUpMs: 2_000, durationMs: 5_000 });
     while (running.length > 0) {
-      const next = running.sort((a, b) => a.endMs - b.endMs).shift();
-      nowMs = next?.endMs ?? 0;
-      next?.resolve();
+      const task = running.sort((a, b) => a.endMs - b.endMs).shift();
+      nowMs = task?.endMs ?? 0;
+      task?.resolve(task.backend);
       await nextTurn();
     }
-    return { proofs, ...(await result) };
+    const { proofs, durationMs } = await result;
+    assert.ok(durationMs >= 5_000);
+    return Object.entries(proofs)
+      .map(([backend, count]) => `${backend} ${Number(((1_000 * count) / durationMs).toPrecision(3))}`)
+      .sort()
+      .join();
   };
-  assert.deepEqual(await simulate(2, () => 100), { proofs: 100, perSecond: 20, medianMs: 100 });
-  assert.deepEqual(await simulate(128, () => 32_000), { proofs: 128, perSecond: 4, medianMs: 32_000 });
-  assert.deepEqual(await simulate(10, (i) => (i === 0 ? 4_999 : 5_000)), { proofs: 20, perSecond: 2, medianMs: 5_000 });
+  const threads = (count: number, ms: number) =>
+    simulate(
+      () => count,
+      () => ['cpu', nowMs + ms],
+    );
+  assert.equal(await threads(2, 100), 'cpu 20');
+  assert.equal(await threads(128, 32_000), 'cpu 4');
+  assert.ok(nowMs <= 3 * 32_000);
+
+  // A device proves one task after another. Those that met the empty queue are faster, and must not count.
+  const queued = (busy: string[]): [string, number] => ['gpu', nowMs + (busy.length + 1) * 10_000];
+  assert.equal(await simulate(() => 4, queued), 'gpu 0.1');
+
+  // After 1 s, the prover asks for more slots, for a GPU that ends a call every `callMs`.
+  const shared = (callMs: number, merged: number) =>
+    simulate(
+      () => (nowMs < 1_000 ? 2 : 2 + merged),
+      (busy) =>
+        busy.filter((backend) => backend === 'cpu').length < 2
+          ? ['cpu', nowMs + 100]
+          : ['gpu', nowMs + callMs - ((nowMs - 1_000) % callMs)],
+    );
+  assert.equal(await shared(700, 70), 'cpu 20,gpu 100');
+  assert.equal(await shared(20_000, 1), 'cpu 20,gpu 0.05');
 });
 
-it('the recommendation has the fewest threads near the best rate, and suits all circuits', () => {
-  const flags = (...circuits: CircuitSteps[]) => workerFindings(circuits).command?.replace('zkraft worker ', '');
-  assert.equal(flags(circuit({ wasm: { 1: 2, 64: 97, 96: 100, 128: 80 } })), '--threads 64 --backend wasm');
-  const small = circuit({ wasm: { 1: 100, 8: 90 }, webgpu: { 1: 103, 8: 104 } });
-  assert.equal(flags(small), '--threads 1 --backend webgpu');
-  assert.equal(flags(small, circuit({ wasm: { 1: 0.1, 8: 0.7 } })), '--threads 8 --backend wasm');
+it('a backlog rejects with the first error, and starts no further task', async () => {
+  let started = 0;
+  const run = async () => {
+    const number = ++started;
+    await nextTurn();
+    if (number === 3) throw new Error('broken');
+    return 'cpu';
+  };
+  await assert.rejects(runBacklog({ run, slots: () => 2 }, { warmUpMs: 0, durationMs: 1_000 }), /broken/);
+  for (let turn = 0; turn < 5; turn++) await nextTurn();
+  assert.equal(started, 4);
+});
+
+const flags = (...args: Parameters<typeof workerFindings>) =>
+  workerFindings(...args).command?.replace('zkraft worker ', '');
+
+it('the recommendation has the fewest threads near the best rate, and the settings of the run', () => {
+  const large = circuit({ wasm: { 1: 2, 64: 97, 96: 100, 128: 80 } });
+  assert.equal(flags([large]), '--threads 64 --backend wasm');
+  assert.equal(
+    flags([large], { flags: { 'worker-memory-mb': 512, 'zkp-gpu-adapter': "Joe's RTX" } }),
+    `--threads 64 --backend wasm --worker-memory-mb=512 --zkp-gpu-adapter='Joe'\\''s RTX'`,
+  );
+});
+
+it('webgpu is recommended only if hardware gains 10% over the best CPU step, on all circuits together', () => {
+  const withGpu = (rate: number) => circuit({ wasm: { 4: 100, 8: 90 }, forced: { 8: 500 }, webgpu: { 8: rate } });
+  assert.equal(flags([withGpu(111)]), '--threads 8 --backend webgpu');
+  assert.equal(flags([withGpu(109)]), '--threads 4 --backend wasm');
+  assert.equal(flags([withGpu(200)], { isGpuEmulated: true }), '--threads 4 --backend wasm');
+  assert.equal(flags([withGpu(200), circuit({ wasm: { 4: 0.4, 8: 0.7 } })]), '--threads 8 --backend wasm');
+});
+
+it('the report compares the GPU rows with wasm at the same number of threads', () => {
+  const found = workerFindings([circuit({ wasm: { 4: 10, 8: 20 }, forced: { 8: 30 }, webgpu: { 8: 45 } })]);
+  assert.deepEqual(
+    found.results[0]?.rows.map(({ figures }) => figures.speedup),
+    [undefined, undefined, 1.5, 2.25],
+  );
+  assert.match(`${found.beside?.figure}`, /^2.25 times .* 62% of the proofs from the GPU and 38% from the CPU/);
+});
+
+it("a message in the report loses its paths, except the system's", () => {
+  const message = `open '/home/ann/x.zkey', /srv/my keys/c.wasm, C:\\Users\\ann\\a, file:///home/ann/a.js: /dev/dri/card0 and/or /usr/lib/a.so`;
+  assert.equal(
+    withoutPaths(message, [undefined, '/srv/my keys']),
+    "open 'PATH', PATH, PATH, PATH: /dev/dri/card0 and/or /usr/lib/a.so",
+  );
 });
 
 it('the reports plot proofs per second against threads, and the text ends with the command', () => {
@@ -80,6 +153,8 @@ it('the reports plot proofs per second against threads, and the text ends with t
     bench: 'worker',
     machine: { cpu: 'CPU', cores: 4, memory_gb: 8, platform: 'linux-x64' },
     node: '20.0.0',
+    gpu: { adapter: 'Radeon', limb_bits: 13 },
+    failures: ['a wrong result'],
     ...workerFindings([circuit({ wasm: { 1: 10, 4: 40 }, webgpu: { 2: 20 } })]),
   };
   const command = 'zkraft worker --threads 4 --backend wasm';
@@ -95,4 +170,6 @@ it('the reports plot proofs per second against threads, and the text ends with t
     ?.map((line) => line.match(/(?<= c[xy]=")\d+|\w+(?=<\/text)/g)?.join(' '));
   assert.deepEqual(series, ['25 75 100 0 wasm', '50 50 webgpu']);
   assert.ok(page.includes(`<pre>${command}</pre>`));
+  for (const line of ['GPU: adapter Radeon, limb bits 13', 'FAILED: a wrong result'])
+    assert.ok(lines.includes(line) && page.includes(line), line);
 });

@@ -14,7 +14,7 @@ async function makeWith(spec: ContenderSpec, backend: 'auto' | 'webgpu'): Promis
   const { depth, count: operations } = batchOf(spec);
   const leaves = neighbours(operations, depth);
   const { circuit } = await readCircuitFiles(spec.circuitDir);
-  const prover = await createProver({ backend, threads: spec.threads, kernel: spec.kernel });
+  const prover = await createProver({ backend, forceGpu: true, threads: spec.threads, kernel: spec.kernel });
   await prover.warm(circuit);
   const { device: gpu } = prover;
   return {

@@ -1,8 +1,9 @@
 /** `zkraft bench`: one subcommand for each entry of the benchmark registry. */
-import { access, constants, writeFile } from 'node:fs/promises';
+import { access, constants, mkdir, writeFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines } from '../../../bench/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import { connect } from '../gateway-calls.ts';
 import { writeJson, writeOut } from '../inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
@@ -25,6 +26,7 @@ export const bench: CommandModule = {
       .option('json', JSON_OPTION)
       .demandCommand(1, `name a benchmark: ${BENCHMARKS.map(({ name }) => name).join(', ')}`)
       .example('$0 bench worker --circuits rsa', "Choose a worker's threads and backend")
+      .example('$0 bench worker --backends wasm,webgpu', 'Test a GPU, and compare it with the CPU')
       .example('$0 bench prove --depth 20', 'Compare one proof with snarkjs')
       .example('$0 bench batch --html report.html', 'Also write a report with charts');
   },
@@ -45,17 +47,23 @@ const commandOf = (benchmark: Benchmark): CommandModule<object, Args> => ({
 });
 
 async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal }: CommandContext): Promise<number> {
-  const { out, html } = argv;
+  const { html } = argv;
+  let { out } = argv;
   // Check the directories first, so that a mistyped path does not cost a whole run.
   for (const [flag, file] of Object.entries({ out, html })) {
     if (file !== undefined) await writeOut(file, (path) => access(dirname(path), constants.W_OK), flag);
   }
+  const config = settingsOf(argv);
+  const dataDir = resolve(config.get('data.dir'));
   const save = async (report: Report): Promise<void> => {
+    // A report about a GPU is always kept, so that nobody must repeat a long run to attach it to an issue.
+    if (out === undefined && report.gpu !== undefined) {
+      await writeOut(dataDir, (path) => mkdir(path, { recursive: true, mode: 0o700 }).then(() => {}), 'data-dir');
+      out = resolve(dataDir, 'gpu-report.json');
+    }
     if (out !== undefined) await writeOut(out, (path) => writeJson(path, report, 2));
     if (html !== undefined) await writeOut(html, (path) => writeFile(path, reportHtml(report)), 'html');
   };
-  const config = settingsOf(argv);
-  const dataDir = resolve(config.get('data.dir'));
   const progress = terminal.progress(`Bench ${benchmark.name}`);
   let lastStage = '';
   const onProgress = (fraction: number, stage: string): void => {
@@ -67,8 +75,14 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
   const report = await benchmark
     .run(argv, { main: cliCommand(), dataDir, config, connect: (url) => connect({ url }), signal, onProgress }, save)
     .finally(() => progress.stop());
-  if (out !== undefined) terminal.note(`JSON report: ${resolve(out)}`);
-  if (html !== undefined) terminal.note(`HTML report: ${resolve(html)}`);
   terminal.result(report, reportLines(report));
-  return 0;
+  const use = report.gpu === undefined ? '' : ', which you can attach to an issue';
+  if (out !== undefined) terminal.note(`JSON report${use}: ${resolve(out)}`);
+  if (html !== undefined) terminal.note(`HTML report: ${resolve(html)}`);
+  const [failure] = report.failures ?? [];
+  if (failure === undefined) return 0;
+  const error = new ZkraftError('bench_failed', failure);
+  // With --json, the output must remain one document, and the report already lists the failures.
+  if (terminal.json) return error.row.exit;
+  throw error;
 }

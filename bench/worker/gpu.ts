@@ -1,0 +1,32 @@
+/** Describes and tests the GPU for the report of `zkraft bench worker`, as `zkraft info --gpu-test` does. */
+import { createRequire } from 'node:module';
+import { checkGpu, surveyGpus } from '../../src/prover/index.ts';
+import { failure } from '../harness/benchmark.ts';
+import { versionOf } from '../prover/snarkjs-curve.ts';
+
+/**
+ * Adds what it learns to `facts`, so that the report also describes a GPU that fails. Rejects if the GPU fails or
+ * computes an incorrect result.
+ */
+export async function examineGpu(
+  options: Parameters<typeof surveyGpus>[0],
+  facts: Record<string, string | number>,
+): Promise<void> {
+  facts.webgpu_package = versionOf(createRequire(import.meta.url).resolve('webgpu'));
+  const { adapters, chosen, tuning } = await surveyGpus(options);
+  Object.assign(facts, {
+    vendor: chosen.vendor,
+    architecture: chosen.architecture,
+    driver: chosen.description,
+    adapters: adapters.map(({ name, backend }) => `${name} (${backend})`).join('; '),
+    buffer_limit_bytes: chosen.limits.bufferBytesMax,
+    binding_limit_bytes: chosen.limits.bindingBytesMax,
+    buffers_per_shader: chosen.limits.buffersMax,
+    features: chosen.features.join(' '),
+    limb_bits: tuning.limbBits,
+    field_products_per_s: tuning.productsPerSecond,
+  });
+  const { checked, failures } = await checkGpu(options);
+  if (failures.length > 0) throw failure(`incorrect results; update the driver. ${failures.join('; ')}`);
+  facts.correct_known_answers = checked;
+}
