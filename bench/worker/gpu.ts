@@ -15,6 +15,7 @@ export async function examineGpu(
   facts.webgpu_package = versionOf(createRequire(import.meta.url).resolve('webgpu'));
   const { adapters, chosen, tuning } = await surveyGpus(options);
   Object.assign(facts, {
+    adapter: chosen.device,
     vendor: chosen.vendor,
     architecture: chosen.architecture,
     driver: chosen.description,
@@ -22,7 +23,6 @@ export async function examineGpu(
     buffer_limit_bytes: chosen.limits.bufferBytesMax,
     binding_limit_bytes: chosen.limits.bindingBytesMax,
     buffers_per_shader: chosen.limits.buffersMax,
-    features: chosen.features.join(' '),
     limb_bits: tuning.limbBits,
     field_products_per_s: tuning.productsPerSecond,
   });
