@@ -10,7 +10,7 @@ import { build, transform } from 'esbuild';
 /** The bundles that start threads or read the package's files, and therefore run only from their installed location. */
 const INSTALLED_BUNDLES = {
   'client-node': 'src/client/node.js',
-  'local-commands': 'src/cli/local-commands.js',
+  commands: 'src/cli/bundled-commands.js',
   prover: 'src/prover/index.js',
   'proving-thread': 'src/prover/proving-thread.js',
   'setup-thread': 'src/prover/setup/setup-thread.js',

@@ -186,7 +186,7 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
     const dependencies = await app.node('-p', "Object.keys(require('zkraft/package.json').dependencies).join()");
     assert.deepEqual(
       commandModules.filter((name) => name.startsWith('dist/') || dependencies.split(',').includes(name)),
-      ['dist/bundles/local-commands.cjs', 'dist/src/cli/main.js', 'piscina', 'yargs'],
+      ['dist/bundles/commands.cjs', 'dist/src/cli/main.js', 'piscina', 'yargs'],
     );
   });
 
