@@ -7,7 +7,7 @@ export interface Workload {
   slots(): number;
 }
 
-export interface Task {
+interface Task {
   readonly backend: string;
   readonly startMs: number;
   readonly endMs: number;

@@ -40,6 +40,7 @@ const methods = {
     // The proofs are discarded, so a development key is harmless.
     const circuit = await circuitFromFiles({ zkey: paths.zkey, wasm: paths.wasm, allowInsecureKey: true });
     const signals = JSON.parse(await readFile(paths.input, 'utf8'));
+    // With a GPU, this also waits until it has loaded the key and compiled its shaders, and has been measured.
     await prover.warm(circuit, { witnessLimits });
     run = async () => {
       const result = await prover.prove(circuit, signals, { witnessLimits, timeoutMs: Number.POSITIVE_INFINITY });
@@ -49,12 +50,6 @@ const methods = {
       recent.set(backend, [result, ...(recent.get(backend) ?? [])].slice(0, PROOFS_KEPT));
       return backend;
     };
-  },
-  /** Runs a backlog, which makes the prover load the key on the GPU, until a proof comes from there. */
-  async awaitGpu(timeoutMs: number): Promise<void> {
-    const deadlineMs = performance.now() + timeoutMs;
-    await keepBusy({ run, slots }, ({ backend, endMs }) => backend === 'webgpu' || endMs > deadlineMs);
-    if (!recent.has('webgpu')) throw failure(`the GPU proved nothing within ${timeoutMs / 1_000} s`);
   },
   backlog: (backlog: Backlog) => runBacklog({ run, slots }, backlog),
   /** Returns the times of tasks that run one after another. */

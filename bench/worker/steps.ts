@@ -11,9 +11,8 @@ import { nameOf, type Setup, type Step } from './report.ts';
 const SHORT_PHASE = 0.4;
 /** Number of turns of each setup in a comparison. It is even, so that no setup goes first more often. */
 const ROUNDS = 4;
-/** Time for the GPU to load a key, compile its shaders and prove once. */
-const GPU_START_MS_MAX = 20 * 60_000;
-const GPU_PROGRESS_MS = 30_000;
+/** Interval of the progress messages while a key loads, which can take minutes on a GPU. */
+const PROGRESS_MS = 30_000;
 
 interface Side {
   readonly setup: Setup;
@@ -48,10 +47,12 @@ export async function measureSteps(
       const { backend, threads, forceGpu = false } = setup;
       const child = new Child<ProverMethods>({ name: "the prover's process", script, signal, onNotification });
       sides.push({ setup, child, intervals: [] });
-      onProgress(0, `${nameOf(setup)}, loading the key`);
+      const stage = `${nameOf(setup)}, loading the key${backend === 'webgpu' ? ' and compiling shaders' : ''}`;
+      let ticks = 0;
+      onProgress(0, stage);
+      const timer = setInterval(() => onProgress(0, `${stage} (${(++ticks * PROGRESS_MS) / 1_000} s)`), PROGRESS_MS);
       const flags = { ...request.flags, 'zkp-backend': backend, 'worker-concurrency': threads, 'data-dir': workDir };
-      await child.call('start', { ...request, flags, forceGpu });
-      if (backend === 'webgpu') await awaitGpu(child, nameOf(setup), context);
+      await child.call('start', { ...request, flags, forceGpu }).finally(() => clearInterval(timer));
     }
     const rounds = sides.length > 1 ? ROUNDS : 1;
     // Long proofs make the intervals longer than requested, so they need fewer rounds.
@@ -92,15 +93,4 @@ export async function measureSteps(
   } finally {
     for (const { child } of sides) await child.close();
   }
-}
-
-async function awaitGpu(child: Child<ProverMethods>, name: string, { onProgress }: BenchContext): Promise<void> {
-  const stage = `${name}, waiting for the GPU's first proof`;
-  let waitedMs = 0;
-  onProgress(0.1, stage);
-  const timer = setInterval(() => {
-    waitedMs += GPU_PROGRESS_MS;
-    onProgress(0.1, `${stage} (${waitedMs / 1_000} s)`);
-  }, GPU_PROGRESS_MS);
-  await child.call('awaitGpu', GPU_START_MS_MAX).finally(() => clearInterval(timer));
 }
