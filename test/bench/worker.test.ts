@@ -141,7 +141,7 @@ it('the report compares the GPU rows with wasm at the same number of threads', (
 });
 
 it("a message in the report loses its paths, except the system's", () => {
-  const message = `open '/home/ann/x.zkey', /srv/my keys/c.wasm, C:\\Users\\ann\\a, file:///home/ann/a.js: /dev/dri/card0 and/or /usr/lib/a.so`;
+  const message = `open '/data/ann/x.zkey', /srv/my keys/c.wasm, C:\\Users\\ann\\a, file:///data/ann/a.js: /dev/dri/card0 and/or /usr/lib/a.so`;
   assert.equal(
     withoutPaths(message, [undefined, '/srv/my keys']),
     "open 'PATH', PATH, PATH, PATH: /dev/dri/card0 and/or /usr/lib/a.so",
