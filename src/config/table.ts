@@ -446,7 +446,7 @@ export const SETTINGS = {
   'zkp.backend': setting(
     oneOf(...BACKEND_CHOICES),
     'auto',
-    'Backend that creates proofs. The value auto means wasm, and command runs zkp.command. A backend that cannot run on this machine is an error. Coordinators verify with wasm unless the value is snarkjs.',
+    'Backend that creates proofs. The value auto means wasm, webgpu adds a GPU to the threads, and command runs zkp.command. A backend that cannot run on this machine is an error. Coordinators verify with wasm unless the value is snarkjs.',
   ),
   'zkp.command': setting(
     list(),

@@ -360,7 +360,7 @@ describe('scheduling by cost', () => {
   });
 
   coordinatorTest(
-    "a heartbeat changes a worker's slots, and assignments tell owners apart without naming them",
+    "a heartbeat changes a worker's slots, and assignments tell owners apart without naming them [mutant:worker-resizes-unbounded]",
     async (fixture) => {
       const circuit = await addCircuit(fixture);
       const { client, next } = await addWorker(fixture, 'a');

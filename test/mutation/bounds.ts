@@ -739,6 +739,17 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
     ],
   },
   {
+    id: 'worker-resizes-unbounded',
+    description: 'A worker can change its slots any number of times.',
+    edits: [
+      {
+        file: 'src/coordinator/service/call-limits.ts',
+        find: '{ base: 5, perWorker: 5 }',
+        replace: '{ base: Infinity, perWorker: 5 }',
+      },
+    ],
+  },
+  {
     id: 'worker-calls-unbounded',
     description: 'A worker can make any number of calls.',
     edits: [

@@ -141,7 +141,7 @@ export const deviceOf = (gpu: GpuHost): MsmDevice => ({
   close: () => gpu.close(),
 });
 
-/** Returns `count` concatenated witnesses of random values below 2^253. They satisfy no circuit, but cost as much. */
+/** Returns `count` concatenated witnesses of random values below 2^253. They cost the GPU at least as much as real ones. */
 export function sampleWitnesses(wires: number, count: number): Uint8Array {
   const witnesses = randomFillSync(new Uint8Array(32 * wires * count));
   for (let at = 31; at < witnesses.length; at += 32) witnesses[at] = (witnesses[at] as number) & 0x1f;
