@@ -24,7 +24,7 @@ import { type Backlog, Speeds } from './speeds.ts';
  * Limits on one call: its proofs, and the size of their witnesses or of their quotients, whichever is larger. A larger
  * proof is sent alone.
  */
-const CALL_PROOFS_MAX = 512;
+const CALL_PROOFS_MAX = 1_024;
 const CALL_BYTES_MAX = 256 * 2 ** 20;
 /** Limit on the items that a batch reads ahead of its results. Only a very fast GPU needs that many. */
 const READ_AHEAD_MAX = 32 * BATCH_WINDOW;
