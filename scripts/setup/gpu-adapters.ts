@@ -36,8 +36,8 @@ Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
 const MESA = ['libvulkan1/bookworm', 'mesa-vulkan-drivers/bookworm-backports', 'libdrm2/bookworm-backports'];
 /** The package that contains the SwiftShader library. The package's dependencies are not needed. */
 const CHROMIUM = ['chromium-common/bookworm'];
-/** Matches the libraries to discard: hardware drivers and Vulkan layers. */
-const UNUSED = /^lib(vulkan_(?!lvp)|VkLayer|drm_)/;
+/** Matches the libraries to discard: hardware drivers, and Vulkan layers other than the one that selects a device. */
+const UNUSED = /^lib(vulkan_(?!lvp)|VkLayer(?!_MESA_device_select)|drm_)/;
 const DRIVERS = [
   { name: 'lavapipe', library: 'libvulkan_lvp.so', api: '1.4.305' },
   { name: 'swiftshader', library: 'libvk_swiftshader.so', api: '1.0.5' },

@@ -4,7 +4,7 @@ import type { GpuSurvey } from '../prover/index.ts';
 import type { CommandContext } from './run.ts';
 
 /**
- * Measures the GPU whose name contains `adapter`, and runs known-answer tests on it. Returns the report as JSON and as
+ * Measures the GPU that `adapter` selects, and runs known-answer tests on it. Returns the report as JSON and as
  * text. Rejects with `backend_unavailable` if there is no such GPU, and with `self_check_failed` if a result is wrong.
  */
 export async function testGpu(adapter: string, { terminal, signal }: CommandContext) {
@@ -24,7 +24,7 @@ export async function testGpu(adapter: string, { terminal, signal }: CommandCont
 }
 
 const jsonOf = ({ adapters, chosen, chosenBecause, tuning }: GpuSurvey) => ({
-  adapters,
+  adapters: adapters.map((adapter, index) => ({ index, ...adapter })),
   chosen: {
     vendor: chosen.vendor,
     architecture: chosen.architecture,
@@ -48,7 +48,9 @@ const mebibytes = (bytes: number): string => `${Math.floor(bytes / 2 ** 20)} MiB
 function linesOf({ adapters, chosen, chosenBecause, tuning }: GpuSurvey): string[] {
   const { device, description, software, limits, features } = chosen;
   return [
-    ...adapters.map(({ name, backend }) => `GPU ${name} (${backend})`),
+    ...adapters.map(
+      ({ name, backend, pci }, index) => `GPU ${index}: ${name} (${backend}${pci ? `, PCI ${pci}` : ''})`,
+    ),
     `selected: ${device}, ${description}; ${chosenBecause}`,
     ...(software
       ? ['  this adapter is emulated in software; use it only for testing, because the wasm backend is faster']

@@ -456,7 +456,7 @@ export const SETTINGS = {
   'zkp.gpu_adapter': setting(
     text(256),
     '',
-    'Substring of the name of the GPU to use (see zkraft info --gpu-test). If empty, zkraft requests the high-performance WebGPU adapter.',
+    'The GPU to use. One or two digits are an index in the list of zkraft info --gpu-test; any other value, such as 4090, is part of a name. If empty, zkraft requests the high-performance WebGPU adapter.',
   ),
   'zkp.kernel': setting(
     oneOf('auto', 'fma2', 'fma4', 'int2'),

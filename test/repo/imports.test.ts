@@ -212,8 +212,8 @@ describe('imports', () => {
       .map((file) => file.path);
     assert.deepEqual(
       readers.filter((path) => !/^src\/(cli|dev|prover\/drop-in)\//.test(path)),
-      // The first reads the proxy variables, and the second only passes variables on to its program.
-      ['src/common/proxy.ts', 'src/prover/backends/command/backend.ts'],
+      // The first reads the proxy variables, and the others only pass variables to a program or a driver.
+      ['src/common/proxy.ts', 'src/prover/backends/command/backend.ts', 'src/prover/backends/webgpu/device/adapter.ts'],
     );
   });
 });

@@ -32,7 +32,7 @@ const isRequired = process.env.ZKRAFT_GPU_ADAPTERS_REQUIRED === '1';
 /** Number of adapters required in CI. Their shader compilers differ, so they expose different bugs. */
 const REQUIRED_COUNT = 2;
 
-const gpuAdapters: readonly GpuAdapter[] = selectAdapters(process.env.ZKRAFT_GPU_ADAPTERS);
+export const gpuAdapters: readonly GpuAdapter[] = selectAdapters(process.env.ZKRAFT_GPU_ADAPTERS);
 
 function selectAdapters(names: string | undefined): readonly GpuAdapter[] {
   const path = join(DIRECTORY, 'adapters.json');

@@ -87,7 +87,10 @@ export interface ProverSettings {
   readonly kernel?: KernelChoice;
   /** Whether to replace the field routines of recognized witness calculators with faster ones. Default: true. */
   readonly rewriteCalculators?: boolean;
-  /** Substring of the name of the GPU for the `webgpu` backend. Default: a high-performance adapter. */
+  /**
+   * The GPU of the `webgpu` backend. One or two digits are an index in the list of `zkraft info --gpu-test`; any other
+   * value is part of a name. Default: a high-performance adapter.
+   */
   readonly gpuAdapter?: string;
   /**
    * If true, the `webgpu` backend sends every proof to the GPU, and the threads prove only after a failure. By default,

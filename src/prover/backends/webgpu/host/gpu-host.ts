@@ -15,7 +15,7 @@ import type { CallShapes, FromGpuProcess, GpuCalls } from './protocol.ts';
 import { SupervisedProcess } from './supervised-process.ts';
 
 export interface GpuHostOptions {
-  /** Substring of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
+  /** Index or part of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
   readonly adapter?: string | undefined;
   /** Options for Dawn, the WebGPU implementation, such as `backend=null`. */
   readonly dawn?: readonly string[];

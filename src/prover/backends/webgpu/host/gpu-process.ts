@@ -1,5 +1,5 @@
 /** Entry point of the GPU child process. It opens the requested adapter and serves calls from the parent. */
-import { adapterNamed, findAdapters } from '../device/adapter.ts';
+import { findAdapters, selectAdapter } from '../device/adapter.ts';
 import { checkFields, Gpu, tune } from '../device/index.ts';
 import type { CallHandlers, GpuCalls, GpuProcessOptions } from './protocol.ts';
 import { serveGpuCalls } from './serve.ts';
@@ -33,6 +33,6 @@ const { adapter, dawn = [] } = JSON.parse(process.argv[2] ?? '{}') as GpuProcess
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => undefined);
 
 await serveGpuCalls(GPU_CALLS, async () => {
-  const named = adapter === undefined ? [] : [`adapter=${(await adapterNamed(adapter)).name}`];
-  return await Gpu.open({ dawn: [...dawn, ...named] });
+  const selected = adapter === undefined ? [] : await selectAdapter(adapter);
+  return await Gpu.open({ dawn: [...dawn, ...selected] });
 });

@@ -2,11 +2,12 @@
 import { ZkraftError } from '../../../../common/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 // Import from adapter.ts directly, because device/index.ts would also load the shader generators.
-import { driverAdvice } from '../device/adapter.ts';
+import { driverAdvice, isAdapterIndex } from '../device/adapter.ts';
 import type { AdapterReport, KnownAnswerReport, Tuning } from '../device/index.ts';
 import { GpuHost, type GpuHostOptions } from './gpu-host.ts';
 
 export interface GpuSurvey {
+  /** The adapters in the order of their indices. */
   readonly adapters: readonly FoundAdapter[];
   readonly chosen: AdapterReport;
   /** Human-readable reason for selecting this adapter. */
@@ -47,6 +48,7 @@ export async function checkGpu({ adapter, signal, onWarning }: SurveyOptions = {
 }
 
 function selectionReason(found: number, adapter: string | undefined): string {
+  if (adapter !== undefined && isAdapterIndex(adapter)) return `it is GPU ${Number(adapter)} (zkp.gpu_adapter)`;
   if (adapter !== undefined) return `it matches zkp.gpu_adapter ("${adapter}")`;
   return found === 1 ? 'it is the only adapter' : 'WebGPU selected it; set zkp.gpu_adapter to select another';
 }
