@@ -388,7 +388,13 @@ export class Link {
     this.#lastLeader = connection.address;
     this.#leaderLost = false;
     logger.info(
-      { coordinator: connection.address, term: String(response.term), held: held.length, kept: response.keep.length },
+      {
+        coordinator: connection.address,
+        term: String(response.term),
+        held: held.length,
+        kept: response.keep.length,
+        backends,
+      },
       'registered with the leader',
     );
     this.#faults.clear();
