@@ -3,6 +3,7 @@
 #   docker build --file docker/Dockerfile --target coordinator --tag zkraft-coordinator:0.1.0 .
 #   docker build --file docker/Dockerfile --target gateway     --tag zkraft-gateway:0.1.0     .
 #   docker build --file docker/Dockerfile --target worker      --tag zkraft-worker:0.1.0      .
+#   docker build --file docker/Dockerfile --target worker-gpu  --tag zkraft-worker-gpu:0.1.0  .
 #   docker build --file docker/Dockerfile --target backup      --tag zkraft-backup:0.1.0      .
 #
 # The service targets share their large layers and differ in command, ports, health check and Node options. Each can run
@@ -76,6 +77,29 @@ EXPOSE 9464
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
   CMD ["node", "docker/probe.mjs", "http://127.0.0.1:9464/livez"]
 CMD ["worker"]
+
+# The webgpu package has a binary for each of five platforms. Keep one.
+FROM build AS webgpu
+RUN find node_modules/webgpu/dist -mindepth 1 -maxdepth 1 ! -name "linux-$(node --print process.arch)" -exec rm -r {} +
+
+# A worker that also proves on a GPU. Mesa has the Vulkan drivers for AMD and Intel, the software adapter lavapipe, and
+# the layer that selects one of several identical cards. It comes from the backports, because Dawn rejects Debian 12's
+# lavapipe. NVIDIA's container runtime mounts the host's driver, which does not load without libegl1 and libxext6.
+FROM worker AS worker-gpu
+USER 0:0
+RUN echo 'deb http://deb.debian.org/debian bookworm-backports main' > /etc/apt/sources.list.d/backports.list \
+  && apt-get update \
+  && apt-get install --yes --no-install-recommends --target-release bookworm-backports \
+    libvulkan1 mesa-vulkan-drivers libegl1 libxext6 \
+  && rm -r /var/lib/apt/lists/* \
+  && apt-get clean
+COPY --from=webgpu /build/node_modules/webgpu node_modules/webgpu
+USER 10001:10001
+ENV ZKRAFT_ZKP_BACKEND=webgpu
+# By default, NVIDIA's runtime mounts the libraries for CUDA but not those for Vulkan.
+ENV NVIDIA_DRIVER_CAPABILITIES=all
+# Drivers keep compiled shaders here.
+ENV XDG_CACHE_HOME=/var/lib/zkp/data
 
 # Image for `zkraft admin backup` and `zkraft admin restore`, which need pg_dump and pg_restore at least as new as the server. Both
 # base images use the same Debian release, so the copied Node binary finds its shared libraries.

@@ -107,6 +107,32 @@ x-worker-settings: &worker-settings
   ZKRAFT_TLS_KEY_FILE: /run/secrets/grpc.key
   ZKRAFT_METRICS_HOST: 0.0.0.0
 
+x-gpu-worker: &gpu-worker
+  <<: *worker
+  image: zkraft-worker-gpu:${ZKRAFT_VERSION:-0.1.0}
+  build:
+    context: ..
+    dockerfile: docker/Dockerfile
+    target: worker-gpu
+  secrets:
+    - worker-token
+    - { source: grpc-ca, target: grpc-ca.crt }
+    - { source: grpc-worker-crt, target: grpc.crt }
+    - { source: grpc-worker-key, target: grpc.key }
+  deploy:
+    resources:
+      # The driver's process needs memory too.
+      limits:
+        cpus: '2.0'
+        memory: 4g
+        pids: 1024
+
+x-gpu-worker-settings: &gpu-worker-settings
+  <<: *worker-settings
+  ZKRAFT_ZKP_GPU_ADAPTER: '${ZKRAFT_ZKP_GPU_ADAPTER:-}'
+  # Hide the software adapter, so that a worker that cannot reach its GPU fails with an error.
+  VK_LOADER_DRIVERS_DISABLE: lvp_*
+
 services:
   postgres:
     image: postgres:18.6-bookworm
@@ -303,6 +329,32 @@ services:
     volumes:
       - worker-2:/var/lib/zkp/data
 
+  # Started with `--profile gpu`, for an AMD or Intel GPU; see README.md.
+  worker-gpu:
+    <<: *gpu-worker
+    profiles: [gpu]
+    environment:
+      <<: *gpu-worker-settings
+      WORKER_ID: worker-gpu
+    devices: [/dev/dri]
+    # The numeric group of /dev/dri/renderD*, which differs between hosts. The default is no group, so that the error
+    # names the variable.
+    group_add: ['${ZKRAFT_RENDER_GID:-set-ZKRAFT_RENDER_GID}']
+    volumes:
+      - worker-gpu:/var/lib/zkp/data
+
+  # Started with `--profile nvidia`. A device reservation alone does not always mount NVIDIA's Vulkan driver.
+  worker-nvidia:
+    <<: *gpu-worker
+    profiles: [nvidia]
+    runtime: nvidia
+    environment:
+      <<: *gpu-worker-settings
+      WORKER_ID: worker-nvidia
+      NVIDIA_VISIBLE_DEVICES: all
+    volumes:
+      - worker-nvidia:/var/lib/zkp/data
+
   # Not started by `up`; see README.md. `restore` checks the master key, but `backup` does not copy it.
   backup:
     <<: *process
@@ -351,6 +403,8 @@ volumes:
   raft-3: {}
   worker-1: {}
   worker-2: {}
+  worker-gpu: {}
+  worker-nvidia: {}
   backups: {}
 
 secrets:
@@ -379,3 +433,5 @@ secrets:
   grpc-worker-1-key: { file: ./secrets/grpc/worker-1.key }
   grpc-worker-2-crt: { file: ./secrets/grpc/worker-2.crt }
   grpc-worker-2-key: { file: ./secrets/grpc/worker-2.key }
+  grpc-worker-crt: { file: ./secrets/grpc/worker.crt }
+  grpc-worker-key: { file: ./secrets/grpc/worker.key }

@@ -3,7 +3,7 @@
  * runs them in emulated containers, and images.long.test.ts in real ones.
  */
 import assert from 'node:assert/strict';
-import { chmodSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -30,23 +30,26 @@ const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
 const WAIT_MS = 300_000;
 
 const declared = readCompose();
-/** A further worker, which has neither secrets nor settings. */
-const joiningWorker = {
-  ...declared.services['worker-1'],
-  environment: {},
-  secrets: [],
-  volumes: ['joined:/var/lib/zkp/data'],
-} as Service;
+/** Returns a further worker like a declared one, but with neither secrets nor settings. */
+const joining = (like: string, volume: string) =>
+  ({ ...declared.services[like], environment: {}, secrets: [], volumes: [`${volume}:/var/lib/zkp/data`] }) as Service;
 const compose = {
   ...declared,
-  services: { ...declared.services, 'worker-joined': joiningWorker } as Record<string, Service>,
+  services: {
+    ...declared.services,
+    'worker-joined': joining('worker-1', 'joined'),
+    'worker-gpu-joined': joining('worker-gpu', 'gpu-joined'),
+  } as Record<string, Service>,
 };
+const WORKERS = Object.keys(compose.services).filter((name) => name.startsWith('worker-'));
 const running = new Map<string, RunningContainer>();
 const ports = new Map<string, number>();
 const addresses = new Map<string, string>();
 let runtime: ContainerRuntime;
 let postgres: DedicatedPostgres;
 let apiKey: string;
+/** Makes each task different, because the gateway does not prove an identical task again. */
+let submissions = 0;
 
 const portOf = (name: string): number => ports.get(name) ?? 0;
 const url = (name: string, path: string): string => `http://127.0.0.1:${portOf(`${name} http`)}${path}`;
@@ -106,10 +109,10 @@ async function makeDatabase(): Promise<void> {
 async function setUp(createRuntime: () => ContainerRuntime): Promise<void> {
   postgres = await startDedicatedPostgres();
   runtime = createRuntime();
-  const free = await Promise.all(Array.from({ length: 3 * COORDINATORS.length + 4 }, freePort));
+  const free = await Promise.all(Array.from({ length: 3 * COORDINATORS.length + 1 + WORKERS.length }, freePort));
   for (const name of COORDINATORS)
     for (const port of ['grpc', 'http', 'raft']) ports.set(`${name} ${port}`, free.pop() ?? 0);
-  for (const name of ['gateway', 'worker-1', 'worker-2', 'worker-joined']) ports.set(`${name} http`, free.pop() ?? 0);
+  for (const name of ['gateway', ...WORKERS]) ports.set(`${name} http`, free.pop() ?? 0);
   for (const name of COORDINATORS) {
     addresses.set(`${name}:7000`, `${runtime.hostOf(name)}:${portOf(`${name} raft`)}`);
     addresses.set(`${name}:9090`, `${runtime.hostOf(name)}:${portOf(`${name} grpc`)}`);
@@ -124,8 +127,86 @@ async function tearDown(): Promise<void> {
   runtime?.remove();
 }
 
-/** Defines the tests, which run in order. */
-export function composeSuite(createRuntime: () => ContainerRuntime): void {
+const submit = (authorization?: string): Promise<Response> =>
+  fetch(url('gateway', '/api/v1/tasks/merkle'), {
+    method: 'POST',
+    headers: { 'content-type': 'application/json', ...(authorization === undefined ? {} : { authorization }) },
+    body: JSON.stringify({ leaves: ['11', '22', String(++submissions)], leaf_index: 1, depth: 4 }),
+  });
+
+/** Submits a task and checks its proof with snarkjs. Returns the ID of the worker that proved it. */
+async function proveTask(): Promise<string> {
+  const response = await submit(`Bearer ${apiKey}`);
+  assert.equal(response.status, 202, await response.clone().text());
+  const { task_id: taskId } = (await response.json()) as { task_id: string };
+
+  const getJson = async (path: string): Promise<Record<string, unknown>> => {
+    const got = await fetch(url('gateway', path), { headers: { authorization: `Bearer ${apiKey}` } });
+    return (await got.json()) as Record<string, unknown>;
+  };
+  let task: Record<string, unknown> = {};
+  await until('the task is completed', async () => {
+    task = await getJson(`/api/v1/tasks/${taskId}?wait=5s`);
+    return task.status === 'completed';
+  });
+  const { verification_key: key, ...bareKey } = await getJson(`/api/v1/circuits/${task.circuit_id}/verification-key`);
+  const snarkjs = await loadSnarkjs();
+  assert.equal(
+    await snarkjs.groth16.verify((key ?? bareKey) as never, task.public_signals as never, task.proof as never),
+    true,
+  );
+  return String(task.worker_id);
+}
+
+const adminClient = () =>
+  createClient({ url: url('gateway', '/'), apiKey: readFileSync(join(runtime.secrets, 'api-key'), 'utf8').trim() });
+
+/** Starts a worker with a token for addresses that no certificate lists, and waits until it is ready. */
+async function joinWorker(name: string): Promise<void> {
+  const published = COORDINATORS.map((coordinator) => `127.0.0.2:${portOf(`${coordinator} grpc`)}`);
+  const { token } = await adminClient().createInvitation({ addresses: published }, { retriesMax: 10 });
+  start(name, { ZKRAFT_WORKER_TOKEN: token, METRICS_PORT: String(portOf(`${name} http`)) });
+  await until(`${name} is ready`, () => respondsOk(name, '/ready'));
+}
+
+/** Defines the tests of the worker-gpu image. The containers get no device, so lavapipe is their only adapter. */
+function gpuTests(): void {
+  it('a GPU worker of the Compose file fails without a GPU, and registers once it has an adapter', async () => {
+    const { code, output } = await runtime.start({ compose, service: 'worker-gpu', addresses }).exited;
+    assert.equal(code, 4, output);
+    assert.match(output, /no GPU was found: .*NVIDIA container runtime/);
+    start('worker-gpu', { VK_LOADER_DRIVERS_DISABLE: '', METRICS_PORT: String(portOf('worker-gpu http')) });
+    await until('worker-gpu is ready', () => respondsOk('worker-gpu', '/ready'));
+  });
+
+  it('the worker-gpu image joins with a token, registers lavapipe as its device and completes tasks', async () => {
+    const client = adminClient();
+    const others = (await client.workers()).workers.map((worker) => worker.worker_id);
+    for (const id of others) await client.drainWorker(id);
+    await joinWorker('worker-gpu-joined');
+    for (let count = 0; count < 3; count++) assert.ok(!others.includes(await proveTask()));
+    const registered = /.*registered with the leader.*/.exec(running.get('worker-gpu-joined')?.output() ?? '');
+    assert.match(registered?.[0] ?? '', /webgpu.*llvmpipe.*software/);
+  });
+
+  it('the worker-gpu image proves on lavapipe, and keeps the compiled shaders in its volume', async () => {
+    const [out, volume] = ['/var/lib/zkp/data/proof', runtime.volumePath('gpu-joined')];
+    writeFileSync(join(volume, 'leaves.txt'), '11\n22\n33\n');
+    const leaf = ['--leaves', '/var/lib/zkp/data/leaves.txt', '--index', '1', '--depth', '4'];
+    const local = ['--data-dir', `${out}-keys`, '--out', out];
+    const proved = running.get('worker-gpu-joined')?.exec(['prove', '--backend', 'webgpu', ...leaf, ...local]);
+    assert.equal(proved?.code, 0, proved?.output);
+    assert.match(proved.output, /Proved and verified \(merkle-4, webgpu,/);
+    const read = (name: string) => JSON.parse(readFileSync(join(volume, 'proof', `${name}.json`), 'utf8'));
+    const snarkjs = await loadSnarkjs();
+    assert.equal(await snarkjs.groth16.verify(read('verification_key'), read('public'), read('proof')), true);
+    assert.notEqual(statSync(join(volume, 'proof')).uid, process.getuid?.(), 'the container does not run as root');
+    assert.ok(readdirSync(volume).some((name) => name.startsWith('mesa_shader_cache')));
+  });
+}
+
+/** Defines the tests, which run in order. `hasGpuImage` adds those that need the packages of the worker-gpu image. */
+export function composeSuite(createRuntime: () => ContainerRuntime, { hasGpuImage = false } = {}): void {
   before(() => setUp(createRuntime));
   after(tearDown);
 
@@ -168,44 +249,14 @@ export function composeSuite(createRuntime: () => ContainerRuntime): void {
     const created = running.get('gateway')?.exec(['admin', 'keys', 'create', '--name', 'acme', '--json']);
     assert.equal(created?.code, 0, created?.output);
     apiKey = (JSON.parse(created?.output ?? '') as { key: string }).key;
-    const body = JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth: 4 });
-    const submit = (authorization?: string): Promise<Response> =>
-      fetch(url('gateway', '/api/v1/tasks/merkle'), {
-        method: 'POST',
-        headers: { 'content-type': 'application/json', ...(authorization === undefined ? {} : { authorization }) },
-        body,
-      });
     assert.equal((await submit()).status, 401);
-    const response = await submit(`Bearer ${apiKey}`);
-    assert.equal(response.status, 202, await response.clone().text());
-    const { task_id: taskId } = (await response.json()) as { task_id: string };
-
-    const getJson = async (path: string): Promise<Record<string, unknown>> => {
-      const got = await fetch(url('gateway', path), { headers: { authorization: `Bearer ${apiKey}` } });
-      return (await got.json()) as Record<string, unknown>;
-    };
-    let task: Record<string, unknown> = {};
-    await until('the task is completed', async () => {
-      task = await getJson(`/api/v1/tasks/${taskId}?wait=5s`);
-      return task.status === 'completed';
-    });
-    assert.match(String(task.worker_id), /^worker-[12]$/);
-    const { verification_key: key, ...bareKey } = await getJson(`/api/v1/circuits/${task.circuit_id}/verification-key`);
-    const snarkjs = await loadSnarkjs();
-    assert.equal(
-      await snarkjs.groth16.verify((key ?? bareKey) as never, task.public_signals as never, task.proof as never),
-      true,
-    );
+    assert.match(await proveTask(), /^worker-[12]$/);
   });
 
-  it('a worker joins with a token from the gateway, through addresses that no certificate lists', async () => {
-    const published = COORDINATORS.map((name) => `127.0.0.2:${portOf(`${name} grpc`)}`);
-    const firstKey = readFileSync(join(runtime.secrets, 'api-key'), 'utf8').trim();
-    const client = createClient({ url: url('gateway', '/'), apiKey: firstKey });
-    const { token } = await client.createInvitation({ addresses: published }, { retriesMax: 10 });
-    start('worker-joined', { ZKRAFT_WORKER_TOKEN: token, METRICS_PORT: String(portOf('worker-joined http')) });
-    await until('the worker is ready', () => respondsOk('worker-joined', '/ready'));
-  });
+  it('a worker joins with a token from the gateway, through addresses that no certificate lists', () =>
+    joinWorker('worker-joined'));
+
+  if (hasGpuImage) gpuTests();
 
   it('every running service exports zkraft_build_info and the expiry time of each of its own certificates', async () => {
     const authorization = `Bearer ${readFileSync(join(runtime.secrets, 'metrics-token'), 'utf8')}`;

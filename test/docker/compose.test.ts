@@ -31,6 +31,7 @@ const manifest = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package.json'), 'ut
 /** Seconds to allow for a service to shut down: 20 s for each of three components (see src/launch/lifecycle.ts). */
 const STOP_S = 60;
 const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
+const WORKERS = ['worker-1', 'worker-2', 'worker-gpu', 'worker-nvidia'];
 
 interface LintedFile {
   readonly messages: readonly { readonly line: number; readonly message: string }[];
@@ -173,14 +174,14 @@ describe('Compose networking', () => {
 
   it('PostgreSQL, Raft and the workers use internal networks, and no worker shares a network with PostgreSQL', () => {
     const internal = (name: string): boolean => compose.networks[name]?.internal === true;
-    for (const name of ['postgres', 'worker-1', 'worker-2']) assert.ok(services[name]?.networks?.every(internal), name);
+    for (const name of ['postgres', ...WORKERS]) assert.ok(services[name]?.networks?.every(internal), name);
     const onRaft = Object.entries(compose.services).filter(([, { networks }]) => networks?.includes('raft'));
     assert.deepEqual(
       onRaft.map(([name]) => name),
       COORDINATORS,
     );
     assert.ok(internal('raft'));
-    for (const name of ['worker-1', 'worker-2']) {
+    for (const name of WORKERS) {
       const shared = services[name]?.networks?.filter((network) => services.postgres?.networks?.includes(network));
       assert.deepEqual(shared, [], `${name} reaches the database`);
     }

@@ -1,5 +1,5 @@
 /**
- * Builds the three service images with buildah, and runs the Compose services from them with Podman. The containers get
+ * Builds the service images with buildah, and runs the Compose services from them with Podman. The containers get
  * the secrets, volumes, limits and restrictions of the Compose file, but use the host's network and PostgreSQL.
  */
 import assert from 'node:assert/strict';
@@ -16,7 +16,7 @@ import { composeSuite } from './compose-suite.ts';
 import { type ContainerOptions, type ExitResult, type RunningContainer, remapped, watch } from './containers.ts';
 import { DOCKERFILE } from './dockerfile.ts';
 
-const TARGETS = ['coordinator', 'gateway', 'worker'];
+const TARGETS = ['coordinator', 'gateway', 'worker', 'worker-gpu'];
 const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
 /** A base image that replaces the default, for a host that cannot reach a registry. */
 const NODE_IMAGE = process.env.ZKRAFT_TEST_NODE_IMAGE;
@@ -114,7 +114,10 @@ describe('the images built by buildah', { skip: missing('buildah') }, () => {
   it('each image runs its service as an unprivileged user and has a health check', () => {
     for (const target of TARGETS) {
       const { User, Cmd, Healthcheck } = configOf(target);
-      assert.deepEqual([User, Cmd, Healthcheck.Test[2]], ['10001:10001', [target], 'docker/probe.mjs']);
+      assert.deepEqual(
+        [User, Cmd, Healthcheck.Test[2]],
+        ['10001:10001', [target.replace('-gpu', '')], 'docker/probe.mjs'],
+      );
     }
   });
 
@@ -124,22 +127,34 @@ describe('the images built by buildah', { skip: missing('buildah') }, () => {
     assert.equal(output('buildah', 'run', container, '--', ...configOf('worker').Entrypoint, '--version'), VERSION);
   });
 
+  it("the worker-gpu image has one of webgpu's binaries, and the libraries that NVIDIA's driver loads", (t) => {
+    const container = output('buildah', 'from', tagOf('worker-gpu'));
+    t.after(() => void output('buildah', 'rm', container));
+    const run = (...command: string[]): string => output('buildah', 'run', container, '--', ...command);
+    assert.equal(run('ls', 'node_modules/webgpu/dist'), `linux-${process.arch}`);
+    const libraries = run('/sbin/ldconfig', '--print-cache');
+    for (const name of ['libEGL.so.1', 'libXext.so.6', 'libX11.so.6']) assert.ok(libraries.includes(name), name);
+  });
+
   describe('Compose services in Podman containers', { skip: missing('podman') }, () =>
-    composeSuite(() => {
-      const secrets = mkdtempSync(join(tmpdir(), 'zkraft-secrets-'));
-      const volumes = new Set<string>();
-      const flags = ['--rm', '--network=none', '--no-healthcheck', '--user=0:0', `--volume=${secrets}:/secrets`];
-      output('podman', 'run', ...flags, tagOf('coordinator'), 'cluster', 'init', '--containers', '--out', '/secrets');
-      return {
-        secrets,
-        hostOf: (service) => service,
-        start: (options) => startContainer(secrets, volumes, options),
-        volumePath: (name) => output('podman', 'volume', 'inspect', '--format={{.Mountpoint}}', `${RUN}-${name}`),
-        remove: () => {
-          podman('volume', 'rm', '--force', ...volumes);
-          rmSync(secrets, { recursive: true, force: true });
-        },
-      };
-    }),
+    composeSuite(
+      () => {
+        const secrets = mkdtempSync(join(tmpdir(), 'zkraft-secrets-'));
+        const volumes = new Set<string>();
+        const flags = ['--rm', '--network=none', '--no-healthcheck', '--user=0:0', `--volume=${secrets}:/secrets`];
+        output('podman', 'run', ...flags, tagOf('coordinator'), 'cluster', 'init', '--containers', '--out', '/secrets');
+        return {
+          secrets,
+          hostOf: (service) => service,
+          start: (options) => startContainer(secrets, volumes, options),
+          volumePath: (name) => output('podman', 'volume', 'inspect', '--format={{.Mountpoint}}', `${RUN}-${name}`),
+          remove: () => {
+            podman('volume', 'rm', '--force', ...volumes);
+            rmSync(secrets, { recursive: true, force: true });
+          },
+        };
+      },
+      { hasGpuImage: true },
+    ),
   );
 });

@@ -13,7 +13,7 @@ import { environmentProblems } from './settings.ts';
 const text = readFileSync(join(PACKAGE_ROOT, DOCKERFILE), 'utf8');
 const manifest = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package.json'), 'utf8')) as { version: string };
 const stages = readStages();
-const TARGETS = ['coordinator', 'gateway', 'worker'] as const;
+const TARGETS = ['coordinator', 'gateway', 'worker', 'worker-gpu'] as const;
 const instructions = stages.flatMap((stage) => stage.instructions.map((instruction) => ({ stage, instruction })));
 
 /** Default HTTP port of each service. */
@@ -21,6 +21,7 @@ const HEALTH_PORTS = {
   coordinator: SETTINGS['coordinator.http_port'].default,
   gateway: SETTINGS['server.port'].default,
   worker: SETTINGS['metrics.port'].default,
+  'worker-gpu': SETTINGS['metrics.port'].default,
 };
 
 describe('Dockerfile', () => {
@@ -31,14 +32,15 @@ describe('Dockerfile', () => {
     );
   });
 
-  it('the Dockerfile downloads packages only with npm ci, with install scripts disabled', () => {
+  it('the Dockerfile downloads only with npm ci, with install scripts disabled, and with apt-get for worker-gpu', () => {
     const keywords = instructions.map(({ instruction }) => instruction.getKeyword());
     assert.ok(!keywords.includes('ADD'));
     const runs = instructions
       .filter(({ instruction }) => instruction.getKeyword() === 'RUN')
-      .map(({ instruction }) => instruction.getArgumentsContent() ?? '');
+      .map(({ stage, instruction }) => `${stage.name}: ${instruction.getArgumentsContent()}`);
     for (const run of runs) {
-      assert.doesNotMatch(run, /\b(curl|wget|apt-get|apk|npx|npm (install|i|exec))\b/);
+      assert.doesNotMatch(run, /\b(curl|wget|apk|npx|npm (install|i|exec))\b/);
+      if (/\bapt-get\b/.test(run)) assert.match(run, /^worker-gpu: /);
       if (/\bnpm ci\b/.test(run)) assert.match(run, /npm ci .*--ignore-scripts/);
     }
     assert.equal(runs.filter((run) => /\bnpm ci\b/.test(run)).length, 2);

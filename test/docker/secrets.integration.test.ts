@@ -148,10 +148,10 @@ describe('generated certificates', () => {
         ]),
       );
       const env = { ...imageOf(service.build?.target ?? '').env, ...service.environment };
-      checkEndpoints(service.build?.target ?? '', relocated(env, hostPaths), name);
+      checkEndpoints(name.split('-')[0] ?? '', relocated(env, hostPaths), name);
       count += 1;
     }
-    assert.equal(count, 5);
+    assert.equal(count, 7);
   });
 
   it('the generated certificates match the IDs of the Kubernetes coordinators and workers, and the host names of the coordinators', () => {

@@ -24,7 +24,7 @@ const services: readonly (readonly [string, Service])[] = [COMPOSE, MONITORING].
 const rootProblems = (): string[] => [
   ...readStages()
     .map(({ name }) => name)
-    .filter((name) => ['coordinator', 'gateway', 'worker', 'backup'].includes(name))
+    .filter((name) => ['coordinator', 'gateway', 'worker', 'worker-gpu', 'backup'].includes(name))
     .filter((name) => !/^[1-9]\d*(:[1-9]\d*)?$/.test(imageOf(name).user))
     .map((name) => `the image ${name} runs as root`),
   ...services
@@ -72,7 +72,7 @@ describe('deployment security', () => {
       readdirSync(join(PACKAGE_ROOT, 'docker')).filter((name) => /^compose.*\.ya?ml$/.test(name)),
       ['compose.monitoring.yaml', 'compose.yaml'],
     );
-    assert.equal(services.length, 11);
+    assert.equal(services.length, 13);
     assert.ok(podsOf(readManifests()).length >= 5);
     const written =
       'POSTGRES_PASSWORD: zkp_password\n  - DATABASE_URL=postgres://a:b@c/d\nENV A_TOKEN=x\n  X_TOKEN_FILE: /run/x\n';

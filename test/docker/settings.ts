@@ -9,6 +9,12 @@ import { MAIN } from '../support/cli.ts';
 
 /** Environment variables that configure Node.js rather than zkraft. */
 const NODE_VARIABLES = ['NODE_EXTRA_CA_CERTS', 'NODE_OPTIONS', 'TMPDIR'];
+const GPU_DRIVER_VARIABLES = [
+  'NVIDIA_DRIVER_CAPABILITIES',
+  'NVIDIA_VISIBLE_DEVICES',
+  'VK_LOADER_DRIVERS_DISABLE',
+  'XDG_CACHE_HOME',
+];
 
 const BY_NAME = new Map<string, SettingKey>(
   SETTING_KEYS.flatMap((key) => envOf(key).map((name): [string, SettingKey] => [name, key])),
@@ -21,7 +27,7 @@ const isSecret = (key: SettingKey): boolean => (SETTINGS[key] as Setting).secret
  */
 export function environmentProblems(env: Readonly<Record<string, string>>): string[] {
   return Object.keys(env).flatMap((name) => {
-    if (NODE_VARIABLES.includes(name) || name === 'no_proxy') return [];
+    if ([...NODE_VARIABLES, ...GPU_DRIVER_VARIABLES, 'no_proxy'].includes(name)) return [];
     const key = BY_NAME.get(name);
     if (key !== undefined) return isSecret(key) ? [`${name} contains a secret; use ${name}_FILE`] : [];
     const secret = name.endsWith('_FILE') ? BY_NAME.get(name.slice(0, -'_FILE'.length)) : undefined;

@@ -262,7 +262,7 @@ function settingsOf(host: string | undefined, choices: Choices, extra: Config): 
 }
 
 const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
-/** All Kubernetes worker pods use the certificate named `worker`. */
+/** All Kubernetes worker pods and the GPU workers of Compose use the certificate named `worker`. */
 const WORKERS = ['worker-1', 'worker-2', 'worker'];
 const PASSWORDS = ['database-password', 'worker-token', 'metrics-token', 'grafana-password'];
 
