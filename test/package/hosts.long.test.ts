@@ -221,13 +221,17 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     }
   });
 
-  it("systemd-analyze accepts the hosts' units, also with the drop-in for root, and the worker's unit", async () => {
+  it("systemd-analyze accepts the hosts' units, also with the drop-in for root, and the worker's unit, also for a GPU", async () => {
     const verify = (units: string) => first().run(`systemd-analyze verify ${units} 2>&1`);
     await first().run(`for unit in ${UNITS.join(' ')}; do
       install -D -m 644 10.0.0.1/system.conf system/$unit.d/system.conf; cp 10.0.0.1/$unit system; done`);
     for (const units of ['10.0.0.1', 'system', app.path('node_modules/zkraft/systemd')]) {
       assert.doesNotMatch(await verify(`${units}/*.service`), /zkraft/);
     }
+    const shipped = app.path('node_modules/zkraft/systemd');
+    await first().run(`install -D -m 644 ${shipped}/gpu.conf gpu/zkraft-worker@.service.d/gpu.conf
+      cp ${shipped}/zkraft-worker.service gpu/zkraft-worker@.service`);
+    assert.doesNotMatch(await verify('gpu/zkraft-worker@1.service'), /zkraft/);
   });
 
   it('a host listens on three ports, which refuse plaintext and callers without credentials', async () => {
