@@ -333,7 +333,8 @@ export interface Prover extends AsyncDisposable {
   /**
    * Creates one proof per input, all for one circuit. With the `wasm` backend, a proof costs less the more wire values
    * it shares with the previous proof. Inputs are read lazily, and results are delivered as for `proveMerkleBatch`.
-   * `boundSignals` has one list for each input; see `ProveOptions`. With `witnessLimits`, one calculator runs at a time.
+   * `boundSignals` has one list for each input; see `ProveOptions`. With `witnessLimits`, one calculator runs at a time,
+   * or with a GPU, one for the threads and one for each call.
    */
   proveBatch(
     circuit: CircuitArtifacts,

@@ -128,18 +128,6 @@ describe('the webgpu backend', () => {
     await prover.close();
   });
 
-  it('the prover stops sending a circuit to the GPU after the GPU rejects that circuit with backend_unavailable', async () => {
-    await start();
-    gpu.onResponse = () => {
-      throw new ZkraftError('backend_unavailable', 'the key does not fit');
-    };
-    await proveSquares(prover);
-    const requests = gpu.requestSizes.length;
-    await proveSquares(prover);
-    assert.equal(gpu.requestSizes.length, requests);
-    await prover.close();
-  });
-
   it('the prover recomputes a wrong GPU result on the CPU and disables the GPU', async () => {
     await start();
     gpu.onResponse = (msms) => {

@@ -45,6 +45,8 @@ export interface GpuProvingContext {
   readonly scheduler: Scheduler;
   readonly circuit: LoadedCircuit;
   readonly signal: AbortSignal;
+  /** Limit on the threads that run the witness calculator. Default: none. */
+  readonly calculatorsMax?: number | undefined;
   /** Like `MsmDevice.computeMsms`. `ms` is the time for which the call occupied the GPU. */
   readonly computeMsms: (witnesses: Uint8Array, count: number) => Promise<{ msms: Uint8Array; ms: number }>;
 }
@@ -54,13 +56,14 @@ export interface GpuProvingContext {
  * verification. Rejects without partial results if the GPU or a thread fails.
  */
 export async function proveWithGpu(
-  { threads, track, scheduler, circuit, signal, computeMsms }: GpuProvingContext,
+  { threads, track, scheduler, circuit, signal, calculatorsMax, computeMsms }: GpuProvingContext,
   inputs: readonly ProofInput[],
 ): Promise<(ProveResult | ZkraftError | undefined)[]> {
   // The GPU is idle while these calls wait, so they go before the threads' own proofs.
   const limits = { signal, job: signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, isUrgent: true };
   const witnessBytes = circuit.key.header.wires * 32;
-  const sliceItems = Math.min(SLICE_ITEMS, Math.ceil(inputs.length / Math.max(1, threads.threads)));
+  const evenItems = Math.min(SLICE_ITEMS, Math.ceil(inputs.length / Math.max(1, threads.threads)));
+  const sliceItems = Math.max(evenItems, Math.ceil(inputs.length / (calculatorsMax ?? inputs.length)));
   const witnesses = new Uint8Array(new SharedArrayBuffer(inputs.length * witnessBytes));
   const generating = divide(inputs, sliceItems).map((inputs, i) => {
     const target = witnesses.subarray(i * sliceItems * witnessBytes, (i + 1) * sliceItems * witnessBytes);
@@ -92,7 +95,7 @@ export async function proveWithGpu(
 
   const { msms, ms } = computed;
   let end = 0;
-  const blinding = divide(valid, sliceItems).map((items) => {
+  const blinding = divide(valid, evenItems).map((items) => {
     const start = end;
     end += items.length * MSM_RESULT_BYTES;
     const gpuMs = ms / valid.length;

@@ -8,7 +8,7 @@
  */
 import { setImmediate } from 'node:timers';
 import { LRUCache } from 'lru-cache';
-import { type ErrorCode, SLOTS_MAX, ZkraftError } from '../../../common/index.ts';
+import { SLOTS_MAX, ZkraftError } from '../../../common/index.ts';
 import { abortedError, closedError, queueFullError, throwIfAborted, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult } from '../../types.ts';
 import { BATCH_WINDOW, type BackendContext, type BatchInput, readNext, type TimedProveOptions } from '../backend.ts';
@@ -28,6 +28,8 @@ const CALL_PROOFS_MAX = 1_024;
 const CALL_BYTES_MAX = 256 * 2 ** 20;
 /** Limit on the items that a batch reads ahead of its results. Only a very fast GPU needs that many. */
 const READ_AHEAD_MAX = 32 * BATCH_WINDOW;
+/** Limit on the calls in progress. It bounds the memory of their witnesses. */
+const CALLS_MAX = 32;
 const KEYS_MAX = 1_024;
 /** Duration of the calls with which the GPU is first measured, if it is fast enough for two proofs in that time. */
 const SAMPLE_MS = 500;
@@ -36,15 +38,16 @@ const SAMPLE_MS = 500;
  * They bound the GPU's loss if keys evict each other, and the threads' loss to a GPU that is too slow to be used.
  */
 const DELAYS = { afterLoss: { ms: 10_000, times: 4 }, whileUnused: { ms: 60_000, times: 100 } };
-/** Failures after which the GPU is tried again. Any other failure excludes the key from the GPU. */
-const TRANSIENT_ERRORS: ReadonlySet<ErrorCode> = new Set(['prover_crashed', 'prover_timeout', 'overloaded']);
+/** The delay after a loss doubles with each consecutive failure, this many times at most. */
+const DOUBLINGS_MAX = 8;
 
 /** What the queue knows about a proving key. */
 interface Key {
   readonly speeds: Speeds;
   /** The validated key, while the GPU is believed to hold it. The threads need only its header. */
   prepared: LoadedCircuit['prepared'] | undefined;
-  isExcluded: boolean;
+  /** Number of failures since the GPU last made a proof with the key. */
+  failures: number;
   /** Time from which a waiting proof causes the key to be loaded and measured, and the longest time that this took. */
   dueAtMs: number;
   preparationMs: number;
@@ -116,6 +119,8 @@ interface Run extends Work {
 interface Call extends Work {
   /** Expected time on the GPU. Undefined once the GPU has ended the call. */
   gpuMs: number | undefined;
+  /** True once its witnesses are complete. */
+  isSent: boolean;
 }
 
 export type QueueContext = Pick<BackendContext<AssistedCalls>, 'threads' | 'scheduler'> & {
@@ -188,10 +193,12 @@ export class SharedQueue {
     )
       throw queueFullError(this.waiting - idle);
     const iterator = inputs[Symbol.iterator]();
-    unlessAborted(new Promise((resolve) => stop.signal.addEventListener('abort', resolve)), options.signal).catch(() =>
-      stop.abort(abortedError()),
-    );
     this.#requests.add(request);
+    // The work must stop even if the caller asks for no further outcome.
+    const removed = new Promise((resolve) =>
+      stop.signal.addEventListener('abort', () => resolve(this.#remove(request))),
+    );
+    unlessAborted(removed, options.signal).catch(() => stop.abort(abortedError()));
     try {
       let isAllRead = false;
       for (let position = 0; ; position++) {
@@ -206,7 +213,8 @@ export class SharedQueue {
         outcomes.delete(position);
       }
     } finally {
-      await this.#remove(request);
+      stop.abort(abortedError());
+      await removed;
     }
   }
 
@@ -223,7 +231,7 @@ export class SharedQueue {
       const proofBytes = 32 * Math.max(header.wires, header.domainSize);
       const countMax = Math.min(CALL_PROOFS_MAX, Math.floor(CALL_BYTES_MAX / proofBytes) || 1);
       const speeds = new Speeds(this.#context.scheduler.threads, countMax);
-      key = { speeds, prepared: undefined, isExcluded: false, dueAtMs: 0, preparationMs: 0 };
+      key = { speeds, prepared: undefined, failures: 0, dueAtMs: 0, preparationMs: 0 };
       this.#keys.set(digest, key);
     }
     return key;
@@ -235,7 +243,7 @@ export class SharedQueue {
     if (this.#isForced || !this.#isOnGpu(request)) return 2 * BATCH_WINDOW;
     const { threads } = this.#context.scheduler;
     const needed = speeds.proofsToHold(1, true) + (16 * threads * speeds.threadsMs(true)) / speeds.gpuMs + 16 * threads;
-    return Math.min(READ_AHEAD_MAX, 2 * (BATCH_WINDOW + needed));
+    return Math.min(READ_AHEAD_MAX, 2 * (BATCH_WINDOW + (needed || 0)));
   }
 
   /** Reads one window of inputs, and returns their number. */
@@ -253,7 +261,6 @@ export class SharedQueue {
   /** Ends a request. Cancels the work that serves no other request, and waits until that has wiped its secrets. */
   async #remove(request: Request): Promise<void> {
     this.#requests.delete(request);
-    request.stop.abort(abortedError());
     const isUnneeded = ({ items }: Call): boolean =>
       items.some((item) => item.request === request) && items.every((item) => !this.#requests.has(item.request));
     const unneeded = [
@@ -282,8 +289,8 @@ export class SharedQueue {
     return [...this.#requests].filter(({ waiting, stop }) => waiting.length > 0 && !stop.signal.aborted);
   }
 
-  #mayUseGpu({ key, avoidsGpu }: Request): boolean {
-    return !avoidsGpu && !key.isExcluded && !this.#hasMiscalculated;
+  #mayUseGpu({ avoidsGpu }: Request): boolean {
+    return !avoidsGpu && !this.#hasMiscalculated;
   }
 
   #isOnGpu(request: Request): boolean {
@@ -320,11 +327,12 @@ export class SharedQueue {
   /** Starts a run if the threads have room. An owner that has no run goes first, and may use the spare thread. */
   #startRun(): boolean {
     const { threads, jobsMax } = this.#context.scheduler;
-    const runs = [...this.#runs];
+    // Other work does not wait here for a long batch, because the scheduler makes that take turns.
+    const runs = [...this.#runs].filter(({ request }) => request.itemsRead < BATCH_WINDOW);
     if (runs.length >= jobsMax) return false;
     // As in the `wasm` backend, a batch runs an untrusted calculator on one thread at a time.
     const served = new Set(
-      runs.flatMap(({ request, isOpen }) => (isOpen || request.circuit.witnessLimits ? request : [])),
+      [...this.#runs].flatMap(({ request, isOpen }) => (isOpen || request.circuit.witnessLimits ? request : [])),
     );
     const requests = this.#withWaiting().filter(
       (request) => !served.has(request) && !(this.#isForced && this.#mayUseGpu(request)),
@@ -421,10 +429,9 @@ export class SharedQueue {
     if (this.#due.size > 0) return false;
     const all = this.#withWaiting();
     const calls = [...this.#calls];
-    const ahead = calls.filter(({ gpuMs }) => gpuMs !== undefined).length;
     let requests = all.filter((request) => this.#isOnGpu(request));
     const backlog = this.#backlogOf(all);
-    for (let first = requests[0]; first && ahead < first.key.speeds.callsMax; first = requests[0]) {
+    for (let first = requests[0]; first; first = requests[0]) {
       const { key, options, isBatch } = first;
       const isMerged = (other: Request): boolean => other.key === key && other.options.owner === options.owner;
       const merged = requests.filter(isMerged);
@@ -433,13 +440,21 @@ export class SharedQueue {
       const held = calls.reduce((sum, { items }) => sum + items.length, waiting);
       const fullCount = Math.min(key.speeds.fullCount, Math.max(SLOTS_MAX / 4, Math.ceil(held / 2)));
       const offered = Math.min(waiting, fullCount);
-      const count = this.#isForced ? offered : key.speeds.countForGpu(offered, isBatch, backlog);
+      // Another owner's call counts only once it is sent, because its calculator may be slow on purpose.
+      const ahead = calls.filter(
+        ({ gpuMs, isSent, items }) =>
+          gpuMs !== undefined && (isSent || items[0]?.request.options.owner === options.owner),
+      ).length;
+      let count = 0;
+      if (ahead < key.speeds.callsMax && calls.length < CALLS_MAX)
+        count = this.#isForced ? offered : key.speeds.countForGpu(offered, isBatch, backlog);
       // A call that is not full waits for further proofs, for as long as that does not leave the GPU idle.
       if (count > 0 && count < fullCount && !this.#isForced) {
         const slackMs = backlog.gpuMs - key.speeds.leadMs;
         clearTimeout(this.#timer);
         if (slackMs >= 1) this.#timer = setTimeout(() => this.#dispatchSoon(), slackMs).unref();
-        if (slackMs >= 1 || ahead > 1) return false;
+        if (slackMs >= 1) return false;
+        if (ahead > 1) count = 0;
       }
       if (count === 0) {
         requests = requests.filter((other) => !isMerged(other));
@@ -447,7 +462,7 @@ export class SharedQueue {
       }
       const items: Item[] = [];
       for (const request of merged) items.push(...request.waiting.splice(0, count - items.length));
-      const call: Call = { items, gpuMs: key.speeds.callMs(items.length), stop: new AbortController() };
+      const call: Call = { items, gpuMs: key.speeds.callMs(items.length), isSent: false, stop: new AbortController() };
       this.#gpuFreeAtMs = performance.now() + backlog.gpuMs + (call.gpuMs as number);
       this.#postpone(key, DELAYS.whileUnused);
       this.#calls.add(call);
@@ -469,6 +484,7 @@ export class SharedQueue {
     };
     const computeMsms = async (witnesses: Uint8Array, count: number) => {
       beforeMs = performance.now() - startedAtMs;
+      call.isSent = true;
       try {
         const computed = await this.#compute(key, circuit, witnesses, count, stop.signal);
         gpuMs = computed.ms;
@@ -490,13 +506,16 @@ export class SharedQueue {
         request.options.onItemStart?.(position);
       }
       const loaded = { ...circuit, prepared: key.prepared as LoadedCircuit['prepared'] };
-      const context = { threads, track: this.#track, scheduler, circuit: loaded, computeMsms };
+      // As on the threads, an untrusted calculator gets one thread for each request.
+      const calculatorsMax = circuit.witnessLimits && new Set(items.map(({ request }) => request)).size;
+      const context = { threads, calculatorsMax, track: this.#track, scheduler, circuit: loaded, computeMsms };
       const inputs = items.map(({ input }) => input);
       const outcomes = await proveWithGpu({ ...context, signal: stop.signal }, inputs);
       const proved = outcomes.filter((outcome): outcome is ProveResult => outcome !== undefined && 'proof' in outcome);
       const mean = (msOf: (result: ProveResult) => number) =>
         proved.reduce((sum, each) => sum + msOf(each), 0) / proved.length;
       if (proved.length > 0) {
+        key.failures = 0;
         key.speeds.recordAssistance({
           beforeMs,
           afterMs: performance.now() - computedAtMs,
@@ -540,7 +559,7 @@ export class SharedQueue {
   }
 
   #isDue(key: Key): boolean {
-    if (key.isExcluded || this.#hasMiscalculated || this.#closing.signal.aborted) return false;
+    if (this.#hasMiscalculated || this.#closing.signal.aborted) return false;
     return this.#isForced ? key.prepared === undefined : performance.now() >= key.dueAtMs;
   }
 
@@ -549,18 +568,19 @@ export class SharedQueue {
     this.#dispatchSoon();
   }
 
-  #postpone(key: Key, { ms, times }: (typeof DELAYS)['afterLoss']): void {
-    key.dueAtMs = performance.now() + Math.max(ms, times * key.preparationMs);
+  #postpone(key: Key, { ms, times }: (typeof DELAYS)['afterLoss'], factor = 1): void {
+    key.dueAtMs = performance.now() + factor * Math.max(ms, times * key.preparationMs);
   }
 
-  /** Loads and measures a key once the GPU has ended its calls. Meanwhile, the threads prove. */
+  /** Loads and measures the next key that is due. Meanwhile, the threads prove. */
   #startPreparing(): void {
     if (this.#due.size === 0) {
       const request = this.#withWaiting().find((each) => this.#mayUseGpu(each) && this.#isDue(each.key));
       if (request) this.#markDue(request.key, request.circuit);
     }
     const [next] = this.#due;
-    if (next === undefined || this.#isPreparing || this.#calls.size > 0) return;
+    // A load could evict the key of a call, which in a forced request would then cause another load.
+    if (next === undefined || this.#isPreparing || (this.#isForced && this.#calls.size > 0)) return;
     const [key, { circuit, waiters }] = next;
     this.#isPreparing = true;
     void this.#prepare(key, circuit).then(() => {
@@ -582,6 +602,8 @@ export class SharedQueue {
     if (prepared === undefined) return;
     try {
       await this.#gpu.loadKey(circuit, signal);
+      this.#gpuEndedAtMs = performance.now();
+      key.speeds.forgetAssistance();
       if (!this.#isForced) {
         // The first call also compiles the shaders.
         if (key.prepared === undefined) await this.#gpu.computeMsms(circuit.digest, sample(1), 1, signal);
@@ -600,16 +622,17 @@ export class SharedQueue {
 
   /** Records that the GPU does not hold a key, and warns if it has failed. */
   #loseKey(key: Key, { circuitId }: SharedCircuit, reason: unknown): undefined {
+    // The calls that fail together count once.
+    const isRepeated = key.prepared === undefined && !this.#due.has(key);
+    if (reason !== KEY_EVICTED && !isRepeated) key.failures += 1;
     key.prepared = undefined;
-    this.#postpone(key, DELAYS.afterLoss);
+    this.#postpone(key, DELAYS.afterLoss, 2 ** Math.min(DOUBLINGS_MAX, Math.max(0, key.failures - 1)));
     if (reason === KEY_EVICTED) return;
     // Requests that must use the GPU would otherwise try it again without end.
     if (this.#isForced) for (const request of this.#requests) request.avoidsGpu ||= request.key === key;
     const { code, message } = ZkraftError.from(reason);
-    if (reason === KEY_INVALID || code === 'shutting_down' || this.#closing.signal.aborted) return;
-    key.isExcluded = !TRANSIENT_ERRORS.has(code);
-    const remedy = key.isExcluded ? 'prove this circuit from now on' : 'finish the work';
-    this.#warn(`GPU proving failed for ${circuitId}: ${message}; the CPU threads ${remedy}`);
+    if (isRepeated || reason === KEY_INVALID || code === 'shutting_down' || this.#closing.signal.aborted) return;
+    this.#warn(`GPU proving failed for ${circuitId}: ${message}; the CPU threads finish the work`);
   }
 
   #stopUsingGpu(): void {

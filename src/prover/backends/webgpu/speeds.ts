@@ -12,8 +12,6 @@ const DECAY = 0.7;
 /** A full call lasts this many times as long as the fixed cost of a call, and at least `CALL_MS_MIN`. */
 const CALL_PER_FIXED_COST = 16;
 const CALL_MS_MIN = 200;
-/** Limit on the calls that compute witnesses or wait for the GPU. It bounds the memory of their witnesses. */
-const CALLS_MAX = 32;
 /**
  * A worker holds no more work than it finishes in this time, or in `HELD_PROOFS_MAX` times the time of a proof on one
  * thread, whichever is longer. Other workers could start on the rest sooner.
@@ -94,11 +92,12 @@ export class Speeds {
   readonly #driver = new CallCost();
   /** Time of one thread for the witness of a proof, and for blinding and verifying a proof from the GPU. */
   readonly #witnessMs = new Recent();
-  readonly #finishMs = new Recent();
+  #finishMs = new Recent();
   /** Time that a call spends on the threads before and after the GPU, including its waits for them. */
   readonly #beforeMs = new Recent();
   readonly #afterMs = new Recent();
   #loneGpuMs = 0;
+  #hasFinished = false;
 
   constructor(threads: number, countMax: number) {
     this.#threads = threads;
@@ -128,7 +127,14 @@ export class Speeds {
     this.#beforeMs.add(times.beforeMs);
     this.#afterMs.add(times.afterMs);
     this.#witnessMs.add(times.witnessMs);
-    this.#finishMs.add(times.finishMs);
+    // The first call also prepares the threads' verifiers.
+    if (this.#hasFinished) this.#finishMs.add(times.finishMs);
+    this.#hasFinished = true;
+  }
+
+  /** Forgets what only real calls measure. An outlier could otherwise prevent the calls that would correct it. */
+  forgetAssistance(): void {
+    [this.#finishMs, this.#hasFinished] = [new Recent(), false];
   }
 
   /** Returns the time of all threads together for one proof, or 0 if the threads have not been measured. */
@@ -161,7 +167,7 @@ export class Speeds {
   /** Number of calls that keep the GPU busy: one on it, one behind that, and more if witnesses take longer than a call. */
   get callsMax(): number {
     const more = Math.round(this.leadMs / Math.max(1, this.callMs(this.fullCount)));
-    return Math.min(CALLS_MAX, 2 + Math.min(this.#threads, more));
+    return 2 + Math.min(this.#threads, more);
   }
 
   /** Returns whether a call takes less time from the CPUs than its proofs would take on the threads. */

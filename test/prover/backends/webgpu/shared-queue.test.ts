@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { ZkraftError } from '../../../../src/common/index.ts';
 import type { ProveOptions } from '../../../../src/prover/types.ts';
+import { inputOf } from '../model-threads.ts';
 import { type HostShape, MERKLE, SimulatedHost } from './simulated-host.ts';
 
 /** Two threads end a lone proof in about 100 ms, and make 10 proofs in a second. */
@@ -54,6 +55,31 @@ describe('a lone task', () => {
     assert.deepEqual(await inTurn(host, 1), ['wasm']);
     await host.simulate(host.sleep(300_000));
     assert.equal((await inTurn(host, 6)).at(-1), 'webgpu');
+  });
+
+  it('goes to the GPU again after the threads were very slow to blind its proofs', async (t) => {
+    const host = await warmHost(t, { gpuMs: 10 });
+    host.onGpuCall = () => (host.shape = { ...host.shape, costs: { ...MERKLE, finishMs: 2_000 } });
+    while ((await inTurn(host, 1))[0] === 'webgpu') host.shape = { ...host.shape, costs: MERKLE };
+    host.onGpuCall = () => {};
+    await host.simulate(host.sleep(300_000));
+    assert.equal((await inTurn(host, 6)).at(-1), 'webgpu');
+  });
+
+  it('does not wait for the end of long batches, which stop when they are cancelled', async (t) => {
+    const host = await warmHost(t, { gpuMs: 5_000 });
+    const [stop, inputs] = [new AbortController(), Array.from({ length: 1_000 }, () => inputOf('item'))];
+    let started = 0;
+    const options = { signal: stop.signal, onItemStart: () => started++ };
+    const batches = [0, 1].map(() =>
+      host.backend.proveBatch(host.circuit, inputs, options)[Symbol.asyncIterator]().next(),
+    );
+    await host.simulate(Promise.all(batches).then(() => host.prove('single')));
+    assert.ok(started < 200, `${started} items have started`);
+    stop.abort();
+    const startedBefore = started;
+    await host.simulate(host.sleep(10_000));
+    assert.equal(started, startedBefore);
   });
 
   it('does not wait while the GPU loads its key', async (t) => {
@@ -164,6 +190,29 @@ describe('a GPU call', () => {
     ]);
     await host.simulate(host.sleep(10_000));
     assert.equal((await inTurn(host, 20)).at(-1), 'webgpu');
+  });
+
+  it('that keeps failing is tried ever more rarely', async (t) => {
+    const host = await warmHost(t, { gpuMs: 1 });
+    host.onGpuCall = () => assert.fail('injected failure');
+    for (const startMs = host.nowMs; host.nowMs - startMs < 500_000; await host.simulate(host.sleep(5_000)))
+      await host.simulate(host.prove('task'));
+    assert.ok(host.warnings.length >= 4 && host.warnings.length <= 7, `${host.warnings.length} attempts`);
+  });
+
+  it("with a slow, untrusted calculator does not stop other owners' calls", async (t) => {
+    const host = await warmHost(t, { threads: 4, gpuMs: 5 });
+    const slow = { ...host.circuitNamed('slow'), witnessLimits: { memoryBytes: 2 ** 26, timeoutMs: 10_000 } };
+    await host.warm(slow);
+    await host.simulate(host.prove('measures the threads', {}, slow));
+    host.witnessMsOf.set('slow', 9_000);
+    const chunk = async (): Promise<void> => {
+      for await (const _ of host.backend.proveBatch(slow, Array(8).fill(inputOf('slow')), { owner: 'slow' }));
+    };
+    const chunks = [chunk(), host.sleep(300).then(chunk)];
+    const { perSecond } = await host.simulate(host.sleep(500).then(() => host.backlog(1, 2_000, 5_000)));
+    assert.ok(perSecond > 100, `${perSecond} proofs/s`);
+    await host.simulate(Promise.all(chunks));
   });
 
   it('keys that evict each other are not loaded for every task, and each task is proved', async (t) => {

@@ -89,6 +89,8 @@ export class SimulatedHost {
   readonly gpuCalls: { readonly ids: string[]; readonly wasBusy: boolean }[] = [];
   readonly keys = new Set<string>();
   keyLoads = 0;
+  /** Time of a witness for a GPU call, for the circuits in which it differs from the host's. */
+  readonly witnessMsOf = new Map<string, number>();
   /** Runs when a GPU call ends. It may throw. */
   onGpuCall = (_ids: readonly string[]): void => {};
   shape: HostShape;
@@ -255,7 +257,7 @@ export class SimulatedHost {
         new DataView(call.target.buffer).setUint32(call.target.byteOffset + 32 * wires * i, this.#ids.push(id));
         return { publicSignals: [id], witnessMs };
       });
-      return [items.length * witnessMs, items];
+      return [items.length * (this.witnessMsOf.get(call.circuit.digest) ?? witnessMs), items];
     }
     if (call.kind === 'blind-slice') {
       const proofs = call.items.map((item, i) => {

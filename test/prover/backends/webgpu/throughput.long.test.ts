@@ -48,7 +48,7 @@ describe('simulated threads and a simulated GPU with 30 ms of latency reach 85% 
           t.diagnostic(`${t.name}: ${figures}${slots}`);
           // A worker holds at most 512 tasks. At these rates, that is too few for calls that make up for their latency.
           const isLimited = load === 'chunks' && sum > 1_000;
-          assert.ok(percent >= (isLimited ? 45 : 85), figures);
+          assert.ok(percent >= (isLimited ? 55 : 85), figures);
         });
       }
     }
