@@ -53,8 +53,8 @@ export interface LinkHost {
   /** Returns the manifest digests of the circuits whose keys are in memory. */
   loadedCircuits(): Uint8Array[];
   figures(): WorkerFigures;
-  /** Returns the number of slots that the worker offers now, and the most that it has offered. */
-  slots(): { readonly now: number; readonly peak: number };
+  /** Returns the number of slots that the worker offers now, and the fewest and the most that it has offered. */
+  slots(): { readonly now: number; readonly least: number; readonly peak: number };
   onAssignment(assignment: TaskAssignment, connection: Connection): void;
   onCancellation(cancellation: TaskCancellation): void;
   /** Called with the leases that the worker must give up, according to a registration or heartbeat response. */
@@ -320,6 +320,8 @@ export class Link {
       if (connection.isClosed) return await connection.ended;
       connection.receiveTasks((message) => this.#onMessage(message, connection));
       stopHeartbeats = this.#startHeartbeats(connection, intervalMs);
+      const { least, peak } = this.#host.slots();
+      if (peak > least) this.announceSlots();
       this.#connection = connection;
       this.#wake();
       return await connection.ended;
@@ -361,9 +363,10 @@ export class Link {
   async #register(connection: Connection): Promise<number> {
     const { workerId, softwareVersion, chunkMax, backends, hostName, logger } = this.#options;
     const held = this.#host.heldLeases();
-    // The leader keeps only the assignments that have a slot, and some may date from a time with more slots.
-    const { now, peak } = this.#host.slots();
-    const slots = Math.min(peak, Math.max(now, new Set(held.map(({ epoch }) => epoch)).size));
+    // The leader fits an invitation's limit to the registered slots, so they do not follow the prover's demand. But it
+    // keeps only the assignments that have a slot, and some may date from a time with more.
+    const { least, peak } = this.#host.slots();
+    const slots = Math.min(peak, Math.max(least, new Set(held.map(({ epoch }) => epoch)).size));
     const response = await connection.register({
       workerId,
       softwareVersion,

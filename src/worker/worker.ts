@@ -97,7 +97,7 @@ class RunningWorker implements Worker {
   readonly #http: HttpServer | undefined;
   /** Number of assignments that the threads prove at once. */
   readonly #concurrency: number;
-  readonly #slots: { now: number; peak: number };
+  readonly #slots: { now: number; readonly least: number; peak: number };
   readonly #registry: Registry = createRegistry('worker');
   readonly #monitor: Monitor;
   readonly #startedMs: number;
@@ -116,7 +116,8 @@ class RunningWorker implements Worker {
     this.#clock = options.clock ?? systemClock;
     this.#logger = logger;
     this.#concurrency = options.concurrency ?? Math.min(prover.threads, readBudget().concurrency);
-    this.#slots = { now: this.#wantedSlots(), peak: this.#wantedSlots() };
+    const slots = this.#wantedSlots();
+    this.#slots = { now: slots, least: slots, peak: slots };
     this.done = new Promise((resolve, reject) => {
       this.#resolveDone = resolve;
       this.#rejectDone = reject;

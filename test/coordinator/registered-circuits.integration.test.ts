@@ -379,6 +379,21 @@ describe('scheduling by cost', () => {
     },
   );
 
+  coordinatorTest(
+    'a worker that adds slots while it holds long chunks gets no more than 512 tasks',
+    async (fixture) => {
+      const { client } = await addProvenWorker(fixture, 'a', 4);
+      const circuit = await addCircuit(fixture, { proveMs: 1, proofBytes: 0 });
+      const rows = Array.from({ length: 600 }, () => circuit.submit({ groupKey: 'batch' }));
+      const leased = () => rows.filter(({ workerId }) => workerId !== null).length;
+      await fixture.until(() => leased() >= 300);
+      await client.heartbeat([], false, 512);
+      await fixture.until(() => leased() >= 512);
+      await sleep(300);
+      assert.equal(leased(), 512);
+    },
+  );
+
   coordinatorTest('the scheduler does not read through a backlog that no worker can run', async (fixture) => {
     const [suspended, huge] = [await addCircuit(fixture), await addCircuit(fixture, { keyBytes: 500 })];
     suspended.update({ isSuspended: true });

@@ -305,6 +305,8 @@ describe('workers', () => {
     assert.equal(c.state.workers.get('w1')?.slots, 2);
     // With shorter chunks it could have more slots, so it must give up the chunks that it holds.
     c.assign(T3, 'w1');
+    c.worker('w1', 1, [c.lease(T3)], 4);
+    assert.equal(loadOf(c.state, 'w1'), 1);
     c.worker('w1', 2, [c.lease(T3)], 1);
     assert.equal(loadOf(c.state, 'w1'), 0);
   });

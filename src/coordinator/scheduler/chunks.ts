@@ -8,6 +8,7 @@
  * The store derives a task's group key from the task's owner, among other values, so a chunk never spans two owners.
  */
 
+import { SLOTS_MAX } from '../../common/index.ts';
 import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
 import { Heap } from './heap.ts';
 import { bytesToAdd, type WorkerView } from './policy.ts';
@@ -34,7 +35,7 @@ const CHUNK_SIZE_MAX = 128;
  * Maximum leased tasks per worker. A heartbeat may list at most 1,024 leases, including those of finished tasks whose
  * reports are not yet acknowledged. Half of that capacity is reserved for the finished tasks.
  */
-const WORKER_LEASES_MAX = 512;
+export const WORKER_LEASES_MAX = SLOTS_MAX;
 
 export function chunkSize({ slots, chunkMax }: Pick<WorkerView, 'slots' | 'chunkMax'>, msPerProof?: number): number {
   const limit = Math.min(chunkMax, CHUNK_SIZE_MAX, Math.floor(WORKER_LEASES_MAX / slots));

@@ -2,6 +2,7 @@
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import { isDraining, isQuarantined, loadMaxOf, loadOf, type TaskSpec, tasksOf, type Worker } from '../state/index.ts';
+import { WORKER_LEASES_MAX } from './chunks.ts';
 import { CircuitBreaker, scopeOf } from './circuit-breaker.ts';
 import type { TaskChannel } from './deliveries.ts';
 import type { HeartbeatTable } from './liveness.ts';
@@ -220,6 +221,8 @@ export class Fleet {
     const { id, identity, invitation, slots, memoryBytes } = worker;
     const observed = this.#observed(worker);
     const [load, loadMax] = [loadOf(replica.state, id), loadMaxOf(replica.state, worker)];
+    // Chunks that date from a time with fewer slots are longer than `chunkSize` now allows for.
+    const freeLeases = WORKER_LEASES_MAX - (replica.state.leases.get(id)?.size ?? 0);
     const isConnected = this.#isConnected(id);
     const view: WorkerView = {
       id,
@@ -237,7 +240,7 @@ export class Fleet {
       loadedCircuits: observed.loadedCircuits,
       isConnected,
       isReserved: false,
-      freeSlots: isConnected ? Math.max(0, slots - load) : 0,
+      freeSlots: isConnected ? Math.max(0, Math.min(slots - load, freeLeases)) : 0,
       freeBytes: memoryBytes,
       running: new Map(),
       reliability: (task) => {

@@ -166,9 +166,8 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   const before = state.workers.get(worker.id);
   // The worker may have left or been revoked since the proposal, and would then escape its invitation's limits.
   if (command.hasJoined && !state.joined.has(worker.id)) return [{ kind: 'worker_revoked', workerId: worker.id }];
-  // A worker could otherwise exceed its limit on tasks by keeping one long chunk and asking for more slots.
-  const isSame = before?.slots === worker.slots && before.chunkMax === worker.chunkMax;
-  const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && !isSame;
+  // A worker could otherwise exceed its limit on tasks by keeping one long chunk and getting more slots for short ones.
+  const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && before?.chunkMax !== worker.chunkMax;
   const held = isResized ? [] : command.held;
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
   setWorker(state, worker.id, { ...worker, sessionId: index, draining: false });
