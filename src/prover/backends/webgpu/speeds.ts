@@ -170,10 +170,14 @@ export class Speeds {
     return 2 + Math.min(this.#threads, more);
   }
 
-  /** Returns whether a call takes less time from the CPUs than its proofs would take on the threads. */
+  /**
+   * Returns whether a call takes at most half as much time from the CPUs as its proofs would take on the threads. The
+   * threads' best time counts, because a software adapter slows them down while it works.
+   */
   savesCpuTime(count: number, isBatch: boolean): boolean {
     const assistMs = (this.#witnessMs.median ?? 0) + (this.#finishMs.median ?? 0);
-    return this.#driver.of(count) / count + assistMs < this.#threads * this.threadsMs(isBatch);
+    const ownMs = this.#threads * ((isBatch ? this.#itemMs : this.#singleMs).least ?? this.threadsMs(isBatch));
+    return this.#driver.of(count) / count + assistMs < ownMs / 2;
   }
 
   /**

@@ -104,9 +104,9 @@ describe('a backlog', () => {
     });
   }
 
-  it('gives nothing to a GPU that takes more CPU time than the threads would, and needs no further slots', async (t) => {
+  it('gives nothing to a GPU that saves little CPU time, and needs no further slots', async (t) => {
     // By its speed alone, this GPU would add a third.
-    const host = await warmHost(t, { gpuMs: 300, driverLoad: 1 });
+    const host = await warmHost(t, { gpuMs: 300, driverLoad: 0.5 });
     const { gpuShare, slots } = await host.simulate(host.backlog(1, 0, 5_000));
     assert.deepEqual([gpuShare, slots], [0, 2]);
     assert.equal(countOf(await host.simulate(burst(host, 'task', 40)), 'webgpu'), 0);
