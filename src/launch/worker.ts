@@ -241,8 +241,13 @@ export async function createWorkerProver(
     cacheDir: join(config.get('data.dir'), 'key-checks'),
     onWarning: (message) => logger.warn(message),
   });
+  if (prover.device?.endsWith(', software'))
+    logger.warn(
+      `the adapter (${prover.device}) only emulates a GPU on the CPUs; install the GPU's driver, or use --backend wasm`,
+    );
   if (prover.backend !== 'command') return prover;
   try {
+    logger.info('running a test proof with zkp.command');
     await proveTestCircuit(prover, signal);
     return prover;
   } catch (error) {
