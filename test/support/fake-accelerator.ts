@@ -83,21 +83,29 @@ export class FakeAccelerator implements MsmDevice {
   }
 }
 
-/** Creates a prover that runs on the calling thread and uses a `FakeAccelerator`. */
-export async function proverWithFakeGpu(): Promise<{ prover: Prover; gpu: FakeAccelerator; warnings: string[] }> {
+/** Creates a prover that uses a `FakeAccelerator`. By default, it runs on the calling thread and forces the GPU. */
+export async function proverWithFakeGpu(
+  threadCount = 0,
+  forceGpu = true,
+): Promise<{ prover: Prover; gpu: FakeAccelerator; warnings: string[] }> {
   const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: 2 });
   const gpu = new FakeAccelerator(host, await WasmThread.create(host.threadData));
   const warnings: string[] = [];
-  return { prover: await proverOnDevice(gpu, 0, warnings), gpu, warnings };
+  return { prover: await proverOnDevice(gpu, threadCount, warnings, forceGpu), gpu, warnings };
 }
 
-/** Creates a `webgpu` prover that sends every proof to the GPU, and appends its warnings to `warnings`. */
-export async function proverOnDevice(gpu: MsmDevice, threadCount: number, warnings: string[]): Promise<Prover> {
+/** Creates a `webgpu` prover that appends its warnings to `warnings`. */
+export async function proverOnDevice(
+  gpu: MsmDevice,
+  threadCount: number,
+  warnings: string[],
+  forceGpu = true,
+): Promise<Prover> {
   const selected = await selectKernels('auto');
   const threads = await startThreads(threadCount, 1_000, { kernels: selected });
   const scheduler = new Scheduler(threads, { queueMax: 1_000, memoryBytesMax: 2 ** 32 });
   const cpu = new WasmBackend({ selected, circuitsMax: 8 }, threads, scheduler);
-  const settings = { forceGpu: true, queueMax: 1_000, onWarning: (message: string) => warnings.push(message) };
+  const settings = { forceGpu, queueMax: 1_000, onWarning: (message: string) => warnings.push(message) };
   const backend = new WebGpuBackend(gpu, cpu, { threads, scheduler, settings });
   return new PooledProver('webgpu', backend, { threads, scheduler });
 }
