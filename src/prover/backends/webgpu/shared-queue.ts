@@ -438,7 +438,9 @@ export class SharedQueue {
       const waiting = merged.reduce((sum, request) => sum + request.waiting.length, 0);
       // The proofs of the next call must be able to arrive during this one, although the slots are limited.
       const held = calls.reduce((sum, { items }) => sum + items.length, waiting);
-      const fullCount = Math.min(key.speeds.fullCount, Math.max(SLOTS_MAX / 4, Math.ceil(held / 2)));
+      // A forced GPU gets no samples, so its fixed cost, and with it the best size of a call, is unknown.
+      const countMax = this.#isForced ? key.speeds.countMax : key.speeds.fullCount;
+      const fullCount = Math.min(countMax, Math.max(SLOTS_MAX / 4, Math.ceil(held / 2)));
       const offered = Math.min(waiting, fullCount);
       // Another owner's call counts only once it is sent, because its calculator may be slow on purpose.
       const ahead = calls.filter(
