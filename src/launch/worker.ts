@@ -85,6 +85,11 @@ export async function launchWorker(
   checkListener(config, joined !== undefined);
   const access = joined === undefined ? accessLoader(config) : () => joined.access();
   const dir = await workerDirectory(config);
+  const { device } = dependencies.prover;
+  if (device?.endsWith(', software'))
+    dependencies.logger.warn(
+      `the adapter (${device}) only emulates a GPU; install the GPU's driver, or use --backend wasm`,
+    );
   const hasNetwork =
     (joined ?? dependencies.coordinatorAddresses) !== undefined ||
     NETWORK_SETTINGS.some((key) => config.sourceOf(key) !== 'default');
@@ -241,10 +246,6 @@ export async function createWorkerProver(
     cacheDir: join(config.get('data.dir'), 'key-checks'),
     onWarning: (message) => logger.warn(message),
   });
-  if (prover.device?.endsWith(', software'))
-    logger.warn(
-      `the adapter (${prover.device}) only emulates a GPU on the CPUs; install the GPU's driver, or use --backend wasm`,
-    );
   if (prover.backend !== 'command') return prover;
   try {
     logger.info('running a test proof with zkp.command');
