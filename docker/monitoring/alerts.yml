@@ -55,19 +55,27 @@ groups:
   - name: zkraft-tasks
     rules:
       - alert: ZkraftNoWorkers
-        expr: max(coordinator_workers_active) < 1 and max(coordinator_queue_depth) > 0
+        expr: max(coordinator_workers_active) < 1 and max(coordinator_database_ready) == 1 unless max(coordinator_queue_depth) == 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: Tasks are pending, but no worker is active
+          summary: No worker is active, and tasks are pending or cannot be counted
           description: Check the worker logs and the worker_connected metric.
       - alert: ZkraftTooFewWorkers
-        expr: max(coordinator_workers_wanted) > max(coordinator_workers_active)
+        # One failed count of the queue must not restart the 15 minutes.
+        expr: max(last_over_time(coordinator_workers_wanted[5m])) > max(coordinator_workers_active)
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: 'The current queue needs {{ $value }} workers'
           description: Add workers. This number would clear the queued proving time (coordinator_queue_seconds) within one minute.
+      - alert: ZkraftQueueUnknown
+        expr: max(coordinator_database_ready) == 1 unless max(coordinator_queue_depth)
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: The leader cannot count the pending tasks
+          description: The queue's metrics are absent, so an autoscaler cannot follow the load. The leader's log gives the cause.
       - alert: ZkraftSlowQueue
         expr: histogram_quantile(0.95, sum by (le) (rate(coordinator_queue_wait_seconds_bucket[10m]))) > 60
         for: 10m

@@ -14,7 +14,7 @@ import type { LogStatus, ReplicatedLog } from '../raft/index.ts';
 import { DatabaseClock } from '../store/index.ts';
 import { CircuitCatalog } from './circuits.ts';
 import { Leader } from './leader.ts';
-import { type CoordinatorMetrics, createMetrics, LEADER_GAUGES } from './metrics.ts';
+import { type CoordinatorMetrics, createMetrics, LEADER_GAUGES, QUEUE_GAUGES } from './metrics.ts';
 import { type CoordinatorOptions, withDefaults } from './options.ts';
 import { Replica } from './replica.ts';
 import { isEncryptionKeyError } from './scheduler/index.ts';
@@ -495,6 +495,11 @@ class CoordinatorNode implements Coordinator {
     // over all coordinators would count the workers twice.
     const gauges = this.#leader?.gauges();
     for (const gauge of LEADER_GAUGES) this.#metrics.set(gauge, gauges?.[gauge] ?? 0);
+    const queue = this.#leader?.queueGauges();
+    for (const gauge of QUEUE_GAUGES) {
+      this.#metrics.clear(gauge);
+      if (queue !== undefined) this.#metrics.set(gauge, queue[gauge]);
+    }
   }
 
   #notStarted(): CoordinatorStatus['raft'] {

@@ -10,7 +10,7 @@ import { capacityKey, type DatabaseClock, type ScheduledVersion, type Scheduling
 import { TASK_KINDS } from '../tasks/index.ts';
 import { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
-import type { CoordinatorMetrics, LeaderGauges } from './metrics.ts';
+import type { CoordinatorMetrics, LeaderGauges, QueueGauges } from './metrics.ts';
 import type { LeaderLimits } from './options.ts';
 import { DatabaseOwnership } from './projection/index.ts';
 import type { Replica } from './replica.ts';
@@ -78,6 +78,7 @@ const DATABASE_GRACE_MS = 800;
  * interval is `pauseFactor` times the duration of a count. The Kubernetes autoscaler reads its metrics every 15 s.
  */
 const QUEUE_COUNT = { msMin: 3_000, msMax: 15_000, pauseFactor: 100 };
+const QUEUE_WARNING_INTERVAL_MS = 600_000;
 
 type LeaseEnded = Extract<StateEvent, { kind: 'lease_ended' }>;
 
@@ -105,7 +106,9 @@ export class Leader {
   #closed = false;
   #queueDepth = 0;
   #queuedWork: QueuedWork[] = [];
+  /** Undefined before the first count of the pending tasks, and null if the latest count failed. */
   #backlog: Backlog | null | undefined;
+  #nextQueueWarningMs = Number.NEGATIVE_INFINITY;
   #isRaising = false;
   #isPublishing = false;
   /** The JSON of the last value that `#publishCapacity` wrote. */
@@ -673,8 +676,23 @@ export class Leader {
       }
     } catch (error) {
       this.#backlog = null;
-      this.#options.logger.debug({ err: error }, 'could not count the pending tasks');
+      if (this.#closed || startMs < this.#nextQueueWarningMs) return;
+      this.#nextQueueWarningMs = startMs + QUEUE_WARNING_INTERVAL_MS;
+      this.#options.logger.warn(
+        { err: error },
+        'could not count the pending tasks; the queue and autoscaling metrics are absent until a count succeeds',
+      );
     }
+  }
+
+  /** Returns undefined unless the latest count of the pending tasks succeeded. */
+  queueGauges(): QueueGauges | undefined {
+    if (!this.#backlog) return undefined;
+    return {
+      coordinator_queue_depth: this.#queueDepth,
+      coordinator_queue_seconds: this.#queuedWork.reduce((sum, { tasks, proofMs }) => sum + tasks * proofMs, 0) / 1_000,
+      coordinator_workers_wanted: this.workersWanted(),
+    };
   }
 
   gauges(): LeaderGauges {
@@ -696,9 +714,6 @@ export class Leader {
       coordinator_workers_ejected: ejected,
       coordinator_capacity_total: slots,
       coordinator_capacity_used: slotsUsed(state),
-      coordinator_queue_depth: this.#queueDepth,
-      coordinator_queue_seconds: this.#queuedWork.reduce((sum, { tasks, proofMs }) => sum + tasks * proofMs, 0) / 1_000,
-      coordinator_workers_wanted: this.workersWanted(),
       coordinator_clock_skew_seconds: this.#options.clock.skewMs / 1_000,
       coordinator_outbox_size: state.outbox.size,
       coordinator_database_ready: Number(this.#database.isOwned && this.#database.projector.isHealthy),

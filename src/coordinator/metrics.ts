@@ -38,15 +38,15 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_queue_depth: {
     type: 'gauge',
-    help: 'Pending tasks in the database, counted by the leader every 15 s. Always 0 on a non-leader.',
+    help: 'Pending tasks in the database, counted by the leader at least every 15 s. Absent on a non-leader, and unless the latest count succeeded.',
   },
   coordinator_queue_seconds: {
     type: 'gauge',
-    help: 'Estimated time that one slot would need to prove all pending tasks, except those of owners with dedicated workers and of circuits that are suspended or too large for every shared worker. Always 0 on a non-leader.',
+    help: 'Estimated time that one slot would need to prove all pending tasks, except those of owners with dedicated workers and of circuits that are suspended or too large for every shared worker. Absent when coordinator_queue_depth is.',
   },
   coordinator_workers_wanted: {
     type: 'gauge',
-    help: 'Estimated shared workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute. Workers that are limited to owners do not count. Always 0 on a non-leader.',
+    help: 'Estimated shared workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute. Workers that are limited to owners do not count. Absent when coordinator_queue_depth is.',
   },
   coordinator_state_version: {
     type: 'gauge',
@@ -144,14 +144,19 @@ export const LEADER_GAUGES = [
   'coordinator_workers_ejected',
   'coordinator_capacity_total',
   'coordinator_capacity_used',
-  'coordinator_queue_depth',
-  'coordinator_queue_seconds',
-  'coordinator_workers_wanted',
   'coordinator_outbox_size',
   'coordinator_clock_skew_seconds',
   'coordinator_database_ready',
 ] as const;
 export type LeaderGauges = Readonly<Record<(typeof LEADER_GAUGES)[number], number>>;
+
+/** Gauges that follow from the leader's count of the pending tasks. Without a count they are absent: 0 means an empty queue. */
+export const QUEUE_GAUGES = [
+  'coordinator_queue_depth',
+  'coordinator_queue_seconds',
+  'coordinator_workers_wanted',
+] as const;
+export type QueueGauges = Readonly<Record<(typeof QUEUE_GAUGES)[number], number>>;
 
 export type CoordinatorMetrics = Metrics<typeof COORDINATOR_METRICS>;
 

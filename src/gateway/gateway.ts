@@ -160,11 +160,15 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     dispatcher?.start();
     const certificates = expiriesOf('tls.cert_file', options.tls?.cert);
     const recordClock = async (): Promise<boolean> => {
-      const databaseMs = await options.health.recordTime();
+      const databaseMs = await options.health.recordTime().catch((error: unknown) => {
+        metrics.clockSkew.remove({});
+        throw error;
+      });
       metrics.clockSkew.set((Date.now() - databaseMs) / 1_000);
       await options.monitoring.report({ role: 'gateway', name: `${hostname()}:${port}`, certificates });
       return false;
     };
+    metrics.clockSkew.remove({});
     // Take the first reading now, because the gateway dates rows before its first cleanup.
     recordClock().catch(() => {});
     void runMaintenance(

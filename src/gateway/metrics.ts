@@ -57,7 +57,7 @@ export function createGatewayMetrics(registry: Registry, resources: Partial<Reso
     }),
     clockSkew: new Gauge({
       name: 'gateway_clock_skew_seconds',
-      help: "Time by which this gateway's clock is ahead of the database's; negative if it is behind.",
+      help: "Time by which this gateway's clock is ahead of the database's; negative if it is behind. Absent unless the latest reading succeeded.",
       registers,
     }),
     maintenanceFailures: new Counter({

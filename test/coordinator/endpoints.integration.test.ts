@@ -1,9 +1,10 @@
 /** The coordinator's HTTP endpoints, worker authentication, request validation and artifact downloads. */
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
-import { describe, test } from 'node:test';
+import { describe, mock, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChannelCredentials, Client } from '@grpc/grpc-js';
+import { pino } from 'pino';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { RemoteError } from '../../src/common/rpc/index.ts';
 import { COORDINATOR_METRICS } from '../../src/coordinator/index.ts';
@@ -56,6 +57,34 @@ describe("the coordinator's HTTP endpoints", () => {
     assert.match(text, /^coordinator_proofs_total\{circuit="merkle-4",backend="snarkjs"\} 1$/m);
     assert.match(text, /^coordinator_tasks_total\{outcome="completed"\} 1$/m);
     assert.match(text, /^coordinator_verify_seconds_count 1$/m);
+  });
+
+  test('/metrics omits the gauges of the queue while it cannot be counted, and the leader warns once', async () => {
+    const lines: string[] = [];
+    const logger = pino({ level: 'warn' }, { write: (line) => void lines.push(line) });
+    const fixture = await CoordinatorFixture.start(proofs, { logger });
+    const gauges = async () =>
+      (await fixture.http('/metrics')).text.match(/^coordinator_(queue_depth|queue_seconds|workers_wanted)\b.*/gm) ??
+      [];
+    try {
+      fixture.submit();
+      while (!(await gauges()).includes('coordinator_queue_depth 1')) await sleep(10);
+      const count = mock.method(fixture.store, 'countPending', () => Promise.reject(new Error('timeout')));
+      await fixture.until(() => count.mock.callCount() >= 3);
+      assert.deepEqual(await gauges(), []);
+      assert.equal(lines.filter((line) => line.includes('could not count the pending tasks')).length, 1);
+
+      let answer = (_: never[]): void => {};
+      const first = new Promise<never[]>((resolve) => (answer = resolve));
+      count.mock.mockImplementation(() => first);
+      await fixture.restart();
+      assert.deepEqual(await gauges(), [], 'a new leader has not counted yet');
+      count.mock.restore();
+      answer([]);
+      while (!(await gauges()).includes('coordinator_queue_depth 1')) await sleep(10);
+    } finally {
+      await fixture.close();
+    }
   });
 
   test('/metrics reports the length of the verification queue', async () => {

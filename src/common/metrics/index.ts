@@ -34,6 +34,8 @@ type Named<Table, Type> = { [K in keyof Table]: Table[K] extends { type: Type } 
 export interface Metrics<Table> {
   readonly registry: Registry;
   set(name: Named<Table, 'gauge'>, value: number, labels?: Labels): void;
+  /** Removes every series of a gauge, so that scrapes omit it until it is set again. */
+  clear(name: Named<Table, 'gauge'>): void;
   add(name: Named<Table, 'counter'>, labels?: Labels, value?: number): void;
   /** Converts `durationMs` to seconds and records the result in a histogram. */
   time(name: Named<Table, 'histogram'>, durationMs: number, labels?: Labels): void;
@@ -65,6 +67,11 @@ export function registerMetrics<Table extends Readonly<Record<string, MetricRow>
   return {
     registry,
     set: (name, value, labels = {}) => gauges.get(name)?.set(labels, value),
+    clear: (name) => {
+      gauges.get(name)?.reset();
+      // `reset` leaves a gauge without labels at 0.
+      gauges.get(name)?.remove({});
+    },
     add: (name, labels = {}, value = 1) => counters.get(name)?.inc(labels, value),
     time: (name, durationMs, labels = {}) => histograms.get(name)?.observe(labels, Math.max(0, durationMs) / 1_000),
     observe: (name, value) => histograms.get(name)?.observe(value),
