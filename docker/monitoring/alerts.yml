@@ -63,7 +63,7 @@ groups:
           description: Check the worker logs and the worker_connected metric.
       - alert: ZkraftTooFewWorkers
         # One failed count of the queue must not restart the 15 minutes.
-        expr: max(last_over_time(coordinator_workers_wanted[5m])) > max(coordinator_workers_active)
+        expr: sum(max by (pool) (last_over_time(coordinator_workers_wanted[5m]))) > max(coordinator_workers_active)
         for: 15m
         labels: { severity: ticket }
         annotations:

@@ -158,6 +158,7 @@ const invitation = Type.Object(
     quarantined: flag('whether no worker can join until the worker ID `invitation.ID` is released'),
     owners: ownersLimit,
     slots: slotsLimit,
+    pool: nullable(Type.String(), "the Helm chart's worker pool that uses the invitation; null for any other"),
     expires_at: nullable(time('expiry time'), 'time after which no worker can join; null if there is none'),
   },
   { title: 'Invitation' },

@@ -2028,6 +2028,8 @@ export interface Invitation {
   owners: null | readonly string[];
   /** The invitation's limit on the tasks that a worker holds at once; null if it has none. */
   slots: null | number;
+  /** The Helm chart's worker pool that uses the invitation; null for any other. */
+  pool: null | string;
   /** Time after which no worker can join; null if there is none. */
   expires_at: null | string;
 }

@@ -498,7 +498,7 @@ class CoordinatorNode implements Coordinator {
     const queue = this.#leader?.queueGauges();
     for (const gauge of QUEUE_GAUGES) {
       this.#metrics.clear(gauge);
-      if (queue !== undefined) this.#metrics.set(gauge, queue[gauge]);
+      for (const { value, labels } of queue?.[gauge] ?? []) this.#metrics.set(gauge, value, labels);
     }
   }
 

@@ -25,10 +25,12 @@ import {
   EncryptionKeyCheck,
   EvictedTasks,
   type Expectation,
+  estimateDemand,
   Fleet,
   HeartbeatTable,
   LeaseTable,
   LivenessMonitor,
+  NO_POOL,
   PREEMPTION_INTERVAL_MS,
   Preemptor,
   type QueuedWork,
@@ -36,15 +38,14 @@ import {
   type SchedulingPolicy,
   scopeOf,
   WorkerSpeeds,
-  workersWanted,
 } from './scheduler/index.ts';
 import { CircuitSuspender, CRASH_CODES, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
 import {
   claimsUnprovable,
   identityOf,
+  invitationOf,
   type LeaseRef,
   type LiveTask,
-  loadOf,
   type StateEvent,
   slotsUsed,
   type TaskSpec,
@@ -309,15 +310,6 @@ export class Leader {
     await Promise.race([stopped, delay(DATABASE_GRACE_MS)]);
     await Promise.race([this.#database.projector.close(DATABASE_GRACE_MS), delay(DATABASE_GRACE_MS * 1.5)]);
     for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe();
-  }
-
-  /** Estimates the shared workers that the load needs. An autoscaler cannot start workers that are limited to owners. */
-  workersWanted(): number {
-    const { state } = this.#options.replica;
-    const shared = [...state.workers.values()].filter(({ owners }) => owners === undefined);
-    const slots = shared.reduce((sum, worker) => sum + worker.slots, 0);
-    const used = shared.reduce((sum, { id }) => sum + loadOf(state, id), 0);
-    return workersWanted(this.#queuedWork, used, shared.length === 0 ? 1 : slots / shared.length);
   }
 
   #every(ms: number, callback: () => void): void {
@@ -665,14 +657,18 @@ export class Leader {
       this.#backlog = new Backlog(pending, catalog, startMs);
       this.#queueDepth = 0;
       this.#queuedWork = [];
-      // Without workers, their size is unknown. Every task then counts, so that an autoscaler starts the first worker.
-      const bytesMax = this.fleet.index.sharedMemoryBytesMax ?? Number.POSITIVE_INFINITY;
-      for (const { circuitDigest: digest, tasks, isDedicated } of pending) {
-        const circuit = catalog.cached(digest);
+      for (const { circuitDigest, tasks, owner, isDedicated } of pending) {
+        const circuit = catalog.cached(circuitDigest);
         this.#queueDepth += tasks;
-        // More workers would not help a circuit that is suspended or too large for every worker.
-        if (circuit?.isSuspended !== false || circuit.cost.keyBytes + circuit.cost.proofBytes > bytesMax) continue;
-        if (!isDedicated) this.#queuedWork.push({ tasks, proofMs: this.speeds.estimateMs(circuit) });
+        // More workers would not help a circuit that is suspended.
+        if (circuit?.isSuspended !== false) continue;
+        this.#queuedWork.push({
+          owner,
+          isDedicated,
+          tasks,
+          cost: circuit.cost,
+          proofMs: this.speeds.estimateMs(circuit),
+        });
       }
     } catch (error) {
       this.#backlog = null;
@@ -688,10 +684,23 @@ export class Leader {
   /** Returns undefined unless the latest count of the pending tasks succeeded. */
   queueGauges(): QueueGauges | undefined {
     if (!this.#backlog) return undefined;
+    const { state } = this.#options.replica;
+    const pools = [...state.invitations.values()].flatMap(({ pool, limits }) =>
+      pool === undefined ? [] : [[pool.name, { ...pool, owners: limits?.owners }] as const],
+    );
+    const present = this.fleet.workers().flatMap(({ id, slots, memoryBytes, owners }) => {
+      const pool = invitationOf(state, id)?.pool?.name ?? NO_POOL;
+      // An autoscaler of shared workers cannot replace a worker that is limited to owners.
+      if (pool === NO_POOL && owners !== undefined) return [];
+      const specs = new Map(tasksOf(state, id).map(({ epoch, spec }) => [epoch, spec]));
+      const assignments = [...specs.values()].map((spec) => this.fleet.taskViewOf(spec).cost);
+      return [{ pool, slots, memoryBytes, assignments }];
+    });
+    const { workers, queuedMs } = estimateDemand(this.#queuedWork, [...new Map(pools).values()], present);
     return {
-      coordinator_queue_depth: this.#queueDepth,
-      coordinator_queue_seconds: this.#queuedWork.reduce((sum, { tasks, proofMs }) => sum + tasks * proofMs, 0) / 1_000,
-      coordinator_workers_wanted: this.workersWanted(),
+      coordinator_queue_depth: [{ value: this.#queueDepth }],
+      coordinator_queue_seconds: [{ value: queuedMs / 1_000 }],
+      coordinator_workers_wanted: [...workers].map(([pool, value]) => ({ value, labels: { pool } })),
     };
   }
 

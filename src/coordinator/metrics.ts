@@ -42,11 +42,12 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_queue_seconds: {
     type: 'gauge',
-    help: 'Estimated time that one slot would need to prove all pending tasks, except those of owners with dedicated workers and of circuits that are suspended or too large for every shared worker. Absent when coordinator_queue_depth is.',
+    help: 'Estimated time that one slot would need to prove all pending tasks, except those of suspended circuits and those that neither a worker pool nor a shared worker may run or has the memory for. Absent when coordinator_queue_depth is.',
   },
   coordinator_workers_wanted: {
     type: 'gauge',
-    help: 'Estimated shared workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute. Workers that are limited to owners do not count. Absent when coordinator_queue_depth is.',
+    help: 'Estimated workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute, for each worker pool of the Helm chart. The empty label stands for all other shared workers. Absent when coordinator_queue_depth is.',
+    labels: ['pool'],
   },
   coordinator_state_version: {
     type: 'gauge',
@@ -156,7 +157,9 @@ export const QUEUE_GAUGES = [
   'coordinator_queue_seconds',
   'coordinator_workers_wanted',
 ] as const;
-export type QueueGauges = Readonly<Record<(typeof QUEUE_GAUGES)[number], number>>;
+export type QueueGauges = Readonly<
+  Record<(typeof QUEUE_GAUGES)[number], { value: number; labels?: { pool: string } }[]>
+>;
 
 export type CoordinatorMetrics = Metrics<typeof COORDINATOR_METRICS>;
 

@@ -215,7 +215,7 @@ export class WorkerAdmin {
 
   async #invite(args: WorkerArguments<'invite'>): ReturnType<WorkerActions['invite']> {
     const { replica, caFingerprint, clock, logger } = this.#options;
-    const { secretHash, uses, ttlMs, limits, isEphemeral } = args;
+    const { secretHash, uses, ttlMs, limits, isEphemeral, pool } = args;
     if (caFingerprint === undefined) {
       throw new ZkraftError(
         'joining_disabled',
@@ -235,7 +235,7 @@ export class WorkerAdmin {
     const serverNames = [...new Set(advertised.map(hostOf))].filter((name) => !hosts.includes(name));
     await clock.requireAgreement();
     const expiresAtMs = ttlMs === null ? null : clock.wallNow() + ttlMs;
-    await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs, limits, isEphemeral });
+    await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs, limits, isEphemeral, pool });
     const created = replica.state.invitations.get(secretHash);
     if (created === undefined) {
       throw new ZkraftError(
@@ -244,7 +244,7 @@ export class WorkerAdmin {
       );
     }
     const invitation = this.#describe(secretHash, created);
-    logger.warn({ invitation: invitation.id, uses, ...limits }, 'invitation created');
+    logger.warn({ invitation: invitation.id, uses, pool: pool?.name, ...limits }, 'invitation created');
     return { invitation, caFingerprint, addresses, serverNames };
   }
 
@@ -261,7 +261,7 @@ export class WorkerAdmin {
     return null;
   }
 
-  #describe(secretHash: string, { usesLeft, expiresAtMs, limits, ephemeral }: Invitation): InvitationStatus {
+  #describe(secretHash: string, { usesLeft, expiresAtMs, limits, ephemeral, pool }: Invitation): InvitationStatus {
     return {
       id: invitationId(secretHash),
       uses_left: usesLeft,
@@ -270,6 +270,7 @@ export class WorkerAdmin {
       quarantined: isQuarantined(this.#options.replica.state, invitationName(secretHash)),
       owners: limits?.owners?.slice() ?? null,
       slots: limits?.slots ?? null,
+      pool: pool?.name ?? null,
       expires_at: expiresAtMs === null ? null : new Date(expiresAtMs).toISOString(),
     };
   }

@@ -8,7 +8,6 @@ import {
   LookaheadBudget,
   WorkerSpeeds,
   type WorkerView,
-  workersWanted,
 } from '../../src/coordinator/scheduler/index.ts';
 import { RELIABILITY } from '../../src/coordinator/scheduler/policy.ts';
 import type { ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
@@ -165,13 +164,6 @@ describe('WorkerSpeeds', () => {
       [500, 0, 300],
     );
   });
-});
-
-test('workersWanted counts the workers needed to run the current leases and clear the queue in one minute', () => {
-  assert.equal(workersWanted([], 0, 2), 0);
-  assert.equal(workersWanted([], 7, 2), 4, 'busy workers are wanted even if the queue is empty');
-  assert.equal(workersWanted([{ tasks: 600, proofMs: 1_000 }], 8, 2), 9, '600 s of work takes ten more slots');
-  assert.equal(workersWanted([{ tasks: 1, proofMs: 600_000 }], 0, 1), 1, 'one slow proof can use only one slot');
 });
 
 test('a chunk stays short on one thread, although the worker was fast while one proof had all its threads', () => {

@@ -63,7 +63,7 @@ describe("the coordinator's HTTP endpoints", () => {
     const lines: string[] = [];
     const logger = pino({ level: 'warn' }, { write: (line) => void lines.push(line) });
     const fixture = await CoordinatorFixture.start(proofs, { logger });
-    const gauges = async () =>
+    const gauges = async (): Promise<string[]> =>
       (await fixture.http('/metrics')).text.match(/^coordinator_(queue_depth|queue_seconds|workers_wanted)\b.*/gm) ??
       [];
     try {

@@ -97,11 +97,6 @@ export class WorkerIndex {
     return sizes.length === 0 ? undefined : sizes.reduce((a, b) => Math.max(a, b));
   }
 
-  /** The memory of the largest shared worker, or undefined if there is none. */
-  get sharedMemoryBytesMax(): number | undefined {
-    return this.#shared.memoryBytesMax;
-  }
-
   get(workerId: string): WorkerView | undefined {
     return this.#views.get(workerId)?.view;
   }

@@ -9,7 +9,7 @@
  */
 
 import { FAULTS, type FailureHistory, type Fault, isTaskPayload } from '../../tasks/index.ts';
-import type { LeaseRef, RetryRule, TaskSpec, Worker, WorkerLimits } from './model.ts';
+import type { Invitation, LeaseRef, RetryRule, TaskSpec, Worker, WorkerLimits } from './model.ts';
 
 const COMMAND_VERSION = 1;
 
@@ -55,6 +55,7 @@ export type CommandBody =
       readonly limits?: WorkerLimits | undefined;
       readonly expiresAtMs: number | null;
       readonly isEphemeral?: boolean | undefined;
+      readonly pool?: Invitation['pool'];
     }
   | { readonly kind: 'invitation_cancelled'; readonly secretHash: string }
   | {
@@ -195,6 +196,9 @@ const isRule = (value: unknown): boolean =>
 const isLimits = (value: unknown): boolean =>
   isRecord(value) && isStringArray(value.owners ?? []) && isCount(value.slots ?? 1) && value.slots !== 0;
 
+const isPool = (value: unknown): boolean =>
+  isRecord(value) && isString(value.name) && [value.slots, value.memoryBytes, value.workersMax].every(isCount);
+
 const WORKER_STATES: readonly unknown[] = ['draining', 'drained', 'quarantined', 'released'];
 
 const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
@@ -218,8 +222,12 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   worker_resized: ({ workerId, sessionId, slots }) =>
     isString(workerId) && isCount(sessionId) && isCount(slots) && slots !== 0,
   worker_state: ({ workerId, to }) => isString(workerId) && WORKER_STATES.includes(to),
-  invitation_created: ({ secretHash, uses, expiresAtMs, limits = {} }) =>
-    isString(secretHash) && isLimits(limits) && isCount(uses) && (expiresAtMs === null || isCount(expiresAtMs)),
+  invitation_created: ({ secretHash, uses, expiresAtMs, limits = {}, pool }) =>
+    isString(secretHash) &&
+    isLimits(limits) &&
+    (pool === undefined || isPool(pool)) &&
+    isCount(uses) &&
+    (expiresAtMs === null || isCount(expiresAtMs)),
   invitation_cancelled: ({ secretHash }) => isString(secretHash),
   worker_joined: ({ workerId, keyFingerprint, secretHash, expiresAtMs }) =>
     isString(workerId) && isString(keyFingerprint) && isString(secretHash) && isCount(expiresAtMs),

@@ -4,6 +4,7 @@ export * from './commands.ts';
 export {
   allowedSlots,
   INVITATIONS_MAX,
+  invitationOf,
   isForgettable,
   isObsolete,
   JOINED_WORKERS_MAX,

@@ -24,7 +24,7 @@ type Offer = Extract<CommandBody, { kind: 'worker_added' }>['worker'];
 /** Adds an invitation. Produces no event if the limit is reached. */
 export function createInvitation(
   state: CoordinatorState,
-  { secretHash, uses, expiresAtMs, limits, isEphemeral }: Extract<Command, { kind: 'invitation_created' }>,
+  { secretHash, uses, expiresAtMs, limits, isEphemeral, pool }: Extract<Command, { kind: 'invitation_created' }>,
 ): StateEvent[] {
   // The clock may be wrong, so delete nothing by it until the room is needed.
   if (state.invitations.size >= INVITATIONS_MAX) {
@@ -36,6 +36,7 @@ export function createInvitation(
     usesLeft: uses,
     expiresAtMs,
     ...(limits && { limits }),
+    ...(pool && { pool }),
     ...(isEphemeral && { ephemeral }),
   });
   return [{ kind: 'invitation_created' }];
@@ -106,7 +107,7 @@ export function extendCertificate(state: CoordinatorState, workerId: string, exp
   return [{ kind: 'certificate_granted', workerId }];
 }
 
-const invitationOf = (state: CoordinatorState, workerId: string): Invitation | undefined =>
+export const invitationOf = (state: CoordinatorState, workerId: string): Invitation | undefined =>
   state.invitations.get(state.joined.get(workerId)?.secretHash ?? '');
 
 /** Returns whether a worker is forgotten when it leaves or dies. */

@@ -6,6 +6,7 @@
  * is in PostgreSQL. Binary fields are base64 strings, so commands and snapshots are plain JSON. Times are milliseconds
  * since the Unix epoch on the leader's clock, which can step backwards.
  */
+import type { WorkerPool } from '../../store/index.ts';
 import type { Failure, FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 
 /** State version of a new cluster. See versions.ts. */
@@ -142,6 +143,8 @@ export interface WorkerLimits {
 export interface Invitation {
   usesLeft: number;
   readonly limits?: WorkerLimits | undefined;
+  /** Of several invitations for one pool, the newest describes it. */
+  readonly pool?: WorkerPool | undefined;
   /** Null if the invitation lasts until it is cancelled. */
   readonly expiresAtMs: number | null;
   /** Present if a worker that leaves is forgotten, and returns its use. */

@@ -26,6 +26,16 @@ export interface WorkerDetails extends WorkerStatus, WorkerAdvice {
   readonly leases: { task_id: string; request_id: string; attempt: number; epoch: number; started: boolean }[];
 }
 
+/** An autoscaled group of equal workers. Its invitation describes it, so that the leader knows it while it is empty. */
+export interface WorkerPool {
+  readonly name: string;
+  /** The slots and the memory that each worker offers. */
+  readonly slots: number;
+  readonly memoryBytes: number;
+  /** The number of workers to which the group can grow. */
+  readonly workersMax: number;
+}
+
 /** An invitation, as the API describes it. */
 export interface InvitationStatus {
   readonly id: string;
@@ -35,6 +45,7 @@ export interface InvitationStatus {
   readonly quarantined: boolean;
   readonly owners: string[] | null;
   readonly slots: number | null;
+  readonly pool: string | null;
   readonly expires_at: string | null;
 }
 
@@ -58,6 +69,7 @@ export interface WorkerActions {
     isEphemeral?: boolean | undefined;
     addresses: readonly string[];
     limits?: { owners?: readonly string[] | undefined; slots?: number | undefined };
+    pool?: WorkerPool | undefined;
   }): Promise<{
     invitation: InvitationStatus;
     caFingerprint: string;

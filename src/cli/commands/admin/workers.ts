@@ -114,6 +114,7 @@ const invitations = gatewayCommand(
       i.expires_at ?? 'never',
       limitsText(i.owners, i.slots),
       [
+        i.pool !== null && `pool ${i.pool}`,
         i.ephemeral && `ephemeral, ${plural(i.workers ?? 0, 'worker')} present`,
         i.quarantined && `quarantined as ${invitationName(i.id)}`,
       ]
