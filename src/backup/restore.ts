@@ -22,7 +22,7 @@ import {
   recoverDirectory,
   swapDirectory,
 } from '../raft/index.ts';
-import { checkMasterKeys, type DatabaseOptions, masterKeyId, type S3Options } from '../store/index.ts';
+import { checkMasterKeys, type DatabaseOptions, masterKeyId, NO_CLUSTER, type S3Options } from '../store/index.ts';
 import type { DatabaseSummary } from './database.ts';
 import { assignDatabase, findPgRestore, inspectTarget, restoreDatabase } from './database.ts';
 import {
@@ -61,7 +61,10 @@ export interface RestoreBackupOptions {
   readonly replaceRaftDir?: string | undefined;
   /** Number of entries in `coordinator.raft.peers`. Both 0 and 1 mean a single-node cluster. */
   readonly peersListed?: number;
-  /** Whether to restore the node as a new single-node cluster with a higher generation. */
+  /**
+   * Whether to restore the node as a new single-node cluster with a higher generation. If only the database is restored,
+   * the first cluster that connects takes it over.
+   */
   readonly forceNewCluster: boolean;
   /** Directory that contains pg_restore. By default, the directories from `binDirectories` are searched. */
   readonly binDir?: string | undefined;
@@ -119,7 +122,8 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
     signal?.throwIfAborted();
     if (parts.database) onProgress?.(0.5, 'restoring the database');
     database = parts.database && (await restoreAndVerifyDatabase(from, parts.database, options));
-    if (database && owner) await assignDatabase(options.database, owner.identity.clusterId);
+    const clusterId = owner?.identity.clusterId ?? (options.forceNewCluster && !target ? NO_CLUSTER : undefined);
+    if (database && clusterId) await assignDatabase(options.database, clusterId);
   } catch (error) {
     if (target !== undefined) await unstage(target);
     throw error;

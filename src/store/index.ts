@@ -100,6 +100,7 @@ export {
   type CancelRequest,
   type ClusterRow,
   type LeasedTask,
+  NO_CLUSTER,
   type PendingCount,
   PROJECTION_CONNECTION,
   PROJECTION_ROWS_MAX,

@@ -185,6 +185,9 @@ SELECT requests.* FROM asking CROSS JOIN LATERAL (
  * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the generation makes
  * the successor's writes count as newer than all earlier writes, even those with higher Raft log indices.
  */
+/** The cluster ID of a restored database that the next leader of any cluster takes over. */
+export const NO_CLUSTER = 'none';
+
 const ADOPT = `UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0 WHERE cluster_id = $2`;
 
 /** Terminates all other connections with the given application name in the same database and role. */
@@ -434,7 +437,7 @@ export class PgSchedulingStore {
    */
   async claimCluster(clusterId: string, predecessors: readonly string[] = []): Promise<ClusterRow> {
     const found = (await this.#cluster()) ?? (await this.#insertCluster(clusterId));
-    if (found === undefined || ![clusterId, ...predecessors].includes(found.clusterId)) {
+    if (found === undefined || ![clusterId, ...predecessors, NO_CLUSTER].includes(found.clusterId)) {
       throw foreignCluster(found, clusterId);
     }
     // Terminate the previous leader's connection. Do this after the ownership check, to avoid disconnecting another

@@ -27,7 +27,7 @@ export const restore = defineCommand(
         type: 'boolean',
         default: false,
         describe:
-          'Restore the node as a new single-node cluster that takes over the database. Required if the node had peers',
+          'Restore the node as a new single-node cluster that takes over the database. Required if the node had peers. With only a database, let any cluster take it over',
       })
       .option('skip-key-check', {
         type: 'boolean',
@@ -109,7 +109,9 @@ export const restore = defineCommand(
             ]),
         ...(database !== undefined && raft === undefined && !local
           ? [
-              'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/recover.md',
+              argv['force-new-cluster']
+                ? 'the first cluster that connects takes over the database, also one that starts with empty Raft directories'
+                : 'coordinators that still have their Raft directories will write their task state to the restored database; see docs/guides/recover.md',
             ]
           : []),
       ],
