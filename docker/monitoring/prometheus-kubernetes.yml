@@ -1,8 +1,8 @@
-# Scrape configuration for the pods in ../kubernetes. Add it to your existing Prometheus configuration. It produces the
-# same job labels as prometheus.yml.
+# Scrape configuration for the pods of ../helm, for a Prometheus without the operator. Add it to your existing
+# configuration. It produces the same labels as the chart's ServiceMonitor.
 scrape_configs:
   - job_name: zkraft
-    # Gateways require metrics.token. Mount a copy of docker/secrets/metrics-token at this path.
+    # Gateways require metrics.token. Mount a copy of the entry metrics-token of the Secret gateway-tokens at this path.
     authorization:
       credentials_file: /etc/prometheus/zkraft/metrics-token
     kubernetes_sd_configs:
@@ -19,3 +19,6 @@ scrape_configs:
         replacement: zkraft-$1
       - source_labels: [__meta_kubernetes_pod_name]
         target_label: instance
+      # The autoscaler's query selects the namespace.
+      - source_labels: [__meta_kubernetes_namespace]
+        target_label: namespace

@@ -5,6 +5,8 @@
  * The text form is `zkj1.SECRET.FINGERPRINT.ENDPOINTS`, where ENDPOINTS is the base64url encoding of the JSON array
  * `[addresses, serverNames]`. It needs no quoting in a shell.
  */
+import { randomBytes } from 'node:crypto';
+import { sha256Hex } from './digest.ts';
 import { ZkraftError } from './errors.ts';
 
 export interface JoinToken {
@@ -26,6 +28,12 @@ export const JOIN_ADDRESSES_MAX = 16;
 export const COORDINATOR_ADDRESS = /^(?:\[[0-9a-fA-F:]+\]|[^\s:/[\]]+):\d{1,5}$/;
 
 const TOKEN = /^zkj1\.([\w-]{43})\.([0-9a-f]{64})\.([\w-]+)$/;
+
+/** Generates the secret of a token. Only its hash may reach the database and the Raft log. */
+export function newJoinSecret(): { secret: string; secretHash: string } {
+  const secret = randomBytes(32).toString('base64url');
+  return { secret, secretHash: sha256Hex(secret) };
+}
 
 /** Returns the public ID of an invitation, given the hex SHA-256 of its secret. */
 export const invitationId = (secretHash: string): string => secretHash.slice(0, 12);

@@ -59,5 +59,8 @@ export const provingMemoryBytes = (
  * Returns the memory that a worker offers, given `worker.memory_mb` in bytes or 0. It never offers more than the default,
  * because its container or machine could not hold the tasks.
  */
-export const offeredMemoryBytes = (configuredBytes: number, slots: number, budget = readBudget()): number =>
-  Math.min(configuredBytes || Number.POSITIVE_INFINITY, provingMemoryBytes(slots, budget));
+export const offeredMemoryBytes = (
+  configuredBytes: number,
+  slots: number,
+  budget: Pick<Budget, 'memoryBytes'> = readBudget(),
+): number => Math.min(configuredBytes || Number.POSITIVE_INFINITY, provingMemoryBytes(slots, budget));

@@ -19,6 +19,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   launch: ['gateway', 'worker', 'coordinator', 'store', 'raft', 'prover', 'config', 'common'],
   dev: ['launch', 'store', 'raft', 'prover', 'config', 'common'],
   backup: ['dev', 'launch', 'store', 'raft', 'config', 'common'],
+  kubernetes: ['backup', 'dev', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
   bench: ['dev', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
   cli: ['backup', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
 };

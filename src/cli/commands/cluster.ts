@@ -56,7 +56,7 @@ const init = defineCommand(
       .option('renew', { type: 'boolean', describe: 'Renew all certificates, not only those that expire in 60 days' })
       .option('containers', {
         type: 'boolean',
-        describe: 'Write the secrets for Docker Compose and Kubernetes instead',
+        describe: 'Write the secrets for Docker Compose instead',
         conflicts: ['hosts', 'database-url', 'gateway-names', 'allow-single-party-keys'],
       })
       .option('json', JSON_OPTION)

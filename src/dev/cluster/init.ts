@@ -261,13 +261,13 @@ function settingsOf(host: string | undefined, choices: Choices, extra: Config): 
   return document.toString();
 }
 
-const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
-/** All Kubernetes worker pods and the GPU workers of Compose use the certificate named `worker`. */
+export const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
+/** The GPU workers of Compose use the certificate named `worker`. */
 const WORKERS = ['worker-1', 'worker-2', 'worker'];
 const PASSWORDS = ['database-password', 'worker-token', 'metrics-token', 'grafana-password'];
 
 /**
- * Writes the secrets that the files in docker/ mount, and returns the paths that changed. Clients import none of
+ * Writes the secrets that the Compose file and the Helm chart mount, and returns the paths that changed. Clients import none of
  * these CAs.
  *
  * Containers run as another user, so the files that they mount have mode 444. The directory keeps other users out.
@@ -293,9 +293,8 @@ export async function initContainers(options: Renewal & { readonly out: string }
     mounted.push(ca.certFile);
     for (const name of [...COORDINATORS, ...others]) {
       const isNode = COORDINATORS.includes(name);
-      const podNames = ['', '.zkraft', '.zkraft.svc'].map((rest) => `${name}.coordinators${rest}`);
       const files = filesOf(at(caName), name);
-      if (isNode) await output.certificate(ca, files, name, [name, ...podNames, ...LOCAL_HOSTS], nodeRole);
+      if (isNode) await output.certificate(ca, files, name, [name, `${name}.coordinators`, ...LOCAL_HOSTS], nodeRole);
       else await output.certificate(ca, files, name, [], otherRole);
       mounted.push(files.certFile, files.keyFile);
     }

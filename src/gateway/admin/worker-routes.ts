@@ -2,7 +2,6 @@
  * Routes for workers and invitations. Each route sends one request to the leader through the database and waits for the
  * response, so a successful change has been committed to the Raft log.
  */
-import { randomBytes } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import * as schemas from '../../api/workers.ts';
@@ -11,8 +10,8 @@ import {
   type ErrorCode,
   encodeJoinToken,
   invitationId,
+  newJoinSecret,
   parseDurationMs,
-  sha256Hex,
   ZkraftError,
 } from '../../common/index.ts';
 import type { WorkerRequestStore } from '../../store/index.ts';
@@ -152,9 +151,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       if (ttlMs !== null && (ttlMs < 1 || ttlMs > TTL_MS_MAX)) {
         throw new ZkraftError('invalid_request', `ttl is ${ttl}; it must be from 1ms to 365d`, { field: 'ttl' });
       }
-      // The secret leaves this process only in the response. The database and the Raft log receive its hash.
-      const secret = randomBytes(32).toString('base64url');
-      const secretHash = sha256Hex(secret);
+      const { secret, secretHash } = newJoinSecret();
       const limits = { owners, slots };
       const audit = { ...auditOf(request, invitationId(secretHash)), detail: { ephemeral, ...limits } };
       const { invitation, ...endpoints } = await leader.send(

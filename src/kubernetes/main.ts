@@ -1,0 +1,172 @@
+/**
+ * Entry point of the Helm chart's jobs: `node dist/src/kubernetes/main.js PROGRAM JSON`. The JSON argument holds the
+ * chart's values for the program, and the environment holds the settings. See README.md.
+ */
+import { writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { createBackup, listBackups, restoreBackup, rotateBackups } from '../backup/index.ts';
+import { createClient } from '../client/index.ts';
+import { messageOf, ZkraftError } from '../common/index.ts';
+import { createLogger } from '../common/logging/index.ts';
+import { loadConfig, SETTING_KEYS, SETTINGS } from '../config/index.ts';
+import { databaseOptions, openServiceStore } from '../launch/database.ts';
+import { masterKeysOf, parseMasterKeys } from '../launch/encryption.ts';
+import { s3OptionsOf } from '../launch/s3.ts';
+import { createVerifier } from '../prover/verifier/node.ts';
+import { checkMasterKeys, masterKeyId, migrate, readSchemaVersion, withConnection } from '../store/index.ts';
+import { type ChartPool, reconcileInvitations } from './invitations.ts';
+import { clusterSecrets } from './secret-store.ts';
+import { ensureSecrets, MASTER_KEY } from './secrets.ts';
+
+const BACKUPS = '/backups';
+const INVITATIONS_INTERVAL_MS = 5_000;
+/** Time for which a restore waits for the database to start and for the services to stop. */
+const RESTORE_WAIT_MS = 240_000;
+/** Time for which the test waits for its proof. It allows for a pool that starts from zero on a new node. */
+const TEST_WAIT_MS = 900_000;
+
+const logger = createLogger({ level: 'info', format: 'console', output: 'stdout' });
+const stop = new AbortController();
+const { signal } = stop;
+// The first process of a container ignores signals for which it has no handler.
+process.once('SIGTERM', () => stop.abort());
+
+interface Preparation {
+  /** The path of each `settings` value of the chart, and the settings that result from it. */
+  readonly settings: readonly (readonly [string, object])[];
+  readonly databaseSecret: string;
+  readonly isTrial: boolean;
+  readonly isRestore: boolean;
+}
+
+/** Runs before Helm changes anything: checks the values and the database, provides the Secrets and migrates the schema. */
+async function prepare({ settings, databaseSecret, isTrial, isRestore }: Preparation): Promise<void> {
+  for (const [path, values] of settings) await checkSettings(path, values);
+  const secret = await clusterSecrets.read(databaseSecret);
+  if (!isTrial && !secret?.url) {
+    const message = `database.secret: the Secret ${databaseSecret} is missing or has no entry "url"; create it with kubectl create secret generic ${databaseSecret} --from-file=url=FILE`;
+    throw new ZkraftError('config_invalid', message);
+  }
+  // The URL's sslrootcert can name another entry.
+  for (const [key, text] of Object.entries(secret ?? {})) await writeFile(join(tmpdir(), key), text);
+  const database = secret && databaseOptions(loadConfig({ env: { ZKRAFT_DATABASE_URL_FILE: join(tmpdir(), 'url') } }));
+  const keyIds =
+    database &&
+    (await withConnection(database, 'checking the database', async (client) =>
+      (await readSchemaVersion(client)) === 0
+        ? []
+        : (await client.query('SELECT DISTINCT master_key_id AS id FROM data_keys')).rows.map(({ id }) => id as string),
+    ).catch((error: unknown) => {
+      // The trial's server starts after this job. The services create the schema then.
+      if (isTrial && ZkraftError.from(error).code === 'database_unavailable') return undefined;
+      throw new ZkraftError(
+        'config_invalid',
+        `database.secret: ${messageOf(error)}; check the Secret ${databaseSecret}`,
+      );
+    }));
+  const hasData = isRestore || Boolean(keyIds?.length);
+  const written = await ensureSecrets(clusterSecrets, { now: new Date(), isTrial, hasData });
+  logger.info({ written }, 'the Secrets are up to date');
+  const keys = parseMasterKeys((await clusterSecrets.read(MASTER_KEY))?.key ?? '', `the Secret ${MASTER_KEY}`);
+  if (database === undefined || keyIds === undefined || isRestore) return;
+  checkMasterKeys(`the Secret ${MASTER_KEY} is not that of this database: the database`, keyIds, keys.map(masterKeyId));
+  logger.info({ version: (await migrate(database, 'up')).current }, 'the schema is up to date');
+}
+
+/** Rejects with `config_invalid`, and names the value, if a service would reject the settings or they contain a secret. */
+async function checkSettings(path: string, values: object): Promise<void> {
+  const file = join(tmpdir(), 'settings.json');
+  await writeFile(file, JSON.stringify(values));
+  try {
+    const config = loadConfig({ file });
+    const secret = SETTING_KEYS.find((key) => 'secret' in SETTINGS[key] && config.sourceOf(key) !== 'default');
+    if (secret !== undefined) throw new Error(`${secret} is a secret, which values must not contain; remove it`);
+  } catch (error) {
+    throw new ZkraftError('config_invalid', `${path}: ${messageOf(error).replaceAll(file, 'values')}`);
+  }
+}
+
+async function invitations(pools: readonly ChartPool[]): Promise<void> {
+  const store = await openServiceStore(loadConfig({ env: process.env }), logger);
+  for (let logged = ''; !signal.aborted; await sleep(INVITATIONS_INTERVAL_MS, 0, { signal }).catch(() => {})) {
+    const problem = await reconcileInvitations(pools, store.workerRequests, clusterSecrets, logger).then(
+      () => '',
+      messageOf,
+    );
+    if (problem !== '' && problem !== logged) logger.warn(`could not check the invitations; will retry: ${problem}`);
+    if (problem === '' && logged !== '') logger.info('the invitations are up to date');
+    logged = problem;
+  }
+  await store.close();
+}
+
+async function backup({ keep }: { keep: number }): Promise<void> {
+  const database = databaseOptions(loadConfig({ env: process.env }));
+  const { dir, bytes } = await rotateBackups({
+    dir: BACKUPS,
+    keep,
+    now: new Date(),
+    create: (to) => createBackup({ to, database, raftDir: undefined, env: process.env, signal }),
+    onRemove: (name, reason) => logger[reason === 'number' ? 'info' : 'warn']({ name, reason }, 'removed a backup'),
+  });
+  logger.info({ dir, bytes, kept: (await listBackups(BACKUPS)).complete }, 'backup complete');
+}
+
+async function restore({ from, replaceDatabase }: { from: string; replaceDatabase: string }): Promise<void> {
+  const { complete } = await listBackups(BACKUPS);
+  const name = from === 'latest' ? complete.at(-1) : complete.find((other) => other === from);
+  if (name === undefined) {
+    const message = `restore.from: the volume has no backup "${from}"; it has ${complete.join(', ') || 'none'}`;
+    throw new ZkraftError('backup_invalid', message);
+  }
+  const config = loadConfig({ env: process.env });
+  for (const endMs = performance.now() + RESTORE_WAIT_MS; ; await sleep(5_000, 0, { signal })) {
+    try {
+      const { database } = await restoreBackup({
+        from: join(BACKUPS, name),
+        only: 'database',
+        database: databaseOptions(config),
+        encryptionKeys: masterKeysOf(config),
+        s3: s3OptionsOf(config),
+        raftDir: undefined,
+        replaceDatabase: replaceDatabase || undefined,
+        forceNewCluster: true,
+        env: process.env,
+        signal,
+      });
+      return logger.info({ name, tasks: database?.tasks }, 'restore complete');
+    } catch (thrown) {
+      const { code, message } = ZkraftError.from(thrown);
+      if (!['already_running', 'database_unavailable'].includes(code) || performance.now() > endMs)
+        throw new ZkraftError(code, message.replaceAll('--replace-database ', 'restore.replaceDatabase='));
+      logger.info(`waiting: ${message}`);
+    }
+  }
+}
+
+/** Submits a Merkle task with a random statement, so that no earlier proof can answer it, and verifies the proof. */
+async function test({ url, depth }: { url: string; depth: number }): Promise<void> {
+  const client = createClient({ url, apiKey: process.env.ZKRAFT_API_KEY?.trim() });
+  const externalHash = String(Math.floor(Math.random() * 2 ** 52));
+  const request = { leaves: ['1', '2'], leaf_index: 1, depth, external_hash: externalHash };
+  const { task_id: id } = await client.submitMerkleTask(request, { signal });
+  logger.info({ task_id: id }, 'waiting for the proof');
+  const task = await client.waitForTask(id, { signal, timeoutMs: TEST_WAIT_MS });
+  if (task.status !== 'completed') throw new Error(`the task is ${task.status}; run zkraft tasks show ${id}`);
+  const key = await client.verificationKey(task.circuit_id, task.circuit_version, { signal });
+  const { proof, public_signals: signals } = task;
+  const isValid = signals.includes(externalHash) && (await (await createVerifier()).verify(key, proof, signals));
+  if (!isValid) throw new Error(`the proof of task ${id} is invalid`);
+  logger.info({ task_id: id, circuit_id: task.circuit_id }, 'the proof is valid');
+}
+
+const PROGRAMS = { prepare, invitations, backup, restore, test };
+const [program, values = ''] = process.argv.slice(2);
+try {
+  await PROGRAMS[program as keyof typeof PROGRAMS](JSON.parse(values));
+} catch (error) {
+  logger.error(messageOf(error));
+  process.exitCode = 1;
+}
