@@ -1,79 +1,81 @@
-/** Parses and validates the Kubernetes manifests, and resolves each pod's environment and secret mounts. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+/** Renders the Helm chart, validates its manifests, and resolves each pod's environment, secret files and connections. */
+import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { promisify } from 'node:util';
 import { parseAllDocuments } from 'yaml';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { filesUnder } from '../repo/source-tree.ts';
 
-export const MANIFESTS = 'docker/kubernetes';
+export const CHART = 'docker/helm';
+
+const HELM = [join(PACKAGE_ROOT, '.cache/kubernetes/bin'), ...(process.env.PATH ?? '').split(delimiter)]
+  .map((dir) => join(dir, 'helm'))
+  .find(existsSync);
+export const WITHOUT_HELM = HELM === undefined && 'helm is not installed; see test/README.md';
+
+type Labels = Readonly<Record<string, string>>;
 
 export interface Manifest {
-  readonly file: string;
   readonly apiVersion: string;
   readonly kind: string;
-  readonly metadata: { readonly name: string; readonly namespace?: string; readonly labels?: Record<string, string> };
+  readonly metadata: { readonly name: string; readonly labels?: Labels; readonly annotations?: Labels };
   readonly spec: Spec;
-  readonly data?: Readonly<Record<string, string>>;
+  readonly rules?: readonly { readonly verbs: readonly string[]; readonly resourceNames?: readonly string[] }[];
 }
 
 /** The `spec` fields that the tests read, combined across all resource kinds. */
-export interface Spec {
+interface Spec {
   readonly replicas?: number;
-  readonly serviceName?: string;
-  readonly clusterIP?: string;
-  readonly publishNotReadyAddresses?: boolean;
-  readonly ordinals?: { readonly start: number };
-  readonly maxUnavailable?: number;
-  readonly selector?: Readonly<Record<string, string>> & { readonly matchLabels?: Readonly<Record<string, string>> };
-  readonly ports?: readonly { readonly name: string; readonly port: number; readonly targetPort: string }[];
-  readonly template?: { readonly metadata: { readonly labels: Record<string, string> }; readonly spec: PodSpec };
-  readonly jobTemplate?: { readonly spec: { readonly template: { readonly spec: PodSpec } } };
-  readonly volumeClaimTemplates?: readonly { readonly metadata: { readonly name: string } }[];
-  readonly podSelector?: { readonly matchLabels?: Readonly<Record<string, string>> };
+  readonly template?: Template;
+  readonly jobTemplate?: { readonly spec: { readonly template: Template } };
+  readonly podSelector?: Selector;
   readonly policyTypes?: readonly string[];
   readonly ingress?: readonly Rule[];
-  readonly scaleTargetRef?: { readonly kind: string; readonly name: string };
-  readonly metrics?: readonly { readonly external: { readonly metric: { readonly name: string } } }[];
+  readonly egress?: readonly Rule[];
+  readonly triggers?: readonly { readonly metadata: Labels }[];
+}
+
+interface Selector {
+  readonly matchLabels?: Labels;
+  readonly matchExpressions?: readonly { readonly key: string; readonly values: readonly string[] }[];
+}
+
+interface Peer {
+  readonly podSelector?: Selector;
+  readonly namespaceSelector?: Selector;
+  readonly ipBlock?: { readonly cidr: string };
 }
 
 interface Rule {
-  readonly from?: readonly { readonly podSelector?: { readonly matchLabels?: Readonly<Record<string, string>> } }[];
+  readonly from?: readonly Peer[];
+  readonly to?: readonly Peer[];
   readonly ports?: readonly { readonly port: number }[];
 }
 
-export interface PodSpec {
-  readonly containers: readonly Container[];
-  readonly volumes: readonly Volume[];
-  readonly hostNetwork?: boolean;
-  readonly automountServiceAccountToken?: boolean;
-  readonly terminationGracePeriodSeconds?: number;
-  readonly securityContext: Readonly<Record<string, unknown>>;
-  readonly affinity?: { readonly podAntiAffinity?: Readonly<Record<string, readonly object[]>> };
+interface Template {
+  readonly metadata: { readonly labels?: Labels };
+  readonly spec: {
+    readonly containers: readonly [Container];
+    readonly volumes?: readonly Volume[];
+    readonly automountServiceAccountToken: boolean;
+    readonly terminationGracePeriodSeconds?: number;
+    readonly securityContext: Readonly<Record<string, unknown>>;
+  };
 }
 
-interface Probe {
-  readonly httpGet: { readonly path: string; readonly port: string };
-}
-
-export interface Container {
+interface Container {
   readonly image: string;
-  readonly args: readonly string[];
+  readonly args?: readonly string[];
   readonly env?: readonly {
     readonly name: string;
     readonly value?: string;
-    readonly valueFrom?: { readonly fieldRef?: { readonly fieldPath: string } };
+    readonly valueFrom?: { readonly secretKeyRef?: object };
   }[];
-  readonly envFrom: readonly { readonly configMapRef?: { readonly name: string } }[];
-  readonly ports?: readonly { readonly name: string; readonly containerPort: number }[];
   readonly securityContext: Readonly<Record<string, unknown>>;
-  readonly resources: { readonly requests: object; readonly limits: { readonly memory?: string } };
-  readonly startupProbe?: Probe;
-  readonly livenessProbe?: Probe;
-  readonly readinessProbe?: Probe;
-  readonly volumeMounts: readonly {
+  readonly resources: { readonly requests?: Labels; readonly limits: Labels };
+  readonly volumeMounts?: readonly {
     readonly name: string;
     readonly mountPath: string;
-    readonly subPath?: string;
     readonly subPathExpr?: string;
   }[];
 }
@@ -84,24 +86,23 @@ interface Volume {
     readonly secretName: string;
     readonly items?: readonly { readonly key: string; readonly path: string }[];
   };
-  readonly emptyDir?: object;
+  readonly emptyDir?: { readonly sizeLimit: string };
 }
 
 /**
- * Reads all manifests except kustomization.yaml. Parses them as YAML 1.1, as Kubernetes does, so that a file mode such
- * as 0440 is read as octal.
+ * Renders the chart with these arguments of `helm template`, or rejects with Helm's error. Parses the output as YAML 1.1,
+ * as Kubernetes does, so that a file mode such as 0440 is read as octal.
  */
-export const readManifests = (): Manifest[] =>
-  filesUnder(MANIFESTS, '.yaml')
-    .filter((file) => !file.endsWith('kustomization.yaml'))
-    .flatMap((file) => manifestsOf(readFileSync(join(PACKAGE_ROOT, file), 'utf8'), file));
-
-const manifestsOf = (text: string, file: string): Manifest[] =>
-  parseAllDocuments(text, { version: '1.1', merge: true }).map((document) => {
-    const [problem] = document.errors;
-    if (problem !== undefined) throw new Error(`${file}: ${problem.message}`);
-    return { file, ...(document.toJS() as Omit<Manifest, 'file'>) };
+export async function render(...args: string[]): Promise<Manifest[]> {
+  const words = ['template', 'zkraft', CHART, '--namespace', 'proofs', '--kube-version', '1.31.0', ...args];
+  const { stdout } = await promisify(execFile)(HELM ?? 'helm', words, { cwd: PACKAGE_ROOT }).catch(({ stderr }) => {
+    throw new Error(stderr);
   });
+  return parseAllDocuments(stdout, { version: '1.1' }).flatMap((document) => {
+    if (document.errors.length > 0) throw document.errors[0];
+    return document.toJS() ?? [];
+  });
+}
 
 interface Model {
   validate(): void;
@@ -111,7 +112,7 @@ interface Model {
  * Returns a manifest's schema violations. The validator accepts unknown fields but Kubernetes does not, so the result
  * also lists unknown fields. A field counts as unknown if the validator never reads the field.
  */
-export async function schemaProblems({ file: _, ...manifest }: Manifest): Promise<string[]> {
+export async function schemaProblems(manifest: Manifest): Promise<string[]> {
   const { apiVersion, kind } = manifest;
   const models = (await import(`kubernetes-models/${apiVersion}`)) as Record<string, { prototype: Model } | undefined>;
   const Kind = models[kind];
@@ -144,57 +145,69 @@ function fieldsOf(value: unknown, path: string): string[] {
   return Object.entries(value).flatMap(([name, inner]) => [`${path}/${name}`, ...fieldsOf(inner, `${path}/${name}`)]);
 }
 
-export const podsOf = (manifests: readonly Manifest[]): { owner: Manifest; spec: PodSpec; container: Container }[] =>
-  manifests.flatMap((owner) => {
-    const { template, jobTemplate } = owner.spec ?? {};
-    const spec = owner.kind === 'Pod' ? (owner.spec as PodSpec) : (template ?? jobTemplate?.spec.template)?.spec;
-    return spec === undefined ? [] : spec.containers.map((container) => ({ owner, spec, container }));
-  });
-
-/**
- * Resolves a container's environment as the kubelet does, by applying `envFrom` and then `env`. A value in `env` may
- * reference earlier variables.
- */
-export function environmentOf(
-  container: Container,
-  manifests: readonly Manifest[],
-  podName: string,
-): Record<string, string> {
-  const env: Record<string, string> = {};
-  for (const { configMapRef } of container.envFrom) {
-    const map = manifests.find(({ kind, metadata }) => kind === 'ConfigMap' && metadata.name === configMapRef?.name);
-    if (map === undefined) throw new Error(`unknown ConfigMap ${configMapRef?.name}`);
-    Object.assign(env, map.data);
-  }
-  for (const { name, value, valueFrom } of container.env ?? []) {
-    if (valueFrom !== undefined && valueFrom.fieldRef?.fieldPath !== 'metadata.name')
-      throw new Error(`unsupported valueFrom source for ${name}`);
-    env[name] = value === undefined ? podName : expanded(value, env);
-  }
-  return env;
+export interface Pod extends Template {
+  /** The name of the pod or of its controller. */
+  readonly name: string;
+  readonly container: Container;
+  /** The variables that are not from a Secret, as the kubelet resolves them for the second pod of a StatefulSet. */
+  readonly env: Labels;
 }
 
 /** Expands `$(NAME)` references. As in Kubernetes, unknown names are left unchanged. */
-const expanded = (text: string, env: Readonly<Record<string, string>>): string =>
+const expanded = (text: string, env: Labels): string =>
   text.replaceAll(/\$\((\w+)\)/g, (match, name: string) => env[name] ?? match);
 
-/** Maps the container path of each mounted secret file to its source, written as `<Secret name>/<key>`. */
+export const podsOf = (manifests: readonly Manifest[]): Pod[] =>
+  manifests.flatMap((owner) => {
+    const { template, jobTemplate } = owner.spec ?? {};
+    const pod = owner.kind === 'Pod' ? (owner as Template) : (template ?? jobTemplate?.spec.template);
+    if (pod === undefined) return [];
+    const [container] = pod.spec.containers;
+    const env: Record<string, string> = {};
+    for (const { name, value, valueFrom } of container.env ?? [])
+      if (!valueFrom?.secretKeyRef) env[name] = value === undefined ? `${owner.metadata.name}-2` : expanded(value, env);
+    return [{ metadata: pod.metadata, spec: pod.spec, name: owner.metadata.name, container, env }];
+  });
+
+/** Maps the container path of each mounted secret file to the name of its Secret and its key. */
 export function secretFilesOf(
-  spec: PodSpec,
-  container: Container,
-  env: Readonly<Record<string, string>>,
+  { spec, container, env }: Pod,
   keysOf: (secret: string) => readonly string[],
-): Map<string, string> {
-  const files = new Map<string, string>();
-  for (const mount of container.volumeMounts) {
-    const secret = spec.volumes.find(({ name }) => name === mount.name)?.secret;
+): Map<string, [secret: string, key: string]> {
+  const files = new Map<string, [string, string]>();
+  for (const { name, mountPath, subPathExpr } of container.volumeMounts ?? []) {
+    const secret = spec.volumes?.find((volume) => volume.name === name)?.secret;
     if (secret === undefined) continue;
-    const items = secret.items ?? keysOf(secret.secretName).map((key) => ({ key, path: key }));
-    const sub = mount.subPath ?? (mount.subPathExpr === undefined ? undefined : expanded(mount.subPathExpr, env));
-    for (const { key, path } of items) {
-      if (sub === undefined) files.set(`${mount.mountPath}/${path}`, `${secret.secretName}/${key}`);
-      else if (sub === path) files.set(mount.mountPath, `${secret.secretName}/${key}`);
+    for (const { key, path } of secret.items ?? keysOf(secret.secretName).map((key) => ({ key, path: key }))) {
+      if (subPathExpr === undefined) files.set(`${mountPath}/${path}`, [secret.secretName, key]);
+      else if (expanded(subPathExpr, env) === path) files.set(mountPath, [secret.secretName, key]);
     }
   }
   return files;
+}
+
+/** A pod, by default in the release's namespace, or an address range outside the cluster. */
+export type Endpoint = { readonly labels?: Labels | undefined; readonly namespace?: string; readonly cidr?: string };
+
+/** Returns whether the network policies permit a connection, by the rules of the Kubernetes API. */
+export function isPermitted(manifests: readonly Manifest[], from: Endpoint, to: Endpoint, port: number): boolean {
+  const selects = ({ matchLabels = {}, matchExpressions = [] }: Selector = {}, labels: Labels = {}): boolean =>
+    Object.entries(matchLabels).every(([key, value]) => labels[key] === value) &&
+    matchExpressions.every(({ key, values }) => values.includes(labels[key] ?? ''));
+  const isPeer = (
+    { podSelector, namespaceSelector, ipBlock }: Peer,
+    { labels, namespace, cidr }: Endpoint,
+  ): boolean => {
+    if (ipBlock || cidr) return ipBlock?.cidr === cidr;
+    const name = { 'kubernetes.io/metadata.name': namespace ?? 'proofs' };
+    return (namespaceSelector ? selects(namespaceSelector, name) : !namespace) && selects(podSelector, labels);
+  };
+  const allows = (type: 'Ingress' | 'Egress', own: Endpoint, other: Endpoint): boolean => {
+    const policies = manifests.filter(({ spec }) => spec?.policyTypes?.includes(type) && isPeer(spec, own));
+    const matches = ({ ports, ...rule }: Rule, peers = rule.from ?? rule.to): boolean =>
+      (ports?.some((each) => each.port === port) ?? true) && (!peers?.length || peers.some((p) => isPeer(p, other)));
+    const rules = policies.flatMap(({ spec }) => (type === 'Ingress' ? spec.ingress : spec.egress) ?? []);
+    return policies.length === 0 || rules.some((rule) => matches(rule));
+  };
+  return allows('Egress', from, to) && allows('Ingress', to, from);
 }

@@ -15,8 +15,7 @@ import { filesUnder } from '../repo/source-tree.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { readCompose, secretsOf, zkraftServices } from './compose.ts';
 import { imageOf } from './dockerfile.ts';
-import { environmentOf, podsOf, readManifests, secretFilesOf } from './kubernetes.ts';
-import { filesNamed, makeSecrets, relocated } from './settings.ts';
+import { makeSecrets, relocated } from './settings.ts';
 
 const dir = temporaryDirectory('secrets');
 const secretsDir = join(dir, 'secrets');
@@ -153,51 +152,4 @@ describe('generated certificates', () => {
     }
     assert.equal(count, 7);
   });
-
-  it('the generated certificates match the IDs of the Kubernetes coordinators and workers, and the host names of the coordinators', () => {
-    const manifests = readManifests();
-    // For each Secret that the kubectl commands in docker/README.md create, maps its keys to the generated files.
-    const sources: Readonly<Record<string, Readonly<Record<string, string>>>> = {
-      database: { password: 'database-password' },
-      encryption: { key: 'encryption-key' },
-      tokens: { 'worker-token': 'worker-token', 'metrics-token': 'metrics-token', 'api-key.sha256': 'api-key.sha256' },
-      'raft-certs': contents('raft'),
-      'grpc-certs': contents('grpc'),
-    };
-    let count = 0;
-    for (const { owner, spec, container } of podsOf(manifests)) {
-      const kind = owner.metadata.name;
-      const names = kind === 'coordinator' ? [1, 2, 3].map((n) => `coordinator-${n}`) : [`${kind}-7c9d-x2x4z`];
-      for (const name of names) {
-        const env = environmentOf(container, manifests, name);
-        const mounted = secretFilesOf(spec, container, env, (secret) => Object.keys(sources[secret] ?? {}));
-        const hostPaths = new Map(
-          [...mounted].map(([path, location]) => {
-            const [secret = '', key = ''] = location.split('/');
-            return [path, join(secretsDir, sources[secret]?.[key] ?? 'missing')];
-          }),
-        );
-        const expected = filesNamed(env);
-        assert.deepEqual(
-          expected.filter((path) => !hostPaths.has(path)),
-          [],
-          name,
-        );
-        // A pod must mount only the files named in its settings. This keeps CA keys and unneeded private keys out of
-        // the pod.
-        assert.deepEqual([...hostPaths.keys()].sort(), [...expected].sort(), name);
-        if (kind !== 'coordinator' && kind !== 'worker') continue;
-        checkEndpoints(kind, relocated({ ...imageOf(kind).env, ...env }, hostPaths), `${name}.coordinators`);
-        count += 1;
-      }
-    }
-    assert.equal(count, 4);
-  });
 });
-
-const contents = (caName: string): Record<string, string> =>
-  Object.fromEntries(
-    readdirSync(join(secretsDir, caName))
-      .filter((name) => name !== 'ca.key' && !name.startsWith('.'))
-      .map((name) => [name, `${caName}/${name}`]),
-  );

@@ -8,7 +8,6 @@ import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { filesUnder } from '../repo/source-tree.ts';
 import { COMPOSE, MONITORING, portsOf, readCompose, type Service } from './compose.ts';
 import { imageOf, readStages } from './dockerfile.ts';
-import { podsOf, readManifests } from './kubernetes.ts';
 
 /** Ports that must not be published: PostgreSQL, Raft and worker HTTP. */
 const INTERNAL_PORTS = [5432, 7000, 9464];
@@ -38,9 +37,6 @@ const rootProblems = (): string[] => [
         service.privileged === true || service.cap_add !== undefined || service.network_mode !== undefined,
     )
     .map(([name]) => `the service ${name} has elevated privileges`),
-  ...podsOf(readManifests())
-    .filter(({ spec }) => spec.securityContext.runAsNonRoot !== true || spec.hostNetwork === true)
-    .map(({ owner }) => `the pod ${owner.metadata.name} may run as root or uses the host network`),
 ];
 
 const publishedProblems = (): string[] =>
@@ -73,7 +69,6 @@ describe('deployment security', () => {
       ['compose.monitoring.yaml', 'compose.yaml'],
     );
     assert.equal(services.length, 13);
-    assert.ok(podsOf(readManifests()).length >= 5);
     const written =
       'POSTGRES_PASSWORD: zkp_password\n  - DATABASE_URL=postgres://a:b@c/d\nENV A_TOKEN=x\n  X_TOKEN_FILE: /run/x\n';
     assert.equal([...written.matchAll(LITERAL_SECRET)].length, 3);

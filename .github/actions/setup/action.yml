@@ -15,6 +15,9 @@ runs:
     - name: Install SeaweedFS
       shell: bash
       run: micromamba create -q -y -p "$PWD/.cache/seaweedfs" --override-channels -c conda-forge seaweedfs=4.18
+    - name: Install Helm
+      shell: bash
+      run: micromamba create -q -y -p "$PWD/.cache/kubernetes" --override-channels -c conda-forge kubernetes-helm=4.2
     - name: Download etcd's Raft traces
       shell: bash
       env:
