@@ -37,13 +37,13 @@ groups:
         annotations:
           summary: 'Coordinator {{ $labels.peer }} is {{ $value }} log entries behind the leader'
           description: The follower is unavailable or too slow. Until it catches up, another coordinator failure may stop task processing.
-      - alert: ZkraftSlowLogDisk
+      - alert: ZkraftSlowLogWrites
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(raft_append_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: 'The p99 Raft log fsync latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}'
-          description: Slow log writes delay commits. Put the Raft directory on a dedicated disk.
+          summary: 'The p99 latency of Raft log writes on {{ $labels.instance }} is {{ $value | humanizeDuration }}'
+          description: Slow log writes delay commits. If raft_event_loop_lag_seconds is also high, the coordinator is short of CPU. Otherwise, put the Raft directory on a dedicated disk.
       - alert: ZkraftRaftConnectionsRejected
         expr: increase(raft_transport_refused_total[15m]) > 0
         for: 15m

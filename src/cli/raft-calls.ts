@@ -84,7 +84,7 @@ function withHint(error: ZkraftError, address: string, deadlineMs: number): Zkra
     case 'request_timeout':
       return new ZkraftError(
         'request_timeout',
-        `${address} did not respond${proxy ? ` through ${proxy.label}` : ''} within ${deadlineMs / 1_000} s; its process may be paused or its disk stalled` +
+        `${address} did not respond${proxy ? ` through ${proxy.label}` : ''} within ${deadlineMs / 1_000} s; its process may be paused or short of CPU, or its disk stalled` +
           (deadlineMs === CHANGE_TIMEOUT_MS
             ? '; the change may still take effect, so run zkraft admin raft list-peers before retrying'
             : ''),

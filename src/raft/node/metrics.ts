@@ -33,7 +33,7 @@ export const RAFT_METRICS = {
   },
   raft_append_fsync_seconds: {
     type: 'histogram',
-    help: 'Seconds taken to write and sync one append to the Raft log.',
+    help: 'Seconds taken to write and sync one append to the Raft log, including waits for earlier appends and for the event loop.',
     buckets: DISK_SECONDS,
   },
   raft_append_entries: { type: 'histogram', help: 'Entries per non-empty append to the Raft log.', buckets: ENTRIES },

@@ -107,13 +107,20 @@ export interface DiskStallOptions {
 const ELECTION_TIMEOUTS = 2;
 /** By default, the node exits after a stall of this length or of four election timeouts, whichever is longer. */
 const EXIT_AFTER_MS = 10_000;
+/**
+ * Number of ticks that a disk operation must outlast before the disk is blamed. The event loop polls for I/O between two
+ * ticks, but the first poll can come before even a fast disk has finished.
+ */
+const OPERATION_TICKS_MIN = 3;
 
 /**
  * Detects a stalled disk from the age of the oldest unfinished write, including queued writes. A leader that cannot
  * write must step down, because its heartbeats would otherwise prevent the election of a working leader.
  *
  * The node calls `verdict` on every tick. A long gap between calls means that the process was paused and could not
- * receive I/O completions, so the gap does not count as stall time.
+ * receive I/O completions, so the gap does not count as stall time. Shorter gaps delay writes too: a write waits for the
+ * batch before it, and each disk operation of a batch needs an iteration of the event loop. A stall therefore begins only
+ * if the disk has also finished no operation for `OPERATION_TICKS_MIN` ticks. It lasts until no write is overdue.
  */
 export class DiskStallWatch {
   readonly #stepDownAfterMs: number;
@@ -123,6 +130,9 @@ export class DiskStallWatch {
   /** Start times of unfinished writes, oldest first. */
   readonly #startTimesMs = new Map<number, number>();
   #next = 0;
+  /** Ticks for which the current disk operation has been running. */
+  #operationTicks = 0;
+  #isStalled = false;
 
   constructor(options: DiskStallOptions) {
     this.#stepDownAfterMs = options.electionTimeoutMs * ELECTION_TIMEOUTS;
@@ -138,6 +148,11 @@ export class DiskStallWatch {
     return () => {
       this.#startTimesMs.delete(id);
     };
+  }
+
+  /** Records that a disk operation has finished. */
+  progressed(): void {
+    this.#operationTicks = 0;
   }
 
   /** Age of the oldest unfinished write, or 0 if there is none. */
@@ -156,7 +171,10 @@ export class DiskStallWatch {
         this.#startTimesMs.set(id, Math.min(nowMs, startMs + sinceCheckMs));
     }
     const waitMs = this.oldestWaitMs;
-    if (waitMs > this.#exitAfterMs) return 'exit';
-    return waitMs > this.#stepDownAfterMs ? 'step-down' : 'healthy';
+    this.#operationTicks = this.#startTimesMs.size === 0 ? 0 : this.#operationTicks + 1;
+    this.#isStalled =
+      waitMs > this.#stepDownAfterMs && (this.#isStalled || this.#operationTicks >= OPERATION_TICKS_MIN);
+    if (!this.#isStalled) return 'healthy';
+    return waitMs > this.#exitAfterMs ? 'exit' : 'step-down';
   }
 }

@@ -39,7 +39,7 @@ export interface DurableLogOptions {
   readonly residentBytesMax?: number;
   /** Maximum total size of the older entries that `load` reads into memory for a lagging follower. */
   readonly windowBytesMax?: number;
-  /** Stall detector that is notified when each write starts and finishes. */
+  /** Stall detector that is notified when each write starts, progresses and finishes. */
   readonly stallWatch?: DiskStallWatch;
   /** Free-space check that runs before each batch. */
   readonly freeSpace?: Pick<FreeSpaceGuard, 'admit'>;
@@ -228,7 +228,7 @@ export class DurableLog implements LogStorage {
       return Promise.reject(
         new ZkraftError(
           'overloaded',
-          `the Raft log write queue is full (${waiting} of ${QUEUE_CALLS_MAX} writes, ${bytes} of ${QUEUE_BYTES_MAX} bytes); nothing was written. Check whether the disk is slow or stalled`,
+          `the Raft log write queue is full (${waiting} of ${QUEUE_CALLS_MAX} writes, ${bytes} of ${QUEUE_BYTES_MAX} bytes); nothing was written. Check whether the disk is slow or the process is short of CPU`,
         ),
       );
     }
@@ -311,8 +311,10 @@ export class DurableLog implements LogStorage {
     puts.push({ key: HEAD_KEY, value: encodeRecord(head) });
     puts.push({ key: linkKey(link.sequence), value: encodeRecord(link) });
     await this.#disk.write(puts);
+    this.#stallWatch?.progressed();
     const mark = { sequence: head.sequence, digest: head.digest, closed: false };
     await this.#disk.writeMark(slotOf(mark), encodeMark(mark), false);
+    this.#stallWatch?.progressed();
     this.#head = head;
     const window = this.#window;
     if (resetTo !== undefined || (window !== undefined && first < window.from + window.entries.length)) {

@@ -85,6 +85,36 @@ describe('durability of votes and acknowledgements (Raft safety rule 1)', () => 
   });
 });
 
+/** Length of an iteration of a busy event loop. It is just too short for the followers to start an election. */
+const BUSY_MS = 0.9 * TIMEOUT_MS;
+
+it('a leader with a busy event loop and a healthy disk keeps leading, although its writes take seconds', async (t) => {
+  const fixture = await ScriptedPeers.start();
+  await fixture.lead();
+  const { disk } = fixture.storage;
+  // Each disk operation finishes at once, but the node learns of that only when the test lets it.
+  const completions: (() => void)[] = [];
+  for (const name of ['write', 'writeMark'] as const) {
+    const run = disk[name].bind(disk) as (...args: unknown[]) => Promise<void>;
+    t.mock.method(disk, name, async (...args: unknown[]) => {
+      await run(...args);
+      await new Promise<void>((resolve) => completions.push(resolve));
+    });
+  }
+  const proposals: Promise<unknown>[] = [];
+  for (let i = 0; i < 8; i += 1) {
+    proposals.push(fixture.node.propose(text('x')));
+    await fixture.settle();
+    await fixture.advance(2 * BUSY_MS, BUSY_MS);
+    assert.equal(fixture.node.status().state, 'Leader');
+    assert.equal(completions.length, 1);
+    completions.pop()?.();
+  }
+  t.mock.restoreAll();
+  await Promise.all(proposals);
+  await fixture.node.close();
+});
+
 describe('a leader with a stalled disk (Raft safety rule 3)', () => {
   let fixture: ScriptedPeers;
   let outcome: Promise<string>;
@@ -114,6 +144,13 @@ describe('a leader with a stalled disk (Raft safety rule 3)', () => {
     const before = fixture.sent.length;
     await fixture.advance(TIMEOUT_MS);
     assert.deepEqual(ofType(fixture.sent.slice(before), 'heartbeat'), []);
+  });
+
+  it('a leader whose event loop is busy also steps down once its disk has stalled for two election timeouts', async () => {
+    await fixture.advance(2 * BUSY_MS, BUSY_MS);
+    assert.equal(fixture.node.status().state, 'Leader');
+    await fixture.advance(BUSY_MS, BUSY_MS);
+    assert.equal(fixture.node.status().state, 'Follower');
   });
 
   it('a former leader does not campaign while its disk is stalled, and can be elected again after the disk recovers', async () => {

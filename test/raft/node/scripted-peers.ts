@@ -122,11 +122,14 @@ export class ScriptedPeers {
     for (let turn = 0; turn < TURNS; turn += 1) await new Promise((resolve) => setImmediate(resolve));
   }
 
-  /** Advances the clock one tick at a time, and lets the node process its events after each tick. */
-  async advance(durationMs: number): Promise<void> {
+  /**
+   * Advances the clock one step at a time, and lets the node process its events after each step. A step longer than a
+   * tick simulates a blocked event loop.
+   */
+  async advance(durationMs: number, stepMs = TICK_MS): Promise<void> {
     const endMs = this.#nowMs + durationMs;
     while (this.#nowMs < endMs) {
-      this.#nowMs = Math.min(endMs, this.#nowMs + TICK_MS);
+      this.#nowMs = Math.min(endMs, this.#nowMs + stepMs);
       const due = this.#timers.filter(({ atMs }) => atMs <= this.#nowMs);
       this.#timers = this.#timers.filter((item) => !due.includes(item));
       for (const { work } of due) work();

@@ -268,6 +268,7 @@ describe('durable log disk failures', () => {
     const hardState = { term: 1, vote: 1, commit: 0 };
     const first = log.append({ entries: [entry(1, 1)], hardState });
     nowMs = 1_500;
+    assert.equal(stallWatch.verdict(), 'healthy');
     const second = log.append({ entries: [entry(2, 1)] });
     nowMs = 2_000;
     await settle();
@@ -429,6 +430,18 @@ describe('DiskStallWatch', () => {
     assert.equal(verdictAfter(6_000, TICK_MS), 'step-down');
     assert.equal(verdictAfter(18_000, TICK_MS), 'step-down');
     assert.equal(verdictAfter(2_000, TICK_MS), 'exit');
+  });
+
+  it('a stall lasts while a slow disk finishes operations, until no write is overdue', () => {
+    let nowMs = 0;
+    const watch = new DiskStallWatch({ electionTimeoutMs: 1_000, now: () => nowMs });
+    const finish = watch.begin();
+    for (; nowMs <= 2_100; nowMs += TICK_MS) watch.verdict();
+    watch.progressed();
+    assert.equal(watch.verdict(), 'step-down');
+    finish();
+    watch.begin();
+    assert.equal(watch.verdict(), 'healthy');
   });
 
   it('time during which the process was paused does not count as a disk stall', () => {
