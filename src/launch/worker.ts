@@ -3,9 +3,11 @@ import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { join, resolve } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
+import { listenHttp } from '../common/http/index.ts';
 import {
   checkBindAddress,
   isJoinToken,
+  isLoopback,
   type Logger,
   makePrivateDirectory,
   messageOf,
@@ -15,6 +17,7 @@ import {
   workerIdPrefix,
   ZkraftError,
 } from '../common/index.ts';
+import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
 import {
   circuitFromFiles,
@@ -27,6 +30,7 @@ import {
 } from '../prover/index.ts';
 import {
   checkOptions,
+  createStartingHttp,
   JoinedIdentity,
   offeredMemoryBytes,
   printable,
@@ -126,6 +130,21 @@ export async function launchWorker(
     closeMsMax: config.settings['worker.drain_timeout'] + CLOSE_MARGIN_MS,
     close: () => worker.close(),
   };
+}
+
+/**
+ * Answers health probes on the worker's port while `prepare` runs. Joining can wait indefinitely for a place, and a
+ * supervisor would restart a process that does not respond. If the port is unusable, `launchWorker` reports that later.
+ */
+export async function whileStarting<Result>(config: Config, prepare: () => Promise<Result>): Promise<Result> {
+  const host = config.get('metrics.host');
+  const http = createStartingHttp({ logger: silentLogger, isLocal: isLoopback(host) });
+  await listenHttp(http, { host, port: config.get('metrics.port') }).catch(() => {});
+  try {
+    return await prepare();
+  } finally {
+    await http.close();
+  }
 }
 
 /**

@@ -7,6 +7,8 @@
  *   can receive tasks.
  * - /ready succeeds if the worker can receive tasks and has loaded its usual keys.
  * - / has the body of /health, and always succeeds.
+ *
+ * Until the worker exists, `createStartingHttp` stands in for these endpoints.
  */
 
 import type { Registry } from 'prom-client';
@@ -50,6 +52,14 @@ export function createWorkerHttp(options: WorkerHttpOptions): HttpServer {
     reply.code(body.status === 'ok' ? 200 : 503);
     return body;
   });
+  return app;
+}
+
+/** Creates a server for a process that is still joining or testing its prover: it is live, but not ready. */
+export function createStartingHttp(options: Pick<WorkerHttpOptions, 'logger' | 'isLocal'>): HttpServer {
+  const app = createHttpServer({ ...options, service: 'worker', bodyLimitBytes: 1024, closeGraceMs: 0 });
+  for (const path of ['/health', '/ready'])
+    app.get(path, async (_request, reply) => reply.code(503).send({ status: 'starting' }));
   return app;
 }
 

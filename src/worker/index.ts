@@ -1,7 +1,8 @@
 /** The worker: receives tasks from the coordinator, proves them and reports the results. See README.md. */
 export { offeredMemoryBytes, provingMemoryBytes, readBudget } from './budget.ts';
-export type { Clock } from './clock.ts';
+export { type Clock, systemClock } from './clock.ts';
 export { printable } from './connection-faults.ts';
+export { createStartingHttp } from './http.ts';
 export { JoinedIdentity } from './joined-identity.ts';
 export { WORKER_METRICS } from './metrics.ts';
 export { checkOptions, type WorkerAccess, type WorkerOptions } from './options.ts';

@@ -7,8 +7,8 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { startService, zkraft } from '../support/cli.ts';
+import { encodeJoinToken, PACKAGE_ROOT } from '../../src/common/index.ts';
+import { start, startService, zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
@@ -183,7 +183,7 @@ describe('a task retried after its worker was killed', () => {
 });
 
 describe('/livez, /health and /ready', () => {
-  const statuses = async (service: TestProcess): Promise<number[]> =>
+  const statuses = async (service: Pick<TestProcess, 'ready'>): Promise<number[]> =>
     await Promise.all(
       ['/livez', '/health', '/ready'].map(async (path) => (await fetch(`${service.ready.http}${path}`)).status),
     );
@@ -210,6 +210,21 @@ describe('/livez, /health and /ready', () => {
 
   it('/livez, /health and /ready return 200 from every service in a healthy network', async () => {
     for (const service of [gateway, coordinator, worker]) await becomes(service, READY, 'each service');
+  });
+
+  it('the health routes report a worker that is still joining as live but not ready', async (t) => {
+    const [port, addresses] = [await freePort(), [`127.0.0.1:${await freePort()}`]];
+    const token = encodeJoinToken({
+      secret: 'A'.repeat(43),
+      caFingerprint: '0'.repeat(64),
+      addresses,
+      serverNames: [],
+    });
+    const joining = start(['worker', '--join', token, '--data-dir', join(dir, 'joining'), '--metrics-port', `${port}`]);
+    t.after(() => joining.stop());
+    const probe = () => statuses({ ready: { http: `http://127.0.0.1:${port}` } });
+    await until(async () => joining.hasExited || (await probe().then(Boolean, () => false)));
+    assert.deepEqual(await probe(), NOT_READY);
   });
 
   it('the health routes report the gateway and coordinator as live but not ready during a database outage', async () => {

@@ -68,10 +68,14 @@ export const worker = serviceCommand({
     const logsToTerminal = line !== undefined && (output === 'stdout' || output === 'stderr') && process[output].isTTY;
     // The terminal shows in a shorter form what the log would say at the info level.
     if (logsToTerminal && config.sourceOf('logging.level') === 'default') logger.level = 'warn';
-    const { createWorkerProver, launchWorker, openJoinedIdentity } = await import('../../launch/worker.ts');
-    const joined = await openJoinedIdentity(config, logger, signal);
-    if (joined !== undefined) group.addClosable('identity', () => joined.close());
-    const prover = await createWorkerProver(config, logger, signal);
+    const { createWorkerProver, launchWorker, openJoinedIdentity, whileStarting } = await import(
+      '../../launch/worker.ts'
+    );
+    const { joined, prover } = await whileStarting(config, async () => {
+      const joined = await openJoinedIdentity(config, logger, signal);
+      if (joined !== undefined) group.addClosable('identity', () => joined.close());
+      return { joined, prover: await createWorkerProver(config, logger, signal) };
+    });
     group.addClosable('prover', () => prover.close());
     const display = line && {
       healthLogger: logsToTerminal ? logger.child({}, { level: 'silent' }) : undefined,
