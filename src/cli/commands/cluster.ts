@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../common/index.ts';
-import { settingVariables } from '../../config/index.ts';
+import { DEFAULT_SETTINGS, settingVariables } from '../../config/index.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import type { InitResult } from '../../dev/cluster/init.ts';
 import { commandGroup, defineCommand } from '../command.ts';
@@ -183,6 +183,7 @@ const up = defineCommand(
     const progress = terminal.stages('Starting');
     const { createLogger } = await import('../../common/logging/index.ts');
     const logger = createLogger({ level: 'warn', format: 'console', output: 'stderr' });
+    const depths = parseDepths(argv.depths, 'depths');
     const cluster = await launchCluster({
       dir: argv.dir,
       coordinators: argv.coordinators,
@@ -190,7 +191,7 @@ const up = defineCommand(
       workerConcurrency: Math.max(1, Math.floor(availableParallelism() / Math.max(1, argv.workers))),
       ports: portsFrom(argv['first-port']),
       raftTimeout: argv['raft-timeout'],
-      depths: parseDepths(argv.depths, 'depths'),
+      depths,
       main: cliCommand(),
       logger,
       signal,
@@ -205,7 +206,7 @@ const up = defineCommand(
         dir,
         processes: processes.map(({ name, url }) => ({ name, url })),
       },
-      banner(cluster),
+      banner(cluster, depths),
     );
     try {
       await Promise.race([stopped(signal), cluster.done]);
@@ -291,7 +292,8 @@ const rowOf = ({ name, kind, pid, url, health, activity, problems, logFile }: Pr
   log_file: logFile,
 });
 
-function banner({ processes, dir, databaseUrl, databaseDir }: RunningCluster): string[] {
+function banner({ processes, dir, databaseUrl, databaseDir }: RunningCluster, depths: readonly number[]): string[] {
+  const depth = depths.includes(DEFAULT_SETTINGS['zkp.merkle_tree_depth']) ? '' : ` --depth ${Math.max(...depths)}`;
   const flag = dir === resolve(CLUSTER_DIR) ? '' : ` --dir ${dir}`;
   return [
     '',
@@ -305,7 +307,7 @@ function banner({ processes, dir, databaseUrl, databaseDir }: RunningCluster): s
     'Prove that the secret leaf at index 1 is in a tree:',
     '',
     `  echo '["11","22","33"]' > leaves.json`,
-    `  zkraft submit${flag} --leaves leaves.json --index 1`,
+    `  zkraft submit${flag} --leaves leaves.json --index 1${depth}`,
     '',
     `To add a worker, run:  zkraft admin workers invite${flag}`,
     `To watch a failover, kill the leader process. To see the leader and its PID, run:  zkraft cluster status${flag}`,

@@ -93,7 +93,7 @@ export const dev = defineCommand(
         database_url: network.databaseUrl ?? null,
         database: network.database.kind,
       },
-      banner(network),
+      banner(network, depths.includes(config.get('zkp.merkle_tree_depth')) ? undefined : Math.max(...depths)),
     );
     try {
       await Promise.race([stopped(signal), network.done]);
@@ -106,7 +106,8 @@ export const dev = defineCommand(
   },
 );
 
-function banner(network: DevNetwork): string[] {
+/** `depth` is the depth that the example must request, if the default depth has no keys. */
+function banner(network: DevNetwork, depth: number | undefined): string[] {
   return [
     '',
     'zkraft is ready.',
@@ -122,7 +123,7 @@ function banner(network: DevNetwork): string[] {
     'Prove that the secret leaf at index 1 is in a tree:',
     '',
     `  curl -s ${network.gatewayUrl}/api/v1/tasks/merkle -H 'content-type: application/json' \\`,
-    `    -d '{"leaves":["11","22","33"],"leaf_index":1}'`,
+    `    -d '${JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth })}'`,
     '',
     `  curl -s '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
     '',
