@@ -1,6 +1,6 @@
 /** Worker lifecycle: creates and connects the components, starts them, and drains them on shutdown. */
 import { hostname } from 'node:os';
-import type { Registry } from 'prom-client';
+import { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
 import {
   fromHex,
@@ -98,7 +98,7 @@ class RunningWorker implements Worker {
   /** Number of assignments that the threads prove at once. */
   readonly #concurrency: number;
   readonly #slots: { now: number; readonly least: number; peak: number };
-  readonly #registry: Registry = createRegistry('worker');
+  readonly #registry: Registry;
   readonly #monitor: Monitor;
   readonly #startedMs: number;
   #sampler: NodeJS.Timeout | undefined;
@@ -132,7 +132,9 @@ class RunningWorker implements Worker {
     const random = options.random ?? Math.random;
     const backoff = options.backoff;
     const shared = { clock, random, backoff, logger };
-    const registry = this.#registry;
+    // The metrics of the process need timers of their own, which are wasted if nothing serves them.
+    const registry = options.httpPort === undefined ? new Registry() : createRegistry('worker');
+    this.#registry = registry;
     const metrics: WorkerMetrics = registerMetrics(registry, WORKER_METRICS, () => {
       metrics.set('worker_tasks_running', this.#tasks.running);
       metrics.set('worker_tasks_queued', this.#tasks.queued);
