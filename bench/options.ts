@@ -47,7 +47,8 @@ export const WORKER_SETTINGS = [
   'zkp.command',
 ] as const;
 
-const WORKERS_MAX = 64;
+/** The simulated workers share one process, in which each has three connections. */
+const WORKERS_MAX = 2_000;
 const LOG_LEAVES_MAX = 24;
 const ROWS_MAX = 10_000_000;
 const smallCount = count(1_000);

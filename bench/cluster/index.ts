@@ -22,6 +22,7 @@ export async function cluster(options: Options<'cluster'>, context: BenchContext
     headline: (all[0] as Findings).headline,
     results: all.flatMap(({ results }) => results),
     notes: all.flatMap(({ notes }) => notes),
+    warnings: all.flatMap(({ warnings = [] }) => warnings),
   });
   for (const [i, measure] of options.measures.entries()) {
     all.push(await MEASURES[measure](options, partOf(context, i, options.measures.length)));

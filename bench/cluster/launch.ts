@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../src/client/index.ts';
 import { freePortBlock, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
+import { DEFAULT_SETTINGS } from '../../src/config/index.ts';
 import { raftStates } from '../../src/dev/cluster/control.ts';
 import { type ClusterOptions, launchCluster, type RunningCluster } from '../../src/dev/cluster/index.ts';
 import { DEFAULT_SCOPES, newApiKey, openStore } from '../../src/store/index.ts';
@@ -31,8 +32,8 @@ export interface ClusterShape {
 }
 
 const COORDINATORS = 3;
-/** The Raft heartbeat timeout and election timeout. */
-export const RAFT_TIMEOUT_MS = 1_000;
+/** The Raft heartbeat timeout and election timeout, whose defaults are equal. */
+export const RAFT_TIMEOUT_MS = DEFAULT_SETTINGS['coordinator.raft.election_timeout'];
 /**
  * The benchmark looks for `block` consecutive free ports between `first` and `last`. This range is below Linux's
  * default range of ephemeral ports.

@@ -59,9 +59,14 @@ export class Load {
     await this.#workers.call('start', { dir, coordinators, slots: SLOTS, workers, statements });
   }
 
-  /** Starts workers until there are `total`. */
+  /** Starts workers until there are `total`, without waiting for them to register. */
   addWorkers(total: number): Promise<void> {
     return this.#workers.call('addWorkers', total);
+  }
+
+  /** See `ConnectionTurns.report`. */
+  connections() {
+    return this.#workers.call('connections');
   }
 
   async submit(config: SubmitConfig): Promise<SubmitFigures> {

@@ -10,15 +10,19 @@
  * - latency at the same rate while the leader is killed;
  * - with `--history`, the maximum throughput for each listed size of the tasks table;
  * - with `--tasks`, memory use during a long run.
+ *
+ * The report also counts the elections and the lost workers of each step.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { asSimulated, type Findings, formatNumber, type Result, type Row } from '../harness/report.ts';
 import { quantile, significant } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
+import { CONNECTING_MAX } from './connection-turns.ts';
 import type { Percentiles } from './database.ts';
-import { type BenchCluster, settledLeader, withCluster } from './launch.ts';
+import { type BenchCluster, RAFT_TIMEOUT_MS, settledLeader, withCluster } from './launch.ts';
 import { Load } from './load.ts';
+import { Stability } from './stability.ts';
 import { DEPTH } from './tree-shape.ts';
 
 const SECONDS = 15;
@@ -46,10 +50,12 @@ class Throughput {
   readonly #options: Options<'cluster'>;
   readonly #context: BenchContext;
   readonly #seconds: number;
+  readonly #stability: Stability;
   /** One row and one table of processes for each call of `#measure`. */
   readonly #steps: Row[] = [];
   readonly #processes: Result[] = [];
   #stepsDone = 0;
+  #workers = 0;
 
   constructor(cluster: BenchCluster, load: Load, options: Options<'cluster'>, context: BenchContext) {
     this.#cluster = cluster;
@@ -57,16 +63,22 @@ class Throughput {
     this.#options = options;
     this.#context = context;
     this.#seconds = options.seconds ?? SECONDS;
+    this.#stability = new Stability(cluster, load, context.signal);
   }
 
   async run(): Promise<Findings> {
     const { workers, history = [], tasks } = this.#options;
     const { database } = this.#cluster;
     let best = 0;
+    await this.#endStep('starting the cluster');
     for (const count of workers) {
-      const name = `maximum rate, ${count} ${count === 1 ? 'worker' : 'workers'}`;
-      this.#step(`measuring the ${name}`);
+      const fleet = `${formatNumber(count)} ${count === 1 ? 'worker' : 'workers'}`;
+      const name = `maximum rate, ${fleet}`;
+      this.#step(`starting ${fleet}`);
       await this.#load.addWorkers(count);
+      this.#workers = count;
+      await this.#endStep(`starting ${fleet}`);
+      this.#step(`measuring the ${name}`);
       await this.#load.submit({ seconds: WARM_UP_SECONDS });
       await this.#load.drain();
       best = Math.max(best, await this.#measure(name));
@@ -84,17 +96,21 @@ class Throughput {
       await this.#measure(name);
     }
     const longRun = tasks === undefined ? [] : [await this.#longRun(tasks)];
-    await this.#load.drain();
     await database.assertNoFailures();
     return {
       headline: { subject: 'maximum throughput with precomputed proofs', figure: `${formatNumber(best)} tasks/s` },
       results: [
         { title: 'throughput and latency', params: { seconds: this.#seconds }, rows: this.#steps },
         leaderKilled,
+        this.#stability.result,
         ...this.#processes.filter(({ rows }) => rows.length > 0),
         ...longRun,
       ],
-      notes: ['A gateway, PostgreSQL and 3 coordinators with mutual TLS. Each proof is verified and stored durably.'],
+      notes: [
+        'A gateway, PostgreSQL and 3 coordinators with mutual TLS. Each proof is verified and stored durably.',
+        `The Raft timeouts are the default of ${RAFT_TIMEOUT_MS} ms. The workers share a process, and connect ${CONNECTING_MAX} at a time.`,
+      ],
+      warnings: this.#stability.warnings,
     };
   }
 
@@ -106,6 +122,7 @@ class Throughput {
     const to = new Date();
     const after = this.#load.usage();
     await this.#load.drain();
+    await this.#endStep(name);
     const { completed, assign, total } = await this.#cluster.database.completionStats(from, to);
     const rejected = submitted - (responses['202'] ?? 0);
     if (rejected > 0)
@@ -133,6 +150,7 @@ class Throughput {
     const from = new Date();
     const [submission] = await Promise.all([this.#load.submit({ seconds: this.#seconds, rate }), kill()]);
     await this.#load.drain();
+    await this.#endStep('leader killed', 1);
     const { longestGapMs, total } = await this.#cluster.database.completionStats(from, new Date());
     const { 202: accepted = 0, 503: unavailable = 0 } = submission.responses;
     const figures = {
@@ -158,12 +176,18 @@ class Throughput {
       const name = `after ${formatNumber(done + tasksMax)} tasks`;
       rows.push({ name, figures: { tasks_per_s, ...Object.fromEntries(memory) } });
     }
+    await this.#load.drain();
+    await this.#endStep('long run');
     return { title: 'throughput and memory in a long run', params: { tasks }, rows };
+  }
+
+  #endStep(name: string, kills = 0): Promise<void> {
+    return this.#stability.endStep(name, this.#workers, kills);
   }
 
   #step(stage: string): void {
     const { workers, history = [], tasks } = this.#options;
-    const steps = 2 + workers.length + history.length + (tasks === undefined ? 0 : SAMPLES);
+    const steps = 2 + 2 * workers.length + history.length + (tasks === undefined ? 0 : SAMPLES);
     this.#context.onProgress(this.#stepsDone++ / steps, stage);
   }
 }

@@ -5,8 +5,9 @@ import { ChannelCredentials } from '@grpc/grpc-js';
 import { VERSION } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { type CircuitArtifacts, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
-import { startWorker, type Worker } from '../../src/worker/index.ts';
+import { type Clock, startWorker, type Worker } from '../../src/worker/index.ts';
 import { notify, serve } from '../harness/child.ts';
+import { ConnectionTurns } from './connection-turns.ts';
 import { PrecomputedProver } from './precomputed-prover.ts';
 import type { Statement } from './statements.ts';
 
@@ -28,7 +29,8 @@ const PROGRESS_INTERVAL_MS = 20;
 let config: WorkersConfig;
 let prover: PrecomputedProver;
 const logger = createLogger({ level: 'error', format: 'console', output: 'stderr' });
-const workers: Worker[] = [];
+const workers = new ConnectionTurns();
+let added = 0;
 /**
  * Loaded circuits by digest. The workers share this cache, because loading a circuit includes a slow validation of the
  * proving key.
@@ -36,29 +38,25 @@ const workers: Worker[] = [];
 const circuits = new Map<string, Promise<CircuitArtifacts>>();
 let progressTimer: NodeJS.Timeout | undefined;
 
-async function addWorker(n: number): Promise<void> {
+async function start(n: number, clock: Clock): Promise<Worker> {
   const { certFile, keyFile, caFile, name } = config.workers[n] ?? unknownWorker(n);
-  const dir = join(config.dir, name);
-  workers.push(
-    await startWorker({
-      id: name,
-      coordinatorAddresses: config.coordinators,
-      prover,
-      concurrency: config.slots,
-      artifacts: await openDirectoryArtifacts(join(config.dir, 'artifacts')),
-      keyDir: dir,
-      access: () => ({
-        credentials: ChannelCredentials.createSsl(readFileSync(caFile), readFileSync(keyFile), readFileSync(certFile)),
-      }),
-      loadCircuit: (artifacts, pinned) => {
-        const loading = circuits.get(pinned.digest) ?? loadCircuit(artifacts, pinned);
-        circuits.set(pinned.digest, loading);
-        return loading;
-      },
-      softwareVersion: VERSION,
-      logger: logger.child({ worker_id: name }),
-    }),
-  );
+  const credentials = ChannelCredentials.createSsl(readFileSync(caFile), readFileSync(keyFile), readFileSync(certFile));
+  return await startWorker({
+    id: name,
+    coordinatorAddresses: config.coordinators,
+    prover,
+    concurrency: config.slots,
+    artifacts: await openDirectoryArtifacts(join(config.dir, 'artifacts')),
+    access: () => ({ credentials }),
+    loadCircuit: (artifacts, pinned) => {
+      const loading = circuits.get(pinned.digest) ?? loadCircuit(artifacts, pinned);
+      circuits.set(pinned.digest, loading);
+      return loading;
+    },
+    clock,
+    softwareVersion: VERSION,
+    logger: logger.child({ worker_id: name }),
+  });
 }
 
 const unknownWorker = (n: number): never => {
@@ -70,17 +68,16 @@ const methods = {
     config = given;
     prover = new PrecomputedProver(config.statements, config.slots);
   },
-  async addWorkers(total: number): Promise<void> {
-    while (workers.length < total) await addWorker(workers.length);
+  addWorkers(total: number): void {
+    for (; added < total; added += 1) workers.add(String(added), start.bind(undefined, added));
   },
+  connections: () => workers.report(),
   proved: () => prover.proofCount,
   reportProgress(isOn: boolean): void {
     clearInterval(progressTimer);
     if (isOn) progressTimer = setInterval(() => notify(prover.proofCount), PROGRESS_INTERVAL_MS);
   },
-  async close(): Promise<void> {
-    await Promise.all(workers.map((worker) => worker.close()));
-  },
+  close: () => workers.close(),
 };
 export type WorkersMethods = typeof methods;
 serve(methods);

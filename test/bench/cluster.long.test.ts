@@ -30,6 +30,14 @@ describe('bench cluster: throughput', () => {
     assert.equal(rowsOf(report, /long run/).at(-1)?.name, 'after 200 tasks');
   });
 
+  it('the report counts the election and the reconnections after the leader was killed', () => {
+    const killed = rowsOf(report, /elections/).filter(({ name }) => name === 'leader killed');
+    assert.deepEqual(valuesOf(killed, 'workers'), [3]);
+    assertAbove(killed, 'elections', 0);
+    assertAbove(killed, 'reconnections', 2);
+    assertAbove(killed, 'longest_outage_ms', 0);
+  });
+
   it('the report marks all its figures as simulated', () => {
     assert.match(report.simulated ?? '', /precomputed proofs/);
     assert.ok([report.headline, ...report.results].every(({ simulated }) => simulated));

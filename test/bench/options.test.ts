@@ -42,7 +42,7 @@ const INVALID: readonly (readonly [string, string, readonly string[], string?])[
   ['trees', 'depth', ['33', '255'], 'invalid_depth'],
   ['trees', 'measures', ['warm', 'library']],
   ['cluster', 'seconds', ['0', '1.5']],
-  ['cluster', 'workers', ['4,2', '1,,2', '65', '1,2,3,4,5,6,7,8,9']],
+  ['cluster', 'workers', ['4,2', '1,,2', '2001', '1,2,3,4,5,6,7,8,9']],
   ['cluster', 'history', ['99999999']],
 ];
 
