@@ -23,6 +23,16 @@ export interface JoinToken {
   readonly serverNames: readonly string[];
 }
 
+/** An autoscaled group of equal workers. Its invitation describes it, so that the leader knows it while it is empty. */
+export interface WorkerPool {
+  readonly name: string;
+  /** The slots and the memory that each worker offers. */
+  readonly slots: number;
+  readonly memoryBytes: number;
+  /** The number of workers to which the group can grow. */
+  readonly workersMax: number;
+}
+
 export const JOIN_ADDRESSES_MAX = 16;
 /** Format of a coordinator address: host:port, with an IPv6 host in brackets. */
 export const COORDINATOR_ADDRESS = /^(?:\[[0-9a-fA-F:]+\]|[^\s:/[\]]+):\d{1,5}$/;

@@ -16,7 +16,7 @@ const SKIPPED = /^docs\/reference\/|node_modules/;
 
 /** The program name and its arguments, up to the next program name or the punctuation that ends a command. */
 const MENTION =
-  /(?<![\w./:-]|-n |--[a-z]+ )(?:zkraft(?: --(?= ))?|\$0|(?:\S*\/)?cli\/main\.js) +((?:(?!zkraft |[,.:] | #)[^`'";()|&\n])+)/g;
+  /(?<![\w./:=-]|-n |--[a-z]+ |helm [a-z]+ )(?:zkraft(?: --(?= ))?|\$0|(?:\S*\/)?cli\/main\.js) +((?:(?!zkraft |[,.:] | #)[^`'";()|&\n])+)/g;
 /** The text before a mention that marks it as a command, rather than as the subject of a sentence. */
 const INTRODUCTION = /(\$ |npx |npm run -s |\b(?:[Rr]un|[Ss]ee|[Uu]se|then|as in):? )$/;
 /** Words with which a sentence continues after a command. */

@@ -5,7 +5,7 @@
  * without the delay before a scale-down.
  */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -181,7 +181,7 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     await startScaling();
     await cluster.until(async () => (await podsOf('cpu')) + (await podsOf('acme')) === 0);
 
-    await sh(`seq ${ROWS} > leaves.txt; (echo leaf_index; seq 0 ${ROWS - 1}) > items.csv
+    await sh(`seq ${ROWS} > leaves.txt; (echo leaf_index,external_hash; seq -f %g,1 0 ${ROWS - 1}) > items.csv
       zkraft trees import members --leaves leaves.txt --kind fixed --depth 20`);
     const job = cluster.start('zkraft submit --tree members --items items.csv --out job', { cwd: cluster.dir });
     const ofJob = "FROM tasks WHERE circuit_id = 'merkle-20'";
@@ -193,7 +193,7 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
       assert.ok(count < ROWS && !job.hasExited, `the job ended before ${name}\n${job.stderr}`);
     };
     const busy = 'max by (instance) (worker_tasks_total{outcome="completed"}) > 0';
-    await cluster.until(async () => (await query(busy)).length === 3);
+    await cluster.until(async () => job.hasExited || (await query(busy)).length === 3);
     await step('three workers were proving');
 
     await kubectl(`annotate scaledobject worker-cpu ${PAUSE}=0`);
@@ -253,13 +253,14 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
   });
 
   it('a backup removes the oldest one from a full volume', async () => {
-    const backups = (): string[] => readdirSync(at('volumes/small-0')).filter((name) => name.startsWith('2'));
+    const backups = async (): Promise<string[]> => (await sh('ls volumes/small-0 | grep ^2')).split('\n');
     for (const _ of [1, 2]) await sh(documented('backup-now'));
-    const [, second] = backups();
+    const [, second] = await backups();
     assert.match(await failure('cat /dev/zero > volumes/small-0/filler'), /No space left/);
     await sh('truncate --size -1M volumes/small-0/filler');
     assert.match(await sh(documented('backup-now')), /removed a backup.*space[\s\S]*backup complete/);
-    assert.deepEqual([backups().length, backups()[0]], [2, second]);
+    const left = await backups();
+    assert.deepEqual([left.length, left[0]], [2, second]);
   });
 
   it('an uninstallation keeps the master key, and a new release with another database restores the backup', async () => {

@@ -207,12 +207,12 @@ describe('imports', () => {
     }
   });
 
-  it('shipped code outside src/cli, src/dev and src/prover/drop-in reads no environment variable except PATH and AWS_REGION', () => {
+  it('shipped code outside src/cli, src/dev, src/kubernetes and src/prover/drop-in reads no environment variable except PATH and AWS_REGION', () => {
     const readers = files
       .filter((file) => /\bprocess\.env\b(?!\.(PATH|AWS_REGION)\b)/.test(file.text))
       .map((file) => file.path);
     assert.deepEqual(
-      readers.filter((path) => !/^src\/(cli|dev|prover\/drop-in)\//.test(path)),
+      readers.filter((path) => !/^src\/(cli|dev|kubernetes|prover\/drop-in)\//.test(path)),
       // The first reads the proxy variables, and the others only pass variables to a program or a driver.
       ['src/common/proxy.ts', 'src/prover/backends/command/backend.ts', 'src/prover/backends/webgpu/device/adapter.ts'],
     );

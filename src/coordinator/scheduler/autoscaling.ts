@@ -1,5 +1,5 @@
 /** Estimates how many workers each pool needs. The leader exports the estimates as a metric for autoscalers. */
-import type { WorkerPool } from '../../store/index.ts';
+import type { WorkerPool } from '../../common/index.ts';
 import type { CircuitView } from './policy.ts';
 
 /** Time within which the wanted workers would clear the queue. */

@@ -6,7 +6,7 @@
  * is in PostgreSQL. Binary fields are base64 strings, so commands and snapshots are plain JSON. Times are milliseconds
  * since the Unix epoch on the leader's clock, which can step backwards.
  */
-import type { WorkerPool } from '../../store/index.ts';
+import type { WorkerPool } from '../../common/index.ts';
 import type { Failure, FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 
 /** State version of a new cluster. See versions.ts. */

@@ -12,6 +12,7 @@ import {
   systemCodeOf,
   type WorkerAdvice,
   type WorkerFigures,
+  type WorkerPool,
   ZkraftError,
 } from '../../common/index.ts';
 import { type AuditContext, writeAudit } from '../audit.ts';
@@ -24,16 +25,6 @@ export interface WorkerDetails extends WorkerStatus, WorkerAdvice {
   readonly memory_bytes: number;
   readonly usage: WorkerFigures | null;
   readonly leases: { task_id: string; request_id: string; attempt: number; epoch: number; started: boolean }[];
-}
-
-/** An autoscaled group of equal workers. Its invitation describes it, so that the leader knows it while it is empty. */
-export interface WorkerPool {
-  readonly name: string;
-  /** The slots and the memory that each worker offers. */
-  readonly slots: number;
-  readonly memoryBytes: number;
-  /** The number of workers to which the group can grow. */
-  readonly workersMax: number;
 }
 
 /** An invitation, as the API describes it. */
