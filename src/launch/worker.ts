@@ -162,6 +162,7 @@ export async function openJoinedIdentity(
   return await JoinedIdentity.open({
     dir: await workerDirectory(config),
     token,
+    latestToken: () => config.latest('worker.token'),
     name: config.get('worker.id') || hostname(),
     addresses: hasAddresses ? config.get('worker.coordinator_address') : undefined,
     logger,

@@ -18,6 +18,7 @@ import {
   diskFailure,
   hideFromGit,
   hostOf,
+  isJoinToken,
   type JoinToken,
   type Logger,
   lockDir,
@@ -48,6 +49,8 @@ export interface JoinOptions {
   readonly dir: string;
   /** The join token, or an empty string to use the stored identity. */
   readonly token: string;
+  /** Reads the token again. A worker that waits for a place changes to a new token. */
+  readonly latestToken?: () => string;
   /** Name from which the leader derives the worker ID. */
   readonly name: string;
   /** Coordinator addresses that replace those of the token. */
@@ -267,11 +270,11 @@ function joinOnce(token: JoinToken, key: string, options: JoinOptions & { signal
   return callLeader(options.addresses ?? addresses, signal, joinAt);
 }
 
-async function joinCluster(token: JoinToken, options: JoinOptions): Promise<Stored> {
+async function joinCluster(first: JoinToken, options: JoinOptions): Promise<Stored> {
   const { logger, signal = new AbortController().signal, timeoutMs = JOIN_MS } = options;
   const key = await pendingKey(join(options.dir, PENDING_KEY_FILE));
   let [sinceMs, limitMs] = [performance.now(), timeoutMs];
-  let logged = '';
+  let [token, logged] = [first, ''];
   for (let retry = 0; ; retry += 1) {
     const startMs = performance.now();
     try {
@@ -286,6 +289,8 @@ async function joinCluster(token: JoinToken, options: JoinOptions): Promise<Stor
       if (error.message !== logged)
         logger.warn({ code: error.code }, `could not join the cluster; retrying: ${error.message}`);
       logged = error.message;
+      const latest = options.latestToken?.() ?? '';
+      if (isJoinToken(latest)) token = parseJoinToken(latest);
     }
     // A slow attempt suggests an overloaded leader, so spread the retries over as long a time.
     const spreadMs = Math.random() * (performance.now() - startMs);

@@ -593,6 +593,15 @@ describe('ephemeral invitations', () => {
     await replacing;
   });
 
+  it('a worker that waits for a place changes to a new token, and remembers that one', async () => {
+    const [full, other] = [await invite({ isEphemeral: true }), await invite({ isEphemeral: true })];
+    await open(full.token);
+    const dir = newDir();
+    await open(full.token, dir, { latestToken: () => other.token, signal: AbortSignal.timeout(60_000) });
+    const { ephemeral } = JSON.parse(readFileSync(join(dir, 'identity.json'), 'utf8'));
+    assert.deepEqual(ephemeral.token, parseJoinToken(other.token));
+  });
+
   it('a forgotten worker joins again without being given the token, until the invitation is cancelled', async (t) => {
     const { token, id } = await invite({ isEphemeral: true, limits: { owners: ['nobody'] } });
     const dir = newDir();
