@@ -55,12 +55,20 @@ groups:
   - name: zkraft-tasks
     rules:
       - alert: ZkraftNoWorkers
-        expr: max(coordinator_workers_active) < 1 and max(coordinator_database_ready) == 1 unless max(coordinator_queue_depth) == 0
+        expr: max(coordinator_workers_active) < 1 and max(coordinator_database_ready) == 1 unless max(coordinator_queue_depth) == 0 unless max(coordinator_workers_wanted{pool!=""}) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: No worker is active, and tasks are pending or cannot be counted
           description: Check the worker logs and the worker_connected metric.
+      - alert: ZkraftPoolNotStarting
+        # A pool that scales from zero may need a new node first.
+        expr: max(coordinator_workers_active) < 1 and max(last_over_time(coordinator_workers_wanted{pool!=""}[5m])) > 0
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: No worker is active, and tasks are waiting for a worker pool
+          description: Check the autoscaler, the events of the pool's pods and the log of the pod `invitations`.
       - alert: ZkraftTooFewWorkers
         # One failed count of the queue must not restart the 15 minutes.
         expr: sum(max by (pool) (last_over_time(coordinator_workers_wanted[5m]))) > max(coordinator_workers_active)

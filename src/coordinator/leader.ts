@@ -688,13 +688,14 @@ export class Leader {
     const pools = [...state.invitations.values()].flatMap(({ pool, limits }) =>
       pool === undefined ? [] : [[pool.name, { ...pool, owners: limits?.owners }] as const],
     );
-    const present = this.fleet.workers().flatMap(({ id, slots, memoryBytes, owners }) => {
+    const eligible = new Set(this.fleet.workers().map(({ id }) => id));
+    const present = [...state.workers.values()].flatMap(({ id, slots, memoryBytes, owners, draining }) => {
       const pool = invitationOf(state, id)?.pool?.name ?? NO_POOL;
       // An autoscaler of shared workers cannot replace a worker that is limited to owners.
-      if (pool === NO_POOL && owners !== undefined) return [];
+      if (draining || (pool === NO_POOL && (owners !== undefined || !eligible.has(id)))) return [];
       const specs = new Map(tasksOf(state, id).map(({ epoch, spec }) => [epoch, spec]));
       const assignments = [...specs.values()].map((spec) => this.fleet.taskViewOf(spec).cost);
-      return [{ pool, slots, memoryBytes, assignments }];
+      return [{ pool, slots, memoryBytes, assignments, isEligible: eligible.has(id) }];
     });
     const { workers, queuedMs } = estimateDemand(this.#queuedWork, [...new Map(pools).values()], present);
     return {

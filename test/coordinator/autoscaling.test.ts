@@ -27,6 +27,7 @@ const worker = (name: string, assignments: number, more: Partial<PresentWorker> 
   pool: name,
   slots: 4,
   memoryBytes: 100,
+  isEligible: true,
   assignments: Array.from({ length: assignments }, () => SMALL),
   ...more,
 });
@@ -49,6 +50,12 @@ describe('estimateDemand', () => {
 
   it('a spare slot in use asks for no further worker', () => {
     assert.deepEqual(wanted([], [pool('a')], [worker('a', 5)]), { a: 1 });
+  });
+
+  it('a pool with work replaces a quarantined worker, and an idle pool lets it go', () => {
+    const present = [worker('a', 0, { isEligible: false })];
+    assert.deepEqual(wanted([queued(1)], [pool('a')], present), { a: 2 });
+    assert.deepEqual(wanted([], [pool('a')], present), {});
   });
 
   it('an empty pool is sized by its declared slots, and any other by the slots of its workers', () => {

@@ -19,12 +19,14 @@ export interface QueuedWork {
   readonly proofMs: number;
 }
 
-/** A worker that is eligible for tasks. */
+/** A registered worker that is not stopping. */
 export interface PresentWorker {
   /** The name of its pool, or `NO_POOL`. */
   readonly pool: string;
   readonly slots: number;
   readonly memoryBytes: number;
+  /** False if it can receive no tasks, for example because it is quarantined. */
+  readonly isEligible: boolean;
   /** The memory that each of its assignments needs. */
   readonly assignments: readonly Cost[];
 }
@@ -50,8 +52,9 @@ type Pool = WorkerPool & { readonly owners?: readonly string[] | undefined };
 export function estimateDemand(
   queue: readonly QueuedWork[],
   pools: readonly Pool[],
-  present: readonly PresentWorker[],
+  workers: readonly PresentWorker[],
 ): Demand {
+  const present = workers.filter(({ isEligible }) => isEligible);
   const ordered = pools
     .map((pool) => withLoad(pool, present))
     .sort(
@@ -76,9 +79,13 @@ export function estimateDemand(
       slots -= taken;
     }
   }
-  // A sum of fractions can exceed a whole number by a rounding error.
-  const wanted = [rest, ...ordered].map(({ name, load }) => [name, Math.max(0, Math.ceil(load - 1e-9))] as const);
-  return { workers: new Map(wanted), queuedMs };
+  const wantedBy = ({ name, load }: typeof rest): number => {
+    // A sum of fractions can exceed a whole number by a rounding error.
+    const needed = Math.max(0, Math.ceil(load - 1e-9));
+    // An autoscaler counts an ineligible worker as a replica, so a pool with work needs another in its place.
+    return needed > 0 ? needed + workers.filter(({ pool, isEligible }) => pool === name && !isEligible).length : 0;
+  };
+  return { workers: new Map([rest, ...ordered].map((pool) => [pool.name, wantedBy(pool)])), queuedMs };
 }
 
 /** Adds the number of workers that a pool's assignments occupy. The slots of present workers replace the declared ones. */
