@@ -18,7 +18,7 @@ database:
     image: postgres:18.6-bookworm
     storageGiB: 10
 
-# Storage class of all volumes. By default, the cluster's default class.
+# Storage class of all volumes. By default, the cluster's default class. README.md explains how to enlarge a volume.
 storageClass: ''
 
 # Tree depths for which the chart publishes missing Merkle keys. `helm test` uses the first.
@@ -88,7 +88,7 @@ poolDefaults:
   # The size of one worker. Its pod requests and is limited to one CPU for each thread, and this memory.
   threads: 2
   memoryMiB: 2048
-  # Further or different requests and limits, such as a GPU.
+  # Further or different requests and limits, such as a GPU, but not a memory limit.
   resources: {}
   # wasm, webgpu or command.
   backend: wasm
@@ -96,7 +96,7 @@ poolDefaults:
   image: ''
   # The only owners whose tasks the pool receives. If empty, its workers are shared.
   owners: []
-  # Circuit files that a worker keeps on its node's disk. It must hold the largest circuit twice.
+  # Circuit files that a worker keeps on its node's disk. It must hold the largest circuit that fits in its memory.
   cacheGiB: 8
   # Time for which a stopping worker may finish its proofs.
   drainSeconds: 900

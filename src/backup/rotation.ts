@@ -16,6 +16,8 @@ export interface RotationOptions {
   readonly onRemove: (name: string, reason: 'incomplete' | 'space' | 'number') => void;
 }
 
+/** Limit on the dumps of one run. A database that has outgrown the whole volume must not cost all backups at once. */
+const ATTEMPTS_MAX = 3;
 const NAME = /^\d{4}-\d\d-\d\dT\d{6}$/;
 
 /** Returns the names of a series' backups, oldest first. A backup without a manifest is incomplete. */
@@ -27,7 +29,7 @@ export async function listBackups(dir: string): Promise<{ complete: string[]; in
 }
 
 /**
- * Adds a backup to a series. If the volume is too full, removes the oldest backups first, but never the newest. Rejects
+ * Adds a backup to a series. If the volume is too full, first removes up to two of the oldest, but never the newest. Rejects
  * with `disk_full` if that is not enough, and with the errors of `create`. The caller must exclude concurrent runs.
  */
 export async function rotateBackups({ dir, keep, now, create, onRemove }: RotationOptions): Promise<Backup> {
@@ -40,17 +42,17 @@ export async function rotateBackups({ dir, keep, now, create, onRemove }: Rotati
   const { complete, incomplete } = await listBackups(dir);
   for (const name of incomplete) await remove(name, 'incomplete');
   const to = join(dir, now.toISOString().slice(0, 19).replaceAll(':', ''));
-  for (;;) {
+  for (let attempt = 1; ; attempt += 1) {
     let backup: Backup;
     try {
       backup = await create(to);
     } catch (cause) {
       if (ZkraftError.from(cause).code !== 'disk_full') throw cause;
-      if (complete.length > 1) {
+      if (complete.length > 1 && attempt < ATTEMPTS_MAX) {
         await remove(complete.shift() as string, 'space');
         continue;
       }
-      const message = `the volume of ${dir} has no room for a new backup${complete.length > 0 ? ` beside the newest, ${complete[0]}` : ''}; enlarge the volume`;
+      const message = `the volume of ${dir} has no room for a new backup beside the ${complete.length} that it has; enlarge the volume`;
       throw new ZkraftError('disk_full', message, { cause });
     }
     while (complete.length >= keep) await remove(complete.shift() as string, 'number');

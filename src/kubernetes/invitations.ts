@@ -23,8 +23,9 @@ export interface ChartPool {
 const MIB = 2 ** 20;
 
 /**
- * Invites each pool whose description has changed, or whose invitation the leader does not have. Cancels the invitations
- * that pools had before, once their last worker has left. Rejects with the errors of `leader` and `secrets`.
+ * Invites each pool whose description has changed, or whose invitation the leader does not have. Cancels a pool's earlier
+ * invitations once their last worker has left, and those of a removed pool at once, because the leader would go on counting
+ * tasks for it. Rejects with the errors of `leader` and `secrets`.
  */
 export async function reconcileInvitations(
   pools: readonly ChartPool[],
@@ -72,7 +73,7 @@ export async function reconcileInvitations(
     logger.info({ pool: name, invitation: invitation.id }, 'invited a worker pool');
   }
   for (const { id, pool, workers } of listed) {
-    if (pool === null || current.has(id) || workers !== 0) continue;
+    if (pool === null || current.has(id) || (workers !== 0 && pools.some(({ name }) => name === pool))) continue;
     await leader.send('uninvite', { invitationId: id }, audit(id));
     logger.info({ pool, invitation: id }, 'cancelled an earlier invitation');
   }

@@ -21,6 +21,8 @@ import { clusterSecrets } from './secret-store.ts';
 import { ensureSecrets, MASTER_KEY } from './secrets.ts';
 
 const BACKUPS = '/backups';
+/** Advisory lock key. The value is arbitrary. */
+const BACKUP_LOCK_KEY = 7_218_804_151_204;
 const INVITATIONS_INTERVAL_MS = 5_000;
 /** Time for which a restore waits for the database to start and for the services to stop. */
 const RESTORE_WAIT_MS = 240_000;
@@ -104,12 +106,17 @@ async function invitations(pools: readonly ChartPool[]): Promise<void> {
 
 async function backup({ keep }: { keep: number }): Promise<void> {
   const database = databaseOptions(loadConfig({ env: process.env }));
-  const { dir, bytes } = await rotateBackups({
-    dir: BACKUPS,
-    keep,
-    now: new Date(),
-    create: (to) => createBackup({ to, database, raftDir: undefined, env: process.env, signal }),
-    onRemove: (name, reason) => logger[reason === 'number' ? 'info' : 'warn']({ name, reason }, 'removed a backup'),
+  const { dir, bytes } = await withConnection(database, 'excluding other backups', async (client) => {
+    // A run would take another's unfinished backup for an abandoned one. The volume may be too full for a lock file.
+    await client.query('BEGIN');
+    await client.query('SELECT pg_advisory_xact_lock($1)', [BACKUP_LOCK_KEY]);
+    return await rotateBackups({
+      dir: BACKUPS,
+      keep,
+      now: new Date(),
+      create: (to) => createBackup({ to, database, raftDir: undefined, env: process.env, signal }),
+      onRemove: (name, reason) => logger[reason === 'number' ? 'info' : 'warn']({ name, reason }, 'removed a backup'),
+    });
   });
   logger.info({ dir, bytes, kept: (await listBackups(BACKUPS)).complete }, 'backup complete');
 }

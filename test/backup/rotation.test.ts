@@ -44,8 +44,14 @@ describe('rotateBackups', () => {
 
   it('never removes the newest complete backup to make room', async () => {
     const { done, expect } = rotate([1, 2, -3], { room: 1, keep: 1 });
-    await assert.rejects(done, { code: 'disk_full', message: /beside the newest, 2026-01-02T021700; enlarge/ });
+    await assert.rejects(done, { code: 'disk_full', message: /beside the 1 that it has; enlarge/ });
     expect([2]);
+  });
+
+  it('a backup that can never fit costs at most two others in one run', async () => {
+    const { done, expect } = rotate([1, 2, 3, 4, 5], { room: 0 });
+    await assert.rejects(done, { code: 'disk_full' });
+    expect([3, 4, 5]);
   });
 
   it('removes no complete backup after any other failure', async () => {

@@ -221,6 +221,8 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
       'pools.cpu.autoscaling.enabled=true': /monitoring\.prometheusUrl is required with pools\.cpu/,
       'pools.cpu.settings.worker.cache_bytes_max=1': /pools\.cpu\.settings: .* worker\.cache_bytes_max/,
       'gateway.settings.auth.mode=none': /gateway\.settings: .* auth\.mode/,
+      'pools.cpu.resources.limits.memory=1Gi': /pools\.cpu\.resources\.limits\.memory/,
+      'poolDefaults.backend=null': /poolDefaults.*backend/,
       'ingress.enabled=true': /ingress\.host is required/,
       'restore.from=../monday': /restore\/from/,
     };

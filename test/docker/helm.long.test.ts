@@ -296,6 +296,13 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     await helmTest();
   });
 
+  it('a pool grows beyond the places of its earlier invitation, and its running pod stays', async () => {
+    const first = await kubectl('get pods --selector zkraft.dev/pool=cpu --output name');
+    await sh(`${UPGRADE} --set pools.cpu.replicas=4`);
+    await kubectl(`wait ${first} --for condition=Ready --timeout 0`);
+    assert.equal(await podsOf('cpu'), 4);
+  });
+
   it('the network recovers from the loss of two coordinators', async () => {
     await sh(documented('recover.from'));
     await helmTest();

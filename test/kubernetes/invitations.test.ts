@@ -73,6 +73,7 @@ describe('reconcileInvitations', () => {
     const { listed, run, ids } = setUp();
     listed.push({ id: 'operator', pool: null, workers: 0 });
     await run(CPU);
+    Object.assign(listed[1] ?? {}, { workers: 1 });
     await run();
     assert.deepEqual(ids(), ['operator']);
   });

@@ -17,12 +17,10 @@ app.kubernetes.io/component: {{ . }}
 {{- define "zkraft.pools" -}}
 {{- $pools := dict }}
 {{- range $name, $given := .Values.pools }}
-{{- if not (kindIs "invalid" $given) }}
 {{- $pool := mergeOverwrite (deepCopy $.Values.poolDefaults) (deepCopy $given) }}
 {{- /* A pod must not start with a token for other owners, so the entry's name depends on them. */}}
 {{- $_ := set $pool "tokenKey" (printf "token-%s" (toJson $pool.owners | sha256sum | trunc 12)) }}
 {{- $_ := set $pools $name $pool }}
-{{- end }}
 {{- end }}
 {{- toJson $pools }}
 {{- end }}
@@ -54,13 +52,14 @@ component's settings, and `path` is their location in the values. A change of ei
 {{- $given := include "zkraft.settings" (list .root (default dict .own)) | fromJson }}
 {{- $fixed := default dict .fixed }}
 {{- range $key, $_ := $given }}
-{{- if or (hasKey $fixed $key) (regexMatch "_file$|^s3\\.|^data\\.|^raft\\.|^metrics\\.(enabled|path)$|^database\\.(host|port|database|user|ssl_mode)$" $key) }}
+{{- if or (hasKey $fixed $key) (regexMatch "_file$|^s3\\.|^data\\.|^raft\\.|^logging\\.output$|^worker\\.(id|coordinator_address)$|^metrics\\.(enabled|path)$|^database\\.(host|port|database|user|ssl_mode)$" $key) }}
 {{- fail (printf "%s: the chart determines the setting %s; remove it, and see values.yaml for a value that controls it" (default "settings" $.path) $key) }}
 {{- end }}
 {{- end }}
 {{- range $key, $value := merge (dict) $given $fixed }}
 - name: ZKRAFT_{{ $key | replace "." "_" | upper }}
   {{- if kindIs "slice" $value }}
+  {{- if contains "," (join "" $value) }}{{ fail (printf "%s: an item of %s contains a comma, which the chart cannot pass on; remove it" $.path $key) }}{{ end }}
   value: {{ join "," $value | quote }}
   {{- else }}
   value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}

@@ -30,6 +30,9 @@
 {{- if lt (int .memoryMiB) $neededMiB }}
 {{- fail (printf "pools.%s.memoryMiB must be at least %d for its threads; raise it, or lower threads" $name $neededMiB) }}
 {{- end }}
+{{- if dig "limits" "memory" "" .resources }}
+{{- fail (printf "pools.%s.resources.limits.memory would contradict the pool's size; set memoryMiB instead" $name) }}
+{{- end }}
 {{- if and (eq .backend "command") (not (and .image (get $settings "zkp.command"))) }}
 {{- fail (printf "pools.%s.backend is command; set its image to one that has the program, and settings.zkp.command" $name) }}
 {{- end }}

@@ -28,12 +28,12 @@ spec:
 {{- if include "zkraft.isRunning" . }}
 {{- $pod := include "zkraft.setupPod" . }}
 # Publishes the missing Merkle keys, and is retried until the schema exists. It cannot be a hook that follows the
-# installation, because a gateway is ready only once it has a circuit. A Job cannot change, so a changed one has a new name.
+# installation, because a gateway is ready only once it has a circuit. A Job can neither change nor run again, so each has a new name.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: setup-{{ sha256sum $pod | trunc 8 }}
+  name: setup-{{ print .Release.Revision $pod | sha256sum | trunc 8 }}
 spec:
-  backoffLimit: 10
+  backoffLimit: 100
   template: {{- $pod | nindent 4 }}
 {{- end }}

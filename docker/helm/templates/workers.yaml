@@ -51,8 +51,6 @@ spec:
           env:
             {{- $fixed := dict
               "worker.token_file" "/etc/zkraft/pool/token"
-              "worker.id" ""
-              "worker.coordinator_address" list
               "worker.concurrency" .threads
               "worker.cache_bytes_max" (mul .cacheGiB 1073741824)
               "worker.drain_timeout" (printf "%ds" (int .drainSeconds))

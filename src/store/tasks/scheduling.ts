@@ -181,13 +181,13 @@ SELECT requests.* FROM asking CROSS JOIN LATERAL (
   ORDER BY owner COLLATE "C", id LIMIT $2
 ) AS requests WHERE name <> ''`;
 
+/** The cluster ID of a restored database that the next leader of any cluster takes over. */
+export const NO_CLUSTER = 'none';
+
 /**
  * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the generation makes
  * the successor's writes count as newer than all earlier writes, even those with higher Raft log indices.
  */
-/** The cluster ID of a restored database that the next leader of any cluster takes over. */
-export const NO_CLUSTER = 'none';
-
 const ADOPT = `UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0 WHERE cluster_id = $2`;
 
 /** Terminates all other connections with the given application name in the same database and role. */
