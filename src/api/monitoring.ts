@@ -48,7 +48,7 @@ export const statisticsResponse = successResponse(
     ),
     queue: nullable(
       Type.Object({ pending: count('pending tasks'), running: count('assigned and in-progress tasks') }),
-      'the latest sample of the queue; null if there is no leader, or no sample from the last minute',
+      'the current length of the queue; null if there is no leader',
     ),
   },
   { title: 'Statistics' },

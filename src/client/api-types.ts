@@ -640,7 +640,7 @@ export interface Statistics {
   step_seconds: number;
   /** One point per step, oldest first; the last step is still in progress. */
   points: readonly StatisticsPoint[];
-  /** The latest sample of the queue; null if there is no leader, or no sample from the last minute. */
+  /** The current length of the queue; null if there is no leader. */
   queue: null | {
     /** Pending tasks. */
     pending: number;

@@ -49,10 +49,7 @@ export interface StatusPublisherOptions {
 const INTERVAL_MS = 1_000;
 /** Limit on the workers in the status. An administrator lists all workers with requests to the leader. */
 const WORKERS_MAX = 1_000;
-/**
- * Ratio of the pause after a queue sample to the sample's duration. A sample counts every unfinished task, so a long
- * queue is sampled less often.
- */
+/** Ratio of the pause after a queue sample to the sample's duration, so that a slow database is sampled less often. */
 const SAMPLE_PAUSE_FACTOR = 30;
 /** Limit on that pause. Without it, one sample that a database stall delayed would postpone the next for minutes. */
 const PAUSE_MS_MAX = 10_000;

@@ -121,7 +121,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       const { owners } = options;
       const quotas = createQuotas({
         max: options['server.pending_tasks_max'],
-        count: (owner, atMost) => options.tasks.countPendingOf(owner, atMost),
+        count: (owner) => options.tasks.countPendingOf(owner),
         quota: async (owner) => await owners?.quota(owner, options['server.daily_proofs_max'] || null),
         storage: owners && {
           bytesMax: options['server.storage_bytes_max'],

@@ -13,8 +13,8 @@ import { type OwnerQuota, storageQuotaExceeded } from '../store/index.ts';
 export interface QuotaOptions {
   /** Maximum pending tasks of an owner that has no limit of its own. */
   readonly max: number;
-  /** Counts an owner's pending tasks, stopping at `atMost`. */
-  readonly count: (owner: string, atMost: number) => Promise<number>;
+  /** Counts an owner's pending tasks. */
+  readonly count: (owner: string) => Promise<number>;
   readonly quota?: (owner: string) => Promise<OwnerQuota | undefined>;
   /** The storage quota, and a function that reads the bytes that count against it. */
   readonly storage?: { readonly bytesMax: number; read(owner: string): Promise<number> } | undefined;
@@ -38,7 +38,7 @@ const ESTIMATE_MS_MAX = 5_000;
 const FAILURE_PAUSE_MS_MAX = 10_000;
 /**
  * Minimum delay between a successful count of an owner's tasks and the next count, as a multiple of the query's
- * duration. The delay limits database load, because counting a large queue is expensive.
+ * duration. The delay limits the load on a slow database.
  */
 const PAUSE_FACTOR = 20;
 /** Fraction of the storage quota that a gateway admits on one measurement. It bounds what gateways can overshoot. */
@@ -138,7 +138,7 @@ export class QuotaAccount {
     const quota = await this.#options.quota?.(this.#owner);
     const pendingMax = quota?.pendingProofsMax ?? this.#options.max;
     return {
-      pending: await this.#options.count(this.#owner, pendingMax),
+      pending: await this.#options.count(this.#owner),
       pendingMax,
       daily: quota?.dailyProofs ?? 0,
       dailyMax: quota?.dailyProofsMax ?? Number.POSITIVE_INFINITY,

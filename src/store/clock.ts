@@ -97,6 +97,18 @@ export function expiredRanges(time: string, bounds = '$1'): readonly [past: stri
 export const isExpired = (time: string, bounds = '$1'): string => `(${expiredRanges(time, bounds).join(' OR ')})`;
 
 /**
+ * Returns an SQL condition that selects and locks the oldest expired rows of `table`, up to `limit` in each range. It
+ * needs an index on `time`. The order makes the planner use that index, even if it expects many expired rows.
+ */
+export function oldestExpired(table: string, time: string, limit: number, bounds = '$1'): string {
+  const ranges = expiredRanges(time, bounds).map(
+    (isOld) =>
+      `ARRAY(SELECT ctid FROM ${table} WHERE ${isOld} ORDER BY ${time} LIMIT (SELECT ${limit}) FOR UPDATE SKIP LOCKED)`,
+  );
+  return `ctid = ANY(${ranges.join(' || ')})`;
+}
+
+/**
  * Brings back the deadlines that were written while the database's clock was ahead, and would otherwise hold up work for
  * as long as that clock was wrong. Each bound exceeds the longest delay that zkraft writes to the column.
  */
@@ -109,12 +121,12 @@ WITH deliveries AS (
   UPDATE circuit_registrations SET lease_expires_at = now()
   WHERE finished_at IS NULL AND lease_expires_at > now() + interval '1 hour'
 ), objects AS (
-  UPDATE blob_objects SET keep_until = now() + interval '1 day' WHERE keep_until > now() + interval '2 days'
+  UPDATE blob_objects SET keep_until = now() + interval '1 day' WHERE NOT is_blob AND keep_until > now() + interval '2 days'
 ), requests AS (
   DELETE FROM worker_requests WHERE expires_at > now() + interval '1 hour'
 )
 UPDATE task_inputs SET ended_at = now() WHERE task_id = ANY(ARRAY(
-  SELECT task_id FROM task_inputs WHERE ended_at > now() + interval '1 hour' ORDER BY ended_at LIMIT 2000 FOR UPDATE SKIP LOCKED))
+  SELECT task_id FROM task_inputs WHERE ended_at > now() + interval '1 hour' ORDER BY ended_at LIMIT 250 FOR UPDATE SKIP LOCKED))
 RETURNING 1`;
 
 /** Runs one step of `RESET_FUTURE_TIMES`, and returns whether more work may remain. */

@@ -57,16 +57,12 @@ export const submissionBytes = (items: readonly NewBatchItem[], submission: Size
   );
 
 /** A condition on `blob_objects o`: neither a blob nor an upload uses the object. */
-export const IS_UNUSED_OBJECT =
-  'NOT EXISTS (SELECT FROM blobs WHERE object_id = o.id) AND NOT EXISTS (SELECT FROM uploads WHERE id = o.id)';
+export const IS_UNUSED_OBJECT = 'NOT is_blob AND NOT EXISTS (SELECT FROM uploads WHERE id = o.id)';
 
 /** Builds a query for the digest and size of each file of an owner. Identical files appear once. */
 const ownerFiles = (owner: string): string => `
-  SELECT digest, bytes FROM uploads JOIN blob_objects USING (id) WHERE uploads.owner = ${owner}
-  UNION SELECT b.digest, o.bytes FROM circuit_versions v
-    JOIN circuit_files f ON f.version_digest = v.digest
-    JOIN blobs b ON b.digest = f.blob_digest JOIN blob_objects o ON o.id = b.object_id
-    WHERE v.owner = ${owner} AND NOT b.permanent
+  SELECT digest, (SELECT bytes FROM blob_objects WHERE id = uploads.id) AS bytes FROM uploads WHERE uploads.owner = ${owner}
+  UNION SELECT blob_digest, bytes FROM circuit_files WHERE circuit_files.owner = ${owner}
   UNION SELECT uuid_send(id), bytes FROM blob_objects o WHERE o.uploader = ${owner} AND ${IS_UNUSED_OBJECT}`;
 
 /** Builds a query for the one row that `storageOf` converts. `owner` is an SQL expression. */

@@ -301,9 +301,9 @@ describe('pending task limit', () => {
     const clock = freezeClock(t);
     let pending = 90;
     let counts = 0;
-    const count = async (_: string, atMost: number): Promise<number> => {
+    const count = async (): Promise<number> => {
       counts += 1;
-      return Math.min(atMost, pending);
+      return pending;
     };
     const quotas = createQuotas({ max: 100, count });
     await Promise.all(Array.from({ length: 10 }, () => storeTasks(quotas, 'alice', 1)));

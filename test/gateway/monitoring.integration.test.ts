@@ -247,11 +247,11 @@ test('an abbreviated ID finds only the tasks and batches of its owner, and must 
   }
   await assert.rejects(gus.resolveTaskId(taskId.slice(0, 7)), { code: 'invalid_task_id', message: /8 characters/ });
   const twin = `${taskId.slice(0, 8)}-0000-0000-0000-000000000000`;
-  await pg.query(
-    `INSERT INTO tasks SELECT (jsonb_populate_record(tasks, jsonb_build_object('id', $2::text, 'fresh', true))).*
-     FROM tasks WHERE id = $1`,
-    [taskId, twin],
-  );
+  const copied = 'owner, content_hash, circuit_id, circuit_digest, payload, group_key, priority, request_id';
+  await pg.query(`INSERT INTO tasks (id, fresh, ${copied}) SELECT $2, true, ${copied} FROM tasks WHERE id = $1`, [
+    taskId,
+    twin,
+  ]);
   await assert.rejects(gus.resolveTaskId(taskId.slice(0, 8)), { code: 'invalid_task_id', message: new RegExp(twin) });
   assert.equal(await gus.resolveTaskId(taskId.slice(0, 18)), taskId);
   await pg.query('DELETE FROM tasks WHERE id = $1', [twin]);

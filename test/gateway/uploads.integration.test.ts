@@ -59,7 +59,11 @@ async function open(t: TestContext, s3?: S3Options, url?: string) {
         `INSERT INTO circuit_versions (digest, owner, circuit_id, manifest) VALUES ($1, 'alice', 'c', $2)`,
         [version, manifest],
       );
-      await database.query('INSERT INTO circuit_files VALUES ($1, $2)', [version, fromHex(digest)]);
+      await database.query(`INSERT INTO circuit_files VALUES ($1, $2, 'alice', $3)`, [
+        version,
+        fromHex(digest),
+        content.length,
+      ]);
     },
     async cleanUpAfter(hours: number) {
       await database.query(`UPDATE uploads SET used_at = used_at - $1 * interval '1 hour'`, [hours]);

@@ -512,7 +512,7 @@ const POSTGRESQL: readonly Mutant[] = [
     id: 'cleanup-not-shared',
     description: 'A step of the cleanup of events serves one owner.',
     edits: [
-      { file: 'src/store/notifications/events.ts', find: 'PRUNE_OWNERS_MAX = 8', replace: 'PRUNE_OWNERS_MAX = 1' },
+      { file: 'src/store/notifications/events.ts', find: 'PRUNE_OWNERS_MAX = 100', replace: 'PRUNE_OWNERS_MAX = 1' },
     ],
   },
   {

@@ -96,7 +96,12 @@ async function assertSafeFailover(
  * gateway/monitoring.integration.test.ts checks that a deposed leader cannot replace the status.
  */
 async function stableDigests(network: Network): Promise<Record<string, string>> {
-  const { cluster_status: _status, queue_samples: _samples, ...digests } = await tableDigests(network);
+  const {
+    cluster_status: _status,
+    queue_samples: _samples,
+    task_counts: _counts,
+    ...digests
+  } = await tableDigests(network);
   return digests;
 }
 

@@ -92,7 +92,7 @@ describe('prune', () => {
   test('statistics and queue samples expire after 25 hours [mutant:statistics-kept]', async () => {
     await client.query(`
       INSERT INTO task_statistics SELECT 'ann', now() - unnest('{26h,24h}'::interval[]), 1, 0, 0, 0, 0;
-      INSERT INTO queue_samples SELECT 'ann', now() - unnest('{26h,24h}'::interval[]), now(), 0, 0, 0, 0`);
+      INSERT INTO queue_samples SELECT 'ann', now() - unnest('{26h,24h}'::interval[]), 0, 0, 0, 0`);
     await store.monitoring.sampleQueue(CLUSTER.clusterId);
     assert.deepEqual([await count('task_statistics'), await count(`queue_samples WHERE owner = 'ann'`)], [1, 1]);
   });
@@ -109,11 +109,11 @@ describe('prune', () => {
       text: 'SELECT count(*)::int FROM events GROUP BY owner ORDER BY owner',
       rowMode: 'array',
     });
-    assert.deepEqual(rows.flat(), [4_000, 4_990, 1]);
+    assert.deepEqual(rows.flat(), [4_700, 4_990, 1]);
   });
 
   test('rows deleted before a prune is aborted stay deleted, and the next prune finishes the work', async () => {
-    await Promise.all(Array.from({ length: 501 }, (_, i) => insert(`task ${i}`)));
+    await Promise.all(Array.from({ length: 101 }, (_, i) => insert(`task ${i}`)));
     await store.batches.insertBatch(sampleBatch('batch', [0, 1]));
     const ids = (await client.query('SELECT id FROM tasks')).rows.map(({ id }) => id);
     await endAt(1, ids, 95);

@@ -187,13 +187,12 @@ describe('task cancellation, resubmission and history', () => {
     assert.equal((await store.tasks.resubmit('alice', id, 'r', full))?.outcome, 'duplicate');
   });
 
-  test("countPendingOf counts one owner's pending tasks up to the given limit", async () => {
+  test("countPendingOf counts one owner's pending tasks", async () => {
     const ids = await Promise.all(['a', 'b', 'c', 'd'].map((seed) => insert(`count-${seed}`)));
     await store.tasks.insert(sampleTask('count-other', { owner: 'bob' }));
     await project(completed(ids[0] as string, 1));
-    assert.equal(await store.tasks.countPendingOf('alice', 10), 3);
-    assert.equal(await store.tasks.countPendingOf('alice', 2), 2);
-    assert.equal(await store.tasks.countPendingOf('nobody', 10), 0);
+    assert.equal(await store.tasks.countPendingOf('alice'), 3);
+    assert.equal(await store.tasks.countPendingOf('nobody'), 0);
   });
 
   test('a submission identical to a task that is being cancelled is rejected, and the idempotency key of that submission can be used later', async () => {

@@ -6,10 +6,11 @@
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
 import type { CertificateExpiry } from '../../common/x509/index.ts';
-import { type ClockHistory, expiryBounds, isExpired } from '../clock.ts';
+import { type ClockHistory, expiryBounds, oldestExpired } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
+import { newestWith } from '../tasks/lists.ts';
 import { LAST_ID } from '../tasks/metadata.ts';
 import { optional, SUMMARY_COLUMNS, type TaskSummary, taskSummaryOf } from '../tasks/rows.ts';
 import { HAS_LEADER } from '../tasks/waiting-reasons.ts';
@@ -136,25 +137,28 @@ export interface SubmissionRow extends TaskSummary {
 const NETWORK = '';
 const bucketOf = (time: string, seconds: string): string =>
   `to_timestamp(floor(extract(epoch FROM ${time}) / ${seconds}) * ${seconds})`;
-const CURRENT_BUCKET = bucketOf('now()', '10');
+/** The lengths of the buckets. A long window reads the long buckets, because each row can be on a page of its own. */
+const BUCKET_SECONDS = [10, 300] as const;
+const BUCKETS = `unnest('{${BUCKET_SECONDS}}'::int[]) AS seconds`;
+const CURRENT_BUCKET = bucketOf('now()', 'seconds');
 
 /**
  * Returns a statement that adds outcomes to the statistics. The relation `changed` must have the columns `owner`,
- * `status`, `created_at` and `completed_at`. The statement writes one row per owner, however many tasks finished.
+ * `status`, `created_at` and `completed_at`. The statement writes two rows per owner, however many tasks finished.
  */
 export const countOutcomes = (changed: string): string => `
   INSERT INTO task_statistics AS total
-    (owner, bucket, completed, failed, cancelled, latency_sum_ms, latency_max_ms, latency_histogram)
-  SELECT coalesce(owner, '${NETWORK}'), ${CURRENT_BUCKET}, count(latency_ms), count(*) FILTER (WHERE status = 'failed'),
+    (owner, seconds, bucket, completed, failed, cancelled, latency_sum_ms, latency_max_ms, latency_histogram)
+  SELECT coalesce(owner, '${NETWORK}'), seconds, ${CURRENT_BUCKET}, count(latency_ms), count(*) FILTER (WHERE status = 'failed'),
          count(*) FILTER (WHERE status = 'cancelled'), coalesce(sum(latency_ms), 0), max(latency_ms),
          coalesce(sum(${histogramOf('latency_ms')}), 0)
   FROM (
     SELECT owner, status, CASE WHEN status = 'completed'
       THEN greatest(0, date_part('epoch', completed_at - created_at) * 1000) END AS latency_ms
     FROM ${changed} WHERE status IN ('completed', 'failed', 'cancelled')
-  ) AS outcomes
-  GROUP BY ROLLUP (owner) HAVING count(*) > 0
-  ON CONFLICT (owner, bucket) DO UPDATE SET
+  ) AS outcomes, ${BUCKETS}
+  GROUP BY seconds, ROLLUP (owner)
+  ON CONFLICT (owner, seconds, bucket) DO UPDATE SET
     completed = total.completed + excluded.completed, failed = total.failed + excluded.failed,
     cancelled = total.cancelled + excluded.cancelled, latency_sum_ms = total.latency_sum_ms + excluded.latency_sum_ms,
     latency_max_ms = greatest(total.latency_max_ms, excluded.latency_max_ms),
@@ -164,25 +168,38 @@ const IS_OWN_DATABASE = 'EXISTS (SELECT FROM cluster WHERE cluster_id = $1)';
 
 const RETENTION_MS = 25 * 3_600_000;
 
-const expire = (table: string): string => `DELETE FROM ${table} WHERE ${IS_OWN_DATABASE} AND ctid = ANY(ARRAY(
-  SELECT ctid FROM ${table} WHERE ${isExpired('bucket', '$2')} LIMIT 5000))`;
+const expire = (table: string): string =>
+  `DELETE FROM ${table} WHERE ${IS_OWN_DATABASE} AND ${oldestExpired(table, 'bucket', 500, '$2')}`;
+
+/** Limit on the pairs of owner and circuit in one sample. Those that have been due longest go first. */
+const SAMPLED_COUNTS_MAX = 100;
+const QUEUE_LENGTHS = 'coalesce(sum(pending), 0)::int AS pending, coalesce(sum(running), 0)::int AS running';
 
 /**
- * Samples the queue. The network's row is written even if the queue is empty, so a missing row of an owner means zero
- * if the network has a row, and "not sampled" otherwise.
+ * Samples the queue. The network's row is always written, so that its absence means "not sampled". An owner's row is
+ * written after its counts have changed, and every 30 minutes while it has unfinished tasks, so that a reader need not
+ * look back further than an hour. The sampled rows of `task_counts` are merged, and a total of zero leaves no row. A row
+ * that changes after the statement's snapshot gets another `ctid`, so it stays and remains due.
  */
 const SAMPLE_QUEUE = `
-WITH old_statistics AS (${expire('task_statistics')}), old_samples AS (${expire('queue_samples')})
-INSERT INTO queue_samples AS sample (owner, bucket, sampled_at, pending, running, pending_max, running_max)
-SELECT owner, ${CURRENT_BUCKET}, now(), pending, running, pending, running FROM (
-  SELECT coalesce(owner, '${NETWORK}') AS owner, count(*) FILTER (WHERE is_pending) AS pending,
-         count(*) FILTER (WHERE NOT is_pending) AS running
-  FROM (SELECT owner, true AS is_pending FROM tasks WHERE status = 'pending'
-        UNION ALL SELECT owner, false FROM tasks WHERE status IN ('assigned', 'in_progress')) AS unfinished
-  GROUP BY ROLLUP (owner) ORDER BY 1
-) AS counts WHERE ${IS_OWN_DATABASE}
-ON CONFLICT (owner, bucket) DO UPDATE SET
-  sampled_at = excluded.sampled_at, pending = excluded.pending, running = excluded.running,
+WITH due AS (
+  SELECT owner, circuit_digest, array_agg(ctid) AS places FROM task_counts WHERE ${IS_OWN_DATABASE}
+  GROUP BY 1, 2 HAVING min(due_at) <= now() ORDER BY min(due_at) LIMIT ${SAMPLED_COUNTS_MAX}
+), taken AS (
+  DELETE FROM task_counts WHERE ctid = ANY(ARRAY(
+    SELECT ctid FROM task_counts WHERE ctid = ANY(ARRAY(SELECT unnest(places) FROM due)) FOR UPDATE SKIP LOCKED))
+  RETURNING *
+), merged AS (
+  INSERT INTO task_counts (owner, circuit_digest, pending, running, due_at)
+  SELECT owner, circuit_digest, sum(pending), sum(running), now() + interval '30 minutes' FROM taken
+  GROUP BY 1, 2 HAVING sum(pending) <> 0 OR sum(running) <> 0
+)
+INSERT INTO queue_samples AS sample (owner, seconds, bucket, pending, running, pending_max, running_max)
+SELECT owner, seconds, ${CURRENT_BUCKET}, pending, running, pending, running FROM (
+  SELECT coalesce(owner, '${NETWORK}') AS owner, ${QUEUE_LENGTHS} FROM task_counts GROUP BY ROLLUP (owner)
+) AS counts, ${BUCKETS}
+WHERE ${IS_OWN_DATABASE} AND (owner = '${NETWORK}' OR owner IN (SELECT owner FROM due)) ORDER BY 1, 2
+ON CONFLICT (owner, seconds, bucket) DO UPDATE SET pending = excluded.pending, running = excluded.running,
   pending_max = greatest(sample.pending_max, excluded.pending), running_max = greatest(sample.running_max, excluded.running)`;
 
 /** Returns a row for each step, followed by a row with the total of all steps. */
@@ -198,55 +215,49 @@ FROM generate_series($3::int - 1, 0, -1) AS age,
   LATERAL (
     SELECT sum(completed) AS completed, sum(failed) AS failed, sum(cancelled) AS cancelled,
            sum(latency_sum_ms) AS latency_sum_ms, max(latency_max_ms) AS latency_max_ms, sum(latency_histogram) AS histogram
-    FROM task_statistics WHERE owner = $1 AND bucket >= at AND bucket < until) AS outcomes,
+    FROM task_statistics WHERE owner = $1 AND seconds = $4 AND bucket >= at AND bucket < until) AS outcomes,
   LATERAL (
-    SELECT coalesce(max(pending_max), 0) AS pending, coalesce(max(running_max), 0) AS running
-    FROM queue_samples WHERE owner = $1 AND bucket >= at AND bucket < until) AS queue,
+    SELECT coalesce(max(pending_max), 0) AS pending, coalesce(max(running_max), 0) AS running FROM (
+      SELECT pending_max, running_max FROM queue_samples WHERE owner = $1 AND seconds = $4 AND bucket >= at AND bucket < until
+      UNION ALL (
+        SELECT pending, running FROM queue_samples
+        WHERE owner = $1 AND seconds = $4 AND bucket >= at - interval '1 hour' AND bucket < at ORDER BY bucket DESC LIMIT 1)
+    ) AS samples) AS queue,
   LATERAL (
-    SELECT count(*) > 0 AS is_sampled FROM queue_samples WHERE owner = '${NETWORK}' AND bucket >= at AND bucket < until) AS sampled
+    SELECT count(*) > 0 AS is_sampled FROM queue_samples
+    WHERE owner = '${NETWORK}' AND seconds = $4 AND bucket >= at AND bucket < until) AS sampled
 GROUP BY ROLLUP (at) ORDER BY at`;
 
-const QUEUE = `
-SELECT coalesce(own.pending, 0) AS pending, coalesce(own.running, 0) AS running
-FROM (SELECT bucket, sampled_at FROM queue_samples WHERE owner = '${NETWORK}' AND bucket BETWEEN now() - interval '1 minute' AND now()
-      ORDER BY bucket DESC LIMIT 1) AS latest
-LEFT JOIN queue_samples AS own ON (own.owner, own.bucket, own.sampled_at) = ($1, latest.bucket, latest.sampled_at)
-WHERE ${HAS_LEADER}`;
+const QUEUE = `SELECT ${QUEUE_LENGTHS} FROM task_counts WHERE $1::text IS NULL OR owner = $1 HAVING ${HAS_LEADER}`;
 
-/**
- * Reads the newest rows of `table` for each circuit and status, so that one index serves every combination of filters.
- * The circuit is compared with `= ANY` and stays in the sort key, so that no other index provides the order. Otherwise
- * the planner could scan the owner's tasks by time and discard the batch items.
- */
+/** Reads the newest rows of `table` for each of the statuses. */
 const newestOf = (table: string, condition: string, statuses: string): string => `
-  SELECT found.* FROM circuits, unnest(${statuses}::text[]) AS lane (status), LATERAL (
+  SELECT found.* FROM unnest(${statuses}::text[]) AS lane (status), LATERAL (
     SELECT id, created_at, ${table === 'batches'} AS is_batch FROM ${table}
-    WHERE ${condition} AND circuit_id = ANY(ARRAY[circuits.circuit_id]) AND owner = $1 AND status = lane.status
-      AND (created_at, id) < ($4::timestamptz, $5::uuid)
-    ORDER BY circuit_id DESC, created_at DESC, id DESC LIMIT $6) AS found`;
+    WHERE owner = $1 AND ${condition} AND ${newestWith('status', 'lane.status', { time: '$4', id: '$5', limit: '$6' })}) AS found`;
 
-const newestSubmissions = (statuses: string): string =>
-  `${newestOf('tasks', 'batch_id IS NULL', statuses)} UNION ALL ${newestOf('batches', 'true', statuses)}`;
+/** The conditions are the predicate or the leading columns of the index that each case needs. */
+function newestSubmissions(circuitId: string | undefined, statuses: string): string {
+  const [ofCircuit, isSingle] =
+    circuitId === undefined ? ['$2::text IS NULL', 'NOT is_item'] : ['circuit_id = $2', 'batch_id IS NULL'];
+  return `${newestOf('tasks', `${ofCircuit} AND ${isSingle}`, statuses)} UNION ALL ${newestOf('batches', ofCircuit, statuses)}`;
+}
 
 /** Reads the rows of `table` whose IDs are in $7. OFFSET 0 makes the planner use the primary key. */
 const givenOf = (table: string): string => `
   SELECT id, created_at, ${table === 'batches'} FROM (SELECT * FROM ${table} WHERE id = ANY($7::uuid[]) OFFSET 0) AS given
   WHERE owner = $1 AND status = ANY($3) AND circuit_id = coalesce($2, circuit_id)`;
 
-const CIRCUITS = `
-  SELECT DISTINCT circuit_id COLLATE "default" AS circuit_id FROM circuit_versions
-  WHERE owner IN ($1, '') AND ($2::text IS NULL OR circuit_id = $2)`;
-
 /** Counts the submissions for each key of $3, which is `SUBMISSION_STATUSES`. Each count stops at $6. */
-const SUBMISSION_COUNTS = `
-WITH circuits AS (${CIRCUITS})
-SELECT key, (SELECT count(*)::int FROM (${newestSubmissions(`string_to_array(value, ',')`)} LIMIT $6) AS counted)
+const submissionCounts = (circuitId: string | undefined): string => `
+SELECT key, (SELECT count(*)::int FROM (${newestSubmissions(circuitId, `string_to_array(value, ',')`)} LIMIT $6::int) AS counted)
 FROM json_each_text($3)`;
 
-const SUBMISSIONS = `
-WITH circuits AS (${CIRCUITS} AND $7::uuid[] IS NULL), page AS (
-  ${newestSubmissions('$3')} UNION ALL ${givenOf('tasks')} UNION ALL ${givenOf('batches')}
-  ORDER BY created_at DESC, id DESC LIMIT $6
+const submissions = (circuitId: string | undefined): string => `
+WITH page AS (
+  SELECT * FROM (${newestSubmissions(circuitId, '$3')}) AS newest WHERE $7::uuid[] IS NULL
+  UNION ALL ${givenOf('tasks')} UNION ALL ${givenOf('batches')}
+  ORDER BY created_at DESC, id DESC LIMIT $6::int
 )
 SELECT task.*, (SELECT to_jsonb(batches) FROM batches WHERE is_batch AND id = page.id) AS batch
 FROM page, LATERAL (
@@ -292,12 +303,13 @@ SELECT ${HAS_LEADER} AS "hasLeader", (SELECT status FROM cluster_status WHERE $1
   ARRAY(SELECT report || jsonb_build_object('ageMs', abs(date_part('epoch', now() - updated_at)) * 1000,
           'skewMs', (report ->> 'clockMs')::float8 - date_part('epoch', updated_at) * 1000)
         FROM service_reports ORDER BY role, abs(date_part('epoch', now() - updated_at)) LIMIT 100) AS services,
-  EXISTS (SELECT FROM circuit_versions WHERE is_default AND suspended_reason IS NULL AND ($2 OR NOT ${IS_SINGLE_PARTY})) AS "hasCircuit",
+  (SELECT true FROM circuit_versions WHERE is_default AND suspended_reason IS NULL AND ($2 OR NOT ${IS_SINGLE_PARTY})
+   ORDER BY owner, circuit_id LIMIT 1) IS TRUE AS "hasCircuit",
   ${arrayOf(`SELECT circuit_id AS id, ${IS_SINGLE_PARTY} AS "isSingleParty", suspended_reason IS NOT NULL AS "isSuspended"
     FROM circuit_versions WHERE owner = '' AND is_default ORDER BY 1`)} AS "builtIn",
   ${arrayOf(`SELECT DISTINCT depth, zero_value IS NULL AS "isSparse" FROM (SELECT * FROM trees WHERE $1 LIMIT 10000) AS trees
     WHERE deleted_at IS NULL AND depth IS NOT NULL AND coalesce(btrim(zero_value, '\\x00'), '') = ''
-      AND NOT EXISTS (SELECT FROM circuit_versions WHERE owner = trees.owner) ORDER BY 1, 2`)} AS "treeShapes"`;
+      AND owner NOT IN (SELECT owner FROM circuit_versions WHERE is_default) ORDER BY 1, 2`)} AS "treeShapes"`;
 
 /** Monitoring queries. An undefined `owner` selects the whole network. */
 export class MonitoringStore {
@@ -324,12 +336,20 @@ export class MonitoringStore {
   async sampleQueue(clusterId: string): Promise<void> {
     const run = this.#database.runner('sampling the queue');
     await this.#clock.record();
-    await run(SAMPLE_QUEUE, [clusterId, await expiryBounds(run, RETENTION_MS)]);
+    await run(SAMPLE_QUEUE, [clusterId]);
+    const bounds = await expiryBounds(run, RETENTION_MS);
+    for (const table of ['task_statistics', 'queue_samples']) await run(expire(table), [clusterId, bounds]);
   }
 
   /** Returns `steps` points up to the present, oldest first, and their total. `stepSeconds` must be a multiple of 10. */
   async statistics(owner: string | undefined, stepSeconds: number, steps: number) {
-    const rows = await this.#database.query('reading statistics', STATISTICS, [owner ?? NETWORK, stepSeconds, steps]);
+    const values = [
+      owner ?? NETWORK,
+      stepSeconds,
+      steps,
+      BUCKET_SECONDS.findLast((seconds) => stepSeconds % seconds === 0),
+    ];
+    const rows = await this.#database.query('reading statistics', STATISTICS, values);
     const points = rows.map(
       ({ histogram, ...row }) =>
         ({ ...row, ...percentilesOf(histogram, row.completed, row.latency_max_ms) }) as StatisticsRow,
@@ -338,15 +358,15 @@ export class MonitoringStore {
     return { points, total };
   }
 
-  /** Returns the latest sample of the queue, or undefined if there is no leader or no sample from the last minute. */
+  /** Returns the length of the queue, or undefined if there is no leader. */
   async queue(owner: string | undefined) {
-    const [row] = await this.#database.query('reading the length of the queue', QUEUE, [owner ?? NETWORK]);
+    const [row] = await this.#database.query('reading the length of the queue', QUEUE, [owner]);
     return row && { pending: row.pending as number, running: row.running as number };
   }
 
   /** Lists the owner's single tasks and batches, newest first. */
   async submissions(owner: string, { status, circuitId, ids, after, limit }: SubmissionQuery) {
-    const rows = await this.#database.query('listing submissions', SUBMISSIONS, [
+    const rows = await this.#database.query('listing submissions', submissions(circuitId), [
       owner,
       circuitId ?? null,
       `{${status ? SUBMISSION_STATUSES[status] : Object.values(SUBMISSION_STATUSES)}}`,
@@ -362,7 +382,7 @@ export class MonitoringStore {
   /** Counts the owner's single tasks and batches in each status, up to `countMax`. */
   async submissionCounts(owner: string, circuitId: string | undefined, countMax: number) {
     const values = [owner, circuitId ?? null, SUBMISSION_STATUSES, 'infinity', LAST_ID, countMax];
-    const rows = await this.#database.query('counting submissions', SUBMISSION_COUNTS, values);
+    const rows = await this.#database.query('counting submissions', submissionCounts(circuitId), values);
     return Object.fromEntries(rows.map(({ key, count }) => [key, count])) as Record<SubmissionStatus, number>;
   }
 

@@ -49,13 +49,14 @@ export interface OwnerQuota extends Omit<OwnerSettings, 'weight' | 'dedicatedWor
 
 /** Builds a query for the settings, storage and usage from day $1 to day $2 of the owners that `names` selects. */
 const usageQuery = (names: string): string => `
-SELECT names.owner, coalesce(weight, 1) AS weight, dedicated_workers, pending_proofs_max, daily_proofs_max, totals.*, storage.*
-FROM (${names}) AS names
-LEFT JOIN owners USING (owner)
-CROSS JOIN LATERAL (
-  SELECT sum(proofs) AS proofs, sum(failed) AS failed, sum(cancelled) AS cancelled, sum(proving_ms) AS proving_ms
-  FROM owner_usage WHERE owner_usage.owner = names.owner AND day BETWEEN $1 AND $2
-) AS totals
+WITH names AS (${names})
+SELECT owner, coalesce(weight, 1) AS weight, dedicated_workers, pending_proofs_max, daily_proofs_max, proofs, failed,
+  cancelled, proving_ms, storage.*
+FROM names LEFT JOIN owners USING (owner)
+LEFT JOIN (
+  SELECT owner, sum(proofs) AS proofs, sum(failed) AS failed, sum(cancelled) AS cancelled, sum(proving_ms) AS proving_ms
+  FROM owner_usage WHERE owner = ANY(ARRAY(TABLE names)) AND day BETWEEN $1 AND $2 GROUP BY owner
+) AS totals USING (owner)
 CROSS JOIN LATERAL (${storageQuery('names.owner')}) AS storage
 ORDER BY names.owner`;
 
@@ -90,10 +91,8 @@ SELECT * FROM changed`;
 const QUOTA = `
 SELECT pending_proofs_max, daily.max AS daily_proofs_max, CASE WHEN daily.max IS NOT NULL THEN
   coalesce((SELECT proofs + failed + cancelled FROM owner_usage
-            WHERE owner = $1 AND day = (now() AT TIME ZONE 'UTC')::date), 0) + (
-    SELECT count(*) FROM (
-      SELECT FROM tasks WHERE owner = $1 AND status IN ('pending', 'assigned', 'in_progress') LIMIT daily.max
-    ) AS unfinished)
+            WHERE owner = $1 AND day = (now() AT TIME ZONE 'UTC')::date), 0)
+    + coalesce((SELECT sum(pending + running) FROM task_counts WHERE owner = $1), 0)
   END AS daily_proofs
 FROM (SELECT $1::text AS owner) AS given LEFT JOIN owners USING (owner)
 CROSS JOIN LATERAL (SELECT coalesce(daily_proofs_max, $2) AS max) AS daily`;

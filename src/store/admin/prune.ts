@@ -34,7 +34,7 @@ export interface Pruned {
 const NOTHING: Pruned = { tasks: 0, batches: 0, auditRows: 0 };
 
 /** Number of rows after which a step stops. A step that deletes batches can exceed it by less than one batch. */
-const STEP_ROWS = 500;
+const STEP_ROWS = 100;
 /**
  * Advisory lock key, released when the connection ends. The value is arbitrary, but must be the same in all releases.
  */
@@ -81,7 +81,7 @@ WITH audit_rows AS (
     WHERE NOT is_first AND (${isExpired('revoked_at')} OR ${expiredRanges('expires_at')[0]}) LIMIT $2)) RETURNING 1
 ), days AS (
   DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(
-    SELECT ctid FROM owner_usage WHERE ${expiredRanges('day + 1')[0]} LIMIT $2))
+    SELECT ctid FROM owner_usage WHERE day < ($1::timestamptz[])[1]::date ORDER BY day LIMIT $2))
   RETURNING 1
 )
 SELECT FROM audit_rows UNION ALL SELECT FROM keys UNION ALL SELECT FROM days`;

@@ -75,7 +75,7 @@ export interface RegistrationLease {
 }
 
 const COLUMNS = 'id, circuit_id, status, stage, progress, error_code, error_message, version_digest';
-const PRUNE_ROWS_MAX = 500;
+const PRUNE_ROWS_MAX = 200;
 
 const LEASE = `
 UPDATE circuit_registrations SET status = 'validating', stage = 'starting', progress = 0, attempt = attempt + 1,

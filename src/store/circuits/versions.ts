@@ -65,20 +65,15 @@ const REASON_CHARACTERS_MAX = 1_024;
 const STATE_COLUMNS = 'digest, owner, circuit_id, is_default, suspended_reason, retired_at, created_at';
 const SELECT = `SELECT ${STATE_COLUMNS}, manifest, cost, timeout_ms FROM circuit_versions`;
 
-/**
- * The statement for `releaseFiles`. The two subqueries on `tasks` are separate, so that each can use a partial index
- * that excludes finished tasks.
- */
 const RELEASE_FILES = `
 WITH released AS (
   UPDATE circuit_versions SET has_files = false WHERE digest = (
     SELECT digest FROM circuit_versions v
     WHERE has_files AND ${isExpired('retired_at')}
-      AND NOT EXISTS (SELECT FROM tasks WHERE status = 'pending' AND circuit_digest = v.digest)
-      AND NOT EXISTS (SELECT FROM tasks WHERE status IN ('assigned', 'in_progress') AND circuit_digest = v.digest)
+      AND digest NOT IN (SELECT circuit_digest FROM task_counts GROUP BY 1 HAVING sum(pending + running) > 0)
       AND NOT EXISTS (SELECT FROM circuit_registrations
                       WHERE finished_at IS NULL AND request ->> 'baseDigest' = encode(v.digest, 'hex'))
-    LIMIT 1 FOR UPDATE SKIP LOCKED)
+    ORDER BY retired_at LIMIT 1 FOR UPDATE SKIP LOCKED)
   RETURNING digest, decode(manifest #>> '{files,vkey,digest}', 'hex') AS vkey_digest
 ), deleted AS (
   DELETE FROM circuit_files USING released WHERE version_digest = digest AND blob_digest NOT IN (digest, vkey_digest)
@@ -330,8 +325,15 @@ export async function insertVersion(run: Run, version: PinnedCircuit & CircuitNa
     [...keyOf(version), fromHex(digest), JSON.stringify(manifest)],
   );
   await run(
-    'INSERT INTO circuit_files (version_digest, blob_digest) SELECT $1, unnest($2::bytea[]) ON CONFLICT DO NOTHING',
-    [fromHex(digest), [version, ...Object.values(manifest.files)].map((file) => fromHex(file.digest))],
+    `INSERT INTO circuit_files (version_digest, blob_digest, owner, bytes)
+     SELECT $1, file, counted.* FROM unnest($2::bytea[]) AS file LEFT JOIN LATERAL (
+       SELECT $3::text, bytes FROM blobs JOIN blob_objects o ON o.id = object_id WHERE digest = file AND NOT permanent
+     ) AS counted ON true ON CONFLICT DO NOTHING`,
+    [
+      fromHex(digest),
+      [version, ...Object.values(manifest.files)].map((file) => fromHex(file.digest)),
+      keyOf(version)[0],
+    ],
   );
 }
 

@@ -9,6 +9,7 @@ import { ZkraftError } from '../../common/index.ts';
 import { expiryBounds } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Listener } from '../listener.ts';
+import { Sweep, type SweepStep } from '../sweep.ts';
 import type { Metadata } from '../tasks/metadata.ts';
 
 const SUBJECTS = ['task', 'batch', 'item'] as const;
@@ -41,9 +42,9 @@ export interface OwnerEvent {
 const CHANNEL = 'zkraft_event';
 /** Maximum `storage_bytes` of the events of one read. Only events with metadata can reach this limit. */
 const PAGE_BYTES_MAX = 256 * 1024;
-const PRUNE_OWNERS_MAX = 8;
-/** Maximum number of one owner's events that a step examines. */
-const PRUNE_ROWS_MAX = 1_000;
+/** Maximum numbers of owners, and of one owner's events, that a step examines. It deletes up to twice as many events. */
+const PRUNE_OWNERS_MAX = 100;
+const PRUNE_ROWS_MAX = 300;
 
 const ID = `seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint AS id`;
 const READ = `SELECT ${ID}, * FROM (
@@ -55,36 +56,38 @@ WHERE page_bytes <= ${PAGE_BYTES_MAX} ORDER BY seq`;
  * Each owner's newest event therefore remains, and the trigger numbers the next event from it. Events are deleted in the
  * order of their numbers, so that no gap appears if the clock has stepped backwards.
  *
- * Owners are examined separately and in random order, so that the events that one owner's webhook holds back, or one
+ * The owners that follow $2 are examined separately and in random order, so that the events that one owner's webhook holds back, or one
  * owner's backlog, cannot keep the events of others from expiring.
  */
 const PRUNE = `
-WITH RECURSIVE known (owner) AS (
-  SELECT ''::text
+WITH RECURSIVE known (owner, number) AS (
+  SELECT $2::text, 0
   UNION ALL
-  SELECT (SELECT owner FROM events WHERE owner > known.owner ORDER BY owner LIMIT 1) FROM known WHERE known.owner IS NOT NULL
+  SELECT (SELECT owner FROM events WHERE owner > known.owner ORDER BY owner LIMIT 1), number + 1
+  FROM known WHERE known.owner IS NOT NULL AND number < ${PRUNE_OWNERS_MAX}
 ), shuffled AS MATERIALIZED (
   SELECT owner, (SELECT min(event_seq) FROM webhooks WHERE owner = known.owner AND enabled) AS delivered_seq
-  FROM known ORDER BY random()
-), expired AS (
-  SELECT owner, newest.seq FROM shuffled, LATERAL (
-    SELECT max(seq) AS seq FROM (
-      SELECT seq FROM events WHERE owner = shuffled.owner AND created_at < $1
-      ORDER BY created_at, seq LIMIT ${PRUNE_ROWS_MAX}) AS old
-    WHERE seq <= coalesce(delivered_seq, seq)
-      AND (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq = old.seq + 1) < $1) AS newest
-  WHERE newest.seq IS NOT NULL LIMIT ${PRUNE_OWNERS_MAX}
+  FROM known WHERE number > 0 ORDER BY random()
 ), deleted AS (
   DELETE FROM events WHERE ctid = ANY(ARRAY(
-    SELECT found.ctid FROM expired, LATERAL (
-      SELECT ctid FROM events WHERE owner = expired.owner AND seq <= expired.seq ORDER BY seq LIMIT ${PRUNE_ROWS_MAX}) AS found))
-  RETURNING owner
+    SELECT found.ctid FROM shuffled, LATERAL (
+      SELECT seq FROM (
+        SELECT seq FROM (
+          SELECT seq FROM events WHERE owner = shuffled.owner AND created_at < $1
+          ORDER BY created_at, seq LIMIT (SELECT ${PRUNE_ROWS_MAX})) AS oldest
+        WHERE seq <= coalesce(delivered_seq, seq) ORDER BY seq DESC OFFSET 0) AS old
+      WHERE (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq = old.seq + 1) < $1 LIMIT 1
+    ) AS newest, LATERAL (
+      SELECT ctid FROM events WHERE owner = shuffled.owner AND seq <= newest.seq ORDER BY seq LIMIT (SELECT ${PRUNE_ROWS_MAX})) AS found
+    LIMIT ${2 * PRUNE_ROWS_MAX}))
+  RETURNING 1
 )
-SELECT count(*)::int AS events FROM deleted GROUP BY owner`;
+SELECT (SELECT owner FROM known WHERE number = ${PRUNE_OWNERS_MAX}) AS last, count(*) >= ${PRUNE_ROWS_MAX} AS "hasMore" FROM deleted`;
 
 export class EventStore {
   readonly #run: Run;
   readonly #listener: Listener;
+  readonly #pruning = new Sweep('');
 
   constructor(database: Database, listener: Listener) {
     this.#run = database.runner('accessing events');
@@ -127,8 +130,7 @@ export class EventStore {
   /** Deletes a bounded number of old events, and returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
     const [before] = await expiryBounds(this.#run, retentionMs);
-    const owners = await this.#run(PRUNE, [before]);
-    return owners.length === PRUNE_OWNERS_MAX || owners.some(({ events }) => events >= PRUNE_ROWS_MAX);
+    return await this.#pruning.advance(async (after) => (await this.#run(PRUNE, [before, after]))[0] as SweepStep);
   }
 }
 

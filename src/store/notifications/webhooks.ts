@@ -9,10 +9,11 @@ import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
-import { expiryBounds, isExpired } from '../clock.ts';
+import { expiryBounds, oldestExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { lockQuota } from '../storage.ts';
+import { Sweep, type SweepStep } from '../sweep.ts';
 import { type EventType, mayHaveMore, readEvents, seqOf } from './events.ts';
 import { announceDeliveries, type DeliveryAttempt } from './queue.ts';
 
@@ -71,7 +72,8 @@ const PREVIOUS_SECRET_MS = 86_400_000;
 const PENDING_DELIVERIES_MAX = 10_000;
 const FAN_OUT_EVENTS_MAX = 500;
 const FAN_OUT_WEBHOOKS_MAX = 100;
-const PRUNE_ROWS_MAX = 2_000;
+const PRUNE_ROWS_MAX = 250;
+const PURGE_WEBHOOKS_MAX = 200;
 
 const SELECT = 'SELECT * FROM webhooks WHERE owner = $1 AND id = $2';
 /** Creates or replaces a webhook. A new or re-enabled webhook starts after the owner's newest event. */
@@ -103,31 +105,30 @@ const RETRY = `
 UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attempt_at = now(), finished_at = NULL,
   lease_expires_at = NULL
 WHERE webhook_id = $1 AND id = $2 RETURNING *`;
-const PRUNE = `
-DELETE FROM webhook_deliveries WHERE id IN (
-  SELECT id FROM webhook_deliveries WHERE ${isExpired('finished_at')}
-  LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED)
-RETURNING 1`;
-/** Deletes deliveries of one deleted webhook. The search probes the index once for each webhook that has deliveries. */
+const PRUNE = `DELETE FROM webhook_deliveries WHERE ${oldestExpired('webhook_deliveries', 'finished_at', PRUNE_ROWS_MAX)} RETURNING 1`;
+/** Deletes deliveries of one deleted webhook, among the next webhooks after $1 that have deliveries. */
 const PURGE = `
-WITH RECURSIVE known (id) AS (
-  SELECT '00000000-0000-0000-0000-000000000000'::uuid
+WITH RECURSIVE known (id, number) AS (
+  SELECT $1::uuid, 0
   UNION ALL
-  SELECT (SELECT webhook_id FROM webhook_deliveries WHERE webhook_id > known.id ORDER BY webhook_id LIMIT 1)
-  FROM known WHERE known.id IS NOT NULL
+  SELECT (SELECT webhook_id FROM webhook_deliveries WHERE webhook_id > known.id ORDER BY webhook_id LIMIT 1), number + 1
+  FROM known WHERE known.id IS NOT NULL AND number < ${PURGE_WEBHOOKS_MAX}
 ), deleted AS (
-  SELECT id FROM (SELECT id FROM known OFFSET 1) AS used
-  WHERE id IS NOT NULL AND NOT EXISTS (SELECT FROM webhooks WHERE id = used.id) ORDER BY random() LIMIT 1
+  SELECT id FROM known WHERE number > 0 AND id IS NOT NULL AND NOT EXISTS (SELECT FROM webhooks WHERE id = known.id)
+  ORDER BY random() LIMIT 1
+), purged AS (
+  DELETE FROM webhook_deliveries WHERE id = ANY(ARRAY(
+    SELECT id FROM webhook_deliveries WHERE webhook_id = (SELECT id FROM deleted) ORDER BY seq
+    LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED))
+  RETURNING 1
 )
-DELETE FROM webhook_deliveries WHERE id = ANY(ARRAY(
-  SELECT id FROM webhook_deliveries WHERE webhook_id = (SELECT id FROM deleted) ORDER BY seq
-  LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED))
-RETURNING 1`;
+SELECT (SELECT id FROM known WHERE number = ${PURGE_WEBHOOKS_MAX}) AS last, EXISTS (TABLE purged) AS "hasMore"`;
 
 /** Methods other than `find` reject with `webhook_not_found` if the owner has no webhook with the given ID. */
 export class WebhookStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
+  readonly #purge = new Sweep();
 
   constructor(database: Database, keyring: Keyring) {
     this.#database = database;
@@ -266,9 +267,9 @@ export class WebhookStore {
 
   /** Deletes a bounded number of old finished deliveries and of deleted webhooks' deliveries. Returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
-    const purged = await this.#run(PURGE);
+    const hasMore = await this.#purge.advance(async (after) => (await this.#run(PURGE, [after]))[0] as SweepStep);
     const bounds = await expiryBounds(this.#run, retentionMs);
-    return (await this.#run(PRUNE, [bounds])).length === PRUNE_ROWS_MAX || purged.length > 0;
+    return (await this.#run(PRUNE, [bounds])).length >= PRUNE_ROWS_MAX || hasMore;
   }
 
   readonly #run: Run = (text, values) => this.#database.query('accessing webhooks', text, values);

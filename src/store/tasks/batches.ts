@@ -150,6 +150,9 @@ const FIND_SAME = `SELECT id, cancel_requested_at IS NOT NULL AND status = 'open
   SELECT FROM tasks WHERE batch_id = batches.id AND cancel_requested_at IS NOT NULL AND status <> 'completed') AS is_cancelling FROM batches
 WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
+/** OFFSET 0 keeps a condition on the status out of the subquery, so the planner must read the items by their batch. */
+const ITEMS = '(SELECT * FROM tasks WHERE batch_id = batches.id ORDER BY position OFFSET 0) AS tasks';
+
 /** Reads a batch with its item counts by status and the failed item with the lowest position, if any. */
 const FIND = `
 SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*
@@ -164,13 +167,13 @@ CROSS JOIN LATERAL (
 ) AS counts
 LEFT JOIN LATERAL (
   SELECT ${waitingColumn('true')} FROM (
-    SELECT owner, circuit_digest, error_code, failures, not_before FROM tasks
-    WHERE batch_id = batches.id AND status = 'pending' ORDER BY position LIMIT 1
+    SELECT owner, circuit_digest, error_code, failures, not_before FROM ${ITEMS}
+    WHERE status = 'pending' AND counts.count_pending > 0 ORDER BY position LIMIT 1
   ) AS tasks
 ) AS first_pending ON true
 LEFT JOIN LATERAL (
-  SELECT position, error_code, error_message, failures FROM tasks
-  WHERE batch_id = batches.id AND status = 'failed' AND batches.failed > 0 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT 1
+  SELECT position, error_code, error_message, failures FROM ${ITEMS}
+  WHERE status = 'failed' AND batches.failed > 0 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT 1
 ) AS failure ON true
 WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
 

@@ -13,6 +13,7 @@ import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
 import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN } from './inputs.ts';
+import { tasksOfPage } from './lists.ts';
 import {
   IS_CURRENT_ITEM,
   isTerminal,
@@ -145,7 +146,7 @@ const LIST_MAX = 1_000;
 /** Safety limit on the events returned for a task. Attempts are limited, so histories are short and need no paging. */
 const EVENTS_MAX = 1_000;
 
-const LIST = `SELECT ${TASK_COLUMNS} FROM tasks
+const list = (source: string): string => `SELECT ${TASK_COLUMNS} FROM ${source}
 WHERE ($2::text IS NULL OR status = $2) AND ($3::text IS NULL OR owner = $3) AND ($4::text IS NULL OR request_id = $4)
   AND ($5::timestamptz IS NULL OR (created_at, id) < ($5, $6::uuid))
 ORDER BY created_at DESC, id DESC LIMIT $1`;
@@ -229,15 +230,13 @@ export class TaskControl {
     if (!Number.isSafeInteger(limit) || limit < 1 || limit > LIST_MAX) {
       throw new ZkraftError('invalid_request', `limit is ${limit}; it must be 1 to ${LIST_MAX}`, { field: 'limit' });
     }
-    const rows = await this.#database.query('listing tasks', LIST, [
-      limit,
-      status ?? null,
-      owner ?? null,
-      requestId ?? null,
-      before?.createdAt ?? null,
-      before?.id ?? null,
-    ]);
-    return rows.map(taskRowOf);
+    const values: unknown[] = [limit, status, owner, requestId, before?.createdAt, before?.id];
+    // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the tasks by their request.
+    const source =
+      requestId === undefined
+        ? tasksOfPage({ owner, status, after: before, limit }, values)
+        : '(SELECT * FROM tasks WHERE request_id = $4 OFFSET 0) AS tasks';
+    return (await this.#database.query('listing tasks', list(source), values)).map(taskRowOf);
   }
 
   async taskHistory(id: string): Promise<TaskHistory | undefined> {

@@ -26,7 +26,7 @@ const READ = `
 SELECT task_id AS id, ciphertext, (SELECT ${hasDedicatedWorkers()} FROM tasks WHERE tasks.id = task_id) AS is_dedicated
 FROM task_inputs WHERE task_id = ANY($1::uuid[]) AND ciphertext IS NOT NULL`;
 const READ_ROWS_MAX = 512;
-const ERASE_ROWS_MAX = 2_000;
+const ERASE_ROWS_MAX = 400;
 /** Erases expired inputs. Skips locked rows, so that several gateways can erase inputs at the same time. */
 const ERASE = `
 DELETE FROM task_inputs WHERE task_id = ANY(ARRAY(

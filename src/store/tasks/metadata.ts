@@ -25,6 +25,7 @@ export const LAST_ID = 'ffffffff-ffff-ffff-ffff-ffffffffffff';
 /** Maximum number of index rows that one search reads for each pair, and of tasks that it examines. */
 const SEARCH_ROWS_MAX = 1_000;
 
+/** The limit is a subquery for the same reason as in `newestWith`. */
 const search = (id: string): string => `
 SELECT found, oldest, ids[found] AS last_id, ARRAY(
   SELECT candidate.id FROM unnest(ids, task_ids) AS candidate (id, task_id)
@@ -37,7 +38,7 @@ FROM (
       SELECT created_at, ${id} AS id, task_id FROM metadata_index
       WHERE tag = zkraft_metadata_tag($1, key, value) AND ${id} IS NOT NULL
         AND (created_at, ${id}) < ($3::timestamptz, $4::uuid)
-      ORDER BY created_at DESC, ${id} DESC LIMIT ${SEARCH_ROWS_MAX}) AS entries) AS newest
+      ORDER BY created_at DESC, ${id} DESC LIMIT (SELECT ${SEARCH_ROWS_MAX})) AS entries) AS newest
   ORDER BY found, oldest LIMIT 1) AS rarest`;
 
 const SEARCHES = { tasks: search('task_id'), submissions: search('submission_id') };

@@ -49,7 +49,7 @@ export interface PendingCount {
   /** Whether the owner has dedicated workers. */
   readonly isDedicated: boolean;
   readonly tasks: number;
-  /** Time since the oldest of the tasks was submitted. */
+  /** Time since the oldest of the tasks was submitted, up to 5 s. It can also be 5 s if over 1,000 tasks are younger. */
   readonly ageMs: number;
 }
 
@@ -153,17 +153,23 @@ CROSS JOIN LATERAL (
   ORDER BY tasks.owner COLLATE "C", tasks.created_at, tasks.id LIMIT $1
 ) AS ready`;
 
-/** Returns the owners of pending tasks, with one index probe for each, and then the owners that have a weight. */
+/** Returns the owners of pending tasks, and then the owners that have a weight. */
 const READY_OWNERS = `
-WITH RECURSIVE ready (owner) AS (
-  SELECT ''::text
-  UNION ALL
-  SELECT (SELECT owner FROM tasks WHERE status = 'pending' AND tasks.owner COLLATE "C" > ready.owner
-          ORDER BY tasks.owner COLLATE "C" LIMIT 1)
-  FROM ready WHERE ready.owner IS NOT NULL
-)
-SELECT owner, NULL::int AS weight FROM ready WHERE owner <> ''
+SELECT owner, NULL::int AS weight FROM task_counts GROUP BY owner HAVING sum(pending) > 0
 UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
+
+const PENDING_AGE_MS_MAX = 5_000;
+/** Reads the counts, and takes the ages from the newest pending tasks. A count that those do not reach has older tasks. */
+const COUNT_PENDING = `
+SELECT owner, circuit_digest, counts.tasks, owner IN (SELECT owner FROM owners WHERE dedicated_workers) AS is_dedicated,
+  CASE WHEN recent.tasks = counts.tasks THEN extract(epoch FROM now() - oldest) * 1000 ELSE ${PENDING_AGE_MS_MAX} END AS age_ms
+FROM (SELECT owner, circuit_digest, sum(pending) AS tasks FROM task_counts GROUP BY 1, 2 HAVING sum(pending) > 0) AS counts
+LEFT JOIN (
+  SELECT owner, circuit_digest, count(*) AS tasks, min(created_at) AS oldest FROM (
+    SELECT owner, circuit_digest, created_at FROM tasks
+    WHERE status COLLATE "C" = 'pending' AND created_at > now() - interval '${PENDING_AGE_MS_MAX} ms'
+    ORDER BY created_at DESC, id DESC LIMIT 1000) AS newest
+  GROUP BY 1, 2) AS recent USING (owner, circuit_digest)`;
 
 /** The predicate of `tasks_cancel_requested_idx`. */
 const IS_CANCELLING = "cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')";
@@ -336,7 +342,7 @@ export class PgSchedulingStore {
   async readyOwners(): Promise<ReadyOwners> {
     const rows = await this.#queue.query('finding the owners of pending tasks', READY_OWNERS);
     return {
-      owners: rows.flatMap(({ owner, weight }) => (weight === null ? [owner as string] : [])),
+      owners: rows.flatMap(({ owner, weight }) => (weight === null ? [owner as string] : [])).sort(),
       weights: new Map(
         rows.flatMap(({ owner, weight }) => (weight === null ? [] : [[owner as string, weight as number]])),
       ),
@@ -524,15 +530,9 @@ export class PgSchedulingStore {
     );
   }
 
-  /** Counts pending tasks by owner and circuit. The cost does not grow with the number of finished tasks. */
+  /** Counts pending tasks by owner and circuit. The cost does not grow with the number of tasks. */
   async countPending(): Promise<readonly PendingCount[]> {
-    const rows = await this.#database.query(
-      'counting pending tasks',
-      `SELECT owner, circuit_digest, count(*) AS tasks,
-              owner IN (SELECT owner FROM owners WHERE dedicated_workers) AS is_dedicated,
-              extract(epoch FROM now() - min(created_at)) * 1000 AS age_ms
-       FROM tasks WHERE status = 'pending' GROUP BY owner, circuit_digest`,
-    );
+    const rows = await this.#database.query('counting pending tasks', COUNT_PENDING);
     return rows.map((row) => ({
       owner: row.owner as string,
       circuitDigest: toHex(row.circuit_digest as Buffer),

@@ -33,6 +33,7 @@ import {
   withInputs,
 } from './inputs.ts';
 import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher.ts';
+import { tasksOfPage } from './lists.ts';
 import { type ListPosition, type Metadata, type MetadataMatches, searchMetadata, type TaskList } from './metadata.ts';
 import {
   IS_CURRENT_ITEM,
@@ -90,8 +91,7 @@ const OUTCOME_COLUMNS = 'id, owner, status, circuit_id, trees';
 const FIND_SAME = `SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
 WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
-const COUNT_PENDING = `SELECT count(*)::int AS waiting FROM (
-  SELECT FROM tasks WHERE owner = $1 AND status = 'pending' LIMIT $2) AS found`;
+const COUNT_PENDING = 'SELECT coalesce(sum(pending), 0)::int AS waiting FROM task_counts WHERE owner = $1';
 
 const FIND = `SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = $1`;
 
@@ -151,21 +151,25 @@ export class TaskStore {
 
   /** Lists the owner's tasks, newest first, with keyset pagination on (created_at, id). */
   async list(owner: string, query: TaskListQuery): Promise<readonly TaskSummary[]> {
-    const { status, batchId, metadata, ids, after, limit } = query;
-    const values: unknown[] = [owner, Math.min(LIST_ROWS_MAX, Math.max(1, limit))];
+    const { status, batchId, metadata, ids, after } = query;
+    const limit = Math.min(LIST_ROWS_MAX, Math.max(1, query.limit));
+    const values: unknown[] = [owner, limit];
     let where = 'owner = $1';
     if (status !== undefined) where += ` AND status = $${values.push(status)}`;
     if (metadata !== undefined) where += ` AND metadata @> $${values.push(JSON.stringify(metadata))}`;
     // OFFSET 0 keeps the other conditions out of a subquery, so the planner must read the tasks by their IDs or batch.
-    let source = ids ? `(SELECT * FROM tasks WHERE id = ANY($${values.push(ids)}::uuid[]) OFFSET 0) AS tasks` : 'tasks';
+    let source: string;
     let order = 'created_at DESC, id DESC';
     if (batchId !== undefined) {
       source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
       // A resubmitted link of a chain has the same position as the link that it replaces.
       order = 'position, id';
       if (after) where += ` AND (position, id) > (SELECT position, id FROM tasks WHERE id = $${values.push(after.id)})`;
-    } else if (after !== undefined) {
-      where += ` AND (created_at, id) < ($${values.push(after.createdAt)}, $${values.push(after.id)}::uuid)`;
+    } else {
+      source = ids
+        ? `(SELECT * FROM tasks WHERE id = ANY($${values.push(ids)}::uuid[]) OFFSET 0) AS tasks`
+        : tasksOfPage({ owner, status, after, limit }, values);
+      if (after) where += ` AND (created_at, id) < ($${values.push(after.createdAt)}, $${values.push(after.id)}::uuid)`;
     }
     const rows = await this.#database.query(
       'listing tasks',
@@ -205,9 +209,8 @@ export class TaskStore {
     return duplicateOutcome(same).task;
   }
 
-  /** Counts the owner's pending tasks, stopping at `atMost`. */
-  async countPendingOf(owner: string, atMost: number): Promise<number> {
-    const [row] = await this.#database.query('counting pending tasks', COUNT_PENDING, [owner, atMost]);
+  async countPendingOf(owner: string): Promise<number> {
+    const [row] = await this.#database.query('counting pending tasks', COUNT_PENDING, [owner]);
     return row?.waiting as number;
   }
 

@@ -1,7 +1,8 @@
 /** Removes expired tree versions and the rows of deleted trees, in steps of bounded size. */
 import { ZkraftError } from '../../common/index.ts';
-import { expiryBounds, isExpired } from '../clock.ts';
-import type { Database, Run } from '../database.ts';
+import { expiryBounds, isExpired, oldestExpired } from '../clock.ts';
+import type { Database, Row, Run } from '../database.ts';
+import type { Sweep } from '../sweep.ts';
 import { lockTree } from './lock.ts';
 import type { TreeRetention } from './types.ts';
 
@@ -9,9 +10,10 @@ import type { TreeRetention } from './types.ts';
 export const VERSION_BYTES = 256;
 
 const KEY_RETENTION_MS = 24 * 3_600_000;
+const EXAMINED_TREES_MAX = 200;
 const STEP_TREES_MAX = 16;
 const STEP_VERSIONS_MAX = 256;
-const STEP_ROWS_MAX = 2_048;
+const STEP_ROWS_MAX = 512;
 
 /**
  * The oldest version of tree `t` that is among the newest $1 versions, is used by an unfinished task, or precedes an
@@ -24,12 +26,17 @@ const OLDEST_MAX = `least(t.version - $1 + 1,
 /** Whether a version replaced its predecessor at an expired time. $2 has the `ExpiryBounds`. */
 const HAS_EXPIRED_PREDECESSOR = isExpired('created_at', '$2');
 
-/** Owners take turns, so that one owner's trees cannot fill every step. */
+/** Examines the trees that follow $3. Owners take turns, so that one owner's trees cannot fill every step. */
 const SELECT_PRUNABLE = `
-SELECT id, owner FROM trees t
-WHERE deleted_at IS NULL AND version - oldest_version >= $1 AND oldest_version < ${OLDEST_MAX}
-  AND (SELECT ${HAS_EXPIRED_PREDECESSOR} FROM tree_versions WHERE tree_id = t.id AND version = t.oldest_version + 1)
-ORDER BY row_number() OVER (PARTITION BY owner), random() LIMIT ${STEP_TREES_MAX}`;
+WITH examined AS (
+  SELECT *, row_number() OVER (ORDER BY id) AS number FROM trees
+  WHERE id > $3 AND deleted_at IS NULL AND version - oldest_version >= $1 ORDER BY id LIMIT ${EXAMINED_TREES_MAX}
+)
+SELECT (SELECT id FROM examined WHERE number = ${EXAMINED_TREES_MAX}) AS last, ARRAY(
+  SELECT json_build_object('id', id, 'owner', owner) FROM examined t
+  WHERE CASE WHEN (SELECT ${HAS_EXPIRED_PREDECESSOR} FROM tree_versions WHERE tree_id = t.id AND version = t.oldest_version + 1)
+    THEN oldest_version < ${OLDEST_MAX} END
+  ORDER BY row_number() OVER (PARTITION BY owner), random() LIMIT ${STEP_TREES_MAX}) AS trees`;
 /** Selects the oldest deleted tree of a random owner. */
 const SELECT_DELETED = `
 SELECT id FROM trees WHERE deleted_at IS NOT NULL
@@ -65,6 +72,8 @@ WITH pages AS (
 )
 UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - bytes FROM freed WHERE id = $1`;
 
+const DELETE_RECORDS = `DELETE FROM tree_versions WHERE ${oldestExpired('tree_versions', 'pruned_at', STEP_ROWS_MAX)} RETURNING 1`;
+
 const deleteSome = (table: string, condition: string, returned = 'true'): string => `
 DELETE FROM ${table} WHERE ctid = ANY (ARRAY(
   SELECT ctid FROM ${table} WHERE ${condition} LIMIT ${STEP_ROWS_MAX} FOR UPDATE SKIP LOCKED)) RETURNING ${returned}`;
@@ -77,24 +86,25 @@ WITH detached AS (${deleteSome('task_trees', 'tree_id = $1', '*')}), erased AS (
 SELECT FROM detached LIMIT 1`;
 
 /** Removes some expired versions and idempotency records. Returns whether more work may remain. */
-export async function pruneVersions(database: Database, retention: TreeRetention): Promise<boolean> {
+export async function pruneVersions(database: Database, retention: TreeRetention, sweep: Sweep): Promise<boolean> {
   const operation = 'pruning tree versions';
   const query = database.runner(operation);
   const limits = [retention.versionsKept, await expiryBounds(query, retention.versionRetentionMs)];
-  const trees = await query(SELECT_PRUNABLE, limits);
-  let hasPruned = false;
-  for (const { id, owner } of trees) {
-    try {
-      await database.transaction(operation, (run) => pruneTree(run, owner, id, limits));
-      hasPruned = true;
-    } catch (error) {
-      if (!['tree_busy', 'tree_not_found'].includes(ZkraftError.from(error).code)) throw error;
+  const hasMore = await sweep.advance(async (after) => {
+    const [{ last, trees }] = (await query(SELECT_PRUNABLE, [...limits, after])) as [Row];
+    let hasPruned = false;
+    for (const { id, owner } of trees) {
+      try {
+        await database.transaction(operation, (run) => pruneTree(run, owner, id, limits));
+        hasPruned = true;
+      } catch (error) {
+        if (!['tree_busy', 'tree_not_found'].includes(ZkraftError.from(error).code)) throw error;
+      }
     }
-  }
-  const records = await query(deleteSome('tree_versions', isExpired('pruned_at')), [
-    await expiryBounds(query, KEY_RETENTION_MS),
-  ]);
-  return hasPruned || records.length === STEP_ROWS_MAX;
+    return { last, hasMore: hasPruned };
+  });
+  const records = await query(DELETE_RECORDS, [await expiryBounds(query, KEY_RETENTION_MS)]);
+  return hasMore || records.length >= STEP_ROWS_MAX;
 }
 
 async function pruneTree(run: Run, owner: string, id: string, limits: readonly unknown[]): Promise<void> {

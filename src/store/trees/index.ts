@@ -40,6 +40,7 @@ import { writeAudit } from '../audit.ts';
 import type { Database, PoolLimits, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
+import { Sweep } from '../sweep.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { pruneVersions, purgeDeleted, VERSION_BYTES } from './cleanup.ts';
@@ -87,7 +88,7 @@ export const TREE_POOL_LIMITS = {
 } satisfies Partial<PoolLimits>;
 
 /** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */
-const DELETE_STEPS_MAX = 8;
+const DELETE_STEPS_MAX = 32;
 const READ_ATTEMPTS_MAX = 3;
 const ROOT_TAG_BYTES = 16;
 /** Memory for the nodes that a change of a sparse tree reads. Random keys in the largest tree need about 40 MiB. */
@@ -133,6 +134,7 @@ export class TreeStore {
   readonly #database: Database;
   readonly #writer: Database;
   readonly #keyring: Keyring;
+  readonly #pruning = new Sweep();
   readonly #read: Run = (text, values) => this.#database.query('reading a tree', text, values);
 
   /** `writer` is a separate pool with `TREE_POOL_LIMITS`. */
@@ -473,7 +475,7 @@ export class TreeStore {
 
   /** Removes a bounded number of expired versions. Returns whether more work may remain. */
   prune(retention: TreeRetention): Promise<boolean> {
-    return pruneVersions(this.#writer, retention);
+    return pruneVersions(this.#writer, retention, this.#pruning);
   }
 
   /** Removes a bounded number of rows of deleted trees. Returns whether more work may remain. */

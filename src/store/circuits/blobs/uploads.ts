@@ -27,8 +27,8 @@ const UNUSED_RETENTION_MS = 24 * 3_600_000;
 const REMOVE_STEPS_MAX = 8;
 
 /** Counts an owner's uploads, including the deleted ones whose objects have not been removed yet. */
-const COUNT = `SELECT count(*)::int AS uploads FROM blob_objects o
-WHERE uploader = $1 AND (EXISTS (SELECT FROM uploads WHERE id = o.id) OR NOT EXISTS (SELECT FROM blobs WHERE object_id = o.id))`;
+const COUNT = `SELECT count(*)::int AS uploads FROM (
+  SELECT id FROM uploads WHERE owner = $1 UNION SELECT id FROM blob_objects WHERE uploader = $1 AND NOT is_blob) AS objects`;
 
 interface UploadObject extends StoredObject {
   readonly isVerified: boolean;

@@ -22,9 +22,11 @@ CREATE TABLE blob_objects (
   -- The owner whose quota an object counts against after its upload is deleted. NULL unless the object is an upload's.
   uploader text,
   -- Cleanup skips the object until this time, even if no blob or upload refers to it.
-  keep_until timestamptz NOT NULL DEFAULT '-infinity'
+  keep_until timestamptz NOT NULL DEFAULT '-infinity',
+  -- Whether a blob refers to the object. A trigger maintains it, so that quotas and cleanup need not read those objects.
+  is_blob boolean NOT NULL DEFAULT false
 );
-CREATE INDEX blob_objects_uploader_idx ON blob_objects (uploader);
+CREATE INDEX blob_objects_uploader_idx ON blob_objects (uploader) WHERE NOT is_blob;
 
 CREATE TABLE blobs (
   digest bytea PRIMARY KEY CHECK (octet_length(digest) = 32),
@@ -32,6 +34,14 @@ CREATE TABLE blobs (
   -- A permanent blob is in PostgreSQL and is never deleted. Other blobs need a row in uploads or circuit_files.
   permanent boolean NOT NULL DEFAULT false
 );
+
+CREATE FUNCTION zkraft_mark_blob_object() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  UPDATE blob_objects SET is_blob = id IS NOT DISTINCT FROM NEW.object_id WHERE id IN (OLD.object_id, NEW.object_id);
+  RETURN NULL;
+END $$;
+CREATE TRIGGER blobs_mark_object AFTER INSERT OR UPDATE OR DELETE ON blobs
+  FOR EACH ROW EXECUTE FUNCTION zkraft_mark_blob_object();
 
 CREATE TABLE uploads (
   id uuid PRIMARY KEY REFERENCES blob_objects (id),
@@ -127,8 +137,12 @@ CREATE INDEX circuit_registrations_age_idx ON circuit_registrations (coalesce(fi
 CREATE TABLE circuit_files (
   version_digest bytea NOT NULL REFERENCES circuit_versions (digest),
   blob_digest bytea NOT NULL REFERENCES blobs (digest),
+  -- The version's owner and the blob's size, for the storage quota. NULL if the blob was permanent when it was added.
+  owner text,
+  bytes bigint,
   PRIMARY KEY (version_digest, blob_digest)
 );
+CREATE INDEX circuit_files_owner_idx ON circuit_files (owner, blob_digest, bytes) WHERE owner IS NOT NULL;
 CREATE INDEX circuit_files_blob_digest_idx ON circuit_files (blob_digest);
 
 -- A permanent blob must have all its bytes in PostgreSQL.
@@ -194,6 +208,7 @@ CREATE TABLE batches (
 CREATE UNIQUE INDEX batches_owner_content_hash_key ON batches (owner, content_hash)
   WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh;
 CREATE INDEX batches_list_idx ON batches (circuit_id, owner, status, created_at, id);
+CREATE INDEX batches_owner_status_idx ON batches (owner, status, created_at, id);
 CREATE INDEX batches_ended_at_idx ON batches (ended_at) WHERE ended_at IS NOT NULL;
 
 CREATE TABLE tasks (
@@ -244,6 +259,8 @@ CREATE TABLE tasks (
   batch_id uuid REFERENCES batches (id) ON DELETE CASCADE,
   -- Zero-based position in the batch request.
   position integer CHECK (position >= 0),
+  -- A column, because an index on the expression would not allow index-only scans.
+  is_item boolean NOT NULL GENERATED ALWAYS AS (batch_id IS NOT NULL) STORED,
   -- The roots and leaves that a link of a transition chain publishes. They outlive the task's input.
   link json,
   -- The caller's own strings. Each item of a batch has a copy.
@@ -277,17 +294,17 @@ CREATE INDEX tasks_ready_idx ON tasks (owner COLLATE "C", priority, created_at, 
 CREATE INDEX tasks_leased_idx ON tasks (id) WHERE status IN ('assigned', 'in_progress');
 CREATE INDEX tasks_cancel_requested_idx ON tasks (owner COLLATE "C", id)
   WHERE cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress');
--- Do not add an index on status alone. It accumulates dead entries for pending rows until a vacuum, and the planner
--- prefers it to tasks_ready_idx when it expects few pending tasks.
-CREATE INDEX tasks_unsuccessful_idx ON tasks (status, created_at, id) WHERE status IN ('failed', 'cancelled');
+-- The collation keeps this index from queries that do not ask for it. It accumulates dead entries for pending rows until
+-- a vacuum, and the planner would prefer it to tasks_ready_idx when it expects few pending tasks.
+CREATE INDEX tasks_status_idx ON tasks (status COLLATE "C", created_at, id);
 CREATE INDEX tasks_owner_idx ON tasks (owner, created_at, id);
-CREATE INDEX tasks_owner_status_idx ON tasks (owner, status, created_at, id);
+CREATE INDEX tasks_owner_status_idx ON tasks (owner, is_item, status, created_at, id);
 CREATE INDEX tasks_created_at_idx ON tasks (created_at, id);
 -- Retention reads this index, so that it never passes unfinished tasks or the items of unfinished batches.
 CREATE INDEX tasks_finished_idx ON tasks (coalesce(completed_at, created_at))
   WHERE batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled');
 CREATE INDEX tasks_request_id_idx ON tasks (request_id);
--- Lists submissions, together with batches_list_idx.
+-- Lists the submissions of one circuit, together with batches_list_idx.
 CREATE INDEX tasks_single_idx ON tasks (circuit_id, owner, status, created_at, id) WHERE batch_id IS NULL;
 -- A position holds one item. In a chain, it also holds that item's resubmission, the resubmission of that, and so on.
 CREATE UNIQUE INDEX tasks_batch_position_key ON tasks (batch_id, position, coalesce(resubmitted_from, batch_id))
@@ -464,7 +481,8 @@ CREATE TABLE worker_requests (
   response json
 );
 
--- Outcomes and queue lengths per owner, in buckets of 10 seconds that are kept for a day. The empty owner has the totals.
+-- Outcomes and queue lengths per owner, in buckets that are kept for a day. The empty owner has the totals. Everything is
+-- counted twice, in buckets of 10 and of 300 seconds.
 CREATE TABLE task_statistics (
   owner text NOT NULL,
   bucket timestamptz NOT NULL,
@@ -476,22 +494,82 @@ CREATE TABLE task_statistics (
   latency_max_ms double precision,
   -- The counts of all bins in one number; see latency-histogram.ts.
   latency_histogram numeric NOT NULL DEFAULT 0,
-  PRIMARY KEY (owner, bucket)
+  seconds integer NOT NULL DEFAULT 10,
+  PRIMARY KEY (owner, seconds, bucket)
 );
 CREATE INDEX task_statistics_bucket_idx ON task_statistics (bucket);
 
 CREATE TABLE queue_samples (
   owner text NOT NULL,
   bucket timestamptz NOT NULL,
-  -- The latest sample in the bucket.
-  sampled_at timestamptz NOT NULL,
+  -- The latest sample in the bucket. It holds until the owner's next row.
   pending integer NOT NULL,
   running integer NOT NULL,
   pending_max integer NOT NULL,
   running_max integer NOT NULL,
-  PRIMARY KEY (owner, bucket)
+  seconds integer NOT NULL DEFAULT 10,
+  PRIMARY KEY (owner, seconds, bucket)
 );
 CREATE INDEX queue_samples_bucket_idx ON queue_samples (bucket);
+
+-- The unfinished tasks of each owner and circuit version. As in owner_storage, a total is spread over several rows, so
+-- that counting never waits, and a row's values can be negative. The leader merges the rows when it samples them.
+CREATE TABLE task_counts (
+  owner text NOT NULL,
+  circuit_digest bytea NOT NULL,
+  slot bigint GENERATED ALWAYS AS IDENTITY,
+  pending integer NOT NULL,
+  -- Assigned or in progress.
+  running integer NOT NULL,
+  -- The time from which the owner's queue needs a new sample.
+  due_at timestamptz NOT NULL DEFAULT now(),
+  PRIMARY KEY (owner, circuit_digest, slot)
+);
+
+-- Adds to a row that no other transaction has locked, or else to a new row. A cached plan must not depend on the size of
+-- the table.
+CREATE FUNCTION zkraft_add_counts(who text, digest bytea, more_pending bigint, more_running bigint) RETURNS void
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+  IF more_pending = 0 AND more_running = 0 THEN
+    RETURN;
+  END IF;
+  UPDATE task_counts SET pending = pending + more_pending, running = running + more_running, due_at = least(due_at, now())
+  WHERE owner = who AND circuit_digest = digest
+    AND slot = (SELECT slot FROM task_counts WHERE owner = who AND circuit_digest = digest LIMIT 1 FOR UPDATE SKIP LOCKED);
+  IF NOT FOUND THEN
+    INSERT INTO task_counts (owner, circuit_digest, pending, running) VALUES (who, digest, more_pending, more_running);
+  END IF;
+END $$;
+
+-- Counts the rows of one statement, with one update for each owner and circuit version.
+CREATE FUNCTION zkraft_count_tasks() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE
+  direction integer := CASE WHEN TG_OP = 'DELETE' THEN -1 ELSE 1 END;
+BEGIN
+  IF TG_OP = 'UPDATE' THEN
+    PERFORM zkraft_add_counts(owner, circuit_digest,
+      sum(step * (status = 'pending')::int), sum(step * (status IN ('assigned', 'in_progress'))::int))
+    FROM (SELECT owner, circuit_digest, status, 1 AS step FROM changed
+          UNION ALL SELECT owner, circuit_digest, status, -1 FROM replaced) AS changes
+    GROUP BY owner, circuit_digest;
+  ELSE
+    PERFORM zkraft_add_counts(owner, circuit_digest, direction * count(*) FILTER (WHERE status = 'pending'),
+      direction * count(*) FILTER (WHERE status IN ('assigned', 'in_progress')))
+    FROM changed GROUP BY owner, circuit_digest;
+  END IF;
+  RETURN NULL;
+END $$;
+CREATE TRIGGER tasks_queue_inserted AFTER INSERT ON tasks REFERENCING NEW TABLE AS changed
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_count_tasks();
+CREATE TRIGGER tasks_queue_updated AFTER UPDATE ON tasks REFERENCING OLD TABLE AS replaced NEW TABLE AS changed
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_count_tasks();
+CREATE TRIGGER tasks_queue_deleted AFTER DELETE ON tasks REFERENCING OLD TABLE AS changed
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_count_tasks();
+-- The scheduler finds owners through the counts, so they must also follow a manual repair or import that disables the
+-- other triggers with session_replication_role.
+ALTER TABLE tasks ENABLE ALWAYS TRIGGER tasks_queue_inserted, ENABLE ALWAYS TRIGGER tasks_queue_updated,
+  ENABLE ALWAYS TRIGGER tasks_queue_deleted;
 
 -- Enforces what the projection also checks: terminal tasks are immutable, and a fence never decreases.
 CREATE FUNCTION zkraft_check_task_update() RETURNS trigger LANGUAGE plpgsql AS $$
