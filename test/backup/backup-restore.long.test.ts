@@ -27,6 +27,7 @@ import type { ZkraftError } from '../../src/common/index.ts';
 import { describePostgresBinaries } from '../../src/dev/postgres/index.ts';
 import { createVerifier, type Groth16Proof, type VerificationKey } from '../../src/prover/verifier/node.ts';
 import { inspectDirectory } from '../../src/raft/index.ts';
+import { MISCOUNTED_TASKS } from '../store/task-counts.ts';
 import { start as startCli, startService, zkraft } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
@@ -183,12 +184,14 @@ describe('backup and restore of a network', () => {
     databaseUrl = await postgres.createDatabase({ migrated: false });
     const restored = await zkraft(['admin', 'restore', '--from', at('full'), '--raft-dir', raftDir, '--json'], env());
     assert.equal(restored.code, 0, restored.stdout + restored.stderr);
+    assert.deepEqual(await query(databaseUrl, MISCOUNTED_TASKS), []);
     await start();
     await verifies(old);
     assert.equal((await fetch(`${gatewayUrl}/api/v1/tasks/${lost}`)).status, 404);
     await verifies(await proved(pending));
     await verifies(await prove(3));
     await stop();
+    assert.deepEqual(await query(databaseUrl, MISCOUNTED_TASKS), []);
     // The coordinator must have appended to the restored log instead of starting a new cluster.
     const { lastIndex, identity } = await inspectDirectory(raftDir);
     const { raft } = JSON.parse(readFileSync(join(at('full'), 'manifest.json'), 'utf8'));
@@ -226,6 +229,7 @@ describe('backup and restore of a network', () => {
     assert.ok(Number(back[0]?.cursor) < Number(newer[0]?.cursor));
     const status = `SELECT status FROM tasks WHERE id = '${pending}'`;
     assert.deepEqual(await query(databaseUrl, status), [{ status: 'pending' }]);
+    assert.deepEqual(await query(databaseUrl, MISCOUNTED_TASKS), []);
     await start();
     await verifies(old);
     // The coordinator discarded this proof after writing it to PostgreSQL, and the restore undid that write, so the

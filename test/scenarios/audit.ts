@@ -5,6 +5,7 @@
  * with the key that the gateway serves. Completions are counted in the task event history.
  */
 import { type Client, type ClusterWorker, createClient } from '../../src/client/index.ts';
+import { MISCOUNTED_TASKS } from '../store/task-counts.ts';
 import { naiveLevels, oraclePoseidon } from '../support/merkle-circuits.ts';
 import { WORKERS } from '../support/network/components.ts';
 import type { Network } from '../support/network/network.ts';
@@ -101,7 +102,12 @@ export async function auditTasks(
     retries,
     attempts: events.filter(({ kind }) => kind === 'assigned').length,
     attemptsMax: Math.max(0, ...tasks.map(({ attempt }) => attempt)),
-    violations: [...auditRecords(tasks, events, expectations)],
+    violations: [
+      ...auditRecords(tasks, events, expectations),
+      ...(await network.query(MISCOUNTED_TASKS)).map(
+        (row) => `task_counts differs from a recount by ${JSON.stringify(row)}`,
+      ),
+    ],
   };
 }
 
