@@ -815,8 +815,8 @@ CREATE TABLE audit (
   owner text NOT NULL GENERATED ALWAYS AS (actor) STORED,
   storage_bytes integer NOT NULL GENERATED ALWAYS AS (greatest(512, 384 + octet_length(detail::text))) STORED
 );
-CREATE INDEX audit_target_idx ON audit (target, id);
-CREATE INDEX audit_request_id_idx ON audit (request_id, id);
+-- The target and the request ID have no index. No query of zkraft needs one, and random keys would make most submissions
+-- write two more pages to the WAL.
 
 -- Audit rows cannot be updated. Deletion is allowed, for pruning.
 CREATE FUNCTION zkraft_reject_audit_update() RETURNS trigger LANGUAGE plpgsql AS $$
