@@ -527,7 +527,7 @@ CREATE TABLE task_counts (
 );
 
 -- Adds to a row that no other transaction has locked, or else to a new row. A cached plan must not depend on the size of
--- the table.
+-- the table. The newest row comes first, because a backup's snapshot keeps every version of the rows that were merged.
 CREATE FUNCTION zkraft_add_counts(who text, digest bytea, more_pending bigint, more_running bigint) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
@@ -536,7 +536,8 @@ BEGIN
   END IF;
   UPDATE task_counts SET pending = pending + more_pending, running = running + more_running, due_at = least(due_at, now())
   WHERE owner = who AND circuit_digest = digest
-    AND slot = (SELECT slot FROM task_counts WHERE owner = who AND circuit_digest = digest LIMIT 1 FOR UPDATE SKIP LOCKED);
+    AND slot = (SELECT slot FROM task_counts WHERE owner = who AND circuit_digest = digest
+                ORDER BY slot DESC LIMIT 1 FOR UPDATE SKIP LOCKED);
   IF NOT FOUND THEN
     INSERT INTO task_counts (owner, circuit_digest, pending, running) VALUES (who, digest, more_pending, more_running);
   END IF;
