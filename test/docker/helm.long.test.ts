@@ -221,11 +221,8 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
       await sql(`SELECT count(*), count(*) FILTER (WHERE status = 'completed') ${ofJob}`),
       `${ROWS}|${ROWS}`,
     );
-    const ended = await sql(
-      "SELECT code, count(*) FROM task_events WHERE kind IN ('retry_scheduled', 'preempted') GROUP BY 1",
-    );
-    t.diagnostic(`attempts that ended without a proof: ${ended || 'none'}`);
-    t.diagnostic(await sql('SELECT kind, count(*) FROM task_events GROUP BY 1'));
+    const count = (kind: string) => sql(`SELECT count(*) FROM task_events WHERE kind = '${kind}'`);
+    assert.equal(await count('started'), await count('completed'), 'no attempt was discarded after it had started');
 
     await cluster.until(async () => (await podsOf('cpu')) === 0);
     t.diagnostic(`sizes: ${sizes['worker-cpu']}`);
