@@ -60,7 +60,7 @@ FROM runtime AS coordinator
 # A small young generation saves 50 MB for slightly more CPU. A single V8 helper thread reduces CPU contention.
 ENV NODE_OPTIONS="--max-semi-space-size=4 --v8-pool-size=1"
 EXPOSE 9090 8090 7000
-HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
+HEALTHCHECK --interval=10s --timeout=30s --start-period=60s --retries=3 \
   CMD ["node", "docker/probe.mjs", "http://127.0.0.1:8090/livez"]
 CMD ["coordinator"]
 
@@ -68,13 +68,14 @@ FROM runtime AS gateway
 # A small young generation shortens the garbage collection pauses that block requests.
 ENV NODE_OPTIONS="--max-semi-space-size=4 --v8-pool-size=1"
 EXPOSE 8080
-HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
+HEALTHCHECK --interval=10s --timeout=30s --start-period=30s --retries=3 \
   CMD ["node", "docker/probe.mjs", "http://127.0.0.1:8080/livez"]
 CMD ["gateway"]
 
 FROM runtime AS worker
 EXPOSE 9464
-HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
+# The check competes with the proving threads for the container's CPU, and can take several seconds to start.
+HEALTHCHECK --interval=10s --timeout=30s --start-period=30s --retries=3 \
   CMD ["node", "docker/probe.mjs", "http://127.0.0.1:9464/livez"]
 CMD ["worker"]
 

@@ -40,7 +40,7 @@ x-coordinator: &coordinator
   depends_on:
     postgres:
       condition: service_healthy
-  networks: [database, raft, work, edge]
+  networks: [database, work, edge]
   cpu_shares: 640
   deploy:
     resources:
@@ -142,7 +142,6 @@ services:
     read_only: true
     tmpfs:
       - /tmp:size=64m,mode=1777
-      - /var/run/postgresql:uid=999,gid=999,mode=0755
     cap_drop: [ALL]
     security_opt:
       - no-new-privileges:true
@@ -156,12 +155,14 @@ services:
     secrets: [database-password]
     volumes:
       - postgres:/var/lib/postgresql
+      # A volume inherits its owner from the image. Podman cannot set the owner of a tmpfs.
+      - postgres-socket:/var/run/postgresql
     networks: [database]
     healthcheck:
       # Check over TCP, because the temporary server used for initialization accepts Unix socket connections.
       test: [CMD, pg_isready, --host, 127.0.0.1, --username, zkp_user, --dbname, zkp_network]
       interval: 5s
-      timeout: 5s
+      timeout: 30s
       start_period: 60s
       retries: 5
     deploy:
@@ -385,10 +386,9 @@ services:
           pids: 128
 
 networks:
-  # Internal networks have no external connectivity. PostgreSQL and the workers are attached only to such networks.
+  # Internal networks have no route beyond the host. PostgreSQL and the workers are attached only to such networks.
+  # Containers on one network reach all of each other's ports, so only mutual TLS keeps a worker out of Raft.
   database:
-    internal: true
-  raft:
     internal: true
   work:
     internal: true
@@ -396,6 +396,7 @@ networks:
 
 volumes:
   postgres: {}
+  postgres-socket: {}
   keys: {}
   validation: {}
   raft-1: {}

@@ -3,13 +3,13 @@
  *
  * Usage: node docker/probe.mjs http://127.0.0.1:8080/livez
  *
- * Exits with 0 for a 2xx response, 1 for any other result or after three seconds, and 2 for an invalid URL. HTTPS
+ * Exits with 0 for a 2xx response, 1 for any other result or after 20 seconds, and 2 for an invalid URL. HTTPS
  * certificates are not verified, because the probe connects to its own container through a loopback address.
  */
 import { get as getPlain } from 'node:http';
 import { get as getTls } from 'node:https';
 
-const TIMEOUT_MS = 3_000;
+const TIMEOUT_MS = 20_000;
 
 const printError = (line) => process.stderr.write(`${line}\n`);
 const url = URL.canParse(process.argv[2] ?? '') ? new URL(process.argv[2]) : undefined;

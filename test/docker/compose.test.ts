@@ -172,15 +172,9 @@ describe('Compose networking', () => {
     for (const name of others) assert.deepEqual(published[name], [], name);
   });
 
-  it('PostgreSQL, Raft and the workers use internal networks, and no worker shares a network with PostgreSQL', () => {
+  it('PostgreSQL and the workers use internal networks, and no worker shares a network with PostgreSQL', () => {
     const internal = (name: string): boolean => compose.networks[name]?.internal === true;
     for (const name of ['postgres', ...WORKERS]) assert.ok(services[name]?.networks?.every(internal), name);
-    const onRaft = Object.entries(compose.services).filter(([, { networks }]) => networks?.includes('raft'));
-    assert.deepEqual(
-      onRaft.map(([name]) => name),
-      COORDINATORS,
-    );
-    assert.ok(internal('raft'));
     for (const name of WORKERS) {
       const shared = services[name]?.networks?.filter((network) => services.postgres?.networks?.includes(network));
       assert.deepEqual(shared, [], `${name} reaches the database`);

@@ -1,0 +1,279 @@
+/**
+ * Runs the commands of docker/README.md on the unedited Compose file, with docker-compose and Podman in a sandbox. The
+ * tests share one cluster, and run in order.
+ */
+import assert from 'node:assert/strict';
+import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { MAIN } from '../support/cli.ts';
+import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { COMPOSE } from './compose.ts';
+import { buildImages, configurePodman, IMAGE_PROGRAMS, TARGETS } from './images.ts';
+import { SANDBOX_ADDRESS, Sandbox, withoutSandbox } from './sandbox.ts';
+
+const PROGRAMS = [
+  ...IMAGE_PROGRAMS,
+  'curl',
+  'docker-compose',
+  'iptables',
+  '/usr/lib/podman/netavark',
+  '/usr/lib/podman/aardvark-dns',
+];
+const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
+const SERVICES = [...COORDINATORS, 'gateway', 'worker-1', 'worker-2'];
+const DATA = '/var/lib/zkp/data';
+const ZKRAFT = 'node dist/src/cli/main.js';
+/** The sandbox's default router, where a server stands in for the Internet. */
+const OUTSIDE = '10.200.0.2:443';
+
+/** Prints those of the `HOST:PORT` arguments that accept a connection. */
+const CONNECT = `for target; do if timeout 10 bash -c ": </dev/tcp/\${target/://}" 2>/dev/null; then echo $target; fi & done; wait`;
+/** Opens a TLS connection to a Raft port with a worker's certificate. */
+const JOIN_RAFT = `const read = (name) => fs.readFileSync("/run/secrets/" + name);
+  tls.connect(7000, "coordinator-1", { cert: read("grpc.crt"), key: read("grpc.key"), rejectUnauthorized: false })
+    .on("error", () => {}).resume()`;
+
+let sandbox: Sandbox;
+/** Makes each task different, because the gateway does not prove an identical task again. */
+let submissions = 0;
+
+const shell = (script: string): Promise<string> => sandbox.run(script, { cwd: sandbox.dir });
+const compose = (args: string): Promise<string> => shell(`docker compose --file ${COMPOSE} ${args}`);
+const read = (...path: string[]): string => readFileSync(join(sandbox.dir, ...path), 'utf8');
+const container = (service: string): string => `zkraft-${service}-1`;
+const inspect = async (name: string) => JSON.parse(await shell(`podman inspect ${name}`))[0];
+const addressOf = async (service: string, network: string): Promise<string> =>
+  (await inspect(container(service))).NetworkSettings.Networks[`zkraft_${network}`].IPAddress;
+
+/** Returns the commands of the README's first code block that contains `text`. */
+function documented(text: string): string[] {
+  const blocks = [...read('docker/README.md').matchAll(/^```sh\n([^`]+)\n```/gm)].map(([, block = '']) => block);
+  const block = blocks.find((entry) => entry.includes(text));
+  assert.ok(block, text);
+  return block.split('\n');
+}
+const follow = (text: string): Promise<string> => shell(documented(text).join('\n'));
+
+/** Checks the proof in a directory with snarkjs. */
+async function assertVerifies(dir: string): Promise<void> {
+  const json = (name: string) => JSON.parse(read(dir, `${name}.json`));
+  assert.equal(await snarkjsVerify(json('verification_key'), json('public'), json('proof')), true);
+}
+
+/** Gets a verified proof through the published port, and returns its task. */
+async function prove(): Promise<{ task_id: string; worker_id: string }> {
+  writeFileSync(join(sandbox.dir, 'leaves.txt'), `11\n22\n${++submissions}\n`);
+  const [task] = JSON.parse(await shell('zkraft submit --leaves leaves.txt --index 1 --out proofs --json')).tasks;
+  await assertVerifies(`proofs/${task.task_id}`);
+  return task;
+}
+
+async function leaders(): Promise<string[]> {
+  const health = await shell(
+    'for port in 8090 8091 8092; do curl --silent 127.0.0.1:$port/health && echo || true; done',
+  );
+  const states = health.split('\n').map((line) => JSON.parse(line).raft);
+  return states.filter((raft) => raft.is_leader).map((raft) => raft.node_id);
+}
+
+async function reachable(service: string, targets: readonly string[]): Promise<string[]> {
+  const open = (
+    await sandbox.run(['podman', 'exec', container(service), 'bash', '-c', CONNECT, '-', ...targets])
+  ).split('\n');
+  return targets.filter((target) => open.includes(target));
+}
+
+async function setUp(): Promise<void> {
+  // The sandbox reaches no registry, so the builds of the documented commands need these layers.
+  await buildImages([...TARGETS, 'worker-gpu']);
+  sandbox = await Sandbox.start();
+  await configurePodman(sandbox);
+  const isSource = (path: string): boolean => !path.endsWith('docker/secrets');
+  const context = readFileSync(join(PACKAGE_ROOT, '.dockerignore'), 'utf8').match(/(?<=^!).+/gm) ?? [];
+  for (const path of ['docker', '.dockerignore', ...context]) {
+    cpSync(join(PACKAGE_ROOT, path), join(sandbox.dir, path), { recursive: true, filter: isSource });
+  }
+  const bin = join(sandbox.dir, 'bin');
+  mkdirSync(bin);
+  const programs = {
+    docker: 'if [ "$1" = compose ]; then shift; exec docker-compose "$@"; fi; exec podman "$@"',
+    zkraft: `exec ${process.execPath} ${MAIN} "$@"`,
+  };
+  for (const [name, script] of Object.entries(programs))
+    writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  sandbox.env.PATH = `${bin}:${sandbox.env.PATH}`;
+  for (const [, name = '', value = ''] of documented('podman.socket')
+    .join('\n')
+    .matchAll(/(\w+)=(\S+)/g))
+    sandbox.env[name] = value;
+  sandbox.serve('mkdir /run/podman; exec podman system service --time 0 $DOCKER_HOST');
+  // Podman leaves the timing of health checks to systemd, which the sandbox lacks.
+  sandbox.serve('while sleep 5; do for id in $(podman ps --quiet); do podman healthcheck run $id & done; wait; done');
+  await shell(`ip netns add outside; ip link set nowhere netns outside; ip -n outside link set nowhere up
+    ip -n outside address add ${OUTSIDE.split(':')[0]}/24 dev nowhere`);
+  const listen = (port: number) => [process.execPath, '--eval', `http.createServer().listen(${port})`];
+  sandbox.serve(['ip', 'netns', 'exec', 'outside', ...listen(443)]);
+  sandbox.serve(listen(2222));
+  await sandbox.until('docker-compose ls');
+}
+
+describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, () => {
+  before(setUp);
+  after(async () => {
+    await closeSnarkjs();
+    await sandbox?.close();
+  });
+
+  it('the documented commands start a cluster that proves a task, and that rejects a request without a key', async () => {
+    await follow('mkdir -p docker/secrets');
+    await follow('zkraft login http://127.0.0.1:8080');
+    assert.match((await prove()).worker_id, /^worker-[12]$/);
+    assert.equal(
+      await shell('curl --silent --output /dev/null --write-out %{http_code} 127.0.0.1:8080/api/v1/tasks'),
+      '401',
+    );
+  });
+
+  it('every service runs as user 10001, without capabilities, on a read-only root, and within its limits', async () => {
+    for (const service of SERVICES) {
+      const facts = await compose(
+        `exec -T ${service} sh -c 'cat /proc/1/status /proc/mounts /sys/fs/cgroup/pids/pids.max'`,
+      );
+      for (const fact of [/^Uid:\t10001\t/m, /^CapBnd:\t0+$/m, /^NoNewPrivs:\t1$/m, /^\S+ \/ \w+ ro,/m, /\n\d+$/]) {
+        assert.match(facts, fact, service);
+      }
+    }
+    assert.match(await compose('logs worker-1'), /"threads":2,/);
+  });
+
+  it('a worker reaches the coordinators and the host, but not PostgreSQL, the gateway or other machines', async () => {
+    const work = (await addressOf('worker-1', 'work')).replace(/\d+$/, '1');
+    const open = ['coordinator-1:9090', 'coordinator-1:8090', 'coordinator-1:7000', 'worker-2:9464', `${work}:2222`];
+    const closed = [
+      'postgres:5432',
+      `${await addressOf('postgres', 'database')}:5432`,
+      `${await addressOf('gateway', 'database')}:8080`,
+      `${await addressOf('gateway', 'edge')}:8080`,
+      OUTSIDE,
+    ];
+    assert.deepEqual(await reachable('coordinator-1', closed), closed);
+    assert.deepEqual(await reachable('worker-1', [...open, ...closed, `${work}:8080`]), open);
+    assert.deepEqual(await reachable('postgres', ['coordinator-1:9090', OUTSIDE]), ['coordinator-1:9090']);
+  });
+
+  it("the Raft port rejects a worker's certificate", async () => {
+    await compose(`exec -T worker-1 node --eval '${JOIN_RAFT}'`);
+    const rejection = new RegExp(`${await addressOf('worker-1', 'work')}\\b.*rejected or disconnected a Raft peer`);
+    await sandbox.until(async () => rejection.test(await compose('logs coordinator-1')));
+  });
+
+  it('the published ports accept connections only on loopback', async () => {
+    const targets = ['127.0.0.1', SANDBOX_ADDRESS].flatMap((host) =>
+      [5432, 7000, 8080, 8090, 8091, 8092, 9090, 9091, 9092, 9464].map((port) => `${host}:${port}`),
+    );
+    const open = (await sandbox.run(['bash', '-c', CONNECT, '-', ...targets])).split('\n').sort();
+    assert.deepEqual(open, targets.slice(2, 9));
+  });
+
+  it('a worker that is also on the edge network, as S3 requires, reaches other machines but not PostgreSQL', async () => {
+    writeFileSync(join(sandbox.dir, 's3.yaml'), 'services: { worker-1: { networks: [edge] } }');
+    const targets = `${OUTSIDE} ${await addressOf('postgres', 'database')}:5432`;
+    assert.equal(
+      await compose(`--file s3.yaml run --rm --no-deps -T --entrypoint bash worker-1 -c '${CONNECT}' - ${targets}`),
+      OUTSIDE,
+    );
+  });
+
+  it('every service exports zkraft_build_info and the expiry time of each of its own certificates', async () => {
+    for (const service of SERVICES) {
+      const [network, port] =
+        service === 'gateway' ? ['edge', 8080] : ['work', service.startsWith('worker') ? 9464 : 8090];
+      const url = `${await addressOf(service, network)}:${port}/metrics`;
+      const text = await shell(`curl --silent --oauth2-bearer "$(<docker/secrets/metrics-token)" ${url}`);
+      assert.match(text, /^zkraft_build_info/m);
+      const uses = [...text.matchAll(/^zkraft_certificate_end_seconds\{use="(\w+)"\} \d{10}$/gm)].map(([, use]) => use);
+      assert.deepEqual(
+        uses,
+        service === 'gateway' ? [] : service.startsWith('worker') ? ['grpc'] : ['grpc', 'raft'],
+        service,
+      );
+    }
+  });
+
+  it("the cluster proves a task after the leader's container is stopped", async () => {
+    const [leader = '', ...others] = await leaders();
+    assert.deepEqual(others, []);
+    await compose(`stop ${leader}`);
+    await prove();
+    assert.equal((await leaders()).filter((name) => name !== leader).length, 1);
+    await compose('up --detach --wait');
+  });
+
+  it('a restore brings back the tasks of the backup and no later ones, and the cluster proves again', async () => {
+    const [backup = '', ...restore] = documented('admin restore --from /backups/monday');
+    const kept = await prove();
+    await shell(backup);
+    const lost = await prove();
+    await shell(restore.join('\n'));
+    const tasks = await shell('zkraft tasks ls --json');
+    assert.deepEqual([tasks.includes(kept.task_id), tasks.includes(lost.task_id)], [true, false]);
+    await prove();
+  });
+
+  it('the cluster recovers from one coordinator, and the other two join it again', async () => {
+    await follow('--force-new-cluster');
+    await prove();
+    const peers = () => compose(`exec -T coordinator-1 ${ZKRAFT} admin raft list-peers`).catch(() => '');
+    await sandbox.until(async () => (await peers()).match(/\bvoter\b/g)?.length === 3);
+  });
+
+  it("the worker-gpu image has one of webgpu's binaries, and the libraries that NVIDIA's driver loads", async () => {
+    const run = (script: string) =>
+      shell(`podman run --rm --network none --entrypoint sh zkraft-worker-gpu:0.1.0 -c '${script}'`);
+    assert.equal(await run('ls node_modules/webgpu/dist'), `linux-${process.arch}`);
+    const libraries = await run('/sbin/ldconfig --print-cache');
+    for (const name of ['libEGL.so.1', 'libXext.so.6', 'libX11.so.6']) assert.ok(libraries.includes(name), name);
+  });
+
+  it('the GPU worker fails without a GPU, and proves on the software adapter if that is not hidden', async () => {
+    writeFileSync(
+      join(sandbox.dir, 'gpu.yaml'),
+      'services:\n  worker-gpu:\n    devices: !reset []\n    group_add: !reset []\n',
+    );
+    const run = '--file gpu.yaml run --rm --no-deps -T';
+    await assert.rejects(compose(`${run} worker-gpu`), /exited with 4:.*no GPU was found: .*NVIDIA container runtime/s);
+    const script = `seq 3 >/tmp/leaves; ${ZKRAFT} prove --backend webgpu --leaves /tmp/leaves --index 1 --depth 4 --out ${DATA}/proof`;
+    const proved = await compose(
+      `${run} --env VK_LOADER_DRIVERS_DISABLE= --entrypoint sh worker-gpu -c '${script}' 2>&1`,
+    );
+    assert.match(proved, /Proved and verified \(merkle-4, webgpu,/);
+    const volume = 'containers/volumes/zkraft_worker-gpu/_data';
+    await assertVerifies(`${volume}/proof`);
+    assert.ok(readdirSync(join(sandbox.dir, volume)).some((name) => name.startsWith('mesa_shader_cache')));
+  });
+
+  it('a GPU worker joins with an invitation, through addresses that no certificate lists, and completes tasks', async () => {
+    await compose('stop worker-1 worker-2');
+    const addresses = '127.0.0.1:9090,127.0.0.1:9091,127.0.0.1:9092';
+    const { token } = JSON.parse(await shell(`zkraft admin workers invite --addresses ${addresses} --json`));
+    await shell(`podman run --detach --name joined --init --network host --volume joined:${DATA} \\
+      --env ZKRAFT_WORKER_TOKEN=${token} zkraft-worker-gpu:0.1.0`);
+    await prove();
+    assert.match(await shell('podman logs joined 2>&1'), /webgpu.*llvmpipe.*software.*registered with the leader/);
+    await shell('podman stop --time 60 joined');
+    assert.equal((await inspect('joined')).State.ExitCode, 0);
+  });
+
+  it('every service stops with exit code 0, and a cluster that was taken down keeps its data', async () => {
+    const { task_id: taskId } = await compose('start worker-1').then(prove);
+    await compose('stop');
+    for (const service of [...SERVICES, 'postgres'])
+      assert.equal((await inspect(container(service))).State.ExitCode, 0, service);
+    await compose('down');
+    await compose('up --detach --wait');
+    assert.ok((await shell('zkraft tasks ls --json')).includes(taskId));
+    await prove();
+  });
+});
