@@ -242,7 +242,8 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
       join(sandbox.dir, 'gpu.yaml'),
       'services:\n  worker-gpu:\n    devices: !reset []\n    group_add: !reset []\n',
     );
-    const run = '--file gpu.yaml run --rm --no-deps -T';
+    // With --rm, Podman would lose the exit code.
+    const run = '--file gpu.yaml run --no-deps -T';
     await assert.rejects(compose(`${run} worker-gpu`), /exited with 4:.*no GPU was found: .*NVIDIA container runtime/s);
     const script = `seq 3 >/tmp/leaves; ${ZKRAFT} prove --backend webgpu --leaves /tmp/leaves --index 1 --depth 4 --out ${DATA}/proof`;
     const proved = await compose(
@@ -271,7 +272,7 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     await compose('stop');
     for (const service of [...SERVICES, 'postgres'])
       assert.equal((await inspect(container(service))).State.ExitCode, 0, service);
-    await compose('down');
+    await compose('--profile gpu down --remove-orphans');
     await compose('up --detach --wait');
     assert.ok((await shell('zkraft tasks ls --json')).includes(taskId));
     await prove();

@@ -21,6 +21,7 @@ export const SANDBOX_ADDRESS = '10.200.0.1';
 const SCRIPT = join(PACKAGE_ROOT, 'test/docker/sandbox.sh');
 const PATH = [join(PACKAGE_ROOT, '.cache/kubernetes/bin'), process.env.PATH, '/usr/sbin', '/sbin'].join(delimiter);
 const COMMAND_TIMEOUT_MS = 20 * 60_000;
+const TAIL_CHARS = 8_000;
 const WAIT_MS = 5 * 60_000;
 
 /** The settings that the kubelet, kube-proxy, the CNI plugins and netavark change where they can. */
@@ -134,7 +135,10 @@ export class Sandbox {
   /** Runs a command and returns its trimmed standard output. Rejects with its output if it fails. */
   async run(command: Command, options?: CommandOptions): Promise<string> {
     const { code, stdout, stderr } = await this.attempt(command, options);
-    if (code !== 0) throw new Error(`${[command].flat().join(' ')} exited with ${code}:\n${stdout}${stderr}`);
+    if (code !== 0)
+      throw new Error(
+        `${[command].flat().join(' ')} exited with ${code}:\n${stdout.slice(-TAIL_CHARS)}${stderr.slice(-TAIL_CHARS)}`,
+      );
     return stdout.trim();
   }
 
