@@ -160,7 +160,7 @@ const expanded = (text: string, env: Labels): string =>
 export const podsOf = (manifests: readonly Manifest[]): Pod[] =>
   manifests.flatMap((owner) => {
     const { template, jobTemplate } = owner.spec ?? {};
-    const pod = owner.kind === 'Pod' ? (owner as Template) : (template ?? jobTemplate?.spec.template);
+    const pod = owner.kind === 'Pod' ? (owner as unknown as Template) : (template ?? jobTemplate?.spec.template);
     if (pod === undefined) return [];
     const [container] = pod.spec.containers;
     const env: Record<string, string> = {};
