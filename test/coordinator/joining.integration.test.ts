@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChannelCredentials, Client, Metadata, status } from '@grpc/grpc-js';
-import { encodeJoinToken, parseJoinToken, sha256Hex } from '../../src/common/index.ts';
+import { encodeJoinToken, parseJoinToken, sha256Hex, type WorkerPool } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import {
   CoordinatorServiceClient,
@@ -69,6 +69,7 @@ async function invite({
   addresses = [] as string[],
   limits = {},
   isEphemeral = false,
+  pool = undefined as WorkerPool | undefined,
 } = {}) {
   const secret = randomBytes(32).toString('base64url');
   const { invitation, ...endpoints } = await admin('invite', {
@@ -78,6 +79,7 @@ async function invite({
     addresses,
     limits,
     isEphemeral,
+    pool,
   });
   const token = encodeJoinToken({ secret, ...endpoints });
   return { token, id: invitation.id, expiresAtMs: Date.parse(invitation.expires_at ?? '') };
@@ -591,6 +593,16 @@ describe('ephemeral invitations', () => {
     assert.ok(!cluster.latestState((await cluster.leader()).name).includes(first.workerId));
     await assert.rejects(registerAs(first.workerId, first.access().credentials), { code: 'worker_revoked' });
     await replacing;
+  });
+
+  it("the autoscaling metric has a series for an empty pool, from the pool's newest invitation", async () => {
+    const pool = { name: 'gpu', slots: 8, memoryBytes: 2 ** 34, workersMax: 5 };
+    for (const owner of ['earlier', 'pooled']) await invite({ isEphemeral: true, pool, limits: { owners: [owner] } });
+    cluster.submit({ owner: 'pooled' });
+    await until(async () => {
+      const response = await fetch(`http://127.0.0.1:${(await cluster.leader()).coordinator.httpPort}/metrics`);
+      return /^coordinator_workers_wanted\{pool="gpu"\} 1$/m.test(await response.text());
+    });
   });
 
   it('a worker that waits for a place changes to a new token, and remembers that one', async () => {

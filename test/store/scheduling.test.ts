@@ -8,6 +8,7 @@ import {
   readyFromStart,
   type Store,
 } from '../../src/store/index.ts';
+import { NO_CLUSTER } from '../../src/store/tasks/scheduling.ts';
 import { NEEDS_SERVER } from '../support/postgres.ts';
 import { assigned, completed, failed, pending, sampleTask } from '../support/store-samples.ts';
 import { databasePerTest, eventually, openTestStore } from './support.ts';
@@ -34,6 +35,12 @@ describe('SchedulingStore', () => {
       code: 'foreign_cluster',
       message: /nothing was written/,
     });
+  });
+
+  test('a database that a restore left to no cluster goes to the first one that claims it, and only to that one', async () => {
+    await store.scheduling.claimCluster(NO_CLUSTER);
+    assert.deepEqual(await store.scheduling.claimCluster('first'), { clusterId: 'first', generation: 2, cursor: 0 });
+    await assert.rejects(store.scheduling.claimCluster('second'), { code: 'foreign_cluster' });
   });
 
   test("a recovered cluster takes over its predecessor's database, after which the predecessor's writes are rejected", async () => {
