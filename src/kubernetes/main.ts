@@ -40,41 +40,70 @@ interface Preparation {
   readonly settings: readonly (readonly [string, object])[];
   readonly databaseSecret: string;
   readonly isTrial: boolean;
-  readonly isRestore: boolean;
+  /** The Secret with the credentials for S3, or the empty string. */
+  readonly s3Secret: string;
+  readonly restore: Restore;
+}
+
+interface Restore {
+  /** The empty string, unless a restore is requested. */
+  readonly from: string;
+  readonly replaceDatabase: string;
 }
 
 /** Runs before Helm changes anything: checks the values and the database, provides the Secrets and migrates the schema. */
-async function prepare({ settings, databaseSecret, isTrial, isRestore }: Preparation): Promise<void> {
+async function prepare({ settings, databaseSecret, isTrial, s3Secret, restore }: Preparation): Promise<void> {
   for (const [path, values] of settings) await checkSettings(path, values);
-  const secret = await clusterSecrets.read(databaseSecret);
-  if (!isTrial && !secret?.url) {
-    const message = `database.secret: the Secret ${databaseSecret} is missing or has no entry "url"; create it with kubectl create secret generic ${databaseSecret} --from-file=url=FILE`;
+  if (s3Secret) await requireSecret('s3.secret', s3Secret, ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY']);
+  if (!isTrial) await requireSecret('database.secret', databaseSecret, ['url']);
+  const found = await inspectDatabase(databaseSecret).catch((thrown: unknown) => {
+    const { code, message } = ZkraftError.from(thrown);
+    // The trial's server starts after this job. The services create the schema then.
+    if (isTrial && code === 'database_unavailable') return undefined;
+    const remedy = `check the URL in the Secret ${databaseSecret}, which also needs an entry for the file in sslrootcert`;
+    throw new ZkraftError('config_invalid', `database.secret: ${message}; ${remedy}`);
+  });
+  if (restore.from && found && (found.hasSchema || restore.replaceDatabase) && restore.replaceDatabase !== found.name) {
+    const message = `restore.replaceDatabase must be ${found.name}, to confirm that the restore may replace the contents of that database`;
     throw new ZkraftError('config_invalid', message);
   }
-  // The URL's sslrootcert can name another entry.
-  for (const [key, text] of Object.entries(secret ?? {})) await writeFile(join(tmpdir(), key), text);
-  const database = secret && databaseOptions(loadConfig({ env: { ZKRAFT_DATABASE_URL_FILE: join(tmpdir(), 'url') } }));
-  const keyIds =
-    database &&
-    (await withConnection(database, 'checking the database', async (client) =>
-      (await readSchemaVersion(client)) === 0
-        ? []
-        : (await client.query('SELECT DISTINCT master_key_id AS id FROM data_keys')).rows.map(({ id }) => id as string),
-    ).catch((error: unknown) => {
-      // The trial's server starts after this job. The services create the schema then.
-      if (isTrial && ZkraftError.from(error).code === 'database_unavailable') return undefined;
-      throw new ZkraftError(
-        'config_invalid',
-        `database.secret: ${messageOf(error)}; check the Secret ${databaseSecret}`,
-      );
-    }));
-  const hasData = isRestore || Boolean(keyIds?.length);
+  const hasData = Boolean(restore.from || found?.keyIds.length);
   const written = await ensureSecrets(clusterSecrets, { now: new Date(), isTrial, hasData });
   logger.info({ written }, 'the Secrets are up to date');
   const keys = parseMasterKeys((await clusterSecrets.read(MASTER_KEY))?.key ?? '', `the Secret ${MASTER_KEY}`);
-  if (database === undefined || keyIds === undefined || isRestore) return;
-  checkMasterKeys(`the Secret ${MASTER_KEY} is not that of this database: the database`, keyIds, keys.map(masterKeyId));
-  logger.info({ version: (await migrate(database, 'up')).current }, 'the schema is up to date');
+  if (found === undefined || restore.from) return;
+  checkMasterKeys(
+    `the Secret ${MASTER_KEY} is not that of this database: the database`,
+    found.keyIds,
+    keys.map(masterKeyId),
+  );
+  logger.info({ version: (await migrate(found.database, 'up')).current }, 'the schema is up to date');
+}
+
+async function requireSecret(value: string, name: string, keys: readonly string[]): Promise<void> {
+  const secret = await clusterSecrets.read(name);
+  if (keys.every((key) => secret?.[key])) return;
+  const command = `kubectl create secret generic ${name} ${keys.map((key) => `--from-file=${key}=FILE`).join(' ')}`;
+  throw new ZkraftError(
+    'config_invalid',
+    `${value}: the Secret ${name} is missing or incomplete; create it with ${command}`,
+  );
+}
+
+/** Connects with the URL in a Secret. Returns undefined if there is no such Secret. */
+async function inspectDatabase(secretName: string) {
+  const secret = await clusterSecrets.read(secretName);
+  if (secret === undefined) return undefined;
+  // The URL's sslrootcert can name another entry.
+  for (const [key, text] of Object.entries(secret)) await writeFile(join(tmpdir(), key), text);
+  const database = databaseOptions(loadConfig({ env: { ZKRAFT_DATABASE_URL_FILE: join(tmpdir(), 'url') } }));
+  return await withConnection(database, 'checking the database', async (client) => {
+    const column = async (text: string): Promise<string[]> =>
+      (await client.query({ text, rowMode: 'array' })).rows.flat();
+    const hasSchema = (await readSchemaVersion(client)) > 0;
+    const keyIds = hasSchema ? await column('SELECT DISTINCT master_key_id FROM data_keys') : [];
+    return { database, hasSchema, keyIds, name: (await column('SELECT current_database()'))[0] };
+  });
 }
 
 /** Rejects with `config_invalid`, and names the value, if a service would reject the settings or they contain a secret. */
@@ -121,7 +150,7 @@ async function backup({ keep }: { keep: number }): Promise<void> {
   logger.info({ dir, bytes, kept: (await listBackups(BACKUPS)).complete }, 'backup complete');
 }
 
-async function restore({ from, replaceDatabase }: { from: string; replaceDatabase: string }): Promise<void> {
+async function restore({ from, replaceDatabase }: Restore): Promise<void> {
   const { complete } = await listBackups(BACKUPS);
   const name = from === 'latest' ? complete.at(-1) : complete.find((other) => other === from);
   if (name === undefined) {
@@ -174,6 +203,6 @@ const [program, values = ''] = process.argv.slice(2);
 try {
   await PROGRAMS[program as keyof typeof PROGRAMS](JSON.parse(values));
 } catch (error) {
-  logger.error(messageOf(error));
+  logger.error(messageOf(error).replace('circuits.allow_single_party_keys', 'the value allowSinglePartyKeys'));
   process.exitCode = 1;
 }

@@ -171,12 +171,12 @@ readinessProbe:
   failureThreshold: 2
 {{- end }}
 
-{{/* The annotations of a hook. Helm prints the log of a failed one. Takes a list of the events and a weight. */}}
+{{/* The annotations of a hook. Helm prints its log. Takes a list of the events and a weight. */}}
 {{- define "zkraft.hook" -}}
 helm.sh/hook: {{ first . }}
 helm.sh/hook-weight: {{ last . | quote }}
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-helm.sh/hook-output-log-policy: hook-failed
+helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
 {{- end }}
 
 {{/* The specification of a volume claim. Takes a list of the root and a size in GiB. */}}

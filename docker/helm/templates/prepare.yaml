@@ -6,12 +6,12 @@
 {{- end }}
 {{- $merged := list }}
 {{- range $settings }}{{ $merged = append $merged (list (first .) (include "zkraft.settings" (list $ (last .)) | fromJson)) }}{{ end }}
-{{- $values := dict "settings" $merged "databaseSecret" $database "isTrial" .Values.database.trial.enabled "isRestore" (not (empty .Values.restore.from)) }}
+{{- $values := dict "settings" $merged "databaseSecret" $database "isTrial" .Values.database.trial.enabled "s3Secret" .Values.s3.secret "restore" .Values.restore }}
 {{- $this := dict "root" . "account" "prepare" "target" "coordinator" "program" "prepare" "values" $values }}
 {{- /* The job can create the master key's Secret, but can neither change nor delete it. */}}
 {{- include "zkraft.account" (dict "root" . "name" "prepare" "hook" $events "rules" (list
   (dict "verbs" (list "create"))
-  (dict "verbs" (list "get") "resourceNames" (list "master-key" $database))
+  (dict "verbs" (list "get") "resourceNames" (compact (list "master-key" $database .Values.s3.secret)))
   (dict "verbs" (list "get" "patch") "resourceNames" (list "api-key" "gateway-tokens" "certificate-authorities" "coordinator-keys")))) }}
 ---
 # Checks the settings and the database, creates missing Secrets, renews certificates and migrates the schema. The Secrets
