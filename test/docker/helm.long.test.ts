@@ -159,12 +159,14 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     Object.assign(cluster.env, { ZKRAFT_URL: 'http://gateway.zkraft', ZKRAFT_API_KEY: await secret('api-key') });
   });
 
-  it('an invalid setting or a wrong master key fails an upgrade by name, and changes no pod', async () => {
+  it('an invalid value or a wrong master key fails an upgrade by name, and changes no pod', async () => {
     const pods = () => kubectl('get pods --selector app.kubernetes.io/component!=prepare -o jsonpath={..metadata.uid}');
     const earlier = await pods();
     setValues({ ...TRIAL, pools: { cpu: { settings: { worker: { task_timeout: 'soon' } } } } });
     assert.match(await failure(UPGRADE), /pools\.cpu\.settings: .*worker\.task_timeout/);
     setValues(TRIAL);
+    assert.match(await failure(`${UPGRADE} --set restore.from=latest`), /restore\.replaceDatabase must be zkraft/);
+    assert.match(await failure(`${UPGRADE} --set s3.bucket=b,s3.secret=aws`), /s3\.secret: the Secret aws is missing/);
     await kubectl('delete secret master-key');
     assert.match(await failure(UPGRADE), /the Secret master-key is missing/);
     await kubectl(`create secret generic master-key --from-literal=key=${'ab'.repeat(32)}`);
@@ -276,7 +278,8 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     setValues({ ...TRIAL, database: { secret: 'database' }, backup: { existingClaim: 'small' } });
 
     assert.match(await failure(documented('restore.from')), /the Secret master-key is missing/);
-    await sh(`${documented('--from-file=key=master.key')}\n${documented('restore.from')}`);
+    await sh(documented('--from-file=key=master.key'));
+    assert.match(await sh(`exec 2>&1; ${documented('restore.from')}`), /restore complete/);
     await helmTest();
     assert.deepEqual(await path(), pathBefore);
     assert.equal(pathBefore.length, 20);
@@ -286,6 +289,11 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     assert.deepEqual([invited?.pool, invited?.workers, others], ['cpu', 1, []]);
     assert.ok(invitedBefore.every(({ id }) => id !== invited?.id));
     assert.match(await sh(documented('backup-now')), /backup complete/);
+  });
+
+  it('the master key can be rotated', async () => {
+    writeFileSync(at('master.key'), `${'cd'.repeat(32)}\n${readFileSync(at('master.key'), 'utf8')}`);
+    assert.match(await sh(documented('encryption rotate')), /data keys rewrapped: [1-9]/);
   });
 
   it('a pool whose invitation is cancelled gets a new one', async () => {

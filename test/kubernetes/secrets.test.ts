@@ -43,7 +43,8 @@ describe('ensureSecrets', () => {
 
   it('the Secrets agree with each other after a run that was interrupted at any write', async () => {
     const secrets = new MemorySecrets();
-    for (let isDone = false; !isDone; ) {
+    for (let [isDone, runs] = [false, 0]; !isDone; runs += 1) {
+      assert.ok(runs < 10, 'each run must make progress');
       // The API key is written again until its hash is stored.
       secrets.writesLeft = secrets.stored.has('api-key') && !secrets.stored.has('gateway-tokens') ? 2 : 1;
       isDone = await ensureSecrets(secrets, FIRST).then(Boolean, (error) => !/unavailable/.test(error.message));
