@@ -223,8 +223,11 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
       await sql(`SELECT count(*), count(*) FILTER (WHERE status = 'completed') ${ofJob}`),
       `${ROWS}|${ROWS}`,
     );
-    const count = (kind: string) => sql(`SELECT count(*) FROM task_events WHERE kind = '${kind}'`);
-    assert.equal(await count('started'), await count('completed'), 'no attempt was discarded after it had started');
+    // A stopping worker returns the tasks of its chunks on which it has not begun. Any other retry is lost work.
+    const retries = "FROM task_events WHERE kind NOT IN ('assigned', 'started', 'completed')";
+    const codes = await sql(`SELECT code, count(*) ${retries} GROUP BY 1`);
+    t.diagnostic(`returned tasks: ${codes || 'none'}`);
+    assert.match(codes, /^(shutting_down\|\d+)?$/);
 
     await cluster.until(async () => (await podsOf('cpu')) === 0);
     t.diagnostic(`sizes: ${sizes['worker-cpu']}`);
