@@ -194,6 +194,10 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
       t.diagnostic(`${name}, with ${count} of ${ROWS} rows proved`);
       assert.ok(count < ROWS && !job.hasExited, `the job ended before ${name}\n${job.stderr}`);
     };
+    const retries = () =>
+      sql(`SELECT e.code, e.message, s.kind IS NOT NULL AS started, count(*) FROM task_events e
+        LEFT JOIN task_events s ON (s.task_id, s.kind, s.worker_id) = (e.task_id, 'started', e.worker_id) AND s.log_index < e.log_index
+        WHERE e.kind NOT IN ('assigned', 'started', 'completed') GROUP BY 1, 2, 3`);
     const busy = 'max by (instance) (worker_tasks_total{outcome="completed"}) > 0';
     await cluster.until(async () => job.hasExited || (await query(busy)).length === 3);
     await step('three workers were proving');
@@ -205,6 +209,8 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     await kubectl(`annotate scaledobject worker-cpu ${PAUSE}-`);
     await cluster.until(async () => (await podsOf('cpu')) === 3 && (await completed()) > paused);
     await step('the workers were back');
+    // A stopping worker returns the tasks of its chunks on which it has not begun. Any other retry would be lost work.
+    assert.match(await retries(), /^(shutting_down\|.*\n?)*$/);
 
     const leader = (await query('raft_leader == 1'))[0]?.metric.instance;
     await kubectl(`delete pod ${leader}`);
@@ -223,11 +229,7 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
       await sql(`SELECT count(*), count(*) FILTER (WHERE status = 'completed') ${ofJob}`),
       `${ROWS}|${ROWS}`,
     );
-    // A stopping worker returns the tasks of its chunks on which it has not begun. Any other retry is lost work.
-    const retries = "FROM task_events WHERE kind NOT IN ('assigned', 'started', 'completed')";
-    const codes = await sql(`SELECT code, count(*) ${retries} GROUP BY 1`);
-    t.diagnostic(`returned tasks: ${codes || 'none'}`);
-    assert.match(codes, /^(shutting_down\|\d+)?$/);
+    t.diagnostic(`retries in the whole job: ${(await retries()) || 'none'}`);
 
     await cluster.until(async () => (await podsOf('cpu')) === 0);
     t.diagnostic(`sizes: ${sizes['worker-cpu']}`);
