@@ -209,8 +209,9 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     await kubectl(`annotate scaledobject worker-cpu ${PAUSE}-`);
     await cluster.until(async () => (await podsOf('cpu')) === 3 && (await completed()) > paused);
     await step('the workers were back');
-    // A stopping worker returns the tasks of its chunks on which it has not begun. Any other retry would be lost work.
-    assert.match(await retries(), /^(shutting_down\|.*\n?)*$/);
+    // A stopping worker returns the tasks on which it has not begun, or leaves before an assignment reaches it. Any other
+    // retry would be lost work.
+    assert.match(await retries(), /^((shutting_down\|.*|lease_expired\|.*it left\|f\|\d+)\n?)*$/);
 
     const leader = (await query('raft_leader == 1'))[0]?.metric.instance;
     await kubectl(`delete pod ${leader}`);
