@@ -1,6 +1,7 @@
 /** Keeps a valid join token in the Secret of each worker pool. */
 import { randomUUID } from 'node:crypto';
 import { encodeJoinToken, invitationId, type Logger, newJoinSecret } from '../common/index.ts';
+import { COORDINATORS } from '../dev/cluster/init.ts';
 import type { WorkerRequestStore } from '../store/index.ts';
 import { offeredMemoryBytes } from '../worker/index.ts';
 import type { SecretStore } from './secret-store.ts';
@@ -56,7 +57,8 @@ export async function reconcileInvitations(
         uses: Math.max(1, 2 * replicasMax),
         ttlMs: null,
         isEphemeral: true,
-        addresses: [],
+        // By default, a token lists only the present members, and a new cluster is still adding them.
+        addresses: COORDINATORS.map((coordinator) => `${coordinator}.coordinators:9090`),
         limits,
         pool: { name, slots: threads, memoryBytes, workersMax: replicasMax },
       },

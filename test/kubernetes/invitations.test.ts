@@ -44,6 +44,10 @@ describe('reconcileInvitations', () => {
     const { pool, uses, isEphemeral, ttlMs } = listed[0]?.args ?? {};
     assert.deepEqual(pool, { name: 'cpu', slots: 8, memoryBytes: 3_200 * 2 ** 20, workersMax: 10 });
     assert.deepEqual([uses, isEphemeral, ttlMs], [20, true, null]);
+    assert.deepEqual(
+      listed[0]?.args?.addresses,
+      [1, 2, 3].map((n) => `coordinator-${n}.coordinators:9090`),
+    );
   });
 
   it('invites a pool again if the leader has lost its invitation', async () => {
