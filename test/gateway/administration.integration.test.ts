@@ -210,6 +210,7 @@ describe('requests to the leader', () => {
     const invitation = {
       id: 'id',
       uses_left: 2,
+      pool: null,
       ephemeral: false,
       workers: null,
       quarantined: false,
