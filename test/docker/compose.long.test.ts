@@ -245,7 +245,7 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     // With --rm, Podman would lose the exit code.
     const run = '--file gpu.yaml run --no-deps -T';
     await assert.rejects(compose(`${run} worker-gpu`), /exited with 4:.*no GPU was found: .*NVIDIA container runtime/s);
-    const script = `seq 3 >/tmp/leaves; ${ZKRAFT} prove --backend webgpu --leaves /tmp/leaves --index 1 --depth 4 --out ${DATA}/proof`;
+    const script = `seq 3 >${DATA}/leaves; ${ZKRAFT} prove --backend webgpu --leaves ${DATA}/leaves --index 1 --depth 4 --out ${DATA}/proof`;
     const proved = await compose(
       `${run} --env VK_LOADER_DRIVERS_DISABLE= --entrypoint sh worker-gpu -c '${script}' 2>&1`,
     );
