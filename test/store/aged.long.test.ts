@@ -18,6 +18,7 @@ import { DEPTH, LEAVES, makeProofs, type Proofs } from '../coordinator/fixture.t
 import { gatewayOn, HOUR_MS } from '../gateway/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
+import { until } from '../support/polling.ts';
 import { execute, startDedicatedPostgres } from '../support/postgres.ts';
 import { MemoryLog } from '../support/single-node-log.ts';
 import { startWebhookReceiver } from '../support/webhook-receiver.ts';
@@ -51,11 +52,6 @@ const startGateway = (maintenanceIntervalMs: number): Promise<Gateway> =>
   });
 
 const scalar = async (text: string): Promise<string> => String(Object.values((await pg.query(text)).rows[0])[0]);
-
-async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  for (const endMs = Date.now() + 600_000; !(await condition()); await sleep(200))
-    assert.ok(Date.now() < endMs, `timed out waiting for ${condition}`);
-}
 
 before(async () => {
   const postgres = await startDedicatedPostgres();
