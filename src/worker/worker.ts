@@ -132,7 +132,7 @@ class RunningWorker implements Worker {
     const random = options.random ?? Math.random;
     const backoff = options.backoff;
     const shared = { clock, random, backoff, logger };
-    // The metrics of the process need timers of their own, which are wasted if nothing serves them.
+    // `createRegistry` starts timers that sample the process, so skip it if there is no HTTP port to serve the metrics.
     const registry = options.httpPort === undefined ? new Registry() : createRegistry('worker');
     this.#registry = registry;
     const metrics: WorkerMetrics = registerMetrics(registry, WORKER_METRICS, () => {
