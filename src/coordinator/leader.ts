@@ -101,7 +101,7 @@ export class Leader {
   readonly #options: LeaderOptions;
   readonly #evicted = new EvictedTasks();
   /** IDs of the tasks to retry as soon as the database shows them as pending. */
-  readonly #immediateRetries = new Set<string>();
+  readonly #dueRetries = new Set<string>();
   readonly #subscriptions: (() => void)[] = [];
   readonly #timers: NodeJS.Timeout[] = [];
   #closed = false;
@@ -425,12 +425,12 @@ export class Leader {
           { ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code, delay_ms: delayMs },
           'task retry scheduled',
         );
-        if (delayMs === 0) this.#immediateRetries.add(event.taskId);
-        else setTimeout(() => this.scheduler.rescan(), delayMs + 50).unref();
+        if (delayMs === 0) this.#onRetryDue(event.taskId);
+        else setTimeout(() => this.#onRetryDue(event.taskId), delayMs + 50).unref();
         break;
       }
       case 'preempted':
-        this.#immediateRetries.add(event.taskId);
+        this.#onRetryDue(event.taskId);
         break;
       case 'failed':
         metrics.add('coordinator_tasks_total', { outcome: 'failed' });
@@ -447,7 +447,7 @@ export class Leader {
         break;
       case 'projected':
         this.#evicted.record(event.evicted);
-        for (const taskId of event.evicted) if (this.#immediateRetries.delete(taskId)) this.scheduler.rescan();
+        for (const taskId of event.evicted) if (this.#dueRetries.delete(taskId)) this.scheduler.rescan();
         // Evicting results may have brought the replicated state back under its limits.
         if (this.scheduler.isThrottled) this.scheduler.wake();
         return;
@@ -461,6 +461,12 @@ export class Leader {
         break;
     }
     this.#database.projector.wake();
+  }
+
+  /** A task stays in the replicated state until the database shows it as pending, and no scan can lease it before. */
+  #onRetryDue(taskId: string): void {
+    if (this.#options.replica.state.tasks.has(taskId)) this.#dueRetries.add(taskId);
+    else this.scheduler.rescan();
   }
 
   #warnOfVersion(workerId: string): void {

@@ -130,6 +130,21 @@ describe('task scheduling', () => {
   );
 
   coordinatorTest(
+    'a retry whose backoff ends before the database shows it as pending does not wait for a poll',
+    async (fixture) => {
+      const worker = await fixture.worker('w1', 1);
+      const row = fixture.submit();
+      const { lease } = await worker.assignment(0);
+      await fixture.until(() => row.status === 'assigned');
+      const project = fixture.store.project.bind(fixture.store);
+      fixture.store.project = (...args) => sleep(500).then(() => project(...args));
+      await worker.fail(lease, 'prover_aborted');
+      assert.equal((await worker.assignment(1)).lease.attempt, 2);
+    },
+    { 'coordinator.poll_interval': 3_600_000 },
+  );
+
+  coordinatorTest(
     'the scheduler finds a retried task and a late-inserted task even though they sort before the saved position of the queue scan',
     async (fixture) => {
       const worker = await fixture.worker('w1', 1);
