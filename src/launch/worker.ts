@@ -110,7 +110,7 @@ export async function launchWorker(
     preloadCircuits: PRELOAD_CIRCUITS,
     keyDir: dir,
     access,
-    rejoin: joined && ((signal) => joined.rejoin(signal)),
+    rejoin: joined && ((address, signal) => joined.rejoin(address, signal)),
     httpPort: config.get('metrics.port'),
     mayMoveHttpPort: config.sourceOf('metrics.port') === 'default',
     unjoinedDir: hasNetwork ? undefined : resolve(config.get('data.dir')),

@@ -168,11 +168,14 @@ export class JoinedIdentity {
   /**
    * Makes one attempt to join again with the same key and ID. Returns false unless the invitation is ephemeral. Rejects
    * with `join_deferred`, or as `open` does.
+   *
+   * The token may lack `leaderAddress`, and a follower does not name the leader to the holder of a cancelled token.
    */
-  async rejoin(signal: AbortSignal): Promise<boolean> {
+  async rejoin(leaderAddress: string, signal: AbortSignal): Promise<boolean> {
     const { ephemeral, key } = this.#stored;
     if (ephemeral === undefined) return false;
-    await this.#store(await joinOnce(ephemeral.token, key, { ...this.#options, name: ephemeral.name, signal }));
+    const options = { ...this.#options, name: ephemeral.name, addresses: [leaderAddress, ...this.addresses], signal };
+    await this.#store(await joinOnce(ephemeral.token, key, options));
     this.#options.logger.info({ worker_id: this.workerId }, 'joined the cluster again');
     return true;
   }

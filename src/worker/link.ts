@@ -219,7 +219,7 @@ export class Link {
       this.#registered = false;
       this.#heartbeatAcknowledged = false;
       const access = this.#options.access();
-      const error = await this.#rejoinAfter(await this.#attempt(address, access));
+      const error = await this.#rejoinAfter(await this.#attempt(address, access), address);
       if (this.#stop.signal.aborted) return;
       if (error === undefined) {
         await sleep(
@@ -251,10 +251,10 @@ export class Link {
    * Joins again if `error` shows that an ephemeral worker was forgotten, or that its certificate has expired. Returns the
    * error that remains, if any. A stopping worker does not join, because it has lost its leases.
    */
-  async #rejoinAfter(error: RemoteError): Promise<RemoteError | undefined> {
+  async #rejoinAfter(error: RemoteError, address: string): Promise<RemoteError | undefined> {
     if (this.#draining || !error.isTyped || !['worker_revoked', 'unauthenticated'].includes(error.code)) return error;
     try {
-      return (await this.#options.rejoin?.(this.#stop.signal)) ? undefined : error;
+      return (await this.#options.rejoin?.(address, this.#stop.signal)) ? undefined : error;
     } catch (thrown) {
       const { code, message } = ZkraftError.from(thrown);
       if (code !== 'join_token_rejected') return new RemoteError(code, message, { isTyped: true });

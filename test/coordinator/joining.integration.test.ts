@@ -617,7 +617,11 @@ describe('ephemeral invitations', () => {
   });
 
   it('a forgotten worker joins again without being given the token, until the invitation is cancelled', async (t) => {
-    const { token, id } = await invite({ isEphemeral: true, limits: { owners: ['nobody'] } });
+    // The leader may have been added after the token was made, and a follower does not name it to a cancelled token.
+    const leader = await cluster.leader();
+    const follower = [...cluster.members.values()].find(({ name }) => name !== leader.name);
+    const addresses = [`127.0.0.1:${follower?.coordinator.grpcPort}`];
+    const { token, id } = await invite({ isEphemeral: true, addresses, limits: { owners: ['nobody'] } });
     const dir = newDir();
     await (await open(token, dir)).close();
     await admin('quarantine', { workerId: `invitation.${id}` });
@@ -626,7 +630,7 @@ describe('ephemeral invitations', () => {
       id: identity.workerId,
       coordinatorAddresses: identity.addresses,
       access: () => identity.access(),
-      rejoin: (signal) => identity.rejoin(signal),
+      rejoin: (address, signal) => identity.rejoin(address, signal),
     });
     t.after(() => worker.abort());
     const nameToRelease = () => /is quarantined.* release (\S+)\.$/.exec(worker.state().reason ?? '')?.[1] ?? '';
@@ -635,7 +639,8 @@ describe('ephemeral invitations', () => {
     await until(() => worker.state().connected);
     assert.equal(await usesLeft(id), 0);
     await admin('uninvite', { invitationId: id });
-    await assert.rejects(worker.done, { code: 'worker_revoked', message: /was cancelled/ });
+    const ended = Promise.race([worker.done, sleep(60_000, undefined, { ref: false })]);
+    await assert.rejects(ended, { code: 'worker_revoked', message: /was cancelled/ });
   });
 });
 
