@@ -202,8 +202,14 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     await cluster.until(async () => job.hasExited || (await query(busy)).length === 3);
     await step('three workers were proving');
 
+    const logs = cluster.start('kubectl -n zkraft logs --follow --prefix --tail 1 --selector zkraft.dev/pool=cpu');
+    await cluster.until(async () => new Set(logs.stdout.match(/^\[pod\S+/gm)).size === 3);
     await kubectl(`annotate scaledobject worker-cpu ${PAUSE}=0`);
     await cluster.until(async () => (await podsOf('cpu')) === 0);
+    await logs.closed;
+    // To the leader, an aborted proof looks like a task that was never begun, so ask the workers.
+    assert.deepEqual(logs.stdout.match(/.*returning unfinished tasks.*/g), null);
+    assert.equal(logs.stdout.match(/"unreported":0,.*"worker stopped"/g)?.length, 3);
     await step('no worker was left');
     const paused = await completed();
     await kubectl(`annotate scaledobject worker-cpu ${PAUSE}-`);
