@@ -463,9 +463,9 @@ export class Leader {
     this.#database.projector.wake();
   }
 
-  /** A task stays in the replicated state until the database shows it as pending, and no scan can lease it before. */
+  /** A retry stays in the replicated state until the database shows it as pending, and cannot be leased until then. */
   #onRetryDue(taskId: string): void {
-    if (this.#options.replica.state.tasks.has(taskId)) this.#dueRetries.add(taskId);
+    if (this.#options.replica.state.tasks.get(taskId)?.phase === 'pending') this.#dueRetries.add(taskId);
     else this.scheduler.rescan();
   }
 
