@@ -169,12 +169,13 @@ export class JoinedIdentity {
    * Makes one attempt to join again with the same key and ID. Returns false unless the invitation is ephemeral. Rejects
    * with `join_deferred`, or as `open` does.
    *
-   * The token may lack `leaderAddress`, and a follower does not name the leader to the holder of a cancelled token.
+   * `address` is the coordinator that refused the certificate. Only the leader reports that a token is cancelled, and
+   * the token may not list it.
    */
-  async rejoin(leaderAddress: string, signal: AbortSignal): Promise<boolean> {
+  async rejoin(address: string, signal: AbortSignal): Promise<boolean> {
     const { ephemeral, key } = this.#stored;
     if (ephemeral === undefined) return false;
-    const options = { ...this.#options, name: ephemeral.name, addresses: [leaderAddress, ...this.addresses], signal };
+    const options = { ...this.#options, name: ephemeral.name, addresses: [address], signal };
     await this.#store(await joinOnce(ephemeral.token, key, options));
     this.#options.logger.info({ worker_id: this.workerId }, 'joined the cluster again');
     return true;

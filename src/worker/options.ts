@@ -49,7 +49,7 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
    */
   readonly access?: () => WorkerAccess;
   /** Called when the leader refuses the worker's certificate. See `JoinedIdentity.rejoin`. */
-  readonly rejoin?: ((leaderAddress: string, signal: AbortSignal) => Promise<boolean>) | undefined;
+  readonly rejoin?: ((address: string, signal: AbortSignal) => Promise<boolean>) | undefined;
   /** Port of the health and metrics endpoints. Default: they are not served. */
   readonly httpPort?: number;
   /** Whether to take any free port if `httpPort` is in use, as beside `zkraft dev` or another worker. */
