@@ -80,13 +80,14 @@ async function prepare({ settings, databaseSecret, isTrial, s3Secret, restore }:
   logger.info({ version: (await migrate(found.database, 'up')).current }, 'the schema is up to date');
 }
 
-async function requireSecret(value: string, name: string, keys: readonly string[]): Promise<void> {
+async function requireSecret(field: string, name: string, keys: readonly string[]): Promise<void> {
   const secret = await clusterSecrets.read(name);
   if (keys.every((key) => secret?.[key])) return;
-  const command = `kubectl create secret generic ${name} ${keys.map((key) => `--from-file=${key}=FILE`).join(' ')}`;
+  const files = keys.map((key) => `--from-file=${key}=FILE`).join(' ');
+  const command = `kubectl --namespace NAMESPACE create secret generic ${name} ${files}`;
   throw new ZkraftError(
     'config_invalid',
-    `${value}: the Secret ${name} is missing or incomplete; create it with ${command}`,
+    `${field}: the Secret ${name} is missing or incomplete; create it in the release's namespace with ${command}`,
   );
 }
 
