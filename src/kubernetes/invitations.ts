@@ -57,7 +57,7 @@ export async function reconcileInvitations(
         uses: Math.max(1, 2 * replicasMax),
         ttlMs: null,
         isEphemeral: true,
-        // By default, a token lists only the present members, and a new cluster is still adding them.
+        // List every coordinator. The default is the current Raft members, and a new cluster may not have added them all yet.
         addresses: COORDINATORS.map((coordinator) => `${coordinator}.coordinators:9090`),
         limits,
         pool: { name, slots: threads, memoryBytes, workersMax: replicasMax },

@@ -46,7 +46,7 @@ interface Preparation {
 }
 
 interface Restore {
-  /** The empty string, unless a restore is requested. */
+  /** The name of the backup to restore, `latest`, or the empty string for no restore. */
   readonly from: string;
   readonly replaceDatabase: string;
 }
@@ -58,7 +58,7 @@ async function prepare({ settings, databaseSecret, isTrial, s3Secret, restore }:
   if (!isTrial) await requireSecret('database.secret', databaseSecret, ['url']);
   const found = await inspectDatabase(databaseSecret).catch((thrown: unknown) => {
     const { code, message } = ZkraftError.from(thrown);
-    // The trial's server starts after this job. The services create the schema then.
+    // The trial profile's PostgreSQL is installed after this job, so the services create the schema when they start.
     if (isTrial && code === 'database_unavailable') return undefined;
     const remedy = `check the URL in the Secret ${databaseSecret}, which also needs an entry for the file in sslrootcert`;
     throw new ZkraftError('config_invalid', `database.secret: ${message}; ${remedy}`);
@@ -91,11 +91,11 @@ async function requireSecret(field: string, name: string, keys: readonly string[
   );
 }
 
-/** Connects with the URL in a Secret. Returns undefined if there is no such Secret. */
+/** Describes the database whose URL is in a Secret, with the IDs of its master keys. Undefined if the Secret is missing. */
 async function inspectDatabase(secretName: string) {
   const secret = await clusterSecrets.read(secretName);
   if (secret === undefined) return undefined;
-  // The URL's sslrootcert can name another entry.
+  // Write each entry of the Secret to a file, because the URL's sslrootcert can name a CA file that is stored beside it.
   for (const [key, text] of Object.entries(secret)) await writeFile(join(tmpdir(), key), text);
   const database = databaseOptions(loadConfig({ env: { ZKRAFT_DATABASE_URL_FILE: join(tmpdir(), 'url') } }));
   return await withConnection(database, 'checking the database', async (client) => {

@@ -617,7 +617,7 @@ describe('ephemeral invitations', () => {
   });
 
   it('a forgotten worker joins again without being given the token, until the invitation is cancelled', async (t) => {
-    // The leader may have been added after the token was made, and a follower does not name it to a cancelled token.
+    // The token lists only a follower, as if the leader had been added later. Followers do not redirect a cancelled token.
     const leader = await cluster.leader();
     const follower = [...cluster.members.values()].find(({ name }) => name !== leader.name);
     const addresses = [`127.0.0.1:${follower?.coordinator.grpcPort}`];
