@@ -36,7 +36,17 @@ export const CEREMONY_CIRCUITS = [
 /** In the order of a run. The beacon precedes the contribution, so that both tools apply it to the same key. */
 export const CEREMONY_STEPS = ['init', 'beacon', 'contribute', 'verify'] as const;
 const CIRCUIT_MEASURES = ['task', 'first', 'repeat', 'witness', 'warm'] as const;
-export const TREE_MEASURES = ['local', 'library', 'path', 'update', 'rollback', 'task', 'queue', 'references'] as const;
+export const TREE_MEASURES = [
+  'local',
+  'library',
+  'path',
+  'update',
+  'rollback',
+  'task',
+  'queue',
+  'references',
+  'follow',
+] as const;
 
 /** The settings of a worker that affect its speed, besides the two that `bench worker` varies. */
 export const WORKER_SETTINGS = [
@@ -150,10 +160,11 @@ export const OPTIONS = {
       count(SPARSE_DEPTH_MAX, 'invalid_depth'),
     ),
     measures: optional(
-      'List of local, path, update, rollback, task, queue, references (fixed) and library (sparse) [default: all]',
+      'List of local, path, update, rollback, task, queue, references and follow (fixed), and library (sparse) [default: all]',
       names(TREE_MEASURES),
     ),
     batch: option('Proofs in the queue and references measures', 200, smallCount),
+    events: option("Events in the follow measure, at most the tree's capacity", 100_000, count(2 ** 20)),
     runs: option('Repetitions of each measure', 3, smallCount),
     threads,
   },

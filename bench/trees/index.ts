@@ -32,6 +32,7 @@ import { duration, type Findings, formatNumber, type Result, type Row } from '..
 import { interleave, type Sample, significant, timingOf } from '../harness/statistics.ts';
 import { type Options, TREE_MEASURES } from '../options.ts';
 import { versionOf } from '../prover/snarkjs-curve.ts';
+import { measureFollowing } from './follow.ts';
 
 /** The flags with their defaults, and with `sizes` as numbers of leaves or entries. */
 type TreesOptions = Options<'trees'> & {
@@ -42,8 +43,8 @@ type TreesOptions = Options<'trees'> & {
 /** Number of latency samples per tree and per run (`--runs`). */
 const SAMPLES = { path: 100, update: 50, rollback: 20, task: 10 } as const;
 const KINDS = {
-  fixed: { one: 'leaf', many: 'leaves', lacks: 'library' },
-  sparse: { one: 'entry', many: 'entries', lacks: 'references' },
+  fixed: { one: 'leaf', many: 'leaves', lacks: ['library'] },
+  sparse: { one: 'entry', many: 'entries', lacks: ['references', 'follow'] },
 } as const;
 const LIBRARY = '@iden3/js-merkletree';
 /** Largest tree that the library builds. Its time per entry grows with the size. */
@@ -66,13 +67,17 @@ export async function trees(options: Options<'trees'>, context: BenchContext): P
   const { depth = isSparse ? SPARSE_DEPTH_DEFAULT : Math.max(DEPTH, depthMin) } = options;
   if (depth < depthMin) throw usage('depth', `must be at least ${depthMin} for these --sizes; received ${depth}`);
   if (!isSparse) countFlag(32, 'invalid_depth')(String(depth), 'depth');
-  const { lacks } = KINDS[kind];
-  const { measures = TREE_MEASURES.filter((measure) => measure !== lacks) } = options;
-  if (measures.includes(lacks)) throw usage('measures', `cannot include ${lacks} with --kind ${kind}`);
+  const lacks: readonly string[] = KINDS[kind].lacks;
+  const { measures = TREE_MEASURES.filter((measure) => !lacks.includes(measure)) } = options;
+  const unfit = measures.find((measure) => lacks.includes(measure));
+  if (unfit) throw usage('measures', `cannot include ${unfit} with --kind ${kind}`);
   const resolved = { ...options, depth, measures, sizes: options.sizes.map((log) => 2 ** log) };
-  return await withCluster({ workerThreads: threads, depths: isSparse ? [] : [depth] }, context, (cluster) =>
+  const findings = await withCluster({ workerThreads: threads, depths: isSparse ? [] : [depth] }, context, (cluster) =>
     new TreesBench(cluster, resolved, context).run(),
   );
+  if (!measures.includes('follow')) return findings;
+  const following = await measureFollowing({ ...resolved, events: Math.min(options.events, 2 ** depth) }, context);
+  return { ...findings, results: [...findings.results, following] };
 }
 
 class TreesBench {
@@ -87,7 +92,7 @@ class TreesBench {
   readonly #diskRows: Row[] = [];
   readonly #notes = [
     "An import's ratio is to the local root of the same file. Other ratios are to the first row.",
-    'The gateway has no rate limit.',
+    'The gateway has no rate limit, except that a follower meets the default one.',
   ];
   /** The largest peak memory of a PostgreSQL process so far. It is sampled after each import, because backends exit. */
   #postgresPeakMb = 0;

@@ -1,5 +1,6 @@
 /** Generates the metrics reference. */
 import { Registry } from 'prom-client';
+import { FOLLOWER_METRICS } from '../../src/cli/follow-metrics.ts';
 import { COORDINATOR_METRICS } from '../../src/coordinator/metrics.ts';
 import { createGatewayMetrics } from '../../src/gateway/metrics.ts';
 import { RAFT_METRICS } from '../../src/raft/node/metrics.ts';
@@ -18,10 +19,11 @@ export function metricsPage(): string {
     ['gateway', gatewayRows()],
     ['coordinator', rowsOf(COORDINATOR_METRICS)],
     ['worker', rowsOf(WORKER_METRICS)],
+    ['follower', rowsOf(FOLLOWER_METRICS)],
   ];
   return page('Metrics', 'the metrics that each service registers', [
     'Each service serves Prometheus metrics at `metrics.path` (default `/metrics`). The gateway and coordinator use their',
-    'HTTP port, and a worker uses `metrics.port`. Durations are in seconds.',
+    'HTTP port, a worker uses `metrics.port`, and `trees follow` uses `--metrics-port`. Durations are in seconds.',
     '',
     'Every service also exports `zkraft_build_info` and the standard `process_*` and `nodejs_*` metrics, including event loop',
     'lag. With TLS, `zkraft_certificate_end_seconds` gives the expiry time of each certificate in Unix seconds. Its `use` label names the listener.',

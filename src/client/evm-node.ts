@@ -13,6 +13,12 @@ const RETRY_AFTER_MS_MAX = 60_000;
 const QUOTED_CHARS_MAX = 300;
 /** A shorter part of a URL's subdomain, path or query, such as `v3`, is not a key, and hiding it would garble messages. */
 const KEY_CHARS_MIN = 5;
+/** The longest run of heights without a block that is recognized. */
+const SKIPPED_HEIGHTS_MAX = 20;
+const RANGE_BLOCKS_INITIAL = 10_000;
+const RANGE_BLOCKS_MAX = 1_000_000;
+/** Number of ranges after which a refused length is tried again, because the cause may have been the number of logs. */
+const RANGES_PER_PROBE = 32;
 
 export interface BlockId {
   readonly number: number;
@@ -22,31 +28,75 @@ export interface BlockId {
 export interface Block extends BlockId {
   readonly parentHash: string;
   readonly logsBloom: string;
+  /** Whether the chain has no block at this height. `hash` and `parentHash` are then both the previous block's hash. */
+  readonly isSkipped?: boolean;
 }
 
-/** All strings are lowercase hexadecimal. */
-export interface Log {
+/** The place of a log in the chain. Most nodes number the logs of a block, but some those of each transaction. */
+export interface LogPosition {
   readonly block: BlockId;
+  readonly transactionIndex: number;
   readonly logIndex: number;
+}
+
+/** Returns a negative number if `a` precedes `b`, and 0 if they are at the same place. */
+export const comparePositions = (a: LogPosition, b: LogPosition): number =>
+  a.block.number - b.block.number || a.transactionIndex - b.transactionIndex || a.logIndex - b.logIndex;
+
+/** All strings are lowercase hexadecimal. */
+export interface Log extends LogPosition {
   readonly transactionHash: string;
   readonly address: string;
   readonly topics: readonly string[];
   readonly data: string;
 }
 
-/** Selects the logs of `address` that have, at each position of `topics`, one of the listed values. */
+/** Selects the logs of `address` that have, at each position of `topics`, one of the listed values. Null allows any. */
 export interface LogFilter {
   readonly address: string;
-  readonly topics: readonly (readonly string[])[];
+  readonly topics: readonly (readonly string[] | null)[];
 }
 
-/** A failure that says nothing about the chain. `reason` is `rejected` if the node itself responded with an error. */
+/** A failure that says nothing about the chain. `reason` is `rejected` if the node itself responded with an error or null. */
 export class RpcError extends ZkraftError {
   readonly reason: 'rejected' | 'throttled' | 'denied' | 'failed';
 
   constructor(problem: string, reason: RpcError['reason'] = 'failed') {
     super('rpc_unavailable', `the RPC node ${problem}`);
     this.reason = reason;
+  }
+}
+
+/**
+ * Finds the longest range of blocks for which a provider returns logs, by bisection, and stays there. Providers state their
+ * limits in too many forms to parse.
+ */
+export class RangeLimit {
+  /** The length of the next range. */
+  blocks: number;
+  readonly #blocksMax: number;
+  #served = 0;
+  #refused = Number.POSITIVE_INFINITY;
+  #ranges = 0;
+
+  constructor(blocksMax?: number) {
+    this.blocks = blocksMax ?? RANGE_BLOCKS_INITIAL;
+    this.#blocksMax = blocksMax ?? RANGE_BLOCKS_MAX;
+  }
+
+  recordSuccess(blocks: number): void {
+    this.#served = Math.max(this.#served, blocks);
+    if (this.#served >= this.#refused) this.#refused = Number.POSITIVE_INFINITY;
+    const target = ++this.#ranges % RANGES_PER_PROBE === 0 ? this.#refused : (this.#served + this.#refused) / 2;
+    this.blocks = Math.floor(Math.min(this.#blocksMax, target, Math.max(this.blocks, 2 * blocks)));
+  }
+
+  /** Records the failure of a range of several blocks. Only a refusal shows that a length is no longer served. */
+  recordFailure(blocks: number, isRefusal: boolean): void {
+    if (isRefusal && this.#served >= blocks) this.#served = 0;
+    const isLimit = this.#served < blocks;
+    if (isLimit) this.#refused = blocks;
+    this.blocks = Math.floor(((isLimit ? this.#served : 0) + blocks) / 2);
   }
 }
 
@@ -57,6 +107,8 @@ export class EvmNode {
   readonly #fetch: typeof fetch;
   readonly #retryMs: number;
   readonly #signal: AbortSignal | undefined;
+  /** The height of the latest block that the node has reported. */
+  #head = 0;
 
   /** `retryMs` is the longest delay before the first retry of a call. */
   constructor(rpcUrl: string, retryMs: number, signal: AbortSignal | undefined, send = fetch) {
@@ -83,19 +135,34 @@ export class EvmNode {
   }
 
   /** Returns a block of the node's current chain. Rejects if the node does not have it, as a lagging node does not. */
-  block(number: number | 'latest'): Promise<Block> {
-    return this.#withRetries(async () => {
-      const block = await this.#attempt('eth_getBlockByNumber', [number === 'latest' ? number : toHex(number), false]);
-      if (block === null) throw new RpcError(`does not have block ${number}`);
-      const { number: height, hash, parentHash, logsBloom } = Object(block);
-      if (number !== 'latest' && quantity(height) !== number) throw malformed();
-      return {
-        number: quantity(height),
-        hash: hex(hash, 32),
-        parentHash: hex(parentHash),
-        logsBloom: hex(logsBloom ?? '0x'),
-      };
-    });
+  async block(number: number | 'latest'): Promise<Block> {
+    try {
+      return await this.#withRetries(() => this.#header(number));
+    } catch (error) {
+      if (number === 'latest' || !(error instanceof RpcError) || error.reason !== 'rejected') throw error;
+      // Some chains, such as Filecoin, skip heights. The blocks on both sides then are parent and child.
+      const next = await this.#nearest(number, 1);
+      if (next === undefined || (await this.#nearest(number, -1))?.hash !== next.parentHash) throw error;
+      return { number, hash: next.parentHash, parentHash: next.parentHash, logsBloom: '0x', isSkipped: true };
+    }
+  }
+
+  async #nearest(number: number, step: 1 | -1): Promise<Block | undefined> {
+    for (let n = number + step; n >= 0 && n <= this.#head && Math.abs(n - number) <= SKIPPED_HEIGHTS_MAX; n += step) {
+      const block = await this.#header(n).catch(ignoreRejection);
+      if (block !== undefined) return block;
+    }
+    return undefined;
+  }
+
+  async #header(number: number | 'latest'): Promise<Block> {
+    const block = await this.#attempt('eth_getBlockByNumber', [number === 'latest' ? number : toHex(number), false]);
+    if (block === null) throw new RpcError(`does not have block ${number}`, 'rejected');
+    const { number: height, hash, parentHash, logsBloom } = Object(block);
+    if (number === 'latest') this.#head = quantity(height);
+    else if (quantity(height) !== number) throw malformed();
+    const bloom = hex(logsBloom ?? '0x');
+    return { number: quantity(height), hash: hex(hash, 32), parentHash: hex(parentHash), logsBloom: bloom };
   }
 
   /** Returns whether `block` is in the node's current chain. */
@@ -107,14 +174,21 @@ export class EvmNode {
     return hex(await this.#call('eth_getCode', [address, 'latest'])) !== '0x';
   }
 
-  /** Calls a function that returns one word, by default at the head. Returns undefined if it reverts or returns none. */
+  /** Returns the first word that a function returns, by default at the head, or undefined if it reverts or returns none. */
   word(to: string, data: string, at?: BlockId): Promise<bigint | undefined> {
-    return this.#withRetries(async () => {
-      const params = [{ to, data }, at === undefined ? 'latest' : { blockHash: at.hash }];
-      const output = await this.#attempt('eth_call', params).catch((error: Error) => {
+    const call = (block: unknown) =>
+      this.#attempt('eth_call', [{ to, data }, block]).catch((error: Error) => {
         if (!/revert/i.test(error.message)) throw error;
+        return '0x';
       });
-      return typeof output === 'string' && /^0x[0-9a-f]{64}$/i.test(output) ? BigInt(output) : undefined;
+    return this.#withRetries(async () => {
+      let output = await (at === undefined ? call('latest') : call({ blockHash: at.hash }).catch(ignoreRejection));
+      // Not every node can select a block by its hash (EIP-1898).
+      if (at !== undefined && output === undefined) {
+        output = await call(toHex(at.number));
+        if (!(await this.has(at))) throw reorganized();
+      }
+      return hex(output).length < 66 ? undefined : BigInt(hex(output).slice(0, 66));
     });
   }
 
@@ -126,7 +200,8 @@ export class EvmNode {
   }
 
   /** Returns the logs of one block, in order. Unlike a range, a hash cannot select another fork's logs (EIP-234). */
-  async blockLogs(filter: LogFilter, { number, hash, logsBloom }: Block): Promise<Log[]> {
+  async blockLogs(filter: LogFilter, { number, hash, logsBloom, isSkipped }: Block): Promise<Log[]> {
+    if (isSkipped) return [];
     const read = async (query: object) => parseLogs(await this.#call('eth_getLogs', [{ ...query, blockHash: hash }]));
     let logs = await read(filter);
     // A node that does not have the block should report an error, but some return no logs. If the bloom filter suggests
@@ -202,6 +277,7 @@ export class EvmNode {
 }
 
 const toHex = (number: number): string => `0x${number.toString(16)}`;
+export const reorganized = (): RpcError => new RpcError('switched to another fork during a read');
 const malformed = (): RpcError => new RpcError('sent a malformed or inconsistent response');
 
 /** Decodes percent escapes, and leaves a text with a malformed escape as it is. */
@@ -214,7 +290,7 @@ function unescaped(text: string): string {
 }
 
 /** Rethrows `error`, unless it shows that the node is reachable but refuses the call. */
-export function ignoreRejection(error: unknown): undefined {
+function ignoreRejection(error: unknown): undefined {
   if (!(error instanceof RpcError && (error.reason === 'rejected' || error.reason === 'denied'))) throw error;
 }
 
@@ -233,11 +309,13 @@ function quantity(value: unknown): number {
 function parseLogs(result: unknown): Log[] {
   if (!Array.isArray(result)) throw malformed();
   return result.flatMap((entry) => {
-    const { removed, blockNumber, blockHash, logIndex, transactionHash, address, topics, data } = Object(entry);
+    const { removed, blockNumber, blockHash, transactionIndex, logIndex, transactionHash, address, topics, data } =
+      Object(entry);
     if (removed === true) return [];
     if (!Array.isArray(topics)) throw malformed();
     return {
       block: { number: quantity(blockNumber), hash: hex(blockHash, 32) },
+      transactionIndex: quantity(transactionIndex ?? '0x0'),
       logIndex: quantity(logIndex),
       transactionHash: hex(transactionHash, 32),
       address: hex(address, 20),
@@ -250,12 +328,14 @@ function parseLogs(result: unknown): Log[] {
 /** Returns the logs that match `filter`, in the order of the chain and without duplicates. */
 function select(logs: readonly Log[], { address, topics }: LogFilter): Log[] {
   return logs
-    .filter((log) => log.address === address && topics.every((values, i) => values.includes(log.topics[i] ?? '')))
-    .sort((a, b) => a.block.number - b.block.number || a.logIndex - b.logIndex)
+    .filter(
+      (log) => log.address === address && topics.every((values, i) => values?.includes(log.topics[i] ?? '') ?? true),
+    )
+    .sort(comparePositions)
     .filter((log, i, sorted) => {
       const previous = sorted[i - 1];
       if (previous?.block.number !== log.block.number) return true;
-      if (previous.block.hash === log.block.hash && previous.logIndex !== log.logIndex) return true;
+      if (previous.block.hash === log.block.hash && comparePositions(previous, log) !== 0) return true;
       if (JSON.stringify(previous) !== JSON.stringify(log)) throw malformed();
       return false;
     });
@@ -269,5 +349,5 @@ async function mayMatch(logsBloom: string, { address, topics }: LogFilter): Prom
     const digest = Buffer.from(keccak(Buffer.from(value.slice(2), 'hex')));
     return [0, 2, 4].every((offset) => (bloom >> BigInt(digest.readUInt16BE(offset) % 2048)) & 1n);
   };
-  return [[address], ...topics].every((values) => values.some(contains));
+  return [[address], ...topics].every((values) => values?.some(contains) ?? true);
 }

@@ -2,31 +2,44 @@
  * Keeps a stored tree equal to the tree of a contract. docs/design/trees.md explains the design.
  *
  * Invariant: a version whose cursor names an event holds exactly the events up to that one, on the chain that ends at
- * that event's block. A version is therefore valid whenever that block's hash is in the node's chain. Everything else
- * that a follower knows is a cache, which it discards when another client changes the tree.
+ * that event's block, unless it is the first half of a sync. A version is therefore valid whenever that block's hash is in
+ * the node's chain. Everything else that a follower knows is a cache, which it discards when another client changes the tree.
  */
-import { backoffMs, R, sha256Hex, ZkraftError } from '../common/index.ts';
+import { backoffMs, checkSynced, R, sha256Hex, ZkraftError } from '../common/index.ts';
 import type { Tree, TreeVersion } from './api-types.ts';
 import {
-  type ContractEvent,
-  createDecoder,
-  type EventDecoder,
+  type BlockId,
+  comparePositions,
+  EvmNode,
+  type Log,
+  type LogPosition,
+  RangeLimit,
+  RpcError,
+  reorganized,
+} from './evm-node.ts';
+import {
+  type Change,
+  type CompiledMapping,
+  compileMapping,
   invalidOption,
-  type LeafEvent,
-  type SemaphoreGroup,
-} from './contract-events.ts';
-import { type BlockId, EvmNode, ignoreRejection, type Log, RpcError } from './evm-node.ts';
+  type MappingTools,
+  rootMissing,
+  type TreeSource,
+} from './mapping.ts';
 import { pause } from './transport.ts';
+import { CHANGE_ROWS } from './tree-diff.ts';
 import type { CallOptions, ChangeOptions, TreeClient } from './types.ts';
 import { checkInteger } from './values.ts';
 
-export type FollowOptions = (SemaphoreGroup | ContractEvent) & {
+export type FollowOptions = TreeSource & {
   /** HTTP(S) URL of a JSON-RPC node. A user name and password in it are sent with Basic authentication. */
   readonly rpcUrl: string;
   /** Replacement for the global `fetch` in the calls to the node, for example to use a proxy. */
   readonly fetch?: typeof globalThis.fetch | undefined;
-  /** The contract's address. */
-  readonly address: string;
+  /** Replacement for the `hashLeaf` that a mapping receives, such as the faster `createLeafHash()` of `zkraft/prover`. */
+  readonly hashLeaf?: MappingTools['hashLeaf'] | undefined;
+  /** The most blocks in one request for logs. By default, the follower finds the provider's limit. */
+  readonly blockRange?: number | undefined;
   /** The first block to read if the tree has no cursor yet. Default 0; required if the tree already has leaves. */
   readonly fromBlock?: number | undefined;
   /** The number of blocks that must follow a block before its events are applied. Default 12. */
@@ -46,132 +59,165 @@ export type FollowOptions = (SemaphoreGroup | ContractEvent) & {
 
 export interface FollowProgress {
   readonly tree: Tree;
-  /** The last block whose events the tree is known to have, or -1 before block 0. */
+  /** The last block whose events have been read, or -1 before block 0. The tree has them all unless `state` is `reading`. */
   readonly block: number;
   /** The node's latest block. */
   readonly head: number;
   /** The number of confirmed blocks after `block`. */
   readonly lag: number;
+  /**
+   * `caught_up`: the tree has the root that the contract returns at `block`. `matches_event`: it has the root in the last
+   * event, but the node may have omitted later ones. `unchecked`: no root was compared. `reading`: there is more to do.
+   */
+  readonly state: 'reading' | 'caught_up' | 'matches_event' | 'unchecked';
 }
 
 /** Blocks this close to the head are read one at a time, by hash. Every node is assumed to have the older ones. */
 const RECENT_BLOCKS = 64;
-const RANGE_BLOCKS_INITIAL = 10_000;
-const RANGE_BLOCKS_MAX = 1_000_000;
-/** Slow growth keeps most requests within a provider's limit, which errors state in too many forms to parse. */
-const RANGE_GROWTH = 1.2;
 /** Number of reads after which a follower that is catching up looks at the head again. */
 const PASS_READS_MAX = 100;
-/** Number of blocks without events that justify a version that only advances the cursor. */
+/** Number of consecutive ranges without logs that one read may cover. They share the calls that detect a fork. */
+const READ_RANGES_MAX = 32;
+/** Least number of blocks without events that justify a version that only advances the cursor. */
 const CHECKPOINT_BLOCKS = 5_000;
-const APPEND_LEAVES = 2 ** 16;
+/** Number of the newest roots that each become a version. A gateway always retains that many versions. */
+const SEPARATE_ROOTS = 100;
+/** Number of changes that a follower collects before it writes, and the most in one request. */
+const BULK_CHANGES = 2 ** 16;
+/** Time after which collected changes are written, which bounds the work that a restart repeats. */
+const COLLECT_MS = 60_000;
+/** Fewer appends and updates than this are written in their order, so that the tree has paths throughout. */
+const SYNC_CHANGES_MIN = 64;
 const VERSIONS_PER_PAGE = 100;
-/** Number of times that a mismatch must be seen, without progress in between, before the follower stops. */
-const MISMATCHES_MAX = 6;
+/** Number of times that a mismatch must be seen, without progress beyond it, before the follower stops. */
+const MISMATCHES_MAX = 3;
 /** With `once`, the number of consecutive failures after which the follower stops. */
 const FAILURES_MAX = 10;
+/** Errors of the gateway that some of a request's changes cause. */
+const REFUSALS: readonly string[] = ['tree_root_mismatch', 'tree_full', 'key_collision', 'body_too_large'];
 
-interface Cursor {
-  /** The chain ID and a hash of the contract and its events. */
+/** The place of the last change that a tree has. */
+interface Position extends LogPosition {
+  /** The number of the event's changes that come after this one. */
+  readonly changesLeft: number;
+  /** A hash of the log's contents. */
+  readonly digest: string;
+}
+
+interface Cursor extends Position {
+  /** The chain ID and a hash of `treeIdentity`. */
   readonly source: string;
+  /** A hash of `eventsIdentity`. */
+  readonly events: string;
   /** The version with which the cursor was written. A change by another client keeps the cursor, and so differs. */
   readonly version: number;
-  readonly firstIndex: number;
-  /** The position of the last event that the tree has. */
-  readonly logIndex: number;
-  readonly block: BlockId;
+  /** The newest version up to this one whose root was the contract's, or else the version before the first event. */
+  readonly verified: number;
   /** A later block up to which the logs had no further event. */
   readonly scanned?: BlockId | undefined;
 }
 
-const CURSOR = /^follow:(\d+:\w+):(\d+):([01]):(\d+):(\d+):(0x\w+)(?::(\d+):(0x\w+))?$/;
+/** A change that has been read. A leaf always has its index, and `size` counts the leaves after the change. */
+interface Step extends Change {
+  readonly log: Log;
+  readonly changesLeft: number;
+  readonly size: number;
+  /** The block at which the contract's function returned `root`. Absent if the root is that of the event. */
+  readonly calledAt?: number;
+}
 
-function formatCursor({ source, version, firstIndex, logIndex, block, scanned }: Cursor): string {
+const CURSOR = /^follow:(\d+:\w+):(\w+):(\w+):((?:\d+:){6})(0x\w+)(?::(\d+):(0x\w+))?$/;
+
+function formatCursor(cursor: Cursor): string {
+  const { source, events, digest, version, verified, transactionIndex, logIndex, changesLeft, block, scanned } = cursor;
   const blocks = [block, scanned].flatMap((id) => (id === undefined ? [] : [id.number, id.hash]));
-  return ['follow', source, version, firstIndex, logIndex, ...blocks].join(':');
+  const numbers = [version, verified, transactionIndex, logIndex, changesLeft];
+  return ['follow', source, events, digest, ...numbers, ...blocks].join(':');
 }
 
 function parseCursor(text: string | null): Cursor | undefined {
-  const [, source, version, firstIndex, logIndex, number, hash, scannedNumber, scannedHash] =
+  const [, source, events = '', digest = '', numbers = '', hash = '', scannedNumber, scannedHash] =
     CURSOR.exec(text ?? '') ?? [];
-  if (source === undefined || hash === undefined) return undefined;
-  return {
-    source,
-    version: Number(version),
-    firstIndex: Number(firstIndex),
-    logIndex: Number(logIndex),
-    block: { number: Number(number), hash },
-    scanned: scannedHash === undefined ? undefined : { number: Number(scannedNumber), hash: scannedHash },
-  };
+  if (source === undefined) return undefined;
+  const [version = 0, verified = 0, transactionIndex = 0, logIndex = 0, changesLeft = 0, number = 0] = numbers
+    .split(':')
+    .map(Number);
+  const scanned = scannedHash === undefined ? undefined : { number: Number(scannedNumber), hash: scannedHash };
+  const position = { block: { number, hash }, transactionIndex, logIndex, changesLeft, digest };
+  return { source, events, version, verified, ...position, scanned };
 }
 
 /** An error that is final only if it recurs, because one wrong response of a node could explain it. */
-class Mismatch extends ZkraftError {}
+class Mismatch extends ZkraftError {
+  /** A change from a later block shows that the mismatch is gone. */
+  block = Number.POSITIVE_INFINITY;
+  /** Whether roots differ, for which any change since the last verified version can be to blame. */
+  isRoot = false;
+}
 
 /**
- * Applies a contract's events to a stored tree, and rolls the tree back after a reorganization. The only state is the
- * tree's cursor, so a later call resumes, and several calls may follow one tree at once. Requires the `read` and `trees`
- * scopes.
+ * Applies a contract's events to a stored tree, compares the roots, and rolls the tree back after a reorganization. The
+ * only state is the tree's cursor, so a later call resumes, and several calls may follow one tree at once. Requires the
+ * `read` and `trees` scopes.
  *
  * Outages of the node or the gateway are retried: without limit, or for a few minutes with `once`. Rejects with
- * `tree_diverged` if the tree cannot be made to match the contract, with `invalid_request` if the options do not fit the
- * tree or the contract, and with `cancelled` when `signal` aborts. No error contains the credentials of `rpcUrl`.
+ * `tree_diverged` if the tree cannot be made to match the contract or the mapping fails on an event, with `invalid_request`
+ * if the options do not fit the tree or the contract, and with `cancelled` when `signal` aborts. No error contains the
+ * credentials of `rpcUrl`.
  */
 export async function followTree(client: TreeClient, tree: string, options: FollowOptions): Promise<FollowProgress> {
-  const { fromBlock = 0, confirmations = 12, pollMs = 1_000, signal } = options;
+  const { fromBlock = 0, confirmations = 12, pollMs = 1_000, blockRange = 1, rootCheck = true, signal } = options;
   checkInteger(fromBlock, 'fromBlock', 0, Number.MAX_SAFE_INTEGER);
   checkInteger(confirmations, 'confirmations', 0, Number.MAX_SAFE_INTEGER);
   checkInteger(pollMs, 'pollMs', 1, 3_600_000);
-  const firstIndex = options.preset ? 0 : options.firstIndex;
-  if (![undefined, 0, 1].includes(firstIndex)) throw invalidOption('firstIndex', 'must be 0 or 1');
+  checkInteger(blockRange, 'blockRange', 1, Number.MAX_SAFE_INTEGER);
   const node = new EvmNode(options.rpcUrl, pollMs / 4, signal, options.fetch);
-  const decoder = await createDecoder(options.address, options);
   const found = await client.getTree(tree, { signal });
-  if (found.kind === 'sparse') {
-    const message =
-      'a follower appends and updates leaves, which a sparse tree does not have; use a fixed or lean tree, or set entries with zkraft trees update TREE --key KEY --value VALUE';
-    throw new ZkraftError('wrong_tree_kind', message, { field: 'tree' });
-  }
-  if (options.preset && found.kind !== 'lean') {
-    throw invalidOption('preset', 'semaphore needs a lean tree; create one with zkraft trees create NAME --kind lean');
-  }
-  return await new Follower(client, node, decoder, found, { ...options, confirmations, pollMs, firstIndex }).run();
+  const mapping = await compileMapping(options, found, options.hashLeaf);
+  return await new Follower(client, node, mapping, found, { ...options, confirmations, pollMs, rootCheck }).run();
 }
 
-type Settings = FollowOptions & { confirmations: number; pollMs: number; firstIndex: number | undefined };
+type Settings = FollowOptions & { confirmations: number; pollMs: number; rootCheck: boolean };
 
 class Follower {
   readonly #client: TreeClient;
   readonly #node: EvmNode;
-  readonly #decoder: EventDecoder;
+  readonly #mapping: CompiledMapping;
   readonly #settings: Settings;
+  readonly #range: RangeLimit;
+  readonly #events: string;
   #call: CallOptions = {};
   #tree: Tree;
   #cursor: Cursor | undefined;
   #source: string | undefined;
   /** Whether `#tree` has been validated, and `#cursor` and `#trail` derived from it. */
   #isLoaded = false;
+  #isContractChecked = false;
   /** Whether this follower wrote the current version. */
   #isWriter = false;
-  /** Recent blocks of the tree's chain, oldest first, up to each of which the tree has all events. */
+  /** The changes after the cursor that have been read but not written. */
+  #pending: Step[] = [];
+  #flushDueMs = performance.now() + COLLECT_MS;
+  /** Recent blocks of the tree's chain, oldest first, up to each of which the tree and `#pending` have all events. */
   #trail: BlockId[] = [];
   #head: BlockId = { number: 0, hash: '' };
-  /** The hash of the head at which the tree was found to be complete. */
-  #completeAt: string | undefined;
+  /** The hash of the head at which the tree was found to be complete, and what was compared there. */
+  #complete: { readonly head: string; readonly state: FollowProgress['state'] } | undefined;
+  /** The root that the gateway confirmed for the current version. It hides the root of a lean tree with one leaf. */
+  #confirmedRoot: bigint | undefined;
   /** The hash of the head at which this follower last undid a version that it had not written. */
   #overruledAt: string | undefined;
-  #rangeBlocks = RANGE_BLOCKS_INITIAL;
-  /** The longest range that the node has served, to which the range quickly returns after a failure. */
-  #servedBlocks = 0;
   #failures = 0;
-  #mismatches = 0;
+  #mismatches: Mismatch[] = [];
 
-  constructor(client: TreeClient, node: EvmNode, decoder: EventDecoder, tree: Tree, settings: Settings) {
+  constructor(client: TreeClient, node: EvmNode, mapping: CompiledMapping, tree: Tree, settings: Settings) {
     this.#client = client;
     this.#node = node;
-    this.#decoder = decoder;
+    this.#mapping = mapping;
     this.#tree = tree;
     this.#settings = settings;
+    this.#range = new RangeLimit(settings.blockRange);
+    this.#events = shortHash(mapping.eventsIdentity);
   }
 
   async run(): Promise<FollowProgress> {
@@ -183,9 +229,9 @@ class Follower {
       signal?.addEventListener('abort', abort);
       this.#call = { signal: signal?.aborted ? signal : pass.signal };
       try {
-        if (!(await this.#pass())) continue;
+        if (!(await this.#pass().catch((error) => this.#undoUnverified(error)))) continue;
         this.#failures = 0;
-        this.#mismatches = 0;
+        this.#mismatches = [];
         if (once) return this.#progress();
       } catch (error) {
         this.#tolerate(error);
@@ -197,15 +243,24 @@ class Follower {
     }
   }
 
+  /** Rethrows `error`. After a mismatch, first discards what the node may have reported wrongly, so that it is read again. */
+  async #undoUnverified(error: unknown): Promise<never> {
+    if (!(error instanceof Mismatch)) throw error;
+    [this.#pending, this.#trail] = [[], []];
+    const [verified, { version, oldest_version: oldest, prove_transitions: isFinal }] = [this.#verified(), this.#tree];
+    if (error.isRoot && verified !== version && verified >= oldest && !isFinal) await this.#restore(verified, true);
+    throw error;
+  }
+
   /** Throws `error` unless another pass may succeed. */
   #tolerate(error: unknown): void {
     if (!(error instanceof ZkraftError)) throw error;
     // Another follower was faster, or the target of a rollback was pruned.
     if (error.code === 'tree_version_conflict' || error.code === 'tree_version_not_found') return;
+    // Another follower began a sync after this one had read the tree.
+    if (error.code === 'tree_syncing' && this.#isLoaded) return;
     if (error instanceof Mismatch) {
-      if (++this.#mismatches === MISMATCHES_MAX) throw error;
-      // The node may have withheld logs, so read again from the last event.
-      this.#trail = [];
+      if (this.#mismatches.push(error) === MISMATCHES_MAX) throw error;
     } else {
       const isWrongUrl = error instanceof RpcError && error.reason === 'denied' && this.#source === undefined;
       if (!error.retryable || isWrongUrl || (++this.#failures === FAILURES_MAX && this.#settings.once)) throw error;
@@ -213,64 +268,83 @@ class Follower {
     this.#settings.onRetry?.(error);
   }
 
-  /** Reads the tree, then the chain, and applies what the tree lacks. Returns whether the tree has caught up. */
+  /** Reads the tree, then the chain, and applies what the tree lacks. Returns whether no confirmed block is left. */
   async #pass(): Promise<boolean> {
     this.#source ??= await this.#readSource();
     await this.#load();
     this.#head = await this.#node.block('latest');
-    if (this.#head.hash === this.#completeAt) return true;
-    if (this.#tip() === undefined) await this.#checkContract();
-    await this.#rewind();
-    const confirmed = this.#head.number - this.#settings.confirmations;
+    if (this.#head.hash === this.#complete?.head) return true;
+    this.#complete = undefined;
+    if (!this.#isContractChecked) await this.#checkContract();
+    await this.#rewind().catch((error) => this.#explainPruning(error));
+    // The contract has a root only after a whole block, so a block that the tree has begun counts as confirmed.
+    const confirmed = Math.max(this.#head.number - this.#settings.confirmations, this.#cursor?.block.number ?? -1);
     const settled = Math.min(confirmed, this.#head.number - RECENT_BLOCKS);
+    let anchor: BlockId | undefined;
     for (let reads = 0; this.#nextBlock() <= confirmed; reads++) {
       if (reads === PASS_READS_MAX) return false;
-      await (this.#nextBlock() <= settled ? this.#readRange(settled) : this.#readBlock());
+      if (this.#nextBlock() <= settled) {
+        anchor ??= await this.#readAnchor(settled);
+        await this.#readRanges(anchor).catch((error) => this.#explainPruning(error));
+      } else {
+        await this.#readBlock();
+      }
+      if (this.#nextBlock() > confirmed) break;
+      if (this.#pending.length >= BULK_CHANGES) await this.#flush(BULK_CHANGES / 2);
+      if (this.#pending.length > 0 && performance.now() > this.#flushDueMs) await this.#flush();
       await this.#checkpoint();
       this.#report();
     }
-    await this.#checkRoot();
-    this.#completeAt = this.#head.hash;
+    const state = await this.#finish();
+    await this.#checkpoint();
+    this.#complete = { head: this.#head.hash, state };
     this.#report();
     return true;
   }
 
   async #readSource(): Promise<string> {
-    return `${await this.#node.chainId()}:${sha256Hex(this.#decoder.identity).slice(0, 16)}`;
+    return `${await this.#node.chainId()}:${shortHash(this.#mapping.treeIdentity)}`;
   }
 
   /** Reads the tree, and throws unless this follower may continue it. */
   async #load(): Promise<void> {
     const tree = await this.#client.getTree(this.#tree.tree_id, this.#call);
-    if (this.#isLoaded && tree.version === this.#tree.version && tree.cursor === this.#tree.cursor) return;
+    const isSame = tree.version === this.#tree.version && tree.cursor === this.#tree.cursor;
+    this.#tree = tree;
+    if (this.#isLoaded && isSame && tree.sync_base === undefined) return;
     this.#isLoaded = false;
     const cursor = parseCursor(tree.cursor);
     if (tree.cursor !== null && cursor?.source !== this.#source) {
       const [theirs, ours] = [cursor?.source, this.#source].map((source) => source?.split(':')[0]);
-      const other = theirs === ours ? 'another contract, group or event' : `chain ${theirs}, not chain ${ours}`;
+      const other = theirs === ours ? 'another contract or group' : `chain ${theirs}, not chain ${ours}`;
       const problem = cursor === undefined ? 'has the cursor of another program' : `follows ${other}`;
       throw new ZkraftError('invalid_request', `the tree ${problem}; correct the options, or use a new tree`);
     }
-    if (cursor === undefined && tree.size > 0) {
-      if (!this.#decoder.isChecked) {
-        throw invalidOption('indexArg', 'or rootArg (--root-arg) is required to continue a tree that has leaves');
-      }
-      if (this.#settings.fromBlock === undefined) {
-        throw invalidOption(
-          'fromBlock',
-          'is required, because the tree has leaves; pass the first block that it lacks',
-        );
-      }
+    // A contract can gain events with an upgrade. Only its root can show that the new mapping continues the old one.
+    if (cursor !== undefined && cursor.events !== this.#events && !this.#settings.rootCheck) {
+      const message = 'the tree follows other events; correct the options, omit --no-root-check, or use a new tree';
+      throw new ZkraftError('invalid_request', message);
+    }
+    if (cursor === undefined) checkSynced(tree);
+    if (cursor === undefined && tree.size > 0 && this.#settings.fromBlock === undefined) {
+      throw invalidOption(
+        'fromBlock',
+        'is required, because the tree is not empty; pass the first block that it lacks',
+      );
     }
     if (cursor !== undefined && cursor.version !== tree.version) {
       const { value: current } = await this.#versions(tree).next();
       if (!current || !isIntact(current, cursor)) {
-        const message = `another client changed the tree after version ${cursor.version}; undo that with zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${cursor.version}, and follow again`;
+        const message = `another client changed the tree after version ${cursor.version}; undo that with ${rollbackCommand(tree, cursor.version)}, and follow again`;
         throw new ZkraftError('tree_diverged', message);
       }
     }
     this.#adopt(tree, false);
-    this.#trail = cursor?.scanned === undefined ? [] : [cursor.scanned];
+    this.#pending = [];
+    // Blocks without events are trusted only if the contract's root will expose an omission in them.
+    const isScanValid = this.#mapping.rootCall !== undefined && cursor?.events === this.#events;
+    this.#trail = isScanValid && cursor.scanned !== undefined ? [cursor.scanned] : [];
+    if (cursor !== undefined && tree.sync_base !== undefined) await this.#restore(tree.sync_base);
     this.#isLoaded = true;
   }
 
@@ -278,8 +352,14 @@ class Follower {
     this.#tree = tree;
     this.#cursor = parseCursor(tree.cursor);
     this.#isWriter = isWriter;
-    this.#completeAt = undefined;
-    this.#mismatches = 0;
+    this.#complete = undefined;
+    this.#confirmedRoot = undefined;
+  }
+
+  /** Returns the version to which the tree returns if its root turns out to be wrong. */
+  #verified(): number {
+    const cursor = this.#cursor;
+    return cursor === undefined || cursor.verified === cursor.version ? this.#tree.version : cursor.verified;
   }
 
   /** Yields the retained versions from that of `tree` backwards. */
@@ -293,16 +373,22 @@ class Follower {
   }
 
   async #checkContract(): Promise<void> {
-    const { filter, calls } = this.#decoder;
+    const { filter, rootCall, adminCall } = this.#mapping;
     const reject = (field: string, problem: string): never => {
       throw new Mismatch('invalid_request', invalidOption(field, problem).message, { field });
     };
     const chain = `chain ${this.#source?.split(':')[0]}`;
     if (!(await this.#node.hasCode(filter.address))) reject('address', `has no contract on ${chain}`);
-    if (calls === undefined) return;
-    const admin = await this.#node.word(filter.address, calls.admin);
-    if (admin === undefined) reject('address', `is not a Semaphore v4 contract on ${chain}`);
-    if (admin === 0n) reject('group', `does not exist in this contract on ${chain}`);
+    if (adminCall !== undefined) {
+      const admin = await this.#node.word(filter.address, adminCall);
+      if (admin === undefined) reject('address', `is not a Semaphore v4 contract on ${chain}`);
+      if (admin === 0n) reject('group', `does not exist in this contract on ${chain}`);
+    }
+    if (rootCall !== undefined && (await this.#node.word(filter.address, rootCall)) === undefined) {
+      const field = this.#settings.rootCall === undefined ? 'mapping' : 'rootCall';
+      reject(field, `names a function that returns no root on ${chain}; check its name, its arguments and the address`);
+    }
+    this.#isContractChecked = true;
   }
 
   /** Returns the newest block on which the tree depends. */
@@ -311,7 +397,7 @@ class Follower {
     return read !== undefined && read.number >= (applied?.number ?? 0) ? read : applied;
   }
 
-  /** Returns the first block that may have events which the tree lacks. */
+  /** Returns the first block that may have events which have not been read. */
   #nextBlock(): number {
     const tip = this.#tip();
     if (tip === undefined) return this.#settings.fromBlock ?? 0;
@@ -346,13 +432,17 @@ class Follower {
         if (fork > head && this.#tree.version - version.version >= VERSIONS_PER_PAGE) break;
         const cursor = parseCursor(version.cursor);
         const isOwn = cursor !== undefined && cursor.source === this.#source && isIntact(version, cursor);
+        if (version.sync_base !== undefined) continue;
         if (version.cursor !== null && !(isOwn && (await isShared(cursor.block)))) continue;
         target = version;
         break;
       }
       if (fork <= applied.number) return await this.#rollBack(target, fork);
     }
-    this.#trail = this.#trail.filter(({ number }) => number < fork);
+    if (Number.isFinite(fork)) {
+      this.#trail = this.#trail.filter(({ number }) => number <= shared);
+      this.#pending = this.#pending.filter(({ log }) => log.block.number <= shared);
+    }
     const tip = this.#tip()?.number ?? 0;
     if (tip > head) throw new RpcError(`is behind: it is at block ${head}, and the tree at block ${tip}`);
   }
@@ -365,21 +455,38 @@ class Follower {
     }
     // Two followers on different forks would otherwise undo each other's changes without end. With one such rollback
     // for each head, the follower whose chain grows prevails.
-    if (!this.#isWriter && this.#overruledAt === this.#head.hash) {
+    const isOverruling = !this.#isWriter;
+    if (isOverruling && this.#overruledAt === this.#head.hash) {
       throw new RpcError('is on another fork than the node of another follower; waiting for its next block');
     }
-    const cursor = parseCursor(target.cursor);
-    const options = this.#changeOptions(cursor && { ...cursor, scanned: undefined });
-    const tree = await this.#client.rollbackTree(this.#tree.tree_id, target.version, options);
-    if (!this.#isWriter) this.#overruledAt = this.#head.hash;
-    this.#adopt(tree, true);
-    this.#trail = [];
-    this.#settings.onRollback?.(target.version, tree);
+    await this.#restore(target.version);
+    // Write the next event at once. Otherwise a follower on the shorter fork, which has less to read, would always be first.
+    if (isOverruling) [this.#overruledAt, this.#flushDueMs] = [this.#head.hash, 0];
+    this.#settings.onRollback?.(target.version, this.#tree);
     // A version without a cursor has its own preconditions.
-    if (cursor === undefined) {
-      this.#isLoaded = false;
-      await this.#load();
-    }
+    if (this.#cursor === undefined) await this.#load();
+  }
+
+  /** Rolls the tree back to `version`, and forgets what was read after it. */
+  async #restore(version: number, isVerified = false): Promise<void> {
+    const treeId = this.#tree.tree_id;
+    // Unlike `treeVersion`, the list does not return the version's changes. Its cursor is the version before which it starts.
+    const page = await this.#client.treeVersions(treeId, { ...this.#call, limit: 1, cursor: String(version + 1) });
+    const cursor = parseCursor(page.versions[0]?.cursor ?? null);
+    const verified = isVerified || cursor?.verified === cursor?.version ? undefined : cursor?.verified;
+    const options = this.#changeOptions(cursor && { ...cursor, scanned: undefined }, verified);
+    this.#adopt(await this.#client.rollbackTree(treeId, version, options), true);
+    [this.#pending, this.#trail, this.#isLoaded] = [[], [], cursor !== undefined];
+  }
+
+  /** Rethrows `error`, with a remedy if the node may have dropped the old blocks that were asked for (EIP-4444). */
+  #explainPruning(error: unknown): never {
+    const isOld = this.#nextBlock() <= this.#head.number - RECENT_BLOCKS;
+    if (!(error instanceof RpcError) || error.reason !== 'rejected' || !isOld) throw error;
+    const remedy =
+      this.#cursor === undefined ? "set fromBlock (--from-block) to the block of the contract's deployment, or " : '';
+    error.message += `; if it has pruned block ${this.#nextBlock()}, ${remedy}use a node that has the history`;
+    throw error;
   }
 
   async #readBlock(): Promise<void> {
@@ -387,142 +494,251 @@ class Follower {
     if (tip !== undefined && tip.hash !== (tip.number === block.number ? block.hash : block.parentHash)) {
       throw reorganized();
     }
-    await this.#apply(await this.#node.blockLogs(this.#decoder.filter, block));
-    this.#extendTrail(block);
+    await this.#collect(await this.#node.blockLogs(this.#mapping.filter, block), block);
   }
 
-  async #readRange(last: number): Promise<void> {
-    const from = this.#nextBlock();
-    const end = await this.#node.block(Math.min(last, from + this.#rangeBlocks - 1));
-    const blocks = end.number - from + 1;
-    let logs: Log[];
-    try {
-      logs = await this.#node.rangeLogs(this.#decoder.filter, from, end.number);
-    } catch (error) {
-      if (!(error instanceof RpcError) || error.reason === 'throttled' || blocks === 1) throw error;
-      this.#rangeBlocks = Math.floor(blocks / 2);
-      return;
-    }
-    this.#servedBlocks = Math.max(this.#servedBlocks, blocks);
-    const grown = Math.max(Math.ceil(blocks * RANGE_GROWTH), Math.min(2 * blocks, this.#servedBlocks));
-    this.#rangeBlocks = Math.min(RANGE_BLOCKS_MAX, Math.max(this.#rangeBlocks, grown));
-    // The logs continue the tree only if both are on the chain that the node has after it returned the logs.
-    for (const block of [logs.at(-1)?.block, this.#tip()]) {
-      if (block !== undefined && !(await this.#node.has(block))) throw reorganized();
-    }
-    // A node may have truncated the list. The next read therefore repeats the last event's block until it yields no more.
-    if (!(await this.#apply(logs))) this.#extendTrail(logs.at(-1)?.block ?? end);
+  /** Returns a block that descends from the tree's. While the node still has that block, its ranges continue the tree. */
+  async #readAnchor(number: number): Promise<BlockId> {
+    const [anchor, tip] = [await this.#node.block(number), this.#tip()];
+    if (tip !== undefined && !(await this.#node.has(tip))) throw reorganized();
+    return anchor;
   }
 
-  #extendTrail({ number, hash }: BlockId): void {
+  /** Reads ranges of blocks until one has logs, at most up to `anchor`. */
+  async #readRanges(anchor: BlockId): Promise<void> {
+    const first = this.#nextBlock();
+    let [next, logs] = [first, [] as Log[]];
+    for (let ranges = 0; logs.length === 0 && next <= anchor.number && ranges < READ_RANGES_MAX; ranges++) {
+      const blocks = Math.min(anchor.number - next + 1, this.#range.blocks);
+      try {
+        logs = await this.#node.rangeLogs(this.#mapping.filter, next, next + blocks - 1);
+        this.#range.recordSuccess(blocks);
+        next += blocks;
+      } catch (error) {
+        if (!(error instanceof RpcError)) throw error;
+        if (error.reason !== 'throttled' && blocks > 1) this.#range.recordFailure(blocks, error.reason !== 'failed');
+        else if (next === first) throw error;
+        else break;
+      }
+    }
+    if (next === first) return;
+    // A node may have truncated the list, so the last of several blocks with logs is left for the next read.
+    const lastNumber = logs.at(-1)?.block.number;
+    if (logs[0]?.block.number !== lastNumber) logs = logs.filter(({ block }) => block.number !== lastNumber);
+    const end = logs.at(-1)?.block ?? (next > anchor.number ? anchor : await this.#node.block(next - 1));
+    for (const block of logs.length > 0 ? [end, anchor] : [anchor]) {
+      if (!(await this.#node.has(block))) throw reorganized();
+    }
+    await this.#collect(logs, end);
+  }
+
+  /** Adds the changes of `logs`, which are all those from the next block up to `end`, to the pending ones. */
+  async #collect(logs: readonly Log[], { number, hash }: BlockId): Promise<void> {
+    const cursor = this.#cursor;
+    if (cursor !== undefined && this.#nextBlock() === cursor.block.number) this.#checkLastEvent(logs, cursor);
+    for (const log of logs) {
+      const order = cursor === undefined ? 1 : comparePositions(log, cursor);
+      const count = order > 0 ? Number.POSITIVE_INFINITY : order === 0 ? (cursor?.changesLeft ?? 0) : 0;
+      try {
+        if (count > 0) for (const step of this.#stepsOf(log, count)) this.#pending.push(step);
+      } catch (error) {
+        // The pending changes include a part of this block, which only a new read can complete.
+        await this.#flush().finally(() => {
+          [this.#pending, this.#trail] = [[], []];
+        });
+        throw mismatchAt(log, (error as Error).message);
+      }
+    }
     this.#trail = [...this.#trail.slice(-RECENT_BLOCKS), { number, hash }];
     this.#failures = 0;
   }
 
-  /** Applies the logs after the cursor, and returns whether there were any. Each event with a root is a separate change. */
-  async #apply(read: readonly Log[]): Promise<boolean> {
-    const { block, logIndex } = this.#cursor ?? { block: { number: -1 }, logIndex: 0 };
-    const logs = read.filter((log) => (log.block.number - block.number || log.logIndex - logIndex) > 0);
-    let leaves: bigint[] = [];
-    for (const [i, log] of logs.entries()) {
-      const event = this.#decode(log, leaves.length);
-      if (typeof event === 'string') {
-        const previous = logs[i - 1];
-        if (previous && leaves.length > 0) await this.#write(previous, { type: 'append', leaves });
-        throw this.#mismatchAt(log, event);
+  /** Without a function that returns the root, the last event vouches for the tree, so the node must still report it. */
+  #checkLastEvent(logs: readonly Log[], cursor: Cursor): void {
+    if (this.#mapping.rootCall !== undefined || cursor.events !== this.#events) return;
+    if (logs.some((log) => comparePositions(log, cursor) === 0 && digestOf(log) === cursor.digest)) return;
+    const command = rollbackCommand(this.#tree, cursor.version - 1);
+    const message = `the node does not report the tree's last event, at block ${cursor.block.number} and log index ${cursor.logIndex}; use a node that has all logs, or, if an earlier node was wrong, undo the event with ${command}`;
+    throw new Mismatch('tree_diverged', message);
+  }
+
+  /** Returns the last `count` changes of a log. Throws if any of them cannot follow the pending ones. */
+  #stepsOf(log: Log, count: number): Step[] {
+    const changes = this.#mapping.changesOf(log).slice(-count);
+    let size = this.#pending.at(-1)?.size ?? this.#tree.size;
+    return changes.map(({ leaf, index = BigInt(size), key, value, root }, i) => {
+      if (leaf !== undefined && (index > size || (index < size && this.#mapping.appendOnly))) {
+        const remedy =
+          size === 0
+            ? 'check fromBlock (--from-block), and whether the contract counts from 1 (--first-index)'
+            : `check fromBlock (--from-block); otherwise the node omits logs, another event changes the tree, or the contract ${index < size ? 'repeats' : 'skips'} an index`;
+        throw new Error(`the event is for index ${index}, but the tree's next index is ${size}; ${remedy}`);
       }
-      for (const leaf of event.leaves) leaves.push(leaf);
-      if (event.root === undefined && leaves.length < APPEND_LEAVES && i < logs.length - 1) continue;
-      await this.#write(log, { ...event, leaves });
-      leaves = [];
-    }
-    return logs.length > 0;
-  }
-
-  /** Returns the event of `log`, or the reason why it cannot follow the tree's leaves and `pending` others. */
-  #decode(log: Log, pending: number): LeafEvent | string {
-    let event: LeafEvent;
-    try {
-      event = this.#decoder.decode(log);
-    } catch {
-      return 'the log does not have the declared arguments; check which of them are indexed';
-    }
-    const { type, leaves, index, root } = event;
-    if ([...leaves, root ?? 0n].some((value) => value >= R)) {
-      return "a leaf or the root is not below the order of BN254's scalar field";
-    }
-    const size = this.#tree.size + pending;
-    const next = BigInt(size + this.#firstIndex(event));
-    if (index === undefined || (type === 'append' ? index === next : index < next)) return event;
-    const remedy =
-      this.#cursor === undefined
-        ? `check fromBlock (--from-block)${this.#settings.preset ? '' : ' and firstIndex (--first-index)'}`
-        : `the node omits logs, or the contract ${index < next ? 'repeats' : 'skips'} an index`;
-    return `the event has index ${index}, but the tree's next index is ${next}; ${remedy}`;
-  }
-
-  /** Without a root that confirms it, a first index of 1 could also mean that the first event was missed. */
-  #firstIndex({ index, root }: Partial<LeafEvent>): number {
-    const isConfirmed = this.#tree.size === 0 && index === 1n && root !== undefined;
-    return this.#settings.firstIndex ?? this.#cursor?.firstIndex ?? Number(isConfirmed);
-  }
-
-  async #write(log: Log, event: Pick<LeafEvent, 'type' | 'leaves'> & Partial<LeafEvent>): Promise<void> {
-    const { type, leaves, index, root } = event;
-    const cursor = { firstIndex: this.#firstIndex(event), block: log.block, logIndex: log.logIndex };
-    const options = { ...this.#changeOptions(cursor), resulting_root: root?.toString() };
-    const updates = () => leaves.map((leaf) => ({ leaf_index: Number(index), leaf }));
-    const tree = await (type === 'append'
-      ? this.#client.appendLeaves(this.#tree.tree_id, leaves, options)
-      : this.#client.updateLeaves(this.#tree.tree_id, updates(), options)
-    ).catch((error: ZkraftError) => {
-      if (error.code !== 'tree_root_mismatch') throw error;
-      const remedy = "check the tree's kind, depth and zero value, and that it has all earlier events";
-      throw this.#mismatchAt(log, `the event's root ${root} is not the root that its change produces; ${remedy}`);
+      if (leaf !== undefined && Number(index) === size) size++;
+      return { leaf, index, key, value, root, log, changesLeft: changes.length - 1 - i, size };
     });
-    this.#adopt(tree, true);
+  }
+
+  /** Writes the pending changes, compares the tree's root with the contract's, and returns what that shows. */
+  async #finish(): Promise<FollowProgress['state']> {
+    const { filter, rootCall } = this.#mapping;
+    if (rootCall === undefined) {
+      await this.#flush();
+      const cursor = this.#cursor;
+      if (cursor === undefined || !this.#settings.rootCheck) return 'unchecked';
+      if (this.#verified() === this.#tree.version) return 'matches_event';
+      throw rootMissing(
+        `the last event, at block ${cursor.block.number} and log index ${cursor.logIndex}, has no root`,
+      );
+    }
+    const block =
+      this.#tip() ?? (await this.#node.block(Math.max(0, Math.min(this.#head.number, this.#nextBlock() - 1))));
+    // The function has no result before the contract or its tree exists.
+    const root = (await this.#node.word(filter.address, rootCall, block).catch(explainMissingState(block))) ?? 0n;
+    const last = this.#pending.at(-1);
+    // As the condition of the last change, the root keeps a wrong tree from being published.
+    if (last !== undefined && last.root === undefined && root !== 0n && root < R) {
+      this.#pending[this.#pending.length - 1] = { ...last, root, calledAt: block.number };
+    }
+    await this.#flush();
+    const { size, version, root: shown } = this.#tree;
+    const own = shown === null ? this.#confirmedRoot : BigInt(shown);
+    if (size === 0 && root === 0n) return 'caught_up';
+    if (root >= R || (own ?? root) !== root) throw callMismatch(block.number, root);
+    if (own !== undefined && this.#verified() === version) return 'caught_up';
+    if (this.#cursor === undefined) {
+      throw new ZkraftError(
+        'forbidden',
+        'the root of a lean tree with one leaf cannot be compared without the leaves scope',
+      );
+    }
+    await this.#send(EMPTY, this.#cursor, root).catch((error: ZkraftError) => {
+      throw error.code === 'tree_root_mismatch' ? callMismatch(block.number, root) : error;
+    });
+    return 'caught_up';
+  }
+
+  /**
+   * Writes pending changes until at most `kept` remain. The newest roots each end a version, and so do the recent blocks,
+   * to which a reorganization may return. The root at the end of an older run covers all changes in it.
+   */
+  async #flush(kept = 0): Promise<void> {
+    const steps = this.#pending;
+    const firstRoot = steps.findIndex(({ root }) => root !== undefined);
+    const needsRoot = this.#settings.rootCheck && this.#mapping.rootCall === undefined && this.#cursor === undefined;
+    if (steps[0] && needsRoot && firstRoot < 0) throw rootMissing(`the event at ${placeOf(steps[0].log)} has no root`);
+    const endsRecentBlock = ({ block }: Log, next: Step | undefined): boolean =>
+      block.number > this.#head.number - RECENT_BLOCKS && block.number !== next?.log.block.number;
+    const ends = steps.flatMap(({ root, log }, i) =>
+      root !== undefined || endsRecentBlock(log, steps[i + 1]) ? [i + 1] : [],
+    );
+    let start = 0;
+    // The first root is checked on its own, which exposes a tree of the wrong shape at once.
+    for (const end of [firstRoot + 1, ...ends.slice(-SEPARATE_ROOTS), steps.length].sort((a, b) => a - b)) {
+      if (steps.length - start <= kept) break;
+      if (end > start) await this.#write(steps.slice(start, end));
+      start = end;
+    }
+    this.#flushDueMs = performance.now() + COLLECT_MS;
+  }
+
+  /** Writes `steps`, which are the first pending ones, in as few requests as possible. */
+  async #write(steps: readonly Step[]): Promise<void> {
+    const last = steps.at(-1) as Step;
+    const { appends, updates, entries } = merge(steps, this.#tree.size);
+    const isMixed = appends.length > 0 && updates.size > 0;
+    const isTooLarge = appends.length > 2 * BULK_CHANGES || updates.size + entries.size > CHANGE_ROWS;
+    if (isTooLarge || (isMixed && (steps.length < SYNC_CHANGES_MIN || this.#tree.prove_transitions))) {
+      return await this.#writeHalves(steps);
+    }
+    const { block, transactionIndex, logIndex } = last.log;
+    const position = { block, transactionIndex, logIndex, changesLeft: last.changesLeft, digest: digestOf(last.log) };
+    try {
+      // No request both updates and appends. The version between the two is no state of the contract, so it is part of a sync.
+      if (isMixed) await this.#send({ ...EMPTY, updates }, position, undefined, true);
+      const rest = isMixed ? { ...EMPTY, appends } : { appends, updates, entries };
+      await this.#send(rest, position, last.root, isMixed ? false : undefined);
+    } catch (error) {
+      if (!(error instanceof ZkraftError && REFUSALS.includes(error.code))) throw error;
+      if (this.#tree.sync_base !== undefined) {
+        const [pending, trail] = [this.#pending, this.#trail];
+        await this.#restore(this.#tree.sync_base);
+        [this.#pending, this.#trail] = [pending, trail];
+      }
+      const isRoot = error.code === 'tree_root_mismatch';
+      // Find the event that is to blame, and keep the earlier ones.
+      const isDivisible = isRoot ? steps.some(({ root, log }) => root !== undefined && log !== last.log) : true;
+      if (isDivisible && steps[0]?.log !== last.log) return await this.#writeHalves(steps);
+      if (!isRoot)
+        throw new ZkraftError(error.code, `the event at ${placeOf(last.log)} does not fit: ${error.message}`);
+      if (last.calledAt !== undefined) throw callMismatch(last.calledAt, last.root as bigint);
+      const problem = `the event's root ${last.root} is not the root that its change produces; ${ROOT_CAUSES}`;
+      throw Object.assign(mismatchAt(last.log, problem), { isRoot });
+    }
+    this.#pending = this.#pending.slice(steps.length);
+    this.#mismatches = this.#mismatches.filter((mismatch) => mismatch.block >= block.number);
     this.#failures = 0;
     this.#report();
   }
 
-  /** Records a long run of blocks without events, so that a restart need not read them again. */
+  /** Divides `steps` near the middle, between two events unless they are all from one. */
+  async #writeHalves(steps: readonly Step[]): Promise<void> {
+    const middle = Math.floor(steps.length / 2);
+    const { log, changesLeft } = steps[middle] as Step;
+    const bounds = [steps.findIndex((step) => step.log === log), middle + changesLeft + 1];
+    const at = bounds.find((bound) => bound > 0 && bound < steps.length) ?? middle;
+    await this.#write(steps.slice(0, at));
+    await this.#write(steps.slice(at));
+  }
+
+  /** Makes one version, from only one kind of edits. The gateway rejects it unless it has `root`. */
+  async #send(edits: Edits, position: Position | Cursor, root: bigint | undefined, syncing?: boolean): Promise<void> {
+    const { tree_id: treeId, kind, version } = this.#tree;
+    const isVerified = root !== undefined || (edits === EMPTY && this.#verified() === version);
+    const conditions = this.#changeOptions(position, isVerified ? undefined : this.#verified());
+    const options = { ...conditions, resulting_root: root?.toString(), syncing };
+    const updates = [...edits.updates].map(([leaf_index, leaf]) => ({ leaf_index, leaf }));
+    const set = [...edits.entries].flatMap(([key, value]) => (value === undefined ? [] : [{ key, value }]));
+    const deleted = [...edits.entries].flatMap(([key, value]) => (value === undefined ? [key] : []));
+    const tree = await (kind === 'sparse'
+      ? this.#client.changeEntries(treeId, { set, delete: deleted }, options)
+      : updates.length > 0
+        ? this.#client.updateLeaves(treeId, updates, options)
+        : this.#client.appendLeaves(treeId, edits.appends, options));
+    this.#adopt(tree, edits !== EMPTY || this.#isWriter);
+    this.#confirmedRoot = root;
+  }
+
+  /**
+   * Records a long run of blocks without events, so that a restart need not read them again. The intervals double, because
+   * each such version brings an older one closer to expiry.
+   */
   async #checkpoint(): Promise<void> {
     const [cursor, scanned] = [this.#cursor, this.#trail.at(-1)];
-    if (cursor === undefined || scanned === undefined) return;
-    if (scanned.number - (cursor.scanned ?? cursor.block).number < CHECKPOINT_BLOCKS) return;
-    const options = this.#changeOptions({ ...cursor, scanned });
-    this.#adopt(await this.#client.appendLeaves(this.#tree.tree_id, [], options), this.#isWriter);
+    if (!cursor || !scanned || this.#mapping.rootCall === undefined || this.#pending.length > 0) return;
+    const recorded = (cursor.scanned ?? cursor.block).number;
+    if (scanned.number - recorded < Math.max(CHECKPOINT_BLOCKS, recorded - cursor.block.number)) return;
+    await this.#send(EMPTY, { ...cursor, scanned }, undefined);
   }
 
-  /** Compares a Semaphore group's root with the tree's, which reveals missing events before a later event does. */
-  async #checkRoot(): Promise<void> {
-    const [{ filter, calls }, { root, size }, block] = [this.#decoder, this.#tree, this.#trail.at(-1)];
-    if (calls === undefined || root === null || block === undefined || block !== this.#tip()) return;
-    const actual = await this.#node.word(filter.address, calls.root, block).catch(ignoreRejection);
-    if (actual === undefined || actual === (size === 0 ? 0n : BigInt(root))) return;
-    const message = `the tree does not match the contract at block ${block.number}: the group's root is ${actual}, but no event leads to it; check fromBlock (--from-block), and that the node has all logs`;
-    throw new Mismatch('tree_diverged', message);
-  }
-
-  #changeOptions(cursor: Omit<Cursor, 'source' | 'version'> | undefined): ChangeOptions {
+  /** Returns the options of the next version. Without `verified`, that version is itself verified. */
+  #changeOptions(position: Position | Cursor | undefined, verified: number | undefined): ChangeOptions {
     const { version, root } = this.#tree;
+    const identity = { source: this.#source as string, events: this.#events };
+    const versions = { version: version + 1, verified: verified ?? version + 1 };
     return {
       ...this.#call,
       expected_version: version,
       // After a database restore, a version number can denote other leaves.
       expected_root: root ?? undefined,
-      cursor: cursor && formatCursor({ ...cursor, source: this.#source as string, version: version + 1 }),
+      cursor: position && formatCursor({ ...identity, ...position, ...versions }),
     };
-  }
-
-  #mismatchAt({ block, transactionHash, logIndex }: Log, problem: string): Mismatch {
-    const place = `block ${block.number}, transaction ${transactionHash}, log index ${logIndex}`;
-    return new Mismatch('tree_diverged', `the tree does not match the contract at ${place}: ${problem}`);
   }
 
   #progress(): FollowProgress {
     const [block, head] = [this.#nextBlock() - 1, this.#head.number];
-    return { tree: this.#tree, block, head, lag: Math.max(0, head - this.#settings.confirmations - block) };
+    const lag = Math.max(0, head - this.#settings.confirmations - block);
+    return { tree: this.#tree, block, head, lag, state: this.#complete?.state ?? 'reading' };
   }
 
   #report(): void {
@@ -530,7 +746,59 @@ class Follower {
   }
 }
 
-const reorganized = (): RpcError => new RpcError('switched to another fork during a read');
+/** The net effect of some changes. An entry without a value is deleted. */
+interface Edits {
+  readonly appends: readonly bigint[];
+  readonly updates: ReadonlyMap<number, bigint>;
+  readonly entries: ReadonlyMap<bigint, bigint | undefined>;
+}
+
+const EMPTY: Edits = { appends: [], updates: new Map(), entries: new Map() };
+
+/** Merges the changes of a tree with `size` leaves. An update of a leaf that they append becomes part of the append. */
+function merge(steps: readonly Step[], size: number): Edits {
+  const [appends, updates, entries] = [
+    [] as bigint[],
+    new Map<number, bigint>(),
+    new Map<bigint, bigint | undefined>(),
+  ];
+  for (const { leaf, index, key, value } of steps) {
+    if (key !== undefined) entries.set(key, value);
+    else if (leaf === undefined) continue;
+    else if (Number(index) < size) updates.set(Number(index), leaf);
+    else appends[Number(index) - size] = leaf;
+  }
+  return { appends, updates, entries };
+}
+
+const ROOT_CAUSES =
+  'the contract may use a hash other than Poseidon, or another kind of tree, depth or zero value; otherwise check the leaves and events of the mapping, fromBlock (--from-block), and that the node has all logs';
+
+const shortHash = (text: string): string => sha256Hex(text).slice(0, 12);
+const digestOf = ({ topics, data }: Log): string => shortHash(`${topics}${data}`);
+const placeOf = ({ block, transactionHash, logIndex }: Log): string =>
+  `block ${block.number}, transaction ${transactionHash}, log index ${logIndex}`;
+const rollbackCommand = ({ name, tree_id: treeId }: Tree, version: number): string =>
+  `zkraft trees rollback ${name ?? treeId} --to-version ${version}`;
+
+function mismatchAt(log: Log, problem: string): Mismatch {
+  const message = `the tree cannot follow the contract at ${placeOf(log)}: ${problem}`;
+  return Object.assign(new Mismatch('tree_diverged', message), { block: log.block.number });
+}
+
+function callMismatch(block: number, root: bigint): Mismatch {
+  const message = `the contract's root at block ${block} is ${root}, but its events lead to another root; ${ROOT_CAUSES}`;
+  return Object.assign(new Mismatch('tree_diverged', message), { isRoot: true });
+}
+
+const explainMissingState =
+  ({ number }: BlockId) =>
+  (error: unknown): never => {
+    if (error instanceof RpcError && error.reason === 'rejected') {
+      error.message += `; if it no longer has the state at block ${number}, lower confirmations (--confirmations) or use an archive node`;
+    }
+    throw error;
+  };
 
 /** Returns whether a follower wrote `version`, or another client only rolled back to a version that a follower wrote. */
 const isIntact = ({ version, change }: TreeVersion, cursor: Cursor): boolean =>

@@ -4,7 +4,6 @@ import { createClientWith } from './client.ts';
 import type { Client, ClientOptions } from './types.ts';
 
 export { type ExportOptions, type ExportRequest, exportCircuit, readExport } from './circuit-files.ts';
-export type { ContractEvent, SemaphoreGroup } from './contract-events.ts';
 export { type FollowOptions, type FollowProgress, followTree } from './follow.ts';
 export * from './index.ts';
 export {
@@ -18,6 +17,16 @@ export {
 } from './job.ts';
 export { JobDirectory, type JobFailure, type JobPass, type JobResult } from './job-files.ts';
 export { type RowSource, readItems, readTemplate, rowRef, type Template } from './job-rows.ts';
+export type {
+  ContractEvent,
+  MappedChange,
+  MappedEvent,
+  MappedValue,
+  Mapping,
+  MappingTools,
+  SemaphoreGroup,
+  TreeSource,
+} from './mapping.ts';
 
 /** Creates a client that also accepts paths as circuit files, and uploads files of any size in bounded memory. */
 export const createClient = (options: ClientOptions): Client => createClientWith(options, NODE_FILES);

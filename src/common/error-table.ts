@@ -189,7 +189,7 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     3,
-    'The tree cannot follow its contract: an event does not fit the tree, another client changed the tree, or a reorganization is older than the retained versions. The message says where.',
+    'The tree cannot follow its contract: the roots differ, an event does not fit the tree, the mapping fails, another client changed the tree, or a reorganization is older than the retained versions. The message says where.',
   ),
   tree_syncing: wrongState(
     'The version is an intermediate state of zkraft trees import --sync, so it has no paths and accepts no other change. Wait for the sync, repeat it if it was interrupted, or roll the tree back to its sync_base.',

@@ -120,12 +120,17 @@ export function poseidon(inputs: readonly bigint[]): bigint {
  * hashLeaf(['0x70997970C51812dc3A010C7d01b50e0d17dc79C8', 250n]); // Poseidon(address, amount)
  */
 export function hashLeaf(values: readonly (bigint | number | string)[]): bigint {
+  return poseidon(parseLeafValues(values));
+}
+
+/** Validates the argument of `hashLeaf`. */
+export function parseLeafValues(values: readonly (bigint | number | string)[]): bigint[] {
   if (!Array.isArray(values) || values.length < 1 || values.length > POSEIDON_INPUTS_MAX) {
     const message = `values must be an array of 1 to ${POSEIDON_INPUTS_MAX} field elements`;
     throw new ZkraftError('invalid_leaf', message, { field: 'values' });
   }
   const textOf = (value: unknown) => (Number.isSafeInteger(value) ? String(value) : value);
-  return poseidon(Array.from(values, (value, i) => parseElement(textOf(value), `values[${i}]`, 'invalid_leaf')));
+  return Array.from(values, (value, i) => parseElement(textOf(value), `values[${i}]`, 'invalid_leaf'));
 }
 
 /** A function that returns the Poseidon hash of each consecutive group of `arity` field elements. */

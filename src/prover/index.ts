@@ -102,6 +102,7 @@ export {
 export { type SetOptions, type SparseBuildOptions, SparseMerkleTree } from './sparse-tree.ts';
 export { allowedThreads } from './threads/thread-count.ts';
 export {
+  createLeafHash,
   EntryFile,
   type EntryFileOptions,
   type Leaf,

@@ -17,6 +17,7 @@ it('bench trees compares each timing with its reference and gives disk and memor
     /proving one leaf/,
     /proving 8 leaves/,
     /registered circuit/,
+    /following 1,024 events/,
   ].map((title) => rowsOf(report, title));
   for (const rows of [imports.slice(2), ...others]) {
     const [reference = 0, own = 0] = valuesOf(rows, 'wall_ms');

@@ -1,6 +1,10 @@
 /** Tests `zkraft trees follow` with a contract that has its own event and numbers its leaves from 1. */
 import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { LeanIMT } from '@zk-kit/lean-imt';
+import { poseidon2 } from 'poseidon-lite';
 import type { Contract } from '../../examples/chain.ts';
 import { type Client, createClient } from '../../src/client/index.ts';
 import { type TestGateway, testGateway } from '../gateway/support.ts';
@@ -10,6 +14,7 @@ import { startEgressProxy } from '../support/egress-proxy.ts';
 import { until } from '../support/polling.ts';
 import { DEPOSIT, deployPool, POOL_DEPTH } from '../support/pool-contract.ts';
 import { rpcProxy } from '../support/rpc-proxy.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 describe('zkraft trees follow', () => {
   let fixture: TestGateway;
@@ -32,7 +37,10 @@ describe('zkraft trees follow', () => {
   }
 
   it("reaches the contract's root with --event alone, and with --first-index in place of a root", async () => {
-    for (const flags of ['--root-arg root', '--first-index 1']) {
+    for (const [flags, state] of [
+      ['--root-arg root', 'matches the last event'],
+      ['--first-index 1 --root-call root()', 'caught up'],
+    ]) {
       const { code, stdout } = await zkraft(
         await command(`--rpc-url ${chain.url} --once --index-arg position ${flags}`),
       );
@@ -40,9 +48,23 @@ describe('zkraft trees follow', () => {
       assert.match(stdout, /^Block 0 of 3 \(3 blocks behind\): version 0, 0 leaves/);
       assert.match(
         stdout,
-        new RegExp(`Block 3 of 3 \\(caught up\\): version \\d, 3 leaves, root ${await pool.call('root')}\n$`),
+        new RegExp(`Block 3 of 3 \\(${state}\\): version \\d, 3 leaves, root ${await pool.call('root')}\n$`),
       );
     }
+  });
+
+  it('follows with a mapping file, which hashes its leaves, and names a file that it cannot load', async () => {
+    const file = join(temporaryDirectory('mapping'), 'pool.mjs');
+    const { tree_id: tree } = await client.createTree({ kind: 'lean' });
+    const flags = `--url ${fixture.gateway.url} --rpc-url ${chain.url} --address ${pool.address} --confirmations 0`;
+    const args = [...`trees follow ${tree} ${flags} --once --no-root-check --mapping`.split(' '), file];
+    const missing = await zkraft(args);
+    assert.deepEqual([missing.code, /--mapping \S+pool.mjs cannot be loaded/.test(missing.stderr)], [2, true]);
+    const map = '({ args }, { hashLeaf }) => [{ leaf: hashLeaf([args.commitment, args.position]) }]';
+    await writeFile(file, `export default { events: ['${DEPOSIT}'], map: ${map} };`);
+    assert.equal((await zkraft(args)).code, 0);
+    const leaves = [11, 22, 33].map((commitment, i) => poseidon2([commitment, i + 1]));
+    assert.equal((await client.getTree(tree)).root, String(new LeanIMT((a, b) => poseidon2([a, b]), leaves).root));
   });
 
   it('exits with code 3 and names the event if the roots differ', async () => {
@@ -55,11 +77,11 @@ describe('zkraft trees follow', () => {
     const proxy = await startEgressProxy();
     t.after(proxy.close);
     const node = `node.invalid:${new URL(chain.url).port}`;
-    const args = await command(`--rpc-url http://${node} --once`);
+    const args = await command(`--rpc-url http://${node} --once --no-root-check`);
     const env = { http_proxy: '', no_proxy: '', NO_PROXY: '' };
     const refused = start(args, { ...env, HTTP_PROXY: `http://user:hunter3@${proxy.address}` });
     t.after(() => refused.kill());
-    assert.match((await zkraft(args, { ...env, HTTP_PROXY: proxy.url })).stdout, /caught up.* 3 leaves/);
+    assert.match((await zkraft(args, { ...env, HTTP_PROXY: proxy.url })).stdout, /root not compared.* 3 leaves/);
     assert.deepEqual([...new Set(proxy.tunnels)], [node]);
     await until(() => refused.stderr.includes('Retrying'));
     assert.match(
@@ -79,17 +101,28 @@ describe('zkraft trees follow', () => {
     const url = await rpcProxy(t, ({ request, to }) =>
       isFailing ? Promise.reject(new Error(request.url)) : to(chain),
     );
-    const follower = start(await command('--json'), { ETH_RPC_URL: `${url}/v2/SECRETKEY` });
+    const follower = start(await command('--json --root-call root() --metrics-port 0'), {
+      ETH_RPC_URL: `${url}/v2/SECRETKEY`,
+    });
     t.after(() => follower.kill());
     await until(() => follower.stderr.includes('Warning: the RPC node responded to eth_chainId with an error: ***'));
+    const scrape = async () => {
+      const text = await (await fetch(JSON.parse(follower.stdout.split('\n')[0] as string).url)).text();
+      return ['seconds', 'blocks'].map(
+        (unit) => new RegExp(`^zkraft_follower_lag_${unit}{tree=.*} (.+)`, 'm').exec(text)?.[1],
+      );
+    };
+    const [seconds, blocks] = await scrape();
+    assert.deepEqual([Number(seconds) > 0, blocks], [true, undefined]);
     isFailing = false;
     const snapshot = await chain.rpc('evm_snapshot');
     for (const leaf of [44, 55]) {
       await pool.send('deposit', [leaf]);
       const root = await pool.call('root');
-      await until(() => new RegExp(`"lag":0,.*"root":"${root}"`).test(follower.stdout));
+      await until(() => new RegExp(`"state":"caught_up",.*"root":"${root}"`).test(follower.stdout));
       await chain.rpc('evm_revert', snapshot);
     }
+    assert.equal((await scrape())[1], '0');
     assert.equal(await follower.stop('SIGINT'), 0);
     const events = follower.stdout.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
     const rollbacks = events.filter(({ event }) => event === 'rollback');

@@ -68,13 +68,15 @@ describe('followTree', () => {
   const changes = async () =>
     (await client.treeVersions(tree, { limit: 100 })).versions.map(({ change }) => change.type).reverse();
 
-  function follow(options: object = {}, via = client): Promise<FollowProgress> {
-    const defaults = { rpcUrl: chain.url, address: pool.address, event: DEPOSIT, leafArg: 'commitment' };
+  function follow(options: Record<string, unknown> = {}, via = client): Promise<FollowProgress> {
+    const event = (options.preset ?? options.mapping) === undefined ? DEPOSIT : undefined;
+    const rootCheck = event === undefined || (options.rootArg ?? options.rootCall) !== undefined;
+    const defaults = { rpcUrl: chain.url, address: pool.address, event, leafArg: 'commitment', rootCheck };
     return followTree(via, tree, { ...defaults, confirmations: 0, once: true, pollMs: 2, ...options } as FollowOptions);
   }
 
   /** Starts a follower that runs until the end of the test. */
-  function start(t: TestContext, options: object = {}) {
+  function start(t: TestContext, options: Record<string, unknown> = {}) {
     const stop = new AbortController();
     const retries: string[] = [];
     let reached = -1;
@@ -82,8 +84,8 @@ describe('followTree', () => {
     const running = follow({
       once: false,
       signal: stop.signal,
-      onProgress: ({ block }: FollowProgress) => {
-        reached = block;
+      onProgress: ({ block, state }: FollowProgress) => {
+        if (state !== 'reading') reached = block;
       },
       onRetry: ({ message }: Error) => retries.push(message),
       ...options,
@@ -131,6 +133,7 @@ describe('followTree', () => {
       const head = await height();
       assert.deepEqual([first.tree.root, first.tree.version], [root, 2]);
       assert.deepEqual([first.block, first.head, first.lag], [head - 2, head, 0]);
+      assert.equal(first.state, 'matches_event');
       const second = await follow(CHECKED);
       assert.deepEqual([second.tree.root, second.tree.version], [String(await pool.call('root')), 4]);
       assert.equal((await follow({ ...CHECKED, confirmations: 3 })).tree.version, 4);
@@ -172,6 +175,11 @@ describe('followTree', () => {
         [{ leafArg: 'leaf' }, 'leafArg', /--leaf-arg.*commitment, position, sender, root$/],
         [{ event: 'E(uint256[] indexed commitment)' }, 'leafArg', /not indexed/],
         [{ ...ANNOUNCEMENTS, rootArg: 'leaves' }, 'rootArg', /has the type uint256\[\]/],
+        [{ rootCheck: true }, 'rootCall', /--root-call.*--no-root-check/],
+        [{ rootCall: 'root' }, 'rootCall', /must name the root's function/],
+        [{ rootCall: 'rootOf(uint256)' }, 'rootCall', /root.args/],
+        [{ rootCall: 'getLastRoot()' }, 'rootCall', /returns no root on chain 31337/],
+        [{ blockRange: 0 }, 'blockRange', /blockRange/],
         [{ firstIndex: 2 }, 'firstIndex', /0 or 1/],
         [{ preset: 'semaphore', group: 0 }, 'preset', /needs a lean tree/],
       ] as const) {
@@ -179,15 +187,15 @@ describe('followTree', () => {
       }
     });
 
-    it('infers a first index of 1 only if a root confirms it, and remembers it', async () => {
+    it('needs the first index only if the events have no root', async () => {
       await deposit([11]);
       await assert.rejects(follow({ indexArg: 'position' }), {
         code: 'tree_diverged',
-        message: /has index 1, but the tree's next index is 0; .*--first-index/,
+        message: /is for index 1, but the tree's next index is 0; .*--first-index/,
       });
       await follow({ indexArg: 'position', rootArg: 'root' });
       await deposit([22]);
-      await follow({ indexArg: 'position' });
+      assert.equal((await follow({ indexArg: 'position', firstIndex: 1, rootCall: 'root()' })).state, 'caught_up');
       assert.deepEqual(await leavesOf(), [11, 22]);
     });
 
@@ -214,9 +222,9 @@ describe('followTree', () => {
 
     it('stops at a gap, a duplicate, a leaf outside the field or a log of another layout', async () => {
       for (const [leaf, index, message] of [
-        [33, 3, /has index 3, but the tree's next index is 2; .* skips an index/],
-        [33, 1, /has index 1, but the tree's next index is 2; .* repeats an index/],
-        [R, 2, /not below the order/],
+        [33, 3, /is for index 3, but the tree's next index is 2; .* skips an index/],
+        [33, 1, /is for index 1, but the tree's next index is 2; .* repeats an index/],
+        [R, 2, /changes\[0\].leaf is not below r/],
       ] as const) {
         await reset();
         await pool.send('announce', [11, 22], 0, 0);
@@ -228,23 +236,6 @@ describe('followTree', () => {
       await reset();
       await deposit([11]);
       await assert.rejects(follow({ event: DEPOSIT.replace(' indexed', '') }), /check which of them are indexed/);
-    });
-
-    it('divides a block with many leaves, and resumes inside it', async () => {
-      tree = (await client.createTree()).tree_id;
-      await chain.rpc('evm_setBlockGasLimit', 2 ** 26);
-      await chain.rpc('evm_setAutomine', false);
-      const [from] = await chain.accounts();
-      const flood = { from, to: pool.address, data: pool.encode('flood', 34, 1_000), gas: '0x1000000' };
-      for (let i = 0; i < 2; i++) await chain.rpc('eth_sendTransaction', flood);
-      await mine(1);
-      await chain.rpc('evm_setAutomine', true);
-      const options = { event: ANNOUNCED, leafArg: 'leaves' };
-      const stop = new AbortController();
-      const onProgress = (progress: FollowProgress) => progress.tree.size > 0 && stop.abort();
-      await assert.rejects(follow({ ...options, signal: stop.signal, onProgress }), { code: 'cancelled' });
-      assert.equal((await client.getTree(tree)).size, 66_000);
-      assert.equal((await follow(options)).tree.size, 68_000);
     });
 
     it('follows a Semaphore group, and reports a wrong contract, group or first block', async () => {
@@ -262,25 +253,24 @@ describe('followTree', () => {
       await assert.rejects(follow({ ...options, address: pool.address }), /is not a Semaphore v4 contract/);
       await assert.rejects(follow({ ...options, fromBlock: await height() }), {
         code: 'tree_diverged',
-        message: /no event leads to it; check fromBlock/,
+        message: /its events lead to another root; .*fromBlock/,
       });
       const { tree: result } = await follow(options);
       assert.equal(result.root, String(await semaphore.call('getMerkleTreeRoot', 1)));
       assert.deepEqual(await leavesOf(), [33, 0, 44]);
-      await assert.rejects(follow({ ...options, group: 0 }), /follows another contract, group or event/);
+      await assert.rejects(follow({ ...options, group: 0 }), /follows another contract or group/);
     });
   });
 
   describe('the tree', () => {
-    it('continues an imported tree only from a given block, and only if the events can be checked', async () => {
+    it('continues an imported tree only from a given block', async () => {
       await deposit([11, 22]);
       const fromBlock = (await height()) + 1;
       const revert = await snapshot();
       await deposit([33]);
       await client.appendLeaves(tree, ['11', '22']);
       await assert.rejects(follow(CHECKED), { field: 'fromBlock' });
-      await assert.rejects(follow({ fromBlock }), { field: 'indexArg' });
-      await assert.rejects(follow({ ...CHECKED, fromBlock: fromBlock - 1 }), /has index 2, .* next index is 3/);
+      await assert.rejects(follow({ ...CHECKED, fromBlock: fromBlock - 1 }), /is for index 1, .* next index is 2/);
       await follow({ ...CHECKED, fromBlock });
       await revert();
       await deposit([44]);
@@ -309,7 +299,7 @@ describe('followTree', () => {
       ].map((statement, i) => `step${i} AS (${statement})`);
       let reports = 0;
       const onProgress = (progress: FollowProgress) => {
-        if (progress.lag === 0 && progress.tree.size === 2) reports++;
+        if (progress.state !== 'reading' && progress.tree.size === 2) reports++;
       };
       const stopped = assert.rejects(follow({ ...CHECKED, once: false, onProgress }), { code: 'tree_not_found' });
       await until(() => reports > 0);
@@ -327,7 +317,7 @@ describe('followTree', () => {
       await follow();
       const rpcUrl = await rpcProxy(t, ({ method, to }) => (method === 'eth_chainId' ? '0x1' : to(chain)));
       await assert.rejects(follow({ rpcUrl }), /follows chain 31337, not chain 1;/);
-      await assert.rejects(follow({ leafArg: 'root' }), /follows another contract, group or event/);
+      await assert.rejects(follow({ leafArg: 'root' }), /follows other events/);
       await client.appendLeaves(tree, [], { cursor: 'row 7' });
       await assert.rejects(follow(), /has the cursor of another program/);
     });
@@ -344,7 +334,7 @@ describe('followTree', () => {
           return init?.method === 'GET' ? response : Promise.reject(new Error('lost'));
         },
       });
-      await follow({}, flaky);
+      await follow(CHECKED, flaky);
       assert.deepEqual(await leavesOf(), [11, 22, 33, 44]);
     });
 
@@ -503,39 +493,6 @@ describe('followTree', () => {
         call.method === 'eth_getLogs' && ++calls % 4 !== 0 ? lagging(call, last) : call.to(chain),
       );
       await follow({ rpcUrl, fromBlock: last + 1 });
-      assert.deepEqual(await leavesOf(), [11, 22, 33]);
-    });
-
-    it('records a long run without events once, and reads it again if an index shows a gap', async (t) => {
-      await deposit([11]);
-      let last = await height();
-      await deposit([22]);
-      await mine(6);
-      // Mining is slow, so this node presents each block as 1,000 blocks.
-      const hex = (number: number) => `0x${number.toString(16)}`;
-      const starts: number[] = [];
-      const rpcUrl = await rpcProxy(t, async ({ method, params, to }) => {
-        if (method === 'eth_getBlockByNumber') {
-          const number = params[0] === 'latest' ? (await height()) * 1_000 : Number(params[0]);
-          return { ...(await chain.rpc<object>(method, hex(Math.floor(number / 1_000)), false)), number: hex(number) };
-        }
-        if (method !== 'eth_getLogs') return await to(chain);
-        starts.push(Number(params[0].fromBlock));
-        const query = { ...params[0], fromBlock: '0x0', toBlock: hex(last) };
-        const logs = await chain.rpc<{ blockNumber: string }[]>(method, query);
-        return logs.map((log) => ({ ...log, blockNumber: hex(Number(log.blockNumber) * 1_000) }));
-      });
-      const options = { rpcUrl, indexArg: 'position', firstIndex: 1, confirmations: SETTLED };
-      const { block } = await follow(options);
-      await mine(1);
-      starts.length = 0;
-      await follow(options);
-      assert.deepEqual(starts, [block + 1]);
-      assert.deepEqual([await leavesOf(), await changes()], [[11], ['create', 'append', 'append']]);
-      await deposit([33]);
-      last = await height();
-      await mine(1);
-      await follow(options);
       assert.deepEqual(await leavesOf(), [11, 22, 33]);
     });
 

@@ -81,6 +81,23 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'follow-call-unchecked',
+    description: "A follower reports that it has caught up although the contract's root differs.",
+    edits: [
+      { file: 'src/client/follow.ts', find: '(own ?? root) !== root) throw', replace: 'false) throw' },
+      {
+        file: 'src/client/follow.ts',
+        find: 'await this.#send(EMPTY, this.#cursor, root)',
+        replace: 'await Promise.resolve()',
+      },
+    ],
+  },
+  {
+    id: 'follow-last-event-unchecked',
+    description: 'A follower keeps a last event that its node reports differently.',
+    edits: [{ file: 'src/client/follow.ts', find: ' && digestOf(log) === cursor.digest', replace: '' }],
+  },
+  {
     id: 'follow-foreign-change',
     description: 'A follower continues a tree that another client changed.',
     edits: [{ file: 'src/client/follow.ts', find: '!isIntact(current, cursor)', replace: 'false' }],
@@ -98,9 +115,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'follow-range-unchecked',
     description: 'A follower applies a range of logs without checking that the tree is still on the chain.',
-    edits: [
-      { file: 'src/client/follow.ts', find: '[logs.at(-1)?.block, this.#tip()]', replace: '[logs.at(-1)?.block]' },
-    ],
+    edits: [{ file: 'src/client/follow.ts', find: '? [end, anchor] : [anchor]', replace: '? [end] : []' }],
   },
   {
     id: 'follow-fight',

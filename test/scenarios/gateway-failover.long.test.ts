@@ -53,7 +53,7 @@ it('a job of 500 rows has one task and one result for each row while each gatewa
           announced.push(data.task_id);
       })().catch(reject);
     });
-    const follow = `trees follow pool --rpc-url ${chain.url} --address ${pool.address} --leaf-arg commitment --confirmations 0`;
+    const follow = `trees follow pool --rpc-url ${chain.url} --address ${pool.address} --leaf-arg commitment --root-call root() --confirmations 0`;
     const follower = network.startCli('follower', [...follow.split(' '), '--event', DEPOSIT], env);
     writeFileSync(join(dir, 'items.jsonl'), ITEMS.map((item) => `${JSON.stringify(item)}\n`).join(''));
     const command = network.startCli(

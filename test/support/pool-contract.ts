@@ -7,7 +7,7 @@ export const DEPOSIT = 'event Deposit(bytes32 indexed commitment, uint32 positio
 export const ANNOUNCED = 'event Announced(uint256[] leaves, uint256 index, uint256 root);';
 export const NOTED = 'event Noted(uint256 leaf, string memo);';
 
-/** `deposit` numbers the leaves from 1. `announce`, `note` and `flood` emit events without changing the contract's tree. */
+/** `deposit` numbers the leaves from 1. `announce` and `note` emit events without changing the contract's tree. */
 const SOURCE = `// SPDX-License-Identifier: MIT
 pragma solidity ^0.8.23;
 import {PoseidonT3} from "poseidon-solidity/PoseidonT3.sol";
@@ -41,14 +41,6 @@ contract Pool {
 
     function note(uint256 leaf, bytes calldata memo) external {
         emit Noted(leaf, string(memo));
-    }
-
-    function flood(uint256 events, uint256 leavesPerEvent) external {
-        uint256[] memory leaves = new uint256[](leavesPerEvent);
-        for (uint256 i = 0; i < events; i++) {
-            leaves[0] = i + 1;
-            emit Announced(leaves, i * leavesPerEvent, 0);
-        }
     }
 }`;
 

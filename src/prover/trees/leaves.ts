@@ -13,6 +13,7 @@ import {
   openLeaves,
   openRowFile,
   parseElement,
+  parseLeafValues,
   ZkraftError,
 } from '../../common/index.ts';
 import { LaneHasher } from '../backends/wasm/index.ts';
@@ -56,11 +57,16 @@ async function* batchesOf<T>(items: Iterable<T> | AsyncIterable<T>): AsyncGenera
 
 let rowHasher: Promise<LaneHasher> | undefined;
 
+const loadRowHasher = () => (rowHasher ??= selectKernels().then(({ kernel }) => LaneHasher.create(kernel)));
+
 /** Hashes on the calling thread, with the kernels. */
-const hashRows: HashRows = async (values, arity) => {
-  rowHasher ??= selectKernels().then(({ kernel }) => LaneHasher.create(kernel));
-  return (await rowHasher).hashElements(values, arity);
-};
+const hashRows: HashRows = async (values, arity) => (await loadRowHasher()).hashElements(values, arity);
+
+/** Returns a function with the results and errors of `hashLeaf`, which uses the WebAssembly kernels and is faster. */
+export async function createLeafHash(): Promise<(values: readonly (bigint | number | string)[]) => bigint> {
+  const hasher = await loadRowHasher();
+  return (values) => hasher.hashElements(parseLeafValues(values), values.length)[0] as bigint;
+}
 
 export interface LeafFileOptions extends LeafOptions {
   /** Name of the file in error messages. Default: its path. */
