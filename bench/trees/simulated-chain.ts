@@ -70,17 +70,17 @@ export function simulatedNode(chain: { head: number; readonly events: readonly S
   };
 }
 
-/** Serves `respond` on a free loopback port. It may return a promise, and an error that it throws becomes a JSON-RPC error. */
-export async function serveNode(respond: (request: RpcRequest) => unknown) {
+/** Serves `respond` over HTTP, by default on a free loopback port. It may return a promise, and an error that it throws becomes a JSON-RPC error. */
+export async function serveNode(respond: (request: RpcRequest) => unknown, host = '127.0.0.1', port = 0) {
   const server = createServer(async (request, response) => {
     const body = await json(request)
       .then(async (call) => ({ result: await respond(call as RpcRequest) }))
       .catch(({ message }: Error) => ({ error: { code: -32_000, message } }));
     response.end(JSON.stringify({ jsonrpc: '2.0', id: 1, ...body }));
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(port, host), 'listening');
   return {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    url: `http://${host}:${(server.address() as AddressInfo).port}`,
     close: () => server.close().closeAllConnections(),
   };
 }

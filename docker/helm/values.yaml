@@ -116,6 +116,14 @@ poolDefaults:
   supplementalGroups: []
   settings: {}
 
+# Contract followers by name. Each runs `zkraft trees follow` on an existing tree, and has these values:
+#   secret:    existing Secret with the entries ZKRAFT_API_KEY and ETH_RPC_URL
+#   flags:     the command's flags, such as [--address=0x..., --from-block=6500000]
+#   mapping:   optional; the text of the file for --mapping
+#   tree:      optional; by default, the follower's name
+#   resources: optional; by default, the memory limit is 1Gi
+followers: {}
+
 monitoring:
   # The namespace of Prometheus, which the network policies admit to the metrics.
   namespace: monitoring

@@ -166,6 +166,16 @@ groups:
           summary: 'The p99 event loop lag of {{ $labels.job }} {{ $labels.instance }} exceeds 500 ms'
           description: The process may be short of CPU time or swapping.
 
+  - name: zkraft-followers
+    rules:
+      - alert: ZkraftFollowerBehind
+        expr: zkraft_follower_lag_seconds > 600 or up{job="zkraft-follower"} == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The contract follower {{ $labels.instance }} has stopped, or has not completed a new block for 10 minutes'
+          description: Its tree may be out of date. The follower's log names the cause, unless it is still reading a long history.
+
   - name: zkraft-clocks
     rules:
       - alert: ZkraftClockSkew

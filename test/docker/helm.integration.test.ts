@@ -36,6 +36,8 @@ const FULL = [
   '--set=s3.bucket=circuits,s3.secret=aws,settings.logging.level=warn,pools.gpu.settings.logging.level=debug',
   '--set=pools.gpu.drainSeconds=3600,gateway.settings.circuits.validation_memory_bytes_max=1073741824',
   '--set=gateway.settings.rate_limit.enabled=false,gateway.settings.cors.allowed_methods={GET,POST}',
+  '--set=followers.pool.secret=pool,followers.pool.flags={--address=0x11},followers.pool.mapping=export default 1',
+  '--set=followers.group.secret=group,followers.group.tree=Group,followers.group.flags={--preset=semaphore}',
 ];
 const GIB = 2 ** 30;
 
@@ -169,6 +171,20 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
     assert.ok(manifests.every(({ kind, metadata }) => kind !== 'ScaledObject' && metadata.name !== 'worker-cpu'));
   });
 
+  it('a follower gets its flags, its mapping and only its own Secret, and always reaches the gateway', async () => {
+    const [pool, group] = ['follower-pool', 'follower-group'].map((name) => named(podsOf(full), name)) as [Pod, Pod];
+    assert.match(String(pool.container.args), /^trees,follow,pool,.*--mapping=\S+\/mapping.mjs,--address=0x11$/);
+    assert.match(String(group.container.args), /^trees,follow,Group,.*=9464,--preset=semaphore$/);
+    assert.deepEqual(Object(named(full, 'ConfigMap/follower-pool')).data, { 'mapping.mjs': 'export default 1' });
+    assert.deepEqual(
+      new Set(JSON.stringify(pool.spec).match(/"secret\w+":(\{"name":)?"\w+/g)),
+      new Set(['"secretKeyRef":{"name":"pool']),
+    );
+    const closed = await render(...FULL, '--set-json=networkPolicy.clients=[{"ipBlock":{"cidr":"10.0.0.0/8"}}]');
+    const [from, to] = [pool, named(podsOf(full), 'gateway')].map(({ metadata }) => ({ labels: metadata.labels }));
+    assert.ok(isPermitted(closed, from as Endpoint, to as Endpoint, 8080));
+  });
+
   it('a restore or a recovery runs without any service or backup', () => {
     const names = (manifests: Manifest[]) => podsOf(manifests).map(({ name }) => name.replace(/-\w{8}$/, ''));
     assert.deepEqual(names(restore).sort(), ['backup-volume', 'prepare', 'restore', 'test']);
@@ -223,6 +239,7 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
       'gateway.settings.auth.mode=none': /gateway\.settings: .* auth\.mode/,
       'pools.cpu.resources.limits.memory=1Gi': /pools\.cpu\.resources\.limits\.memory/,
       'poolDefaults.backend=null': /poolDefaults.*backend/,
+      'followers.pool.flags={--once}': /followers\/pool.*secret/,
       'ingress.enabled=true': /ingress\.host is required/,
       'restore.from=../monday': /restore\/from/,
     };

@@ -9,7 +9,10 @@ import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import { inspect } from 'node:util';
 import { parse, stringify } from 'yaml';
+import { CONTRACT } from '../../bench/trees/simulated-chain.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { MAIN } from '../support/cli.ts';
 import { addVolumes, startCluster, WITHOUT_CLUSTER } from './kubelet.ts';
@@ -157,6 +160,27 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     await forward.kill();
     await sh(`echo ${await secret('api-key')} > api-key; ${documented('> master.key')}`);
     Object.assign(cluster.env, { ZKRAFT_URL: 'http://gateway.zkraft', ZKRAFT_API_KEY: await secret('api-key') });
+  });
+
+  it('a follower runs its mapping, reaches the root and serves its lag', async () => {
+    const event = { block: 1, signature: 'Added(uint256)', words: [11n], root: 11n };
+    const simulation = pathToFileURL(join(PACKAGE_ROOT, 'dist/bench/trees/simulated-chain.js'));
+    const chain = `import { serveNode, simulatedNode } from '${simulation}';
+      await serveNode(simulatedNode(${inspect({ head: 20, events: [event] }, { depth: 4 })}), '${SANDBOX_ADDRESS}', 8545);`;
+    cluster.serve([process.execPath, '--input-type=module', '--eval', chain]);
+    await sh(`zkraft trees create pool --kind lean
+      KEY=$ZKRAFT_API_KEY ETH_RPC_URL=http://${SANDBOX_ADDRESS}:8545; ${documented('follower-pool')}`);
+    const map = 'map: ({ args }) => [{ leaf: args.leaf }]';
+    writeFileSync(
+      at('pool.mjs'),
+      `export default { events: ['Added(uint256 leaf)'], root: { call: 'root()' }, ${map} };`,
+    );
+    setValues({ ...TRIAL, followers: { pool: { secret: 'follower-pool', flags: [`--address=${CONTRACT}`] } } });
+    await sh(`${UPGRADE} --set-file followers.pool.mapping=pool.mjs`);
+    await cluster.until("kubectl -n zkraft logs deployment/follower-pool | grep 'caught up.*1 leaf'");
+    await cluster.until(`curl -fsS http://followers.zkraft:9464/metrics | grep 'lag_blocks{tree="pool"} 0'`);
+    setValues(TRIAL);
+    await sh(`${UPGRADE}; kubectl -n zkraft wait --for=delete pod --selector zkraft.dev/follower`);
   });
 
   it('an invalid value or a wrong master key fails an upgrade by name, and changes no pod', async () => {

@@ -8,6 +8,7 @@ import { rootCertificates } from 'node:tls';
 import { parser } from '@prometheus-io/lezer-promql';
 import { type Metric, Registry } from 'prom-client';
 import { parse } from 'yaml';
+import { FOLLOWER_METRICS } from '../../src/cli/follow-metrics.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { createRegistry, recordCertificateExpiry, registerMetrics } from '../../src/common/metrics/index.ts';
 import { createMetrics } from '../../src/coordinator/metrics.ts';
@@ -24,6 +25,8 @@ const read = (path: string): string => readFileSync(join(PACKAGE_ROOT, DIRECTORY
 /** Labels that Prometheus adds to every scraped series. */
 const TARGET_LABELS = ['job', 'instance'];
 const SERVICES = ['coordinator', 'gateway', 'worker'];
+/** The Helm chart names each job after its component, and the Compose file has no follower. */
+const CHART_ONLY_JOB = 'zkraft-follower';
 
 interface Selected {
   readonly metric: string;
@@ -36,6 +39,7 @@ interface Selected {
 function knownSeries(): Map<string, readonly string[]> {
   const worker = createRegistry('worker');
   registerMetrics(worker, WORKER_METRICS);
+  registerMetrics(worker, FOLLOWER_METRICS);
   const gateway = createRegistry('gateway');
   createGatewayMetrics(gateway, {});
   recordCertificateExpiry(gateway, 'gateway', rootCertificates[0] as string);
@@ -169,7 +173,7 @@ describe('alert rules', () => {
       assert.ok(isProduced || isStatus, `${label}="${value}"`);
     }
     for (const { value } of values.filter((entry) => entry.label === 'job'))
-      assert.ok(jobs.some((job) => job.job_name === value));
+      assert.ok(value === CHART_ONLY_JOB || jobs.some((job) => job.job_name === value));
   });
 });
 

@@ -221,7 +221,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     }
   });
 
-  it("systemd-analyze accepts the hosts' units, also with the drop-in for root, and the worker's unit, also for a GPU", async () => {
+  it("systemd-analyze accepts the hosts' units, also with the drop-in for root, the follower's unit, and the worker's, also for a GPU", async () => {
     const verify = (units: string) => first().run(`systemd-analyze verify ${units} 2>&1`);
     await first().run(`for unit in ${UNITS.join(' ')}; do
       install -D -m 644 10.0.0.1/system.conf system/$unit.d/system.conf; cp 10.0.0.1/$unit system; done`);

@@ -48,7 +48,7 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - from:
-        - podSelector: {{ include "zkraft.components" (list "test") }}
+        - podSelector: {{ include "zkraft.components" (list "test" "follower") }}
       ports: [{ port: 8080 }]
     - ports: [{ port: 8080 }]
       {{- with .Values.networkPolicy.clients }}
