@@ -1,8 +1,9 @@
 /** File system helpers: directory creation and fsync, atomic replacement, reads and error conversion. */
 
-import { readFileSync } from 'node:fs';
+import { randomUUID } from 'node:crypto';
+import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { type FileHandle, mkdir, open, rename, rm, stat, writeFile } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { ErrorCode } from './error-table.ts';
 import { messageOf, systemCodeOf, ZkraftError } from './errors.ts';
 
@@ -65,6 +66,35 @@ export async function replaceFile(
   }
   await file.close();
   await rename(temporaryPath, path);
+}
+
+/**
+ * A private file that lasts until it is closed or the process exits. If other processes can open it through /proc, it is
+ * unlinked at once, so that it disappears even if this process is killed.
+ */
+export class TemporaryFile {
+  /** Path by which threads and child processes open the file. */
+  readonly path: string;
+  readonly descriptor: number;
+  /** Closes and removes the file. Idempotent. */
+  readonly close: () => void;
+
+  /** Creates the file. Throws file system errors unchanged. */
+  constructor(directory: string, prefix: string) {
+    const name = join(directory, prefix + randomUUID());
+    this.descriptor = openSync(name, 'wx+', 0o600);
+    const byDescriptor = `/proc/${process.pid}/fd/${this.descriptor}`;
+    this.path = existsSync(byDescriptor) ? byDescriptor : name;
+    let isOpen = true;
+    this.close = () => {
+      if (isOpen) closeSync(this.descriptor);
+      isOpen = false;
+      process.off('exit', this.close);
+      rmSync(name, { force: true });
+    };
+    if (this.path === name) process.on('exit', this.close);
+    else rmSync(name);
+  }
 }
 
 /** Returns the text of a file, or undefined if the file cannot be read. */

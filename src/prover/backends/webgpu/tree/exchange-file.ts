@@ -4,10 +4,10 @@
  *
  * For a batch of n leaves, the file holds 2n nodes of 32 bytes: the leaves, then the higher levels in ascending order.
  */
-import { randomBytes } from 'node:crypto';
-import { closeSync, existsSync, openSync, readdirSync, readSync, rmSync, statSync, writeSync } from 'node:fs';
+import { existsSync, readdirSync, readSync, rmSync, statSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { TemporaryFile } from '../../../../common/index.ts';
 import { WORDS_BYTES } from '../../wasm/index.ts';
 
 const IN_MEMORY = '/dev/shm';
@@ -18,40 +18,21 @@ const STALE_AFTER_MS = 3_600_000;
 /** Returns the offset, in nodes, of the tree level at `height` for a batch of `count` leaves. */
 export const levelAt = (count: number, height: number): number => 2 * count - (2 * count) / 2 ** height;
 
-export class ExchangeFile {
-  /** Path by which the GPU process opens the file. */
-  readonly path: string;
-  readonly #descriptor: number;
-  /** Path to delete on close, or `undefined` if the file is already unlinked. */
-  readonly #name: string | undefined;
-
+export class ExchangeFile extends TemporaryFile {
   /** Creates the file. Throws file system errors unchanged. */
   constructor() {
     const directory = existsSync(IN_MEMORY) ? IN_MEMORY : tmpdir();
     removeStaleFiles(directory);
-    const name = join(directory, `${PREFIX}${randomBytes(16).toString('hex')}`);
-    this.#descriptor = openSync(name, 'wx+', 0o600);
-    const byDescriptor = `/proc/${process.pid}/fd/${this.#descriptor}`;
-    const isReachable = existsSync(byDescriptor);
-    // If the GPU process can open the file through /proc, unlink the file now, so that the private leaves disappear
-    // even if this process is killed.
-    if (isReachable) rmSync(name);
-    this.#name = isReachable ? undefined : name;
-    this.path = isReachable ? byDescriptor : name;
+    super(directory, PREFIX);
   }
 
   /** Writes `nodes` to the file at offset `at`, which is counted in 32-byte nodes. */
   write(nodes: Uint8Array, at: number): void {
-    writeNodes(this.#descriptor, nodes, at);
+    writeNodes(this.descriptor, nodes, at);
   }
 
   read(nodes: Uint8Array, at: number): void {
-    readNodes(this.#descriptor, nodes, at);
-  }
-
-  close(): void {
-    closeSync(this.#descriptor);
-    if (this.#name !== undefined) rmSync(this.#name, { force: true });
+    readNodes(this.descriptor, nodes, at);
   }
 }
 
