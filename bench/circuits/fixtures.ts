@@ -8,7 +8,7 @@ import { generateKeyPairSync, sign } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { R, sha256, ZkraftError } from '../../src/common/index.ts';
+import { R, sha256, unpackFile, ZkraftError } from '../../src/common/index.ts';
 import { parseZkey, writeZkey } from '../../src/prover/formats/index.ts';
 import {
   builtInSource,
@@ -18,7 +18,7 @@ import {
   singlePartySetup,
 } from '../../src/prover/index.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import type { CEREMONY_CIRCUITS, CIRCUIT_NAMES } from '../options.ts';
+import type { CEREMONY_CIRCUITS, CIRCUIT_NAMES, OwnCircuit } from '../options.ts';
 import { snarkjsCli } from '../prover/snarkjs-curve.ts';
 import { type CircuitPaths, pathsIn } from './files.ts';
 import { type PinnedPackage, unpackPackage } from './npm-package.ts';
@@ -244,6 +244,13 @@ export async function deriveFiles(paths: CircuitPaths, { signal, onStage }: Fixt
       { field: 'input' },
     );
   });
+}
+
+/** Returns the paths of a circuit's plain files. The copies of packed files last until the process exits. */
+export async function unpackCircuit(own: OwnCircuit, { signal, onStage }: FixtureContext): Promise<OwnCircuit> {
+  const plain = async (kind: 'zkey' | 'wasm'): Promise<string> =>
+    (await unpackFile(own[kind], kind, { signal, onProgress: () => onStage(`unpacking the ${kind} file`) })).path;
+  return { input: own.input, wasm: await plain('wasm'), zkey: await plain('zkey') };
 }
 
 /** Returns the files of a built-in circuit, and generates them in `cacheDir` on first use. */

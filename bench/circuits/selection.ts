@@ -12,7 +12,7 @@ import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { readIntoPageCache } from '../harness/external-process.ts';
 import { type Options, ownCircuitOf } from '../options.ts';
 import { pathsIn } from './files.ts';
-import { builtInCircuit, type CircuitName, deriveFiles } from './fixtures.ts';
+import { builtInCircuit, type CircuitName, deriveFiles, unpackCircuit } from './fixtures.ts';
 
 /** Yields each circuit's files, its facts for the report, and the context for its part of the run. */
 export async function* selectedCircuits(
@@ -30,7 +30,9 @@ export async function* selectedCircuits(
     const onProgress = (fraction: number, stage: string): void =>
       partOf(context, i, sources.length).onProgress(fraction, `${circuit}: ${stage}`);
     const preparation = { signal, onStage: (stage: string) => onProgress(0, stage) };
-    const paths = isBuiltIn ? await builtInCircuit(source, cacheDir, preparation) : { ...pathsIn(workDir), ...source };
+    const paths = isBuiltIn
+      ? await builtInCircuit(source, cacheDir, preparation)
+      : { ...pathsIn(workDir), ...(await unpackCircuit(source, preparation)) };
     const zkey = openZkey(openFile(paths.zkey, 'zkey'));
     const facts = { circuit, constraints: countConstraints(zkey), zkey_bytes: zkey.file.length };
     if (!isBuiltIn) await deriveFiles(paths, preparation);

@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { CircuitInput } from '../../src/client/index.ts';
 import { createClient } from '../../src/client/node.ts';
 import { circuitFromFiles, createProver, MerkleTree } from '../../src/prover/index.ts';
-import { builtInCircuit, element, type FixtureContext } from '../circuits/fixtures.ts';
+import { builtInCircuit, element, type FixtureContext, unpackCircuit } from '../circuits/fixtures.ts';
 import { semaphorePathSignals } from '../circuits/semaphore.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';
@@ -37,7 +37,7 @@ export async function proving(options: Options<'cluster'>, context: BenchContext
   const cacheDir = options['cache-dir'] ?? join(context.dataDir, 'bench');
   const onStage = (stage: string): void => context.onProgress(0, stage);
   const { name, zkey, wasm, inputs } = await (own
-    ? ownWorkload(batch, own)
+    ? ownWorkload(batch, own, { signal, onStage })
     : semaphoreWorkload(batch, cacheDir, { signal, onStage }));
   const circuit = await circuitFromFiles({ zkey, wasm });
 
@@ -132,12 +132,13 @@ export async function semaphoreWorkload(count: number, cacheDir: string, context
  * Returns the user's circuit with the first `count` inputs of the `input` file. Rejects a file with fewer inputs,
  * because repeating an input would make proving unrealistically fast.
  */
-async function ownWorkload(count: number, { zkey, wasm, input }: OwnCircuit): Promise<Workload> {
-  const inputs = await readInputs(input);
+async function ownWorkload(count: number, own: OwnCircuit, context: FixtureContext): Promise<Workload> {
+  const inputs = await readInputs(own.input);
   if (inputs.length < count) {
     throw usage('input', `must contain a JSON array of at least ${count} inputs; add inputs or lower --batch`);
   }
-  return { name: basename(zkey, '.zkey'), zkey, wasm, inputs: inputs.slice(0, count) };
+  const { zkey, wasm } = await unpackCircuit(own, context);
+  return { name: basename(own.zkey, '.zkey'), zkey, wasm, inputs: inputs.slice(0, count) };
 }
 
 /** Reads a JSON array of inputs. Returns an empty array if the file holds anything else. */

@@ -1,6 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/uploads. */
 import Type from 'typebox';
-import { BLOB_BYTES_MAX } from '../prover/index.ts';
+import { BLOB_BYTES_MAX } from '../common/index.ts';
 import { closed, DIGEST, successResponse, UUID } from './common.ts';
 
 const id = Type.String({ pattern: UUID, description: 'the upload_id (a UUID) returned by POST /api/v1/uploads' });

@@ -6,7 +6,7 @@ import type { Circuit } from '../client/index.ts';
 import { diskFailure, plural, type ZkraftError } from '../common/index.ts';
 import type { FoldingEstimate } from '../prover/index.ts';
 import type { GatewayContext } from './gateway-calls.ts';
-import { checkNewKey, type KeyContext, runOnKey } from './key-files.ts';
+import { checkNewKey, type KeyContext, plainPath, runOnKey } from './key-files.ts';
 
 interface FoldFiles {
   readonly zkey: string;
@@ -27,11 +27,12 @@ export async function foldFile({ zkey, r1cs, out }: FoldFiles, context: KeyConte
   const { terminal, threads } = context;
   await checkNewKey(out);
   const { estimateFolding, foldKey, openFile } = await loadProver();
+  const plain = { zkey: await plainPath(zkey, 'zkey', context), r1cs: await plainPath(r1cs, 'r1cs', context) };
   // Report a missing key before the estimate.
-  openFile(zkey, 'zkey');
-  const estimate = await runOnKey({ r1cs }, context, async () => estimateFolding(r1cs, threads));
+  openFile(plain.zkey, 'zkey');
+  const estimate = await runOnKey({ r1cs }, context, async () => estimateFolding(plain.r1cs, threads));
   terminal.note(`Folding ${describeEstimate(estimate)}`);
-  await runOnKey({ zkey, r1cs }, context, (options) => foldKey({ zkey, r1cs, out: { newFile: out } }, options));
+  await runOnKey({ zkey, r1cs }, context, (options) => foldKey({ ...plain, out: { newFile: out } }, options));
   terminal.result({ success: true, out, estimated_gain: estimate.gain }, [
     `Wrote ${out}. It has the same verification key and setup status as ${zkey}.`,
   ]);
@@ -48,7 +49,9 @@ export async function registerFolded(
   register: (zkey: string) => Promise<unknown>,
 ): Promise<void> {
   const { client, terminal, signal } = context;
-  if (circuit?.files.r1cs === undefined || !(await isUnfolded(zkey, ptau))) return void (await register(zkey));
+  if (circuit?.files.r1cs === undefined) return void (await register(zkey));
+  const plain = await plainPath(zkey, 'zkey', context);
+  if (!(await isUnfolded(plain, ptau))) return void (await register(plain));
   const { circuit_id: id, circuit_version: version } = circuit;
   let advice = 'can make proofs faster';
   if (circuit.built_in) {
@@ -63,10 +66,11 @@ export async function registerFolded(
       advice = describeEstimate(estimate);
       if (estimate.isQuick) {
         terminal.note(`Folding the key, which ${advice}`);
-        const path = await runOnKey({ zkey }, context, (options) => foldKey({ zkey, r1cs, out }, options)).then(
+        const path = await runOnKey({ zkey }, context, (options) => foldKey({ zkey: plain, r1cs, out }, options)).then(
           () => out,
           // The gateway explains what is wrong with a key.
-          (error: ZkraftError) => (['zkey_invalid', 'key_refused'].includes(error.code) ? zkey : Promise.reject(error)),
+          (error: ZkraftError) =>
+            ['zkey_invalid', 'key_refused'].includes(error.code) ? plain : Promise.reject(error),
         );
         return void (await register(path));
       }
@@ -74,7 +78,7 @@ export async function registerFolded(
       await rm(directory, { recursive: true, force: true });
     }
   }
-  await register(zkey);
+  await register(plain);
   terminal.note(
     [
       `\nThe key is not folded. Folding keeps the verification key, and ${advice}. To fold the key, run:`,

@@ -1,10 +1,11 @@
-/** What the commands that turn one proving key into another have in common: `ceremony`, `setup --fold` and `set-key`. */
+/** What the commands that read a proving key have in common: `prove`, `ceremony`, `setup --fold` and `set-key`. */
 import { access, constants, lstat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
-import { type ErrorCode, messageOf, ZkraftError } from '../common/index.ts';
+import { type ErrorCode, messageOf, type PackedKind, unpackFile, ZkraftError } from '../common/index.ts';
 import type { CeremonyOptions } from '../prover/index.ts';
 import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
+import type { Progress } from './terminal.ts';
 
 export const THREADS_OPTION = {
   type: 'number',
@@ -27,6 +28,17 @@ const FILE_AT_FAULT: Partial<Record<ErrorCode, keyof KeyFiles>> = {
   circuit_too_large: 'r1cs',
   ptau_invalid: 'ptau',
 };
+
+/** Returns the path of a file's plain form. A packed file is unpacked into a copy that lasts until the command exits. */
+export async function plainPath(path: string, kind: PackedKind, { terminal, signal }: CommandContext): Promise<string> {
+  let progress: Progress | undefined;
+  const onProgress = (fraction: number): void => {
+    if (progress === undefined) terminal.note(`Unpacking ${path}`);
+    progress ??= terminal.progress('');
+    progress.update(fraction, 'unpacking');
+  };
+  return (await unpackFile(path, kind, { signal, onProgress }).finally(() => progress?.stop())).path;
+}
 
 /** Rejects unless a new file can be created at `out`. A key is never replaced, because a contribution cannot be repeated. */
 export async function checkNewKey(out: string): Promise<void> {

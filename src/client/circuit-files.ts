@@ -3,7 +3,15 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdtemp, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { declarationOf, diskFailure, makeDirectory, pickSetupStatus, ZkraftError } from '../common/index.ts';
+import {
+  declarationOf,
+  diskFailure,
+  isPackedKind,
+  makeDirectory,
+  pickSetupStatus,
+  unpackFile,
+  ZkraftError,
+} from '../common/index.ts';
 import type { Circuit } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import type { CallOptions, CircuitClient, CircuitFileName, NewCircuit } from './types.ts';
@@ -13,7 +21,12 @@ import { exactJson } from './values.ts';
 const VKEY_BYTES_MAX = 8 * 1024 * 1024;
 
 export const NODE_FILES: FileAccess = {
-  open: (file, field) => (typeof file === 'string' ? openPath(file, field) : WEB_FILES.open(file, field)),
+  async open(file, field, onProgress) {
+    if (typeof file !== 'string') return await WEB_FILES.open(file, field);
+    if (onProgress === undefined) return await openPath(file, field);
+    const { path, close } = await unpackFile(file, isPackedKind(field) ? field : undefined, { onProgress });
+    return { close, ...(await openPath(path, field)) };
+  },
   digest: (source, onProgress) => digestWith(createHash('sha256'), source, onProgress),
 };
 

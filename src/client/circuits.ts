@@ -1,5 +1,13 @@
 /** The SDK's methods for circuits: registration, versions, keys and files. */
-import { isErrorCode, readDeclarations, type VerificationKey, ZkraftError } from '../common/core.ts';
+import {
+  checkFormat,
+  FILE_HEAD_BYTES,
+  isCircuitFileKind,
+  isErrorCode,
+  readDeclarations,
+  type VerificationKey,
+  ZkraftError,
+} from '../common/core.ts';
 import type { Circuit, CircuitPage, CircuitResponse, Registration } from './api-types.ts';
 import {
   callOptions,
@@ -12,7 +20,7 @@ import {
   timeoutSignal,
   withQuery,
 } from './transport.ts';
-import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions } from './types.ts';
+import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from './types.ts';
 import { beginUpload, type FileAccess, type UploadSource, upload } from './upload.ts';
 import { exactJson } from './values.ts';
 
@@ -43,24 +51,29 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
 
   /** Uploads the given files and returns their digests by name. */
   async function uploadAll(files: Readonly<Record<string, CircuitFile | undefined>>, options: RegisterOptions) {
-    // Open all files first, so that a wrong path is reported before a long upload.
+    const reporter = (phase: RegisterProgress['phase'], step: string) => (fraction: number) => {
+      checkSignal(options);
+      options.onProgress?.({ phase, step, fraction });
+    };
     const sources = new Map<string, UploadSource>();
-    for (const [field, file] of Object.entries(files)) {
-      if (file === undefined) continue;
-      const source = await access.open(file, field);
-      if (source.bytes === 0) throw new ZkraftError('file_invalid', `the ${field} file is empty`, { field });
-      sources.set(field, source);
+    try {
+      // Open all files first, so that a wrong path or format is reported before a long upload.
+      for (const [field, file] of Object.entries(files)) {
+        if (file === undefined) continue;
+        const source = await access.open(file, field, reporter('unpacking', field));
+        sources.set(field, source);
+        if (source.bytes === 0) throw new ZkraftError('file_invalid', `the ${field} file is empty`, { field });
+        if (isCircuitFileKind(field)) checkFormat(field, await source.read(0, Math.min(source.bytes, FILE_HEAD_BYTES)));
+      }
+      const digests: Record<string, string> = {};
+      for (const [step, source] of sources) {
+        digests[step] = await access.digest(source, reporter('hashing', step));
+        await upload(transport, source, digests[step], options, reporter('uploading', step));
+      }
+      return digests;
+    } finally {
+      for (const source of sources.values()) source.close?.();
     }
-    const digests: Record<string, string> = {};
-    for (const [step, source] of sources) {
-      const reporter = (phase: 'hashing' | 'uploading') => (fraction: number) => {
-        checkSignal(options);
-        options.onProgress?.({ phase, step, fraction });
-      };
-      digests[step] = await access.digest(source, reporter('hashing'));
-      await upload(transport, source, digests[step], options, reporter('uploading'));
-    }
-    return digests;
   }
 
   /** Creates a registration and waits for its outcome. */
@@ -122,8 +135,8 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       );
     },
     async discardUpload(file, options = {}) {
-      const source = await access.open(file, 'file');
-      const digest = await access.digest(source, () => checkSignal(options));
+      const source = await access.open(file, 'file', () => checkSignal(options));
+      const digest = await access.digest(source, () => checkSignal(options)).finally(source.close);
       const { path } = await beginUpload(transport, digest, source.bytes, options);
       await transport.delete(path, 'upload_not_found', options);
     },

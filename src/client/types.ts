@@ -260,7 +260,10 @@ export interface NotificationClient {
 
 export type CircuitFileName = 'zkey' | 'wasm' | 'r1cs' | 'vkey' | 'wire_names' | 'manifest';
 
-/** The contents of a file. The client of `zkraft/client/node` also accepts a file path. */
+/**
+ * The contents of a file. The client of `zkraft/client/node` also accepts a file path. By path, a key, calculator or r1cs
+ * file can be compressed with gzip or Brotli, and a key can be any of ZK Email's chunks. The client uploads the plain file.
+ */
 export type CircuitFile = Blob | Uint8Array | string;
 
 export interface NewCircuitKey extends Omit<SetCircuitKeyBody, 'zkey' | 'ptau'> {
@@ -282,8 +285,8 @@ export interface NewCircuit extends Omit<AddCircuitBody, 'files'> {
 }
 
 export interface RegisterProgress {
-  readonly phase: 'hashing' | 'uploading' | 'validating';
-  /** The file that is being hashed or uploaded, such as `zkey`, or the stage of the validation. */
+  readonly phase: 'unpacking' | 'hashing' | 'uploading' | 'validating';
+  /** The file that is being unpacked, hashed or uploaded, such as `zkey`, or the stage of the validation. */
   readonly step: string;
   /** Completed fraction, 0 to 1. */
   readonly fraction: number;

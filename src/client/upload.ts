@@ -16,12 +16,14 @@ const HASH_CHUNK_BYTES = 1024 * 1024;
 export interface UploadSource {
   readonly bytes: number;
   read(start: number, end: number): Promise<Uint8Array>;
+  /** Removes the temporary copy of a packed file. */
+  close?(): void;
 }
 
 /** The operations on files that differ between browsers and Node.js. */
 export interface FileAccess {
-  /** Opens a file. `field` names the file in errors. */
-  open(file: CircuitFile, field: string): Promise<UploadSource>;
+  /** Opens a file. `field` names the file in errors. With `onUnpacking`, which may throw, Node.js unpacks a packed file. */
+  open(file: CircuitFile, field: string, onUnpacking?: (fraction: number) => void): Promise<UploadSource>;
   /** Returns the hexadecimal SHA-256. `onProgress` may throw to stop the computation. */
   digest(source: UploadSource, onProgress: (fraction: number) => void): Promise<string>;
 }

@@ -8,6 +8,7 @@ export * from './durations.ts';
 export * from './error-table.ts';
 export * from './errors.ts';
 export * from './field.ts';
+export * from './file-formats.ts';
 export * from './leaf-checks.ts';
 export * from './plural.ts';
 export * from './poseidon.ts';

@@ -559,6 +559,7 @@ export const ERROR_TABLE = {
     'Proving the circuit needs more memory than the prover can use. Add memory or, above the 4 GiB that WebAssembly can address, prove with the command backend (zkp.backend and zkp.command).',
   ),
   zkey_invalid: badInput('The file is not a valid BN254 Groth16 proving key.'),
+  zkey_chunks_mismatch: badInput('The chunks NAME.zkeyb to NAME.zkeyk are not all from the same proving key.'),
   zkey_curve_unsupported: badInput('The proving key is for BLS12-381. zkraft supports only BN254.'),
   r1cs_invalid: badInput(
     'The file is not a valid BN254 R1CS file, or its circuit is too large for key generation without a powers-of-tau file.',
@@ -614,9 +615,10 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     false,
     2,
-    'A circuit file or a Raft snapshot exceeds its size limit.',
+    'A circuit file or a Raft snapshot exceeds its size limit, or a compressed file expands beyond its limit.',
   ),
   file_not_found: row(400, 'NOT_FOUND', false, 2, 'A required file or directory does not exist or cannot be accessed.'),
+  file_corrupt: badInput('A compressed file, or a chunk of a proving key, is truncated or damaged. Download it again.'),
   file_invalid: badInput('An input or output path has the wrong file type, size or contents, or cannot be written.'),
 
   // Startup and operations.

@@ -17,6 +17,7 @@ export * from './leaf-text.ts';
 export type { Logger } from './logging/index.ts';
 export * from './network.ts';
 export * from './package.ts';
+export * from './packed-files.ts';
 export * from './row-file.ts';
 export * from './rows.ts';
 export * from './worker-id.ts';

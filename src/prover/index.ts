@@ -4,7 +4,16 @@
  * Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
-export { type Entry, type EntrySource, hashLeaf, SPARSE_ENTRIES_MAX } from '../common/index.ts';
+export {
+  type Entry,
+  type EntrySource,
+  hashLeaf,
+  type PackedKind,
+  SPARSE_ENTRIES_MAX,
+  type UnpackedFile,
+  type UnpackOptions,
+  unpackFile,
+} from '../common/index.ts';
 export * from './artifacts/index.ts';
 export { type ProverSettings, proveSequentially } from './backends/backend.ts';
 export { signalLabel, signalMismatch } from './backends/proof-steps.ts';

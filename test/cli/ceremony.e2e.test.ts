@@ -6,6 +6,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { gzipSync } from 'node:zlib';
 import { PACKAGE_ROOT, sha256Hex, toHex } from '../../src/common/index.ts';
 import { openZkey, readContainer, writeContainer } from '../../src/prover/formats/index.ts';
 import { contributeToKey, hermezFileFor, initCeremony, verifyCeremony } from '../../src/prover/index.ts';
@@ -94,6 +95,19 @@ describe('a ceremony', () => {
     });
     assert.match(stdout, /Folded points: checked.*\nThe key verifies, with 2 secret contributions and 1 beacon/);
     assert.deepEqual([stdout.includes(name), stderr.includes('Warning')], [true, false]);
+  });
+
+  it('beacon, verify and setup --fold read compressed files', async () => {
+    for (const name of ['0.zkey', '3.zkey', 'c.r1cs']) write(`${name}.gz`, gzipSync(read(name)));
+    const commands = [
+      'ceremony beacon 0.zkey.gz --out gz-1.zkey --hash 0x0012 --iterations-exp 10',
+      'ceremony verify 3.zkey.gz --r1cs c.r1cs.gz --ptau pot.ptau',
+      'setup --fold 3.zkey.gz --r1cs c.r1cs.gz --out gz-folded.zkey',
+    ];
+    for (const { code, stderr } of await Promise.all(commands.map((command) => run(`${command} --threads 0`)))) {
+      assert.equal(code, 0, stderr);
+    }
+    assert.deepEqual([read('gz-1.zkey'), read('gz-folded.zkey')], [read('1.zkey'), read('folded.zkey')]);
   });
 
   it("verify exits with 3 for another circuit's key", async () => {

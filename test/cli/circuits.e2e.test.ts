@@ -5,6 +5,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
+import { gzipSync } from 'node:zlib';
 import { deployed } from '../../bench/cluster/deployed.ts';
 import type { BenchContext } from '../../bench/harness/benchmark.ts';
 import { parseFlags } from '../../bench/harness/flags.ts';
@@ -12,13 +13,15 @@ import { OPTIONS } from '../../bench/options.ts';
 import { ProofCollector } from '../../src/cli/proof-collector.ts';
 import { Terminal } from '../../src/cli/terminal.ts';
 import { type Client, createClient, exportCircuit, proveRows, readExport, rowRef } from '../../src/client/node.ts';
-import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, R, sha256Hex } from '../../src/common/index.ts';
 import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prover/index.ts';
+import { areaCircuit } from '../support/area-circuit.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';
 import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
+import { writeChunks } from '../support/packed-keys.ts';
 import { closeSnarkjs, loadSnarkjs, smallPtau, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -68,6 +71,17 @@ describe('registered circuits', () => {
     const id = /Uploading the zkey file\nValidating \(registration (\S+)\)/.exec(stderr)?.[1];
     firstVersion = (await cli(`circuits registration ${id}`)).circuit_version;
     assert.ok(stdout.includes(firstVersion));
+  });
+
+  it('circuits add registers compressed chunks as the same files as the plain key', async () => {
+    const { zkey, wasm } = await areaCircuit();
+    writeChunks(zkey, join(dir, 'area.zkey'), '.gz', gzipSync);
+    writeFileSync(join(dir, 'wasm.gz'), gzipSync(wasm));
+    const { stderr } = await run('circuits add packed --zkey area.zkeyb.gz --wasm wasm.gz');
+    assert.match(stderr, /Unpacking the zkey file\nUploading the wasm file/);
+    const { files: stored } = await client.getCircuit('packed');
+    assert.deepEqual([stored.zkey.digest, stored.wasm?.digest], [sha256Hex(zkey), sha256Hex(wasm)]);
+    await client.deleteCircuit('packed');
   });
 
   it('submit --circuit saves the verification key of the requested version after the default version has changed', async () => {

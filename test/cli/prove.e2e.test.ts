@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, truncateSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { brotliCompressSync, gzipSync } from 'node:zlib';
 import { type ProofClaim, type VerificationKey, verifyGroth16Reference } from '../../src/prover/index.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { start, zkraft } from '../support/cli.ts';
@@ -42,6 +43,18 @@ describe('zkraft prove and verify', () => {
     assert.equal(run.code, 0, run.stdout + run.stderr);
     assert.equal((run.json().public_signals as string[])[0], input.root);
     await assertWrittenProof([input.root, '0']);
+  });
+
+  it('zkraft prove unpacks a compressed key and calculator', async () => {
+    const { zkey, wasm, input } = await areaCircuit();
+    const run = await zkraft(
+      files.customArgs(
+        ...['--zkey', files.file('zkey.br', brotliCompressSync(zkey)), '--wasm', files.file('wasm.gz', gzipSync(wasm))],
+        ...['--input', files.file('area.json', JSON.stringify(input))],
+      ),
+    );
+    assert.equal(run.code, 0, run.stdout + run.stderr);
+    await assertWrittenProof(['42']);
   });
 
   it('zkraft prove --wtns proves a witness from snarkjs and caches the key check in the data directory', async () => {

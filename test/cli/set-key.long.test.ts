@@ -1,8 +1,9 @@
 /** Tests the commands of a ceremony that involve a built-in circuit or a network: `set-key` and `--circuit`. */
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
+import { gzipSync } from 'node:zlib';
 import { createClient } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, sha256Hex, toHex } from '../../src/common/index.ts';
 import { contributeToKey, foldKey, initCeremony, parseZkey } from '../../src/prover/index.ts';
@@ -33,7 +34,8 @@ it('set-key folds the key of a built-in circuit, and for another circuit prints 
   await initCeremony({ r1cs, ptau: PTAU, out: initial });
   await contributeToKey({ zkey: initial, out: zkey });
   await foldKey({ zkey, r1cs, out });
-  const builtIn = await run(`circuits set-key merkle-4 --zkey m1.zkey --ptau ${PTAU}`, env);
+  writeFileSync(at('m1.zkey.gz'), gzipSync(read('m1.zkey')));
+  const builtIn = await run(`circuits set-key merkle-4 --zkey m1.zkey.gz --ptau ${PTAU}`, env);
   assert.match(builtIn.stderr, /^Folding the key/m);
   assert.deepEqual([await keyDigest('merkle-4'), readdirSync(at('tmp'))], [sha256Hex(read('m2.zkey')), []]);
 

@@ -3,12 +3,14 @@ import assert from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { gzipSync } from 'node:zlib';
 import { createClient as createWebClient } from '../../src/client/index.ts';
 import { createClient, type RegisterProgress, toCalldata } from '../../src/client/node.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const KEY = 'abcdefghijklmnopqr';
+const KEY = 'zkeyefghijklmnopqr';
+const WASM = '\0asm';
 const PART_BYTES = 4;
 const REJECTION = { code: 'zkey_invalid', message: 'the key is not a zkey' };
 
@@ -31,7 +33,7 @@ function setUp() {
     const json = JSON.parse(String(body ?? '{}'));
     bodies.push(json);
     if (resource === 'tasks') return Response.json({ task_id: 't', status: 'pending' });
-    if (resource === 'uploads') {
+    if (resource === 'uploads' && method === 'POST') {
       const parts = uploads.get(json.digest) ?? Array<string>(Math.ceil(json.bytes / PART_BYTES)).fill('');
       uploads.set(json.digest, parts);
       const missing = [...parts.keys()].filter((i) => parts[i] === '');
@@ -47,7 +49,7 @@ function setUp() {
     });
   };
   const options = { url: 'http://127.0.0.1:1', fetch };
-  const circuit = { circuit_id: 'c', zkey, wasm: Buffer.from('wasm') };
+  const circuit = { circuit_id: 'c', zkey, wasm: Buffer.from(WASM) };
   return { options, client: createClient(options), circuit, uploads, requests, bodies };
 }
 
@@ -71,7 +73,7 @@ test('the web client uploads Blobs and byte arrays, and rejects a file path', as
   const client = createWebClient(options);
   await assert.rejects(client.addCircuit(circuit), { code: 'invalid_request', message: /zkraft\/client\/node/ });
   await assert.rejects(client.addCircuit({ ...circuit, zkey: new Blob([KEY]) }), REJECTION);
-  for (const text of [KEY, 'wasm']) assert.equal(uploads.get(sha256Hex(text))?.join(''), text);
+  for (const text of [KEY, WASM]) assert.equal(uploads.get(sha256Hex(text))?.join(''), text);
 });
 
 test('the web client submits and uploads with only the Web Crypto functions of a plain HTTP page', async (t) => {
@@ -98,6 +100,24 @@ test('addCircuit rejects a missing file before any upload, and a file that chang
   const onProgress = ({ phase, step }: RegisterProgress) =>
     phase === 'uploading' && step === 'zkey' && appendFileSync(circuit.zkey, 's');
   await assert.rejects(client.addCircuit(circuit, { onProgress }), { code: 'file_invalid', message: /changed/ });
+});
+
+test('both clients name a wrong format before any upload', async () => {
+  const { options, client, circuit, requests } = setUp();
+  const [zkey, ptau] = [gzipSync(KEY), Buffer.from('<html>')];
+  const rejection = { code: 'zkey_invalid', message: /gzip -d/ };
+  await assert.rejects(createWebClient(options).addCircuit({ ...circuit, zkey }), rejection);
+  await assert.rejects(client.addCircuit({ ...circuit, ptau }), { code: 'ptau_invalid', message: /HTML/ });
+  writeFileSync(circuit.zkey, 'unknown');
+  await assert.rejects(client.addCircuit(circuit), { code: 'zkey_invalid', message: /signature/ });
+  assert.deepEqual(requests, []);
+});
+
+test('discardUpload identifies a compressed file by the digest under which it was uploaded', async () => {
+  const { client, circuit, bodies } = setUp();
+  writeFileSync(circuit.zkey, gzipSync(WASM));
+  await client.discardUpload(circuit.zkey);
+  assert.equal(bodies[0]?.digest, sha256Hex(WASM));
 });
 
 test('submitProof sends integers exactly, rejects a value that JSON would alter, and omits that value from the error', async () => {

@@ -960,6 +960,14 @@ const WORKER: readonly Mutant[] = [
   },
 ];
 
+const CLIENT: readonly Mutant[] = [
+  {
+    id: 'unpacked-bytes-unbounded',
+    description: 'A small compressed file can fill the temporary directory.',
+    edits: [{ file: 'src/common/packed-files.ts', find: 'EXPANSION_MAX * this.#packedBytes, ', replace: '' }],
+  },
+];
+
 export const BOUND_MUTANTS = [
   ...GATEWAY,
   ...VALIDATOR,
@@ -967,4 +975,5 @@ export const BOUND_MUTANTS = [
   ...COORDINATOR_PER_OWNER,
   ...COORDINATOR_PER_WORKER,
   ...WORKER,
+  ...CLIENT,
 ];

@@ -15,7 +15,7 @@ import type { CeremonyOptions, Contribution, ContributionResult, Transcript } fr
 import { warnOfPtau } from '../circom-build.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseThreads } from '../inputs.ts';
-import { checkNewKey, runOnKey, THREADS_OPTION } from '../key-files.ts';
+import { checkNewKey, plainPath, runOnKey, THREADS_OPTION } from '../key-files.ts';
 import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from '../options.ts';
 import type { CommandContext } from '../run.ts';
 import type { Progress } from '../terminal.ts';
@@ -80,9 +80,9 @@ const contribute = defineCommand(
         'The secret comes from the operating system, and is not stored',
       ),
   async (argv, context) => {
-    const { key: zkey, out, name } = argv;
+    const { out, name } = argv;
     const { contributeToKey } = await loadProver();
-    await runStep(argv, context, (options) => contributeToKey({ zkey, out: { newFile: out }, name }, options));
+    await runStep(argv, context, (zkey, options) => contributeToKey({ zkey, out: { newFile: out }, name }, options));
     context.terminal.note('Publish the hash of your contribution, and check that the final key lists it.');
   },
 );
@@ -102,7 +102,7 @@ const beacon = defineCommand(
         'Use a value that nobody knew before the last contribution, such as a block hash',
       ),
   async (argv, context) => {
-    const { key: zkey, out, name, 'iterations-exp': exponent } = argv;
+    const { out, name, 'iterations-exp': exponent } = argv;
     const hex = argv.hash.replace(/^0x/, '');
     if (!/^([\da-f]{2})+$/i.test(hex) || hex.length > 2 * BEACON_BYTES_MAX) {
       throw usageError(
@@ -115,7 +115,7 @@ const beacon = defineCommand(
       throw usageError(`--iterations-exp must be an integer ${EXPONENTS}, got ${exponent}`, 'iterations-exp');
     }
     const { applyBeacon } = await loadProver();
-    await runStep(argv, context, (options) =>
+    await runStep(argv, context, (zkey, options) =>
       applyBeacon({ zkey, out: { newFile: out }, name, hash: fromHex(hex), iterationsExp }, options),
     );
   },
@@ -133,8 +133,9 @@ const verify = defineCommand(
     const { key: zkey, ptau } = argv;
     const { terminal } = context;
     const { verifyCeremony } = await loadProver();
+    const plain = await plainPath(zkey, 'zkey', context);
     const outcome = await withOrigin(argv, context, (r1cs, options) =>
-      verifyCeremony({ zkey, r1cs, ptau }, options),
+      verifyCeremony({ zkey: plain, r1cs, ptau }, options),
     ).catch((error: ZkraftError) => (error.code === 'key_refused' ? error : Promise.reject(error)));
     if (outcome instanceof ZkraftError) {
       const { message: reason, code } = outcome;
@@ -163,7 +164,7 @@ const verify = defineCommand(
         `The key verifies, with ${plural(secrets, 'secret contribution')} and ${plural(contributions.length - secrets, 'beacon')}.`,
       ],
     );
-    warnOfPtau(terminal, { ptau_file: ptauName ?? UNRECOGNIZED_PTAU }, await ptauRemedy(zkey));
+    warnOfPtau(terminal, { ptau_file: ptauName ?? UNRECOGNIZED_PTAU }, await ptauRemedy(plain));
     if (secrets < 2) {
       const risk =
         secrets === 0
@@ -217,7 +218,9 @@ async function withOrigin<T>(
   // If both fail, the operation has the more useful error.
   recognition.catch(() => {});
   try {
-    const source = r1cs ?? (await compile(circuit as string));
+    const source = await (r1cs === undefined
+      ? compile(circuit as string)
+      : plainPath(r1cs, 'r1cs', { terminal, signal }));
     const files = { zkey, r1cs: r1cs ?? circuit, ptau };
     const result = await runOnKey(files, { terminal, signal, threads }, (options) => operation(source, options));
     progress = terminal.progress('');
@@ -237,10 +240,12 @@ async function ptauRemedy(zkey: string): Promise<string> {
 async function runStep(
   { key: zkey, out, threads }: { readonly key: string; readonly out: string; readonly threads: number | undefined },
   context: CommandContext,
-  operation: (options: CeremonyOptions) => Promise<ContributionResult>,
+  operation: (zkey: string, options: CeremonyOptions) => Promise<ContributionResult>,
 ): Promise<void> {
   await checkNewKey(out);
-  const result = await runOnKey({ zkey }, { ...context, threads: parseThreads(threads) }, operation);
+  const keyContext = { ...context, threads: parseThreads(threads) };
+  const plain = await plainPath(zkey, 'zkey', context);
+  const result = await runOnKey({ zkey }, keyContext, (options) => operation(plain, options));
   const index = result.contributions.length - 1;
   const added = result.contributions[index] as Contribution;
   context.terminal.result(

@@ -54,7 +54,7 @@ const add = gatewayCommand(
         ...stringOption('Directory that zkraft circuits export wrote'),
         conflicts: ['circom', 'zkey', 'wasm', 'sym', 'r1cs', 'public-inputs'],
       })
-      .option('zkey', stringOption('Groth16 proving key'))
+      .option('zkey', stringOption('Groth16 proving key: plain, gzip, Brotli or a chunk'))
       .option('wasm', stringOption('Witness calculator'))
       .option('sym', stringOption('Symbol file, which names the signals [default: the one beside --wasm]'))
       .option('public-inputs', stringOption('Comma-separated public inputs: declared with --main, otherwise checked'))
@@ -473,7 +473,9 @@ async function register(
     signal,
     onProgress({ phase, step, fraction, registrationId }) {
       const isValidating = phase === 'validating';
-      const title = isValidating ? `Validating (registration ${registrationId})` : `Uploading the ${step} file`;
+      const title = isValidating
+        ? `Validating (registration ${registrationId})`
+        : `${phase === 'unpacking' ? 'Unpacking' : 'Uploading'} the ${step} file`;
       if (current?.title !== title) {
         current?.progress.stop();
         terminal.note(title);

@@ -32,6 +32,7 @@ import type {
 import { type ArgsOf, defineCommand } from '../command.ts';
 import { parseIndex, parseRanges, type Range, readJson, readKey, writeJson, writeOut } from '../inputs.ts';
 import { RESTART_OPTION, reportJob } from '../job-report.ts';
+import { plainPath } from '../key-files.ts';
 import { entryFlags, leafFlags } from '../leaf-flags.ts';
 import { localArtifacts, proverConfig } from '../local-prover.ts';
 import { buildSparseTree, provableTree } from '../local-trees.ts';
@@ -72,7 +73,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('depth', stringOption('Depth [default: the smallest of 8, 16, 20, 32 that fits; sparse: 64]'))
     .option('external-hash', stringOption('Public field element that binds the proof to one context'))
     .option('circuit', stringOption('Built-in circuit to prove with --input, such as merkle-20'))
-    .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit'))
+    .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit: plain, gzip, Brotli or a chunk'))
     .option('wasm', stringOption('Witness calculator of the custom circuit (circom 2)'))
     .option('input', stringOption("JSON file of the circuit's inputs, by signal name"))
     .option('wtns', stringOption('Witness file of the custom circuit, instead of --wasm and --input'))
@@ -266,16 +267,20 @@ async function circuitProof(argv: Args, context: CommandContext): Promise<Prepar
   return { circuit, start: (prover, options) => prover.prove(circuit, input, options) };
 }
 
-async function openCustomCircuit(argv: Args, { terminal }: CommandContext): Promise<CircuitArtifacts> {
+async function openCustomCircuit(argv: Args, context: CommandContext): Promise<CircuitArtifacts> {
   const { zkey, wasm, wtns, 'allow-insecure-key': allowInsecureKey } = argv;
   for (const flag of wtns === undefined ? (['zkey', 'wasm', 'input'] as const) : (['zkey'] as const)) {
     if (argv[flag] !== undefined) continue;
     const message = `--${flag} is missing; a custom circuit needs --zkey with either --wasm and --input or --wtns, and the output of zkraft trees path needs only --path`;
     throw usageError(message, flag);
   }
-  if (allowInsecureKey) terminal.warn(INSECURE_KEY_WARNING);
+  if (allowInsecureKey) context.terminal.warn(INSECURE_KEY_WARNING);
   const { circuitFromFiles } = await import('../../prover/index.ts');
-  return await circuitFromFiles({ zkey: zkey as string, wasm, allowInsecureKey });
+  return await circuitFromFiles({
+    wasm: wasm && (await plainPath(wasm, 'wasm', context)),
+    zkey: await plainPath(zkey as string, 'zkey', context),
+    allowInsecureKey,
+  });
 }
 
 async function readInput(file: string): Promise<CircuitInput> {

@@ -149,7 +149,7 @@ export interface CircuitFromFilesOptions extends KeyPolicy {
 /**
  * Opens any circom circuit and validates the header of its key. Rejects with `file_not_found`, `file_invalid`,
  * `zkey_invalid`, `zkey_curve_unsupported` or `key_refused`. The witness calculator and the rest of the key are
- * validated when a prover first uses the circuit.
+ * validated when a prover first uses the circuit. Pass a compressed or chunked file through `unpackFile` first.
  */
 export async function circuitFromFiles(options: CircuitFromFilesOptions): Promise<CircuitArtifacts> {
   const { circuitId = 'custom', allowInsecureKey = false } = options;

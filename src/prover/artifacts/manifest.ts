@@ -4,14 +4,14 @@
  * The encoding is canonical JSON (sorted keys, no whitespace, UTF-8), so each manifest has exactly one digest. The
  * parser rejects missing, unknown and out-of-range fields, and any non-canonical encoding.
  */
-import { DIGEST_HEX, ZkraftError } from '../../common/index.ts';
+import { BLOB_BYTES_MAX, DIGEST_HEX, ZkraftError } from '../../common/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
 import { signalLengths } from '../circuits/ids.ts';
 import { SPARSE_DEPTHS } from '../trees/shape.ts';
 import type { InputSignal } from '../types.ts';
 import { signalNameHash } from '../witness/input.ts';
 import type { CircuitManifest, ManifestFile } from './types.ts';
-import { BLOB_BYTES_MAX, PRIVATE_INPUTS_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
+import { PRIVATE_INPUTS_MAX, PUBLIC_SIGNALS_MAX } from './types.ts';
 
 /** Pattern of circuit IDs. An ID has at most 63 characters, so it cannot be mistaken for a 64-character digest. */
 export const CIRCUIT_ID = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;

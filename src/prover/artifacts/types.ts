@@ -146,7 +146,5 @@ export interface LocalArtifactStore extends ArtifactStore {
   readonly blobs: LocalBlobStore;
 }
 
-/** Maximum size of a circuit file in bytes (64 GiB). */
-export const BLOB_BYTES_MAX = 2 ** 36;
 /** Maximum size of a chunk from `BlobStore.read`. */
 export const CHUNK_BYTES = 256 * 1024;

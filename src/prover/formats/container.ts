@@ -10,7 +10,7 @@
  * The reader checks every length against the input and returns views without copying. Unlike snarkjs, the reader
  * rejects duplicate sections, unknown sections and trailing bytes, which different tools could interpret differently.
  */
-import { type ErrorCode, ZkraftError } from '../../common/index.ts';
+import { describeFormat, type ErrorCode, FILE_HEAD_BYTES, ZkraftError } from '../../common/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 
 export interface ContainerFormat {
@@ -24,14 +24,6 @@ export interface ContainerFormat {
 
 const HEADER_BYTES = 12;
 const SECTION_HEADER_BYTES = 12;
-/** Descriptions of the files that users commonly confuse, keyed by each file's first four bytes. */
-const KNOWN_FILES: ReadonlyMap<string, string> = new Map([
-  ['r1cs', 'a constraint system (.r1cs)'],
-  ['wtns', 'a witness (.wtns)'],
-  ['zkey', 'a proving key (.zkey)'],
-  ['ptau', 'a powers-of-tau file (.ptau)'],
-  ['\0asm', 'a WebAssembly module (.wasm)'],
-]);
 /** Limit on the section count. No supported format has more than eleven sections. */
 const SECTIONS_MAX = 32;
 const COPY_AGAIN = 'download or generate it again';
@@ -57,7 +49,7 @@ export function locateSections(file: BinaryFile, format: ContainerFormat): Reado
   const magic = String.fromCharCode(...header.subarray(0, 4));
   if (magic !== format.magic) {
     // Do not quote unrecognized bytes: the caller may have passed a file of private inputs by mistake.
-    const actual = KNOWN_FILES.get(magic);
+    const actual = describeFormat(readRange(file, { offset: 0, length: Math.min(total, FILE_HEAD_BYTES) }));
     fail(format, actual ? `is actually ${actual}` : `does not begin with the signature "${format.magic}"`);
   }
   const version = viewOf(header).getUint32(4, true);
