@@ -44,7 +44,7 @@ const ENTRY_POINTS: readonly EntryPoint[] = [
     summary:
       "Proves and builds trees locally, in Node.js. The exports that this page omits serve zkraft's own services, and can change.",
     only: [
-      ...['createProver', 'circuitFromFiles', 'setUpCircuit', 'openDirectoryArtifacts', 'loadCircuit'],
+      ...['createProver', 'circuitFromFiles', 'unpackFile', 'setUpCircuit', 'openDirectoryArtifacts', 'loadCircuit'],
       ...['proveTransition', 'parsePublicSignals', 'pathToJson', 'hashLeaf'],
       ...['MerkleTree', 'SparseMerkleTree', 'LeafFile', 'EntryFile'],
     ],

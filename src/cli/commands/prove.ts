@@ -73,7 +73,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('depth', stringOption('Depth [default: the smallest of 8, 16, 20, 32 that fits; sparse: 64]'))
     .option('external-hash', stringOption('Public field element that binds the proof to one context'))
     .option('circuit', stringOption('Built-in circuit to prove with --input, such as merkle-20'))
-    .option('zkey', stringOption('Proving key of a custom BN254 Groth16 circuit: plain, gzip, Brotli or a chunk'))
+    .option('zkey', stringOption('Groth16 key of a custom circuit: plain, gzip, Brotli or chunk'))
     .option('wasm', stringOption('Witness calculator of the custom circuit (circom 2)'))
     .option('input', stringOption("JSON file of the circuit's inputs, by signal name"))
     .option('wtns', stringOption('Witness file of the custom circuit, instead of --wasm and --input'))
