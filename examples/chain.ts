@@ -27,14 +27,14 @@ const require = createRequire(import.meta.url);
 const GAS = `0x${(2 ** 24).toString(16)}`;
 const RECEIPT_POLL_MS = 5;
 
-/** Compiles one contract of `source` with the optimizer. Imports are resolved as npm packages. */
-export function compile(source: string, contractName: string, sourceName = 'main.sol'): CompiledContract {
+/** Compiles one contract of `source` with the optimizer. By default, imports are resolved as npm packages. */
+export function compile(source: string, contractName: string, sourceName = 'main.sol', load = read): CompiledContract {
   const settings = {
     optimizer: { enabled: true },
     outputSelection: { [sourceName]: { [contractName]: ['abi', 'evm.bytecode.object'] } },
   };
   const request = JSON.stringify({ language: 'Solidity', sources: { [sourceName]: { content: source } }, settings });
-  const output = JSON.parse(require('solc').compile(request, { import: (path: string) => ({ contents: read(path) }) }));
+  const output = JSON.parse(require('solc').compile(request, { import: (path: string) => ({ contents: load(path) }) }));
   const contract = output.contracts?.[sourceName]?.[contractName];
   if (contract !== undefined) return { abi: contract.abi, bytecode: contract.evm.bytecode.object };
   const diagnostics = (output.errors ?? []).map((error: { formattedMessage: string }) => error.formattedMessage);
