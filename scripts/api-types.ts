@@ -9,7 +9,8 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { compile, type JSONSchema } from 'json-schema-to-typescript';
-import { ELEMENT, type Variant } from '../src/api/common.ts';
+import { ELEMENT } from '../src/api/common.ts';
+import { expandVariants, type Schema } from '../src/api/json-schema.ts';
 import { merkleBody } from '../src/api/submissions.ts';
 import { PACKAGE_ROOT } from '../src/common/index.ts';
 import { DEFAULT_DEPTH, MERKLE_LEAVES_MAX } from '../src/prover/index.ts';
@@ -29,23 +30,6 @@ import type { CircuitInput, FieldElement, HexString, Metadata } from './values.t
 const DEFAULT_MERKLE_BODY = merkleBody(MERKLE_LEAVES_MAX, DEFAULT_DEPTH);
 /** Line width of doc comments, which leaves room for their indentation. */
 const COMMENT_LINE = /(.{1,104})(?: |$)/g;
-
-interface Schema {
-  readonly title?: string;
-  readonly description?: string;
-  readonly type?: string | readonly string[];
-  readonly enum?: readonly string[];
-  readonly pattern?: string;
-  readonly properties?: Readonly<Record<string, Schema>>;
-  readonly required?: readonly string[];
-  readonly items?: Schema;
-  readonly anyOf?: readonly Schema[];
-  readonly allOf?: readonly Schema[];
-  readonly not?: Schema;
-  readonly tsType?: string;
-  readonly 'x-sdk-type'?: string;
-  readonly 'x-variants'?: Readonly<Record<string, Variant>>;
-}
 
 /** Returns the text of the generated module. */
 export async function apiTypes(): Promise<string> {
@@ -79,39 +63,6 @@ function collectTitled(value: unknown, titled: Map<string, Schema>): void {
   for (const child of Object.values(value)) collectTitled(child, titled);
 }
 
-/** Splits an object with variants into the fields that they share, one schema for each variant, and their union. */
-function expandVariants(schema: Schema): Schema[] {
-  const { title, description, properties = {}, required = [], 'x-variants': byTitle } = schema;
-  if (byTitle === undefined) return [schema];
-  const fieldsOf = ({ when = {}, has = [], mayHave = [] }: Variant) => [...Object.keys(when), ...has, ...mayHave];
-  const varying = [...new Set(Object.values(byTitle).flatMap(fieldsOf))];
-  const unknown = varying.find((name) => !(name in properties));
-  if (unknown !== undefined) throw new Error(`a variant of ${title} lists ${unknown}, which is not one of its fields`);
-  const shared = {
-    title: `${title}Fields`,
-    type: 'object',
-    properties: Object.fromEntries(Object.entries(properties).filter(([name]) => !varying.includes(name))),
-    required,
-  };
-  const hasShared = Object.keys(shared.properties).length > 0;
-  const members = Object.entries(byTitle).map(([name, variant]): Schema => {
-    const narrow = (field: string): Schema => {
-      const values = variant.when?.[field];
-      if (values !== undefined) return { enum: values };
-      return required.includes(field) || fieldsOf(variant).includes(field)
-        ? (properties[field] as Schema)
-        : { not: {} };
-    };
-    const own = {
-      type: 'object',
-      properties: Object.fromEntries(varying.map((field) => [field, narrow(field)])),
-      required: [...required, ...(variant.has ?? [])],
-    };
-    return { title: name, description: variant.description, ...(hasShared ? { allOf: [shared, own] } : own) };
-  });
-  return [{ title, description, anyOf: members }, ...(hasShared ? [shared] : []), ...members];
-}
-
 /** Converts a schema for json-schema-to-typescript. Nested schemas that have a title are referred to by name. */
 function convert(schema: Schema): Schema {
   const { properties, items, anyOf, allOf } = schema;
@@ -121,7 +72,7 @@ function convert(schema: Schema): Schema {
   const nested = (child: Schema): Schema =>
     child.title === undefined ? convert(child) : { description: commentOf(child), tsType: child.title };
   const member = (child: Schema): Schema => ({ ...nested(child), description: undefined });
-  const { type, required, enum: values, const: literal } = schema as Schema & { const?: unknown };
+  const { type, required, enum: values, const: literal } = schema;
   const converted = {
     description,
     type,

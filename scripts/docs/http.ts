@@ -1,4 +1,5 @@
 /** Generates the HTTP reference from the gateway's OpenAPI document. */
+import { ERROR_TABLE, type ErrorCode } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
 import { page, table } from './page.ts';
@@ -8,7 +9,12 @@ interface Operation {
   readonly description?: string;
   readonly parameters?: readonly { name: string; in: string; description?: string; required?: boolean }[];
   readonly requestBody?: { content: Record<string, { schema: Schema }> };
-  readonly responses: Record<string, { description: string }>;
+  readonly responses: Record<string, Response>;
+}
+
+interface Response {
+  readonly description: string;
+  readonly 'x-error-codes'?: readonly ErrorCode[];
 }
 
 interface Schema {
@@ -56,12 +62,30 @@ async function openApi(): Promise<{ paths: Record<string, Record<string, Operati
   };
   const gateway = await startGateway(options);
   try {
-    return (await (await fetch(`${gateway.url}/openapi.json`)).json()) as {
-      paths: Record<string, Record<string, Operation>>;
-    };
+    return await fetchInlined(gateway.url);
   } finally {
     await gateway.close();
   }
+}
+
+/** Fetches a gateway's OpenAPI document, and replaces each reference with its target. */
+export async function fetchInlined(url: string) {
+  const text = await (await fetch(`${url}/openapi.json`)).text();
+  const { components } = JSON.parse(text);
+  const inline = (json: string): ReturnType<typeof JSON.parse> =>
+    JSON.parse(json, (_key, value) => {
+      if (value?.$ref === undefined) return value;
+      const { $ref, ...siblings } = value;
+      const [, , section, name] = $ref.split('/');
+      return { ...inline(JSON.stringify(components[section][name])), ...siblings };
+    });
+  return inline(text);
+}
+
+/** Returns the description of a response. If that only lists error codes, adds their explanations. */
+function meaningOf({ description, 'x-error-codes': codes }: Response): string {
+  if (description !== codes?.join(', ')) return description;
+  return codes.map((code) => `${code}: ${ERROR_TABLE[code].text}`).join(' ');
 }
 
 function section(path: string, method: string, operation: Operation): string[] {
@@ -87,7 +111,7 @@ function section(path: string, method: string, operation: Operation): string[] {
     ...(inputs.length === 0 ? [] : table(['input', 'in', 'required', 'meaning'], inputs)),
     ...table(
       ['status', 'meaning'],
-      Object.entries(operation.responses).map(([status, response]) => [status, response.description]),
+      Object.entries(operation.responses).map(([status, response]) => [status, meaningOf(response)]),
     ),
   ];
 }

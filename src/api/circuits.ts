@@ -86,7 +86,10 @@ const versionFields = {
   created_at: time('time at which the version was added'),
 };
 
-const file = Type.Object({ digest: Type.String({ description: 'SHA-256 of the file' }), bytes: Type.Integer() });
+const file = Type.Object(
+  { digest: Type.String({ description: 'SHA-256 of the file' }), bytes: Type.Integer() },
+  { title: 'StoredFile' },
+);
 
 const circuit = Type.Object(
   {

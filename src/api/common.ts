@@ -181,6 +181,15 @@ export const successBody = <T extends object>(request: { readonly id: string }, 
 /** Builds the error response schemas of a route under /api/v1 that can also return `codes`. */
 export const apiErrorResponses = (...codes: ErrorCode[]) => errorResponses([...new Set([...API_ERRORS, ...codes])]);
 
+/** Builds the fields of an error response. */
+export const errorFields = (code: TSchema) => ({
+  success: Type.Literal(false),
+  error: Type.String({ description: 'human-readable description of the error' }),
+  code,
+  field: Type.Optional(Type.String({ description: 'the part of the request that caused the error' })),
+  request_id: requestId,
+});
+
 /** Builds the response schemas for a list of error codes, grouped by HTTP status. */
 export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObject> {
   const byStatus: Record<number, ErrorCode[]> = {};
@@ -191,16 +200,9 @@ export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObj
   return Object.fromEntries(
     Object.entries(byStatus).map(([http, list]) => [
       http,
-      Type.Object(
-        {
-          success: Type.Literal(false),
-          error: Type.String({ description: 'human-readable description of the error' }),
-          code: Type.Enum(list, { description: 'machine-readable error code' }),
-          field: Type.Optional(Type.String({ description: 'the part of the request that caused the error' })),
-          request_id: requestId,
-        },
-        { description: list.map((code) => `${code}: ${ERROR_TABLE[code].text}`).join(' ') },
-      ),
+      Type.Object(errorFields(Type.Enum(list, { description: 'machine-readable error code' })), {
+        description: list.map((code) => `${code}: ${ERROR_TABLE[code].text}`).join(' '),
+      }),
     ]),
   );
 }

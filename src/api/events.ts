@@ -45,7 +45,8 @@ function eventOfType(type: string) {
     code: subject === 'batch' || status === 'completed' ? absent : status === 'failed' ? code : Type.Optional(code),
     metadata: submittedMetadata,
   });
-  return Type.Intersect([eventFields, Type.Object({ type: Type.Literal(type), data })]);
+  const title = `${type.replace(/(?:^|\.)(.)/g, (_, letter) => letter.toUpperCase())}Event`;
+  return Type.Intersect([eventFields, Type.Object({ type: Type.Literal(type), data })], { title });
 }
 
 /** The data of a stream's message, and the request body of a webhook. The gateway does not serialize with this schema. */
@@ -55,6 +56,6 @@ export const taskEvent = Type.Union(EVENT_TYPES.map(eventOfType), {
 });
 
 export const streamResponse = {
-  description: 'The event stream.',
-  content: { 'text/event-stream': { schema: Type.Unknown() } },
+  description: 'The event stream. The data of each event is a TaskEvent in JSON.',
+  content: { 'text/event-stream': { schema: Type.String() } },
 };

@@ -38,6 +38,7 @@ export const checksResponse = Type.Object(
     service: Type.String(),
     version: Type.String(),
     checks: Type.Record(Type.String(), Type.String(), {
+      title: 'CheckResults',
       'x-sdk-type': 'Record<string, string>',
       description: 'result of each dependency check: ok or an error code',
     }),
@@ -57,23 +58,26 @@ export const healthResponse = Type.Object(
   { title: 'Health' },
 );
 
-export const unavailableResponse = Type.Object({
-  success: Type.Literal(false),
-  error: Type.String(),
-  code: Type.Enum([
-    'database_unavailable',
-    'schema_outdated',
-    'overloaded',
-    'encryption_key_missing',
-    'encryption_key_wrong',
-    'data_corrupt',
-    'circuit_unavailable',
-    'shutting_down',
-  ]),
-  request_id: requestId,
-  // These fields are absent during shutdown, when no checks run.
-  ...Type.Partial(healthResponse).properties,
-});
+export const unavailableResponse = Type.Object(
+  {
+    success: Type.Literal(false),
+    error: Type.String(),
+    code: Type.Enum([
+      'database_unavailable',
+      'schema_outdated',
+      'overloaded',
+      'encryption_key_missing',
+      'encryption_key_wrong',
+      'data_corrupt',
+      'circuit_unavailable',
+      'shutting_down',
+    ]),
+    request_id: requestId,
+    // These fields are absent during shutdown, when no checks run.
+    ...Type.Partial(healthResponse).properties,
+  },
+  { title: 'Unavailable' },
+);
 
 export const liveResponse = Type.Object({
   status: Type.Literal('ok'),

@@ -90,7 +90,7 @@ export const listQuery = Type.Object(
   { title: 'TasksQuery', ...closed },
 );
 
-const status = Type.Enum([...TASK_STATUSES], {
+export const status = Type.Enum([...TASK_STATUSES], {
   title: 'TaskStatus',
   description: 'task status; completed, failed and cancelled are final',
 });

@@ -34,6 +34,7 @@ const optionalDigits = (description: string) => Type.Optional(digits({ descripti
 const nullable = (description: string) => Type.Unsafe<string | null>({ type: ['string', 'null'], description });
 
 const kind = Type.Enum(['fixed', 'lean', 'sparse'], {
+  title: 'TreeKind',
   description:
     'fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse matches @iden3/js-merkletree and circomlibjs',
 });
@@ -323,7 +324,7 @@ const version = {
   ),
 };
 
-export const treeResponse = (description: string) => successResponse(description, tree);
+export const treeResponse = (description: string) => successResponse(description, tree, { title: 'TreeResponse' });
 export const treesResponse = successResponse(
   'A page of trees.',
   {

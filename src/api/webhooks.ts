@@ -80,19 +80,22 @@ export const testMessage = Type.Object(
 const deliveryFields = {
   delivery_id: Type.String({ format: 'uuid', description: 'the value of the webhook-id header' }),
   webhook_id: Type.String({ format: 'uuid' }),
-  status: Type.Enum([...DELIVERY_STATUSES]),
+  status: Type.Enum([...DELIVERY_STATUSES], { title: 'DeliveryStatus' }),
   event: Type.Object(
     { type: Type.String() },
     { additionalProperties: true, 'x-sdk-type': 'TaskEvent | WebhookTest', description: 'the request body' },
   ),
   attempt_count: Type.Integer(),
   attempts: Type.Array(
-    Type.Object({
-      at: time('start of the attempt'),
-      duration_ms: Type.Integer(),
-      http_status: Type.Optional(Type.Integer()),
-      error: Type.Optional(Type.String({ description: 'the reason for a failure' })),
-    }),
+    Type.Object(
+      {
+        at: time('start of the attempt'),
+        duration_ms: Type.Integer(),
+        http_status: Type.Optional(Type.Integer()),
+        error: Type.Optional(Type.String({ description: 'the reason for a failure' })),
+      },
+      { title: 'DeliveryAttempt' },
+    ),
     { description: 'the latest 40 attempts, oldest first; an attempt without an error succeeded' },
   ),
   next_attempt_at: Type.Optional(time('earliest time of the next attempt')),
@@ -131,6 +134,7 @@ export const deliveriesQuery = Type.Object(
     cursor: pageCursor(UUID),
     status: Type.Optional(
       Type.Enum([...DELIVERY_STATUSES], {
+        title: 'DeliveryStatus',
         description: `filter by status, one of ${DELIVERY_STATUSES.join(', ')}`,
       }),
     ),
@@ -154,5 +158,6 @@ export const deliveryParams = Type.Object({
   delivery: Type.String({ pattern: UUID, description: 'a delivery_id (a UUID) from the delivery log' }),
 });
 
-export const webhookResponse = (description: string) => successResponse(description, webhookFields);
-export const deliveryResponse = successResponse('The queued delivery.', deliveryFields);
+export const webhookResponse = (description: string) =>
+  successResponse(description, webhookFields, { title: 'WebhookResponse' });
+export const deliveryResponse = successResponse('The queued delivery.', deliveryFields, { title: 'DeliveryResponse' });

@@ -35,6 +35,7 @@ const workerFields = {
   state: Type.Enum(
     ['active', 'suspect', 'dead', 'unregistered', 'ejected', 'stopping', 'drained', 'incompatible', 'quarantined'],
     {
+      title: 'WorkerState',
       description:
         'the first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its liveness',
     },
@@ -44,6 +45,7 @@ const workerFields = {
     'a sentence that explains the state, or why an active worker is idle; null while it is working',
   ),
   liveness: Type.Enum(['active', 'suspect', 'dead', 'unregistered'], {
+    title: 'WorkerLiveness',
     description:
       'an unregistered worker is not connected, but joined with a token, or is drained, quarantined or known for invalid proofs',
   }),
@@ -56,7 +58,7 @@ const workerFields = {
   used: count('occupied slots; one more than slots while the spare slot is in use'),
   proofs_last_minute: count('proofs that this leader accepted from the worker in about the last minute'),
   speed: nullable(
-    Type.Object({ circuit_id: Type.String(), ms_per_proof: Type.Number() }),
+    Type.Object({ circuit_id: Type.String(), ms_per_proof: Type.Number() }, { title: 'WorkerSpeed' }),
     "time for which one proof occupied a slot, in the worker's latest circuit; null until measured",
   ),
   drained: Type.Boolean(),

@@ -138,21 +138,9 @@ export interface Circuit {
   /** Time limit for computing one witness, if one was set. */
   timeout_ms?: number;
   files: {
-    zkey: {
-      /** SHA-256 of the file. */
-      digest: string;
-      bytes: number;
-    };
-    wasm: {
-      /** SHA-256 of the file. */
-      digest: string;
-      bytes: number;
-    };
-    r1cs?: {
-      /** SHA-256 of the file. */
-      digest: string;
-      bytes: number;
-    };
+    zkey: StoredFile;
+    wasm: StoredFile;
+    r1cs?: StoredFile;
   };
   /** The same value as circuit_version. */
   manifest_id: string;
@@ -169,6 +157,12 @@ export type CircuitStatus = 'ready' | 'suspended' | 'retired';
  * secrets needed to forge proofs.
  */
 export type TrustedSetup = 'single-party' | 'ceremony' | 'unknown';
+
+export interface StoredFile {
+  /** SHA-256 of the file. */
+  digest: string;
+  bytes: number;
+}
 
 export interface CircuitVersion {
   /** SHA-256 of the version's manifest, which lists its files. */
@@ -256,130 +250,29 @@ export type UndecidedRegistration = RegistrationFields & {
 
 /** The end of a task, a batch or an item of a batch; an event contains no proof. */
 export type TaskEvent =
-  | (EventFields & {
-      type: 'task.completed';
-      data: {
-        task_id: string;
-        status: 'completed';
-        circuit_id: string;
-        batch_id?: undefined;
-        position?: undefined;
-        code?: undefined;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    })
-  | (EventFields & {
-      type: 'task.failed';
-      data: {
-        task_id: string;
-        status: 'failed';
-        circuit_id: string;
-        batch_id?: undefined;
-        position?: undefined;
-        /** Error code of a task or item that ended without a proof. */
-        code: string;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    })
-  | (EventFields & {
-      type: 'task.cancelled';
-      data: {
-        task_id: string;
-        status: 'cancelled';
-        circuit_id: string;
-        batch_id?: undefined;
-        position?: undefined;
-        /** Error code of a task or item that ended without a proof. */
-        code?: string;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    })
-  | (EventFields & {
-      type: 'batch.completed';
-      data: {
-        task_id: string;
-        status: 'completed';
-        circuit_id: string;
-        batch_id?: undefined;
-        position?: undefined;
-        code?: undefined;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    })
-  | (EventFields & {
-      type: 'batch.failed';
-      data: {
-        task_id: string;
-        status: 'failed';
-        circuit_id: string;
-        batch_id?: undefined;
-        position?: undefined;
-        code?: undefined;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    })
-  | (EventFields & {
-      type: 'batch.cancelled';
-      data: {
-        task_id: string;
-        status: 'cancelled';
-        circuit_id: string;
-        batch_id?: undefined;
-        position?: undefined;
-        code?: undefined;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    })
-  | (EventFields & {
-      type: 'item.completed';
-      data: {
-        task_id: string;
-        status: 'completed';
-        circuit_id: string;
-        batch_id: string;
-        /** Zero-based position in the batch. */
-        position: number;
-        code?: undefined;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    })
-  | (EventFields & {
-      type: 'item.failed';
-      data: {
-        task_id: string;
-        status: 'failed';
-        circuit_id: string;
-        batch_id: string;
-        /** Zero-based position in the batch. */
-        position: number;
-        /** Error code of a task or item that ended without a proof. */
-        code: string;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    })
-  | (EventFields & {
-      type: 'item.cancelled';
-      data: {
-        task_id: string;
-        status: 'cancelled';
-        circuit_id: string;
-        batch_id: string;
-        /** Zero-based position in the batch. */
-        position: number;
-        /** Error code of a task or item that ended without a proof. */
-        code?: string;
-        /** The metadata of the submission, if it had any. */
-        metadata?: Metadata;
-      };
-    });
+  | TaskCompletedEvent
+  | TaskFailedEvent
+  | TaskCancelledEvent
+  | BatchCompletedEvent
+  | BatchFailedEvent
+  | BatchCancelledEvent
+  | ItemCompletedEvent
+  | ItemFailedEvent
+  | ItemCancelledEvent;
+
+export type TaskCompletedEvent = EventFields & {
+  type: 'task.completed';
+  data: {
+    task_id: string;
+    status: 'completed';
+    circuit_id: string;
+    batch_id?: undefined;
+    position?: undefined;
+    code?: undefined;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
 
 export interface EventFields {
   /** Opaque position in the stream; pass it as after to resume. */
@@ -387,6 +280,125 @@ export interface EventFields {
   /** Time of the event (UTC). */
   timestamp: string;
 }
+
+export type TaskFailedEvent = EventFields & {
+  type: 'task.failed';
+  data: {
+    task_id: string;
+    status: 'failed';
+    circuit_id: string;
+    batch_id?: undefined;
+    position?: undefined;
+    /** Error code of a task or item that ended without a proof. */
+    code: string;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
+
+export type TaskCancelledEvent = EventFields & {
+  type: 'task.cancelled';
+  data: {
+    task_id: string;
+    status: 'cancelled';
+    circuit_id: string;
+    batch_id?: undefined;
+    position?: undefined;
+    /** Error code of a task or item that ended without a proof. */
+    code?: string;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
+
+export type BatchCompletedEvent = EventFields & {
+  type: 'batch.completed';
+  data: {
+    task_id: string;
+    status: 'completed';
+    circuit_id: string;
+    batch_id?: undefined;
+    position?: undefined;
+    code?: undefined;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
+
+export type BatchFailedEvent = EventFields & {
+  type: 'batch.failed';
+  data: {
+    task_id: string;
+    status: 'failed';
+    circuit_id: string;
+    batch_id?: undefined;
+    position?: undefined;
+    code?: undefined;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
+
+export type BatchCancelledEvent = EventFields & {
+  type: 'batch.cancelled';
+  data: {
+    task_id: string;
+    status: 'cancelled';
+    circuit_id: string;
+    batch_id?: undefined;
+    position?: undefined;
+    code?: undefined;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
+
+export type ItemCompletedEvent = EventFields & {
+  type: 'item.completed';
+  data: {
+    task_id: string;
+    status: 'completed';
+    circuit_id: string;
+    batch_id: string;
+    /** Zero-based position in the batch. */
+    position: number;
+    code?: undefined;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
+
+export type ItemFailedEvent = EventFields & {
+  type: 'item.failed';
+  data: {
+    task_id: string;
+    status: 'failed';
+    circuit_id: string;
+    batch_id: string;
+    /** Zero-based position in the batch. */
+    position: number;
+    /** Error code of a task or item that ended without a proof. */
+    code: string;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
+
+export type ItemCancelledEvent = EventFields & {
+  type: 'item.cancelled';
+  data: {
+    task_id: string;
+    status: 'cancelled';
+    circuit_id: string;
+    batch_id: string;
+    /** Zero-based position in the batch. */
+    position: number;
+    /** Error code of a task or item that ended without a proof. */
+    code?: string;
+    /** The metadata of the submission, if it had any. */
+    metadata?: Metadata;
+  };
+};
 
 export interface NewApiKey {
   /** The owner of what is submitted with the key: 1 to 64 letters, digits, dots, underscores or hyphens. */
@@ -494,23 +506,14 @@ export interface ClusterWorker {
    * The first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its
    * liveness.
    */
-  state:
-    | 'active'
-    | 'suspect'
-    | 'dead'
-    | 'unregistered'
-    | 'ejected'
-    | 'stopping'
-    | 'drained'
-    | 'incompatible'
-    | 'quarantined';
+  state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
   reason: null | string;
   /**
    * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
    * for invalid proofs.
    */
-  liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
+  liveness: WorkerLiveness;
   host: string;
   software_version: string;
   backends: readonly string[];
@@ -525,10 +528,7 @@ export interface ClusterWorker {
   /** Proofs that this leader accepted from the worker in about the last minute. */
   proofs_last_minute: number;
   /** Time for which one proof occupied a slot, in the worker's latest circuit; null until measured. */
-  speed: null | {
-    circuit_id: string;
-    ms_per_proof: number;
-  };
+  speed: null | WorkerSpeed;
   drained: boolean;
   quarantined: boolean;
   /** Every restriction on the worker, in brief; null if it is eligible for tasks. */
@@ -541,6 +541,24 @@ export interface ClusterWorker {
   session_id: null | number;
   /** Null unless the worker joined with a token, or is connected with a client certificate. */
   certificate_expires_at: null | string;
+}
+
+/**
+ * The first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its
+ * liveness.
+ */
+export type WorkerState =
+  'active' | 'suspect' | 'dead' | 'unregistered' | 'ejected' | 'stopping' | 'drained' | 'incompatible' | 'quarantined';
+
+/**
+ * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
+ * for invalid proofs.
+ */
+export type WorkerLiveness = 'active' | 'suspect' | 'dead' | 'unregistered';
+
+export interface WorkerSpeed {
+  circuit_id: string;
+  ms_per_proof: number;
 }
 
 export interface SubmissionCountsQuery {
@@ -916,15 +934,18 @@ export interface HealthChecks {
   service: string;
   version: string;
   /** Result of each dependency check: ok or an error code. */
-  checks: Record<string, string>;
+  checks: CheckResults;
 }
+
+/** Result of each dependency check: ok or an error code. */
+export type CheckResults = Record<string, string>;
 
 export interface Health {
   status: string;
   service: string;
   version: string;
   /** Result of each dependency check: ok or an error code. */
-  checks: Record<string, string>;
+  checks: CheckResults;
   /** Whether the network can prove tasks; false if any problem is an error. */
   can_prove: boolean;
   /**
@@ -959,6 +980,34 @@ export interface Problem {
   remedy: string;
   /** The shell command to which the remedy refers. */
   command?: string;
+}
+
+export interface Unavailable {
+  success: false;
+  error: string;
+  code:
+    | 'database_unavailable'
+    | 'schema_outdated'
+    | 'overloaded'
+    | 'encryption_key_missing'
+    | 'encryption_key_wrong'
+    | 'data_corrupt'
+    | 'circuit_unavailable'
+    | 'shutting_down';
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+  status?: string;
+  service?: string;
+  version?: string;
+  /** Result of each dependency check: ok or an error code. */
+  checks?: CheckResults;
+  /** Whether the network can prove tasks; false if any problem is an error. */
+  can_prove?: boolean;
+  /**
+   * The diagnosis, errors first; without the admin scope, only errors and no_worker, with details only for
+   * the database.
+   */
+  problems?: readonly Problem[];
 }
 
 export interface ProveBody {
@@ -1442,7 +1491,7 @@ export interface NewTree {
    * fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse
    * matches @iden3/js-merkletree and circomlibjs.
    */
-  kind?: 'fixed' | 'lean' | 'sparse';
+  kind?: TreeKind;
   /**
    * Depth of a fixed tree, 1 to 32 (default 20), or of a sparse tree, 2 to 254 (default 64), whose keys must
    * differ in their low depth - 1 bits.
@@ -1466,6 +1515,12 @@ export interface NewTree {
    */
   circuit_versions?: readonly string[] | null;
 }
+
+/**
+ * fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse
+ * matches @iden3/js-merkletree and circomlibjs.
+ */
+export type TreeKind = 'fixed' | 'lean' | 'sparse';
 
 export interface ChangeEntriesBody {
   /**
@@ -1625,7 +1680,7 @@ export interface Tree {
    * fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse
    * matches @iden3/js-merkletree and circomlibjs.
    */
-  kind: 'fixed' | 'lean' | 'sparse';
+  kind: TreeKind;
   /** Tree depth; the depth of a lean tree grows with its size. */
   depth: number;
   /** Value of a removed leaf, in decimal; 0 for a lean or sparse tree. */
@@ -1916,8 +1971,11 @@ export interface DeliveriesQuery {
   /** The next_cursor value of the previous page; omit for the first page. */
   cursor?: string;
   /** Filter by status, one of pending, succeeded, failed. */
-  status?: 'pending' | 'succeeded' | 'failed';
+  status?: DeliveryStatus;
 }
+
+/** Filter by status, one of pending, succeeded, failed. */
+export type DeliveryStatus = 'pending' | 'succeeded' | 'failed';
 
 /** A page of deliveries, newest first. */
 export interface DeliveryPage {
@@ -1934,23 +1992,45 @@ export interface Delivery {
   /** The value of the webhook-id header. */
   delivery_id: string;
   webhook_id: string;
-  status: 'pending' | 'succeeded' | 'failed';
+  status: DeliveryStatus;
   /** The request body. */
   event: TaskEvent | WebhookTest;
   attempt_count: number;
   /** The latest 40 attempts, oldest first; an attempt without an error succeeded. */
-  attempts: {
-    /** Start of the attempt (UTC). */
-    at: string;
-    duration_ms: number;
-    http_status?: number;
-    /** The reason for a failure. */
-    error?: string;
-  }[];
+  attempts: readonly DeliveryAttempt[];
   /** Earliest time of the next attempt (UTC). */
   next_attempt_at?: string;
   /** Creation time (UTC). */
   created_at: string;
+}
+
+export interface DeliveryAttempt {
+  /** Start of the attempt (UTC). */
+  at: string;
+  duration_ms: number;
+  http_status?: number;
+  /** The reason for a failure. */
+  error?: string;
+}
+
+/** The queued delivery. */
+export interface DeliveryResponse {
+  success: true;
+  /** The value of the webhook-id header. */
+  delivery_id: string;
+  webhook_id: string;
+  status: DeliveryStatus;
+  /** The request body. */
+  event: TaskEvent | WebhookTest;
+  attempt_count: number;
+  /** The latest 40 attempts, oldest first; an attempt without an error succeeded. */
+  attempts: readonly DeliveryAttempt[];
+  /** Earliest time of the next attempt (UTC). */
+  next_attempt_at?: string;
+  /** Creation time (UTC). */
+  created_at: string;
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
 }
 
 /** All your webhooks, oldest first. */
@@ -2113,23 +2193,14 @@ export interface WorkerDetails {
    * The first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its
    * liveness.
    */
-  state:
-    | 'active'
-    | 'suspect'
-    | 'dead'
-    | 'unregistered'
-    | 'ejected'
-    | 'stopping'
-    | 'drained'
-    | 'incompatible'
-    | 'quarantined';
+  state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
   reason: null | string;
   /**
    * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
    * for invalid proofs.
    */
-  liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
+  liveness: WorkerLiveness;
   host: string;
   software_version: string;
   backends: readonly string[];
@@ -2144,10 +2215,7 @@ export interface WorkerDetails {
   /** Proofs that this leader accepted from the worker in about the last minute. */
   proofs_last_minute: number;
   /** Time for which one proof occupied a slot, in the worker's latest circuit; null until measured. */
-  speed: null | {
-    circuit_id: string;
-    ms_per_proof: number;
-  };
+  speed: null | WorkerSpeed;
   drained: boolean;
   quarantined: boolean;
   /** Every restriction on the worker, in brief; null if it is eligible for tasks. */

@@ -29,9 +29,10 @@ import { createGatewayMetrics, type GatewayMetrics, methodLabel } from './metric
 import { addEventRoutes } from './notifications/event-routes.ts';
 import { WebhookDispatcher } from './notifications/webhook-dispatcher.ts';
 import { addWebhookRoutes } from './notifications/webhook-routes.ts';
+import { addOpenApiRoute } from './openapi.ts';
 import { checkBind, type GatewayOptions, isPlainLoopback, withDefaults } from './options.ts';
 import { createQuotas } from './quotas.ts';
-import { addOpenApiRoute, addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
+import { addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
 import { addTaskRoutes } from './tasks/routes.ts';
 import { Transitions } from './tasks/transitions.ts';
 import { addTreeRoutes } from './trees/routes.ts';

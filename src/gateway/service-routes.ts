@@ -1,7 +1,6 @@
-/** Routes that need no authentication: `/`, `/health`, `/ready` and `/openapi.json`. */
+/** Routes that need no authentication: `/`, `/health` and `/ready`. */
 
 import { performance } from 'node:perf_hooks';
-import swagger from '@fastify/swagger';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import { errorResponses, serviceErrorResponses } from '../api/common.ts';
@@ -13,7 +12,6 @@ import { type AccessOptions, addAccessControl } from './access.ts';
 import type { Circuits } from './circuits/cache.ts';
 import { databaseProblem, diagnose, type Problem } from './diagnosis.ts';
 import type { GatewayOptions } from './options.ts';
-import { documentMetadataFilter } from './tasks/metadata.ts';
 import { sendConsole } from './web.ts';
 
 const SERVICE = 'zkraft gateway';
@@ -216,57 +214,4 @@ async function attempt<T>(check: () => Promise<T>): Promise<T | ZkraftError> {
         )
       : error;
   }
-}
-
-/** Adds `/openapi.json` (OpenAPI 3.1), generated from the schemas of all routes added after this call. */
-export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promise<void> {
-  await app.register(swagger, {
-    transform: ({ schema, url }) => ({ schema: documentMetadataFilter(schema), url }),
-    openapi: {
-      openapi: '3.1.0',
-      info: {
-        title: 'zkraft gateway',
-        version: VERSION,
-        description:
-          'Submit proving tasks and fetch Groth16 proofs over BN254. Every error response has the form ' +
-          '{success: false, error, code, field?, request_id}, even if the request is not valid HTTP.',
-        license: { name: 'MIT', identifier: 'MIT' },
-      },
-      servers: [{ url: '/' }],
-      tags: [
-        { name: 'tasks', description: 'Submit and manage proving tasks' },
-        { name: 'owners', description: 'Usage, weights and quotas' },
-        { name: 'trees', description: 'Stored Merkle trees, their versions and their paths' },
-        { name: 'circuits', description: 'Available circuits and their verification keys' },
-        { name: 'monitoring', description: 'Your identity, statistics, and the coordinators and workers' },
-        { name: 'notifications', description: 'The event stream and webhooks' },
-        { name: 'service', description: 'Service information, health and metrics' },
-      ],
-      ...(withKeys
-        ? {
-            components: { securitySchemes: { apiKey: { type: 'http' as const, scheme: 'bearer' } } },
-            security: [{ apiKey: [] }],
-          }
-        : {}),
-    },
-  });
-  let text: Buffer | undefined;
-  const schema = {
-    operationId: 'openapi',
-    summary: 'Get the OpenAPI document',
-    tags: ['service'],
-    security: [],
-    response: {
-      200: { description: 'The OpenAPI 3.1 document.', content: { 'application/json': { schema: Type.Unknown() } } },
-      ...serviceErrorResponses,
-    },
-  };
-  app.get('/openapi.json', { schema }, async (_request, reply) => {
-    // All responses share one buffer. A string would be copied for each slow reader.
-    text ??= Buffer.from(JSON.stringify(app.swagger()));
-    return reply
-      .type('application/json; charset=utf-8')
-      .header('cache-control', 'public, max-age=300')
-      .send(text as never);
-  });
 }

@@ -8,6 +8,7 @@ import { groth16 } from 'snarkjs';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
+import { runWithGeneratedClient } from '../support/generated-client.ts';
 import { findProcesses, listeningSockets } from '../support/open-ports.ts';
 import { killPostgres } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
@@ -85,6 +86,38 @@ describe('zkraft dev', () => {
       results.map((r) => r.public_signals[1]),
       ['0', '0', '42'],
     );
+  });
+
+  it('a client generated from /openapi.json creates a tree, submits, waits, cancels and reads an error', async () => {
+    const program = `
+      const tree = await ok(api.createTree({ depth: 8 }));
+      const { root } = await ok(api.appendLeaves(tree.tree_id, { leaves: ['11', '22', '33'] }));
+      const finish = async (id: string): Promise<api.TaskOrBatch> => {
+        const task = await ok(api.getTask(id, { wait: '20s' }));
+        return task.completed_at === undefined ? finish(id) : task;
+      };
+
+      const { task_id } = await ok(api.submitMerkleTask({ tree_id: tree.tree_id, leaf_index: 1, metadata: { by: 'me' } }));
+      const task = await finish(task_id);
+      // The status narrows the type, and only a completed task has public signals.
+      const signals = !('size' in task) && task.status === 'completed' && task.public_signals;
+
+      const items = Array.from({ length: 200 }, (_, i) => ({ leaf_index: 0, external_hash: String(i) }));
+      const batch = await ok(api.submitMerkleTask({ tree_id: tree.tree_id, items }));
+      await ok(api.cancelTask(batch.task_id));
+      const { status } = await finish(batch.task_id);
+
+      const { tasks } = await ok(api.listTasks({ metadata: { 'metadata.by': 'me' } }));
+      const late = await api.cancelTask(task_id);
+      const error = late.status === 409 && [late.data.code, late.data.status];
+      console.log(JSON.stringify({ root, signals, status, task_id, listed: tasks.map((one) => one.task_id), error }));`;
+    const { root, task_id, ...seen } = JSON.parse(await runWithGeneratedClient(network.gatewayUrl, program));
+    assert.deepEqual(seen, {
+      signals: [root, '0'],
+      status: 'cancelled',
+      listed: [task_id],
+      error: ['task_ended', 'completed'],
+    });
   });
 
   it('the gateway echoes the request ID of a submission', async () => {

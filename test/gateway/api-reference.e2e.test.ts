@@ -37,6 +37,11 @@ test('/docs sends authenticated requests, with no errors and no other origin', {
         /"task_id"/,
         'the example is rejected',
       );
+
+      const list = page.locator('#operations-tasks-listTasks');
+      await list.locator('.opblock-summary-control').click();
+      await list.locator('.execute').click();
+      assert.match(await list.locator('.live-responses-table').innerText(), /"task_id"/, 'the default filter matches');
       assert.deepEqual(problems, []);
       await browser.close();
     },

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { after, before, describe, test } from 'node:test';
+import { fetchInlined } from '../../scripts/docs/http.ts';
 import { ERROR_TABLE, isErrorCode } from '../../src/common/index.ts';
 import { MALFORMED, request } from './malformed.ts';
 import { get, HOUR_MS, parseRaw, raw, submit, type TestGateway, testGateway, withGateway } from './support.ts';
@@ -25,7 +26,7 @@ describe('malformed requests', () => {
   before(async () => {
     fixture = await testGateway({ 'server.read_timeout': HOUR_MS });
     shortTimeout = await testGateway({ 'server.read_timeout': 300 });
-    openapi = (await get(fixture.gateway.url, '/openapi.json')).json;
+    openapi = await fetchInlined(fixture.gateway.url);
   });
   after(() => Promise.all([fixture.gateway.close(), shortTimeout.gateway.close()]));
 
@@ -50,7 +51,7 @@ describe('malformed requests', () => {
       assert.equal(live.status, 200, 'the gateway must still respond');
       const documented = openapi.paths[routeOf(pieces)?.path ?? '']?.[routeOf(pieces)?.method ?? ''];
       if (documented && !ROUTER_CODES.has(code)) {
-        const codes = documented.responses[response.status]?.content['application/json'].schema.properties.code.enum;
+        const codes = documented.responses[response.status]?.['x-error-codes'];
         assert.ok(codes?.includes(code), `${code} must be documented for ${routeOf(pieces)?.path}`);
       }
     });

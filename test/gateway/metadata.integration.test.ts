@@ -114,8 +114,6 @@ test('invalid metadata is rejected with its field and without its value, in a bo
     ])
       assert.equal((await get(url, `/api/v1/${list}?${query}`)).status, 400, query);
     assert.deepEqual((await get(url, `/api/v1/${list}?metadata.__proto__=a`)).json[list], []);
-    const { parameters } = (await get(url, '/openapi.json')).json.paths[`/api/v1/${list}`].get;
-    assert.equal(parameters.at(-1).name, 'metadata.KEY');
   }
 });
 

@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import { Writable } from 'node:stream';
 import { after, before, describe, test } from 'node:test';
 import pino from 'pino';
+import { fetchInlined } from '../../scripts/docs/http.ts';
 import { ERROR_TABLE, isErrorCode, sha256Hex, VERSION, ZkraftError } from '../../src/common/index.ts';
 import { HealthChecks } from '../../src/gateway/service-routes.ts';
 import {
@@ -310,7 +311,7 @@ const operation = {
         '^[1-5]\\d\\d$': {
           type: 'object',
           required: ['description'],
-          properties: { description: text, content, headers: { type: 'object' } },
+          properties: { description: text, content, headers: { type: 'object' }, 'x-error-codes': { type: 'array' } },
           additionalProperties: false,
         },
       },
@@ -437,9 +438,12 @@ describe('the OpenAPI document', () => {
   let fixture: TestGateway;
   // biome-ignore lint/suspicious/noExplicitAny: the OpenAPI document is untyped JSON
   let document: any;
+  /** The document as served. `document` has the targets in place of the references. */
+  let served: typeof document;
   before(async () => {
     fixture = await testGateway();
-    document = (await get(fixture.gateway.url, '/openapi.json')).json;
+    served = (await get(fixture.gateway.url, '/openapi.json')).json;
+    document = await fetchInlined(fixture.gateway.url);
   });
   after(() => fixture.gateway.close());
 
@@ -459,8 +463,8 @@ describe('the OpenAPI document', () => {
     const ajv = new Ajv({
       strict: true,
       strictTypes: false,
-      keywords: ['x-error-code', 'x-sdk-type', 'x-variants'],
-      formats: { uuid: true, 'date-time': true },
+      keywords: ['x-error-code', 'discriminator'],
+      formats: { uuid: true, 'date-time': true, binary: true },
     });
     let compiled = 0;
     const walk = (value: unknown): void => {
@@ -474,6 +478,51 @@ describe('the OpenAPI document', () => {
     };
     walk(document.paths);
     assert.ok(compiled > 30);
+  });
+
+  test('the OpenAPI document is below 300 KB, and defines each named schema once', async () => {
+    const text = await (await fetch(`${fixture.gateway.url}/openapi.json`)).text();
+    assert.ok(Buffer.byteLength(text) < 300_000, `${Buffer.byteLength(text)} bytes`);
+    assert.doesNotMatch(JSON.stringify([served.paths, served.components]), /"title":/);
+    assert.doesNotMatch(JSON.stringify(served.paths), /"properties":/);
+    const body = (path: string) => served.paths[path].post.responses[202].content['application/json'].schema;
+    for (const kind of ['merkle', 'prove', 'transition'])
+      assert.deepEqual(body(`/api/v1/tasks/${kind}`), { $ref: '#/components/schemas/SubmitResponse' });
+  });
+
+  test('each value of a discriminator selects the one variant that allows it', () => {
+    const { TaskOrBatch, BatchResult, LookupResult, Registration, TaskEvent, TransitionLink, TreeChange } =
+      served.components.schemas;
+    const [batch, task] = TaskOrBatch.anyOf;
+    assert.equal(batch.$ref, '#/components/schemas/Batch');
+    for (const union of [task, BatchResult, LookupResult, Registration, TaskEvent, TransitionLink, TreeChange]) {
+      const { propertyName, mapping } = union.discriminator;
+      const allowed = union.oneOf.flatMap(({ $ref }: { $ref: string }) => {
+        const variant = served.components.schemas[$ref.replace('#/components/schemas/', '')];
+        const { properties, required } = variant.allOf?.[1] ?? variant;
+        assert.ok(required.includes(propertyName), $ref);
+        return properties[propertyName].enum.map((value: string) => [value, $ref]);
+      });
+      assert.deepEqual(Object.entries(mapping), allowed);
+    }
+  });
+
+  test('the OpenAPI document avoids what openapi-python-client cannot generate', () => {
+    const { schemas } = served.components;
+    // That generator names the class of an inline schema after its parent and its field.
+    const names = new Set(Object.keys(schemas).map((name) => name.toLowerCase()));
+    for (const [name, schema] of Object.entries<typeof document>(schemas)) {
+      for (const [field, { type, enum: values }] of Object.entries<typeof document>(
+        (schema.allOf?.[1] ?? schema).properties ?? {},
+      )) {
+        const derived = (name + field.replaceAll('_', '')).toLowerCase();
+        if (type === 'object' || values) assert.ok(!names.has(derived), `${name}.${field} needs a title`);
+      }
+    }
+    for (const { name, op } of operations()) {
+      for (const [type, { schema }] of Object.entries<typeof document>(op.requestBody?.content ?? {}))
+        assert.ok(type === 'application/json' || schema.format === 'binary', `${type} body of ${name}`);
+    }
   });
 
   test('the OpenAPI document lists every gateway route in ROUTES and no others, with unique operation IDs', () => {
@@ -535,11 +584,12 @@ describe('the OpenAPI document', () => {
       // biome-ignore lint/suspicious/noExplicitAny: the OpenAPI document is untyped JSON
       for (const [status, response] of Object.entries<any>(op.responses)) {
         if (Number(status) < 400) continue;
-        const codes: string[] = response.content['application/json'].schema.properties.code.enum;
+        const codes: string[] = response['x-error-codes'];
+        assert.ok(codes.length > 0, `${status} of ${name}`);
         for (const code of codes) {
           assert.ok(isErrorCode(code), `${code} of ${name}`);
           assert.equal(ERROR_TABLE[code].http, Number(status), `${code} of ${name}`);
-          assert.ok(response.description.includes(ERROR_TABLE[code].text));
+          assert.ok(response.description.includes(code));
         }
       }
       for (const status of ['400', '401', '429', '500', '503'])

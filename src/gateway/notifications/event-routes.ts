@@ -102,7 +102,9 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
       socket.once('close', () => body.destroy());
       if (socket.destroyed) body.destroy();
       // X-Accel-Buffering stops nginx from buffering the response.
-      reply.headers({ 'content-type': 'text/event-stream', 'x-accel-buffering': 'no', connection: 'close' }).send(body);
+      reply
+        .headers({ 'content-type': 'text/event-stream', 'x-accel-buffering': 'no', connection: 'close' })
+        .send(body as never);
       // The pipeline fails only if the client disconnects.
       await pipeline(messages(request, start, query.types?.split(',') ?? EVENT_TYPES, wakeup), body).catch(() => {});
       return reply;

@@ -39,6 +39,15 @@ export function documentMetadataFilter(schema: FastifySchema): FastifySchema {
   const query = schema?.querystring as TObject | undefined;
   const { metadata, ...others } = query?.properties ?? {};
   if (metadata === undefined) return schema;
-  const filter = { type: 'string', description: Reflect.get(metadata, 'description') };
-  return { ...schema, querystring: { ...query, properties: { ...others, [`${PREFIX}KEY`]: filter } } };
+  // OpenAPI sends each entry of an object in the query as a parameter of its own.
+  const filter = {
+    title: 'MetadataFilter',
+    type: 'object',
+    propertyNames: { pattern: '^metadata\\.' },
+    additionalProperties: { type: 'string' },
+    description: Reflect.get(metadata, 'description'),
+    // Without an example, Swagger UI would send entries of its own invention.
+    examples: [{}],
+  };
+  return { ...schema, querystring: { ...query, properties: { ...others, metadata: filter } } };
 }
