@@ -66,7 +66,9 @@ export async function appendHistory(count: number, depth: number, signal: AbortS
       const pairs = nodes.flatMap((node, i) =>
         Math.floor(i / width) % 2 === 1 ? [nodes[i - (i % width) - 1], node] : [node, zeros[height]],
       );
-      nodes = unpackElements(await hasher.hashWords(packElements(pairs as bigint[]), 2), 'nodes');
+      // The hasher's elements are little-endian. Reversing both the list and its bytes converts them.
+      const hashes = await hasher.hashWords(packElements((pairs as bigint[]).reverse()).reverse(), 2);
+      nodes = unpackElements(hashes.reverse(), 'nodes').reverse();
     }
   } finally {
     await hasher.close();
