@@ -8,13 +8,13 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { merkleInput } from '../../src/prover/circuits/merkle/index.ts';
 import {
+  type CircuitArtifacts,
   type CircuitInput,
   createProver,
   loadCircuit,
   MerkleTree,
   openDirectoryArtifacts,
   type ProofClaim,
-  type StoredCircuit,
   setUpCircuit,
   type VerificationKey,
   type WireMap,
@@ -68,7 +68,7 @@ export async function prepareCircuitFiles(
     inputs: await inputsOf(depth),
   };
   await writeFile(zkeyPath(directory), await artifacts.blobs.get(pinned.manifest.files.zkey.digest));
-  await writeFile(join(directory, WASM), circuit.wasm);
+  await writeFile(join(directory, WASM), circuit.wasm as Uint8Array);
   await writeFile(join(directory, METADATA), JSON.stringify(metadata));
 }
 
@@ -128,7 +128,7 @@ export async function readZkey(directory: string): Promise<Uint8Array> {
 }
 
 export interface BenchCircuit {
-  readonly circuit: StoredCircuit;
+  readonly circuit: CircuitArtifacts & { readonly wasm: Uint8Array };
   /** Returns the input for a run, cycling through the stored inputs. */
   inputFor(run: number): CircuitInput;
 }

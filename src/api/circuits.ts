@@ -137,13 +137,16 @@ const circuit = Type.Object(
       Type.Object({
         position: Type.Integer(),
         name: Type.String(),
-        bound: Type.Boolean({ description: 'whether the coordinator checks this signal against the submitted input' }),
+        bound: Type.Boolean({
+          description:
+            'whether the coordinator checks this signal against the submitted input; a witness binds every signal',
+        }),
       }),
     ),
     constraints: Type.Integer(),
-    calculator_rewrite: Type.Enum(['applied', 'unrecognized', 'off'], {
+    calculator_rewrite: Type.Enum(['applied', 'unrecognized', 'off', 'none'], {
       description:
-        "whether zkraft's field routines replaced those of the witness calculator when the circuit was registered; off means that zkp.rewrite_calculators was false on the gateway. Each worker follows its own value of that setting",
+        "whether zkraft's field routines replaced those of the witness calculator when the circuit was registered; off means that zkp.rewrite_calculators was false on the gateway, and none that the circuit has no calculator. Each worker follows its own value of that setting",
     }),
     cost: Type.Object({
       measured: Type.Boolean({
@@ -157,7 +160,10 @@ const circuit = Type.Object(
       witness_bytes: Type.Number({ description: 'the part of proof_bytes that the witness calculator uses' }),
     }),
     timeout_ms: Type.Optional(Type.Integer({ description: 'time limit for computing one witness, if one was set' })),
-    files: Type.Object({ zkey: file, wasm: file, r1cs: Type.Optional(file) }),
+    files: Type.Object(
+      { zkey: file, wasm: Type.Optional(file), r1cs: Type.Optional(file) },
+      { description: 'the files of the version; without wasm, it takes only witnesses' },
+    ),
     manifest_id: Type.String({ description: 'the same value as circuit_version' }),
     verification_key_url: Type.String(),
     versions: Type.Array(Type.Object(versionFields, { title: 'CircuitVersion' }), {
@@ -220,11 +226,15 @@ export const addBody = Type.Object(
     files: Type.Object(
       {
         zkey: upload('proving key'),
-        wasm: upload('witness calculator'),
+        wasm: Type.Optional(upload('witness calculator')),
         r1cs: Type.Optional(upload('constraint system')),
         ptau: Type.Optional(upload('powers-of-tau file')),
       },
-      { ...closed, description: 'the digests of complete uploads: zkey, wasm, and optionally r1cs and ptau' },
+      {
+        ...closed,
+        description:
+          'the digests of complete uploads: zkey, and optionally wasm, r1cs and ptau; without wasm, the circuit takes only witnesses',
+      },
     ),
     signal_declarations: Type.Optional(
       Type.Array(signalName, {
@@ -249,6 +259,13 @@ export const addBody = Type.Object(
             "a satisfiable input in circom's JSON format, which names the inputs, and with which time and memory are measured",
         },
       ),
+    ),
+    sample_witness: Type.Optional(
+      Type.String({
+        contentEncoding: 'base64',
+        description:
+          'for a circuit without wasm, a valid .wtns file in base64, with which time and memory are measured',
+      }),
     ),
     stage,
     timeout: Type.Optional(

@@ -232,6 +232,13 @@ export const proveBody = Type.Object(
         description: `1 to ${BATCH_SIZE_MAX} inputs to prove as a batch, instead of input; results follow this order`,
       }),
     ),
+    witness: Type.Optional(
+      Type.String({
+        contentEncoding: 'base64',
+        description:
+          'a .wtns file in base64, instead of input; all of its public signals are bound. It may have 32,768 wires, or up to 62,500 with a higher server.body_limit_bytes',
+      }),
+    ),
     paths: Type.Optional(pathsSchema),
     expected_public_signals: Type.Optional(
       Type.Unsafe<readonly unknown[] | string>({

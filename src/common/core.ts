@@ -16,4 +16,5 @@ export * from './setup-status.ts';
 export type * from './snarkjs-json.ts';
 export * from './sorted-entries.ts';
 export * from './sym-file.ts';
+export * from './witness-limit.ts';
 export * from './worker-facts.ts';

@@ -567,12 +567,14 @@ export const ERROR_TABLE = {
   ptau_invalid: badInput(
     'The powers-of-tau file is malformed, is too small for this circuit or has not been prepared for phase 2.',
   ),
-  wtns_invalid: badInput('The witness is invalid, or it belongs to a different circuit than the proving key.'),
+  wtns_invalid: badInput(
+    'The witness does not satisfy the constraints of the proving key, or is not a usable .wtns file. To find a violated constraint, run snarkjs wtns check with the r1cs file of that key.',
+  ),
   circuit_wasm_invalid: badInput(
     'The file is not a valid circom 2 witness calculator, or it belongs to a different circuit than the proving key.',
   ),
   circuit_wasm_outdated: badInput(
-    'The witness calculator was compiled by circom 1. Compile the circuit with circom 2, or prove from a witness file.',
+    'The witness calculator was compiled by circom 1. Compile the circuit with circom 2, or prove from a witness file; a network takes one for a circuit that was added without a calculator.',
   ),
   vkey_invalid: badInput('The verification key is not a valid BN254 Groth16 key.'),
   key_refused: row(

@@ -17,25 +17,31 @@ interface SymFile {
 const CHUNK_BYTES = 64 * 1024;
 /** The gateway accepts declarations of at most this length. */
 const DECLARATION_CHARS_MAX = 128;
-const LINE = /^(\d+),-?\d+,(\d+),main\.([\w$.[\]]+)\r?$/;
+const LINE = /^(\d+),(-?\d+),(\d+),main\.([\w$.[\]]+)\r?$/;
 
 /**
  * Returns the signals of the main component in order, each with its dimensions: `out`, `grid[2][3]`. Stops at the first
  * signal of another component or with too long a name, and after `DECLARATIONS_MAX` signals. Reads the file in chunks;
  * `onChunk` may throw to stop it. Rejects with `file_invalid`.
+ *
+ * circom 1 lists the signals in another order than the wires. Set `checksOrder` if no calculator will reveal that.
  */
-export async function readDeclarations(file: SymFile, onChunk: () => void): Promise<string[]> {
+export async function readDeclarations(file: SymFile, onChunk: () => void, checksOrder = false): Promise<string[]> {
   const declarations: string[] = [];
-  let [lineNumber, main, previous] = [0, '', ''];
+  let [lineNumber, wires, main, previous] = [0, 0, '', ''];
   for await (const lines of readLines(file, onChunk)) {
     for (const line of lines) {
-      const [, signal, component = '', element = ''] = LINE.exec(line) ?? [];
+      const [, signal, wire, component = '', element = ''] = LINE.exec(line) ?? [];
       if (Number(signal) !== ++lineNumber) {
         const message = `line ${lineNumber} of the sym file is not "${lineNumber},wire,component,main.name"; use the .sym file that circom --sym writes`;
         throw new ZkraftError('file_invalid', message, { field: 'sym' });
       }
       main ||= component;
       if (component !== main) return declarations;
+      if (checksOrder && wire !== '-1' && Number(wire) !== ++wires) {
+        const message = `line ${lineNumber} of the sym file is not in the order of the wires, as in a file from circom 1; omit --sym`;
+        throw new ZkraftError('file_invalid', message, { field: 'sym' });
+      }
       const [name, declaration] = declarationOf(element);
       if (name === previous) declarations.pop();
       if (declaration.length > DECLARATION_CHARS_MAX || declarations.length === DECLARATIONS_MAX) return declarations;

@@ -252,7 +252,7 @@ export const SETTINGS = {
   'server.body_limit_bytes': setting(
     count(1024, 64 * 1024 * 1024),
     5 * 1024 * 1024,
-    'Maximum size of a request body, in bytes. Uploads and tree appends have their own limits. One input of a registered circuit may take 1 MiB once encoded, or a fifth of this limit up to 2,000,000 bytes.',
+    'Maximum size of a request body, in bytes. Uploads and tree appends have their own limits. One input of a registered circuit may take 1 MiB once encoded, or a fifth of this limit up to 2,000,000 bytes. For a witness, that is 32,768 to 62,500 wires.',
   ),
   'server.pending_tasks_max': setting(
     count(1_000, 100_000_000),

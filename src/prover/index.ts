@@ -50,6 +50,7 @@ export * from './circuits/transition/index.ts';
 export { BATCH_SLICE } from './claims.ts';
 export {
   decodeProofUnchecked,
+  encodeWtns,
   type Groth16Proof,
   openFile,
   openZkey,
@@ -65,6 +66,8 @@ export {
   signalsToBytes,
   type VerificationKey,
   verificationKeyFromZkey,
+  type Witness,
+  witnessValue,
 } from './formats/index.ts';
 export { KERNEL_CHOICES, type KernelChoice, selectKernels } from './kernels/index.ts';
 export {

@@ -1,11 +1,13 @@
 /**
- * The `circuit` task kind: a proof for any circuit, given its input. See docs/design/circuits.md.
+ * The `circuit` task kind: a proof for any circuit, given its input or its witness. See docs/design/circuits.md.
  *
  * A public signal is bound if the task fixes its value, either as a public input or as an expected output.
  *
  * The private input has this encoding, with big-endian integers and 32-byte field elements:
  * - the number of bound signals (u16), then each bound signal's position (u16), input flag (u8) and value
  * - for each input signal, in name order: the length of its name (u16), the name, the value count (u32) and the values
+ *
+ * A task with a witness has one signal, whose name is empty. Its values are the wires, little-endian as in a .wtns file.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import {
@@ -20,8 +22,16 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import { type CircuitManifest, PUBLIC_SIGNALS_MAX } from '../prover/artifacts/types.ts';
-import { flattenSignals, proveSequentially, signalMismatch, signalNameHash } from '../prover/index.ts';
-import type { CircuitInput } from '../prover/types.ts';
+import {
+  encodeWtns,
+  flattenSignals,
+  proveSequentially,
+  signalMismatch,
+  signalNameHash,
+  type Witness,
+  witnessValue,
+} from '../prover/index.ts';
+import type { CircuitInput, ProveOptions } from '../prover/types.ts';
 import type { Fault } from './faults.ts';
 import { type GivenSignal, locateInputs, signalError } from './input-signals.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
@@ -48,6 +58,7 @@ const SIGNAL_HEADER_BYTES = 6;
 export const SIGNALS_BYTES_MAX = 2_000_000;
 const BOUND_MASK = new RegExp(`^(?:0|[1-9a-f][0-9a-f]{0,${PUBLIC_SIGNALS_MAX / 4 - 1}})$`);
 const INPUT_NAME = /^[\w$.[\]]{1,256}$/;
+const WITNESS_NAME = '';
 /** Number of names and values that `encodeSignals` converts per turn of the event loop. */
 const VALUES_PER_TURN = 1_024;
 
@@ -120,13 +131,6 @@ export function circuitTask(
   expected?: ExpectedSignals,
 ): TaskContent<CircuitPayload> {
   const count = manifest.publicSignals.length;
-  if (expected !== undefined && expected.length !== count) {
-    throw new ZkraftError(
-      'invalid_input',
-      `expected_public_signals has ${expected.length} entries, but the circuit has ${count} public signals; list the outputs and then the public inputs, with null for a free position`,
-      { field: 'expected_public_signals' },
-    );
-  }
   const inputs = new Map<number, Uint8Array>();
   for (const { position, signal } of locateInputs(manifest, signals)) {
     if (position >= count) break;
@@ -134,6 +138,43 @@ export function circuitTask(
     for (let i = 0; i < signal.length; i++) {
       inputs.set(position + i, values.subarray(i * ELEMENT_BYTES, (i + 1) * ELEMENT_BYTES));
     }
+  }
+  return boundTask('circuit', bindSignals(manifest, inputs, expected), signals);
+}
+
+/**
+ * Builds a task that proves a witness and binds all of its public signals. Throws `wtns_invalid` if the circuit has
+ * another number of wires, and checks `expected` as `circuitTask` does.
+ */
+export function witnessTask(
+  manifest: CircuitManifest,
+  witness: Witness,
+  expected?: ExpectedSignals,
+): TaskContent<CircuitPayload> {
+  if (witness.wires !== manifest.wires) {
+    const message = `the witness has ${witness.wires} wires, but this version of ${manifest.circuitId} has ${manifest.wires}; compute the witness with the build from which the key was generated`;
+    throw new ZkraftError('wtns_invalid', message, { field: 'witness' });
+  }
+  // Wire 0 is the constant one, and the public signals follow it.
+  const values = new Map(manifest.publicSignals.map((_, i) => [i, toBytesBE(witnessValue(witness, i + 1))]));
+  const record = Buffer.alloc(SIGNAL_HEADER_BYTES + witness.values.length);
+  record.set(witness.values, record.writeUInt32BE(witness.wires, SIGNAL_HEADER_BYTES - 4));
+  return boundTask('circuit', bindSignals(manifest, values, expected), [{ record }]);
+}
+
+/** Combines the public signals that a task's private input gives, by position, with the expected ones. */
+function bindSignals(
+  manifest: CircuitManifest,
+  inputs: ReadonlyMap<number, Uint8Array>,
+  expected?: ExpectedSignals,
+): BoundSignal[] {
+  const count = manifest.publicSignals.length;
+  if (expected !== undefined && expected.length !== count) {
+    throw new ZkraftError(
+      'invalid_input',
+      `expected_public_signals has ${expected.length} entries, but the circuit has ${count} public signals; list the outputs and then the public inputs, with null for a free position`,
+      { field: 'expected_public_signals' },
+    );
   }
   const bound: BoundSignal[] = [];
   for (let position = 0; position < count; position++) {
@@ -144,14 +185,14 @@ export function circuitTask(
     const value = given ?? (wanted === null ? undefined : toBytesBE(wanted));
     if (value !== undefined) bound.push({ position, isInput: given !== undefined, value });
   }
-  return boundTask('circuit', bound, signals);
+  return bound;
 }
 
 /** Builds the payload and input of a task of any kind that uses this module's encoding. */
 export function boundTask<Kind extends string>(
   kind: Kind,
   bound: readonly BoundSignal[],
-  signals: EncodedSignals,
+  signals: readonly { readonly record: Buffer }[],
 ): TaskContent<Binding & { readonly kind: Kind }> {
   const header = Buffer.alloc(2 + bound.length * BOUND_SIGNAL_BYTES);
   header.writeUInt16BE(bound.length);
@@ -199,10 +240,20 @@ function readTask({ payload, input }: TaskContent<Binding>) {
   throw invalidInput('the input of the task does not match its payload');
 }
 
+/** Returns a task's input signals by name, or its witness as a .wtns file. */
+function proverInput(signals: readonly ReturnType<typeof readRecord>[]): CircuitInput | Uint8Array {
+  const [first] = signals;
+  if (first?.name === WITNESS_NAME)
+    return encodeWtns({ wires: first.values.length / ELEMENT_BYTES, values: first.values });
+  return Object.fromEntries(signals.map(({ name, values }) => [name, unpackElements(values, name)]));
+}
+
 const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
   invalid_input: 'input',
   unsatisfied_constraint: 'input',
   public_signals_mismatch: 'input',
+  // The prover reports this in place of `self_check_failed` if the task supplied the witness.
+  wtns_invalid: 'input',
   circuit_wasm_invalid: 'circuit',
   witness_timeout: 'circuit',
   witness_memory_exceeded: 'circuit',
@@ -234,18 +285,18 @@ export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' |
 
   async *prove(tasks, { prover, circuit, signal, witnessLimits, owner, onItemStart }) {
     const parts = tasks.map(readTask);
-    const inputs = parts.map(({ signals }) =>
-      Object.fromEntries(signals.map(({ name, values }) => [name, unpackElements(values, name)])),
-    );
     // The worker enforces the task's deadline through `signal`, so the prover's own timeout must not apply.
     const options = { signal, witnessLimits, owner, timeoutMs: Number.POSITIVE_INFINITY };
     const boundSignals = parts.map(({ bound }) => bound.map((each) => ({ ...each, value: fromBytesBE(each.value) })));
-    const proveAlone = (input: CircuitInput) =>
-      prover.prove(circuit, input, { onStage: () => onItemStart?.(0), ...options, boundSignals: boundSignals.flat() });
+    const inputs = parts.map(({ signals }) => proverInput(signals));
+    const proveAlone = ([i, input]: [number, CircuitInput | Uint8Array], started: ProveOptions) =>
+      input instanceof Uint8Array
+        ? prover.proveWitness(circuit, input, { ...started, ...options })
+        : prover.prove(circuit, input, { ...started, ...options, boundSignals: boundSignals[i] ?? [] });
     // Unlike a batch item, a single proof can be split across idle threads.
-    yield* inputs.length === 1
-      ? proveSequentially(inputs, proveAlone, options)
-      : prover.proveBatch(circuit, inputs, { onItemStart, ...options, boundSignals });
+    yield* inputs.length > 1 && inputs.every((input): input is CircuitInput => !(input instanceof Uint8Array))
+      ? prover.proveBatch(circuit, inputs, { onItemStart, ...options, boundSignals })
+      : proveSequentially(inputs.entries(), proveAlone, { onItemStart, ...options });
   },
 };
 

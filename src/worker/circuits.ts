@@ -156,7 +156,7 @@ export class Circuits {
       this.#stopUnwantedLoads();
       await this.#disk.reserve(description.files, signal, description.manifest.owner);
       signal.throwIfAborted();
-      const size = Math.min(LOADED_BYTES_MAX, description.manifest.files.wasm.bytes + 1);
+      const size = Math.min(LOADED_BYTES_MAX, (description.manifest.files.wasm?.bytes ?? 0) + 1);
       const load = () =>
         shared(this.#loaded, digest, () => this.#loadInTurn(description), description.manifest.owner, size);
       const loading = load();
@@ -215,7 +215,7 @@ export class Circuits {
     const loading = earlier.then(() => this.#load(description, signal));
     const end = (): void => {
       this.#loads.delete(load);
-      if (manifest.files.wasm.bytes >= LOADED_BYTES_MAX) this.#loaded.delete(digest);
+      if ((manifest.files.wasm?.bytes ?? 0) >= LOADED_BYTES_MAX) this.#loaded.delete(digest);
       if (this.#ownerLoads.get(queue) === ended) this.#ownerLoads.delete(queue);
     };
     const ended: Promise<void> = loading.then(end, end);

@@ -82,7 +82,7 @@ export class ProofFiles {
     const circuit = await store.circuits.find('merkle-4');
     assert.ok(circuit);
     this.zkey = Uint8Array.from(await store.blobs.get(circuit.manifest.files.zkey.digest));
-    this.wasm = Uint8Array.from(await store.blobs.get(circuit.manifest.files.wasm.digest));
+    this.wasm = Uint8Array.from(await store.blobs.get(circuit.manifest.files.wasm?.digest ?? ''));
     this.file('c.zkey', this.zkey);
     this.file('c.wasm', this.wasm);
     const { leaf, siblings, path_indices, root } = (

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
-import { R, toHex } from '../../src/common/index.ts';
-import { parseProveRequest } from '../../src/gateway/tasks/prove-request.ts';
+import { R, toHex, WITNESS_WIRES_MAX, witnessLimitText } from '../../src/common/index.ts';
+import { inputValuesMax, parseProveRequest } from '../../src/gateway/tasks/prove-request.ts';
 import type { Submitter } from '../../src/gateway/tasks/submission.ts';
 import type { CircuitVersion } from '../../src/store/index.ts';
 import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
+import { writeWtns } from '../support/wtns.ts';
 import { get, hasher, type JsonResponse, memoryArtifacts, testGateway } from './support.ts';
 
 const submitter = { owner: 'owner', admission: { reserve: (_bytes: number) => {} } } as Submitter;
@@ -12,8 +13,15 @@ const submitter = { owner: 'owner', admission: { reserve: (_bytes: number) => {}
 const artifacts = memoryArtifacts();
 const merkle = (await artifacts.circuits.findVersion(undefined, 'merkle-8')) as CircuitVersion;
 const product = { ...merkle, circuitId: 'product', digest: 'a'.repeat(64), manifest: PRODUCT_MANIFEST };
+const { wasm: _, ...files } = PRODUCT_MANIFEST.files;
+const bare = {
+  ...product,
+  circuitId: 'bare',
+  digest: 'c'.repeat(64),
+  manifest: { ...PRODUCT_MANIFEST, wires: 32_768, files },
+};
 artifacts.circuits.findVersion = async (_owner, id, version) =>
-  [merkle, product].find(({ circuitId, digest }) => circuitId === id && digest === (version ?? digest));
+  [merkle, product, bare].find(({ circuitId, digest }) => circuitId === id && digest === (version ?? digest));
 const { gateway, store } = await testGateway({ artifacts, 'server.body_limit_bytes': 1024 });
 after(() => gateway.close());
 
@@ -28,6 +36,10 @@ async function prove(body: object): Promise<JsonResponse> {
 
 const SECRET = '987654321987';
 const input = { a: 6, b: SECRET };
+const base64Of = (wires: readonly bigint[]): string => Buffer.from(writeWtns(wires)).toString('base64');
+const witness = base64Of([1n, 42n, 6n, BigInt(SECRET)]);
+const ones = (wires: number): string => base64Of(new Array(wires).fill(1n));
+const otherField = Buffer.from(witness, 'base64').fill(0xff, 28, 60).toString('base64');
 
 describe('POST /tasks/prove', () => {
   it('the gateway deduplicates equal inputs in different notations, and the task has a circuit version but no Merkle root', async () => {
@@ -59,6 +71,9 @@ describe('POST /tasks/prove', () => {
       { input, circuit_id: 'other' },
       { input, circuit_version: product.digest },
       { input, expected_public_signals: ['1', null] },
+      { witness },
+      { witness: ones(4) },
+      { witness, expected_public_signals: ['42', null] },
     ];
     assert.equal(new Set(await Promise.all(bodies.map(hashOf))).size, bodies.length);
     assert.equal(await hashOf({ input: { b: SECRET, a: '6' } }), await hashOf({ input }));
@@ -68,6 +83,15 @@ describe('POST /tasks/prove', () => {
     const inputs = [String(R - 1n), 1].map((value) => ({ a: 1, b: new Array(32_700).fill(value) }));
     const { json } = await prove({ inputs, expected_public_signals: [null, ['1', null]] });
     assert.equal((await get(gateway.url, `/api/v1/tasks/${json.task_id}`)).json.size, 2);
+  });
+
+  it('the gateway accepts and deduplicates witnesses up to the limit that its errors state', async () => {
+    const [first, same] = [await prove({ witness }), await prove({ witness, expected_public_signals: [42, null] })];
+    assert.deepEqual([first.status, same.status, same.json.task_id], [202, 200, first.json.task_id]);
+    assert.equal((await prove({ circuit_id: 'bare', witness: ones(32_768) })).status, 202);
+    const limits = [5 * 2 ** 20, 2 ** 26].map((bytes) => inputValuesMax({ 'server.body_limit_bytes': bytes }));
+    assert.deepEqual(limits, [32_768, WITNESS_WIRES_MAX]);
+    assert.match(witnessLimitText(), /32768 wires by default/);
   });
 
   it('the error for an invalid request states the reason and quotes no input values', async () => {
@@ -90,6 +114,19 @@ describe('POST /tasks/prove', () => {
       [{ input, expected_public_signals: [2 ** 53, null] }, 'invalid_input', /not a field element/],
       [{ inputs: [input], expected_public_signals: ['1', null] }, 'invalid_request', /one list per input/],
       [{ inputs: [input, input], expected_public_signals: ['1', null] }, 'invalid_request', /must have a list/],
+      [{ input, witness }, 'invalid_request', /exactly one of input/],
+      [{ witness, paths: {} }, 'invalid_request', /omit paths/],
+      [{ witness: `${SECRET}.wtns` }, 'wtns_invalid', /in base64/],
+      [{ witness: witness.slice(0, -8) }, 'wtns_invalid', /truncated/],
+      [{ witness: otherField }, 'wtns_invalid', /BN254 scalar field/],
+      [{ witness: ones(5) }, 'wtns_invalid', /has 5 wires, but this version of product has 4/],
+      [{ witness: base64Of([1n, 42n, 6n, R]) }, 'wtns_invalid', /wire 3 that is not below r/],
+      [{ witness: base64Of([BigInt(SECRET), 42n, 6n, 7n]) }, 'wtns_invalid', /wire 0 must have the value 1/],
+      [{ witness: ones(32_769) }, 'wtns_invalid', /32769 wires; a witness may have at most 32768 wires/],
+      [{ witness: 'A'.repeat(2 ** 22) }, 'body_too_large', /32768 values, and a witness as many wires/],
+      [{ witness, expected_public_signals: ['43', null] }, 'public_signals_mismatch', /public signal 0 /],
+      [{ witness, circuit_id: 'merkle-8' }, 'invalid_request', /tasks\/merkle/],
+      [{ input, circuit_id: 'bare' }, 'invalid_request', /takes only witnesses/],
       [{ input, circuit_id: 'merkle-8' }, 'invalid_request', /tasks\/merkle/],
       [{ input, circuit_version: 'b'.repeat(64) }, 'circuit_not_found', /version/],
     ] as const) {

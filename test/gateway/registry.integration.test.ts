@@ -43,7 +43,12 @@ const acceptFiles: typeof validateCircuit = async ({ circuitId, owner, base, pat
     ...(owner !== undefined && { owner }),
     trustedSetup: paths.ptau ? 'ceremony' : 'unknown',
     setupCheck: paths.ptau ? 'verified' : 'unverified',
-    files: { zkey, vkey: fileOf(vkey), wasm: read(paths.wasm), ...(paths.r1cs && { r1cs: read(paths.r1cs) }) },
+    files: {
+      zkey,
+      vkey: fileOf(vkey),
+      ...(paths.wasm && { wasm: read(paths.wasm) }),
+      ...(paths.r1cs && { r1cs: read(paths.r1cs) }),
+    },
   };
   return { manifest, vkey, cost: estimateCost(manifest) };
 };

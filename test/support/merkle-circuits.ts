@@ -1,11 +1,11 @@
 /** Merkle circuits with cached keys, and a naive tree over circomlibjs's Poseidon as a test oracle. */
 import { rm } from 'node:fs/promises';
-import { type ArtifactStore, loadCircuit, merkleCircuitId, type StoredCircuit } from '../../src/prover/index.ts';
+import { type ArtifactStore, type CircuitArtifacts, loadCircuit, merkleCircuitId } from '../../src/prover/index.ts';
 import { cachedFixture } from './fixture-cache.ts';
 import { putMerkleKeys } from './shared-keys.ts';
 import { temporaryDirectory } from './temporary-directory.ts';
 
-export type MerkleCircuit = StoredCircuit & { readonly zkey: Uint8Array };
+export type MerkleCircuit = CircuitArtifacts & { readonly zkey: Uint8Array; readonly wasm: Uint8Array };
 
 export interface MerkleKeys {
   readonly store: ArtifactStore;
@@ -38,7 +38,7 @@ async function loadCached(store: ArtifactStore, digest: string): Promise<MerkleC
   return {
     ...rest,
     zkey: (zkey as Uint8Array).slice(),
-    wasm: wasm.slice(),
+    wasm: (wasm as Uint8Array).slice(),
     ...(map ? { wireMap: { ...map, sources: map.sources.slice(), packs: map.packs.slice() } } : {}),
   };
 }

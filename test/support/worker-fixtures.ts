@@ -226,7 +226,7 @@ const loadFakeCircuit: WorkerOptions['loadCircuit'] = async (artifacts, { circui
   digest,
   circuitId,
   zkey: await artifacts.blobs.get(manifest.files.zkey.digest),
-  wasm: await artifacts.blobs.get(manifest.files.wasm.digest),
+  wasm: await artifacts.blobs.get(manifest.files.wasm?.digest ?? ''),
   verificationKey: {} as never,
 });
 

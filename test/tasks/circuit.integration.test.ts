@@ -5,7 +5,14 @@ import { circuitFromFiles, createProver } from '../../src/prover/index.ts';
 import type { CircuitInput } from '../../src/prover/types.ts';
 import { deriveBinding } from '../../src/prover/validation/binding.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
-import { circuitTask, type ExpectedSignals, encodeSignals, isTaskPayload, kindOf } from '../../src/tasks/index.ts';
+import {
+  circuitTask,
+  type ExpectedSignals,
+  encodeSignals,
+  isTaskPayload,
+  kindOf,
+  witnessTask,
+} from '../../src/tasks/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { cachedCompile } from '../support/compiled-circuits.ts';
 import {
@@ -17,10 +24,12 @@ import {
   UNSATISFIABLE_INPUT,
 } from '../support/hostile-calculators.ts';
 import { snarkjsWtns } from '../support/snarkjs-oracle.ts';
+import { writeWtns } from '../support/wtns.ts';
 
 const task = async (input: CircuitInput, expected?: ExpectedSignals, manifest = PRODUCT_MANIFEST) =>
   circuitTask(manifest, await encodeSignals(input), expected);
 const [benign, trigger] = [await task(BENIGN_INPUT), await task(TRIGGER_INPUT, [3996n, null])];
+const fromWitness = (...wires: bigint[]) => witnessTask(PRODUCT_MANIFEST, parseWtns(writeWtns(wires)));
 const kind = kindOf(benign.payload);
 const prover = await createProver({ threads: 1, backend: 'wasm' });
 after(() => prover.close());
@@ -55,6 +64,20 @@ describe('the payload of a circuit task', () => {
     assert.deepEqual(matches(benign), [true, true, false, false]);
     assert.deepEqual(matches(trigger), [true, false, false, false]);
     assert.deepEqual((await task(TRIGGER_INPUT)).payload, benign.payload);
+  });
+
+  it('the payload of a witness binds all public signals, and does not depend on private wires', () => {
+    const { payload } = fromWitness(1n, 42n, 6n, 7n);
+    const claims = [
+      [42n, 6n],
+      [48n, 6n],
+      [42n, 7n],
+    ];
+    assert.deepEqual(
+      claims.map((signals) => kind.matchesSignals(payload, signals, ['out', 'a'])),
+      [true, false, false],
+    );
+    assert.deepEqual(fromWitness(1n, 42n, 6n, 8n).payload, payload);
   });
 
   it('isTaskPayload accepts a payload with at most 4,096 bound signals', async () => {
@@ -105,6 +128,21 @@ describe('the input of a circuit task', () => {
 });
 
 describe('proving circuit tasks', () => {
+  it('a false witness gives an input fault and no proof, and the other witnesses and inputs of its chunk are proved', async () => {
+    const tasks = [
+      fromWitness(1n, 42n, 6n, 8n),
+      fromWitness(1n, 48n, 6n, 8n),
+      benign,
+      await task(BENIGN_INPUT, [43n, null]),
+    ];
+    assert.deepEqual(await prove('honest', tasks), [
+      'input wtns_invalid',
+      '48,6',
+      '42,6',
+      'input public_signals_mismatch',
+    ]);
+  });
+
   it('an invalid input or a wrong expected output fails only the affected batch item, with an input fault', async () => {
     const bad = await Promise.all([task(UNSATISFIABLE_INPUT), task({ a: 6 }), task(BENIGN_INPUT, [43n, null])]);
     assert.deepEqual(await prove('honest', [...bad, trigger]), [

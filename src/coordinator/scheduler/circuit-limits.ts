@@ -12,7 +12,7 @@ export interface Deadlines {
 }
 
 export interface CircuitLimits extends Deadlines {
-  /** Undefined for a built-in circuit. */
+  /** Undefined for a built-in circuit, and for one without a witness calculator. */
   readonly witness: WitnessLimits | undefined;
 }
 
@@ -68,7 +68,8 @@ export function circuitLimits(
     VARIATION_MAX * tasks * (workerMs ?? fleetMs),
     Math.min(2 * missedMs, GROWTH_MAX.missed * baseMs),
   );
-  const preparationMs = (zkey.bytes + wasm.bytes) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX.unmeasured * cost.loadMs;
+  const preparationMs =
+    (zkey.bytes + (wasm?.bytes ?? 0)) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX.unmeasured * cost.loadMs;
   const memoryBytes = witnessBytesMax(manifest, cost);
   const witnessBaseMs = Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX.unmeasured * cost.witnessMs);
   const witnessMs = Math.ceil(timeoutMs ?? witnessBaseMs * (missedMs > 0 || confirmsTimeout ? GROWTH_MAX.missed : 1));

@@ -9,7 +9,7 @@ import { reservingFamily } from '../../prover/index.ts';
 import type { NewRegistration, Registration, UploadStore } from '../../store/index.ts';
 import type { CircuitLimits } from '../options.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
-import { INPUT_JSON_LIMITS } from '../tasks/prove-request.ts';
+import { INPUT_JSON_LIMITS, readWitness } from '../tasks/prove-request.ts';
 import { actorOf, type CircuitRouteDependencies, checkMayChange, REQUIRED_SCOPE } from './routes.ts';
 import type { Validators } from './validators.ts';
 
@@ -98,12 +98,12 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         tags,
         querystring: noQuery,
         body: schemas.addBody,
-        response: { 202: schemas.registrationResponse, ...apiErrorResponses(...REGISTER_ERRORS) },
+        response: { 202: schemas.registrationResponse, ...apiErrorResponses(...REGISTER_ERRORS, 'wtns_invalid') },
       },
     },
     async (request, reply) => {
-      const { circuit_id: circuitId, files, public_inputs: names, sample_input: sample, stage, timeout } = request.body;
-      const declarations = request.body.signal_declarations;
+      const { circuit_id: circuitId, files, public_inputs: names, stage, timeout } = request.body;
+      const { signal_declarations: declarations, sample_input: input, sample_witness: witness } = request.body;
       const family = reservingFamily(circuitId);
       if (family !== undefined) {
         throw invalid(
@@ -117,6 +117,22 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
           'can verify the key only together with files.r1cs; add the r1cs file, or omit ptau',
         );
       }
+      if (files.wasm === undefined && (input ?? names) !== undefined) {
+        throw invalid(
+          input ? 'sample_input' : 'public_inputs',
+          `needs the witness calculator; add --wasm (files.wasm), or ${input ? 'give --sample-wtns (sample_witness) instead' : 'omit it, because a witness binds all public signals'}`,
+        );
+      }
+      if (witness !== undefined) {
+        if (files.wasm !== undefined) {
+          throw invalid(
+            'sample_witness',
+            'cannot measure the witness calculator; give --sample-input (sample_input) instead',
+          );
+        }
+        readWitness(witness, 'sample_witness');
+      }
+      const sample = input ?? witness;
       return register(reply, 'files.', {
         request: {
           circuit: { owner: request.owner, circuitId },
@@ -155,7 +171,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       const { owner, circuitId, manifest, timeoutMs } = base;
       const { wasm, r1cs } = manifest.files;
       if (r1cs === undefined) {
-        const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified; register the new key with zkraft circuits add ${circuitId} --zkey FILE --wasm FILE`;
+        const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified; register the new key with zkraft circuits add ${circuitId} --zkey FILE${wasm ? ' --wasm FILE' : ''}`;
         throw new ZkraftError('invalid_request', message, { field: 'id' });
       }
       const signals = [manifest.publicSignals, manifest.publicInputs, manifest.privateInputs];
@@ -170,7 +186,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         },
         // The identity omits `baseDigest`, so that a request repeated after the key rotation still matches. The base of
         // that repeated request is the new version.
-        identity: JSON.stringify(['key', zkey, ptau, wasm.digest, r1cs.digest, signals]),
+        identity: JSON.stringify(['key', zkey, ptau, wasm?.digest, r1cs.digest, signals]),
       });
     },
   );

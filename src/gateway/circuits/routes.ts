@@ -335,7 +335,11 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
     ceremony_ptau: { power: Math.log2(domainSize), ...hermezFileFor(domainSize) },
     ...(inputs && { inputs }),
     public_signals: [...manifest.publicSignals],
-    signals: manifest.publicSignals.map((name, position) => ({ position, name, bound: bound.has(position) })),
+    signals: manifest.publicSignals.map((name, position) => ({
+      position,
+      name,
+      bound: wasm === undefined || bound.has(position),
+    })),
     constraints: manifest.constraints,
     calculator_rewrite: cost.rewrite,
     cost: {
@@ -348,7 +352,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
       witness_bytes: cost.witnessBytes,
     },
     ...(timeoutMs !== undefined && { timeout_ms: timeoutMs }),
-    files: { zkey, wasm, ...(r1cs && { r1cs }) },
+    files: { zkey, ...(wasm && { wasm }), ...(r1cs && { r1cs }) },
     manifest_id: circuit.digest,
     verification_key_url: verificationKeyUrl(circuit),
     versions: versions.filter((other) => other.circuitId === circuitId && other.owner === owner).map(describeVersion),

@@ -14,6 +14,7 @@ import { encodeManifest, saveBlob, validateCircuit } from '../../prover/index.ts
 import type { NetworkArtifacts, RegistrationLease, UploadStore } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { CircuitLimits } from '../options.ts';
+import { inputValuesMax } from '../tasks/prove-request.ts';
 
 const LEASE_MS = 30_000;
 /** Interval at which a validator renews its lease, reports progress and detects cancellation. */
@@ -38,7 +39,10 @@ const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 export interface ValidatorDependencies
-  extends Pick<Settings, 'circuits.validation_memory_bytes_max' | 'zkp.rewrite_calculators'> {
+  extends Pick<
+    Settings,
+    'circuits.validation_memory_bytes_max' | 'server.body_limit_bytes' | 'zkp.rewrite_calculators'
+  > {
   readonly artifacts: NetworkArtifacts;
   readonly uploads: Pick<UploadStore, 'commit'>;
   readonly circuitLimits: CircuitLimits;
@@ -160,16 +164,16 @@ export class Validators {
     if (base) {
       const { wasm, r1cs } = base.manifest.files;
       invariant(r1cs, 'a key can be replaced only in a version that has an r1cs file');
-      await saveBlob(artifacts.blobs, wasm, pathOf('wasm'), signal);
+      if (wasm) await saveBlob(artifacts.blobs, wasm, pathOf('wasm'), signal);
       await saveBlob(artifacts.blobs, r1cs, pathOf('r1cs'), signal);
     }
-    const sampleInput = await lease.readSampleInput();
+    const sample = JSON.parse((await lease.readSampleInput()) ?? 'null');
 
     const { manifest, vkey, cost } = await validate({
       ...circuit,
       paths: {
         zkey: pathOf('zkey'),
-        wasm: pathOf('wasm'),
+        ...((base?.manifest.files ?? files).wasm !== undefined && { wasm: pathOf('wasm') }),
         ...((base ?? files.r1cs) !== undefined && { r1cs: pathOf('r1cs') }),
         ...(files.ptau !== undefined && { ptau: pathOf('ptau') }),
       },
@@ -177,7 +181,10 @@ export class Validators {
       rewriteCalculators: this.#deps['zkp.rewrite_calculators'],
       ...(publicInputNames && { publicInputNames }),
       ...(declarations && { declarations }),
-      ...(sampleInput !== undefined && { sampleInput: JSON.parse(sampleInput) }),
+      ...(typeof sample === 'string'
+        ? { sampleWitness: Buffer.from(sample, 'base64') }
+        : sample && { sampleInput: sample }),
+      witnessWiresMax: inputValuesMax(this.#deps),
       memoryBytesMax: this.#deps['circuits.validation_memory_bytes_max'],
       timeoutMs: circuitLimits.validationTimeoutMs,
       signal,

@@ -4,18 +4,38 @@ import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { NamedPaths, ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
-import { ELEMENT_BYTES, type ErrorCode, parseElement, plural, ZkraftError } from '../../common/index.ts';
+import {
+  ELEMENT_BYTES,
+  type ErrorCode,
+  messageOf,
+  parseElement,
+  plural,
+  witnessTooLarge,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
-import { merkleCircuitDepth, transitionCircuit } from '../../prover/index.ts';
+import { merkleCircuitDepth, parseWtns, transitionCircuit, type Witness } from '../../prover/index.ts';
 import type { CircuitInput } from '../../prover/types.ts';
-import { circuitTask, type ExpectedSignals, encodeSignals, inputLength, SIGNALS_BYTES_MAX } from '../../tasks/index.ts';
+import {
+  circuitTask,
+  type ExpectedSignals,
+  encodeSignals,
+  inputLength,
+  SIGNALS_BYTES_MAX,
+  witnessTask,
+} from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import { type ItemValues, PATH_ERRORS, type PathDependencies, RequestPaths } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to requests for registered circuits. */
-export const PROVE_ERRORS: readonly ErrorCode[] = ['invalid_input', 'public_signals_mismatch', ...PATH_ERRORS];
+export const PROVE_ERRORS: readonly ErrorCode[] = [
+  'invalid_input',
+  'wtns_invalid',
+  'public_signals_mismatch',
+  ...PATH_ERRORS,
+];
 
 /** Limits for a request body that contains circuit inputs. */
 export const INPUT_JSON_LIMITS: JsonLimits = { keysMax: 2 * PUBLIC_SIGNALS_MAX, valuesMax: 200_000 };
@@ -26,6 +46,9 @@ export const INPUT_JSON_LIMITS: JsonLimits = { keysMax: 2 * PUBLIC_SIGNALS_MAX, 
  */
 export const inputBytesMax = (settings: Pick<Settings, 'server.body_limit_bytes'>): number =>
   Math.min(SIGNALS_BYTES_MAX, Math.max(2 ** 20, Math.floor(settings['server.body_limit_bytes'] / 5)));
+/** Returns the maximum number of values in one input, and so of wires in a witness. */
+export const inputValuesMax = (settings: Pick<Settings, 'server.body_limit_bytes'>): number =>
+  Math.floor(inputBytesMax(settings) / ELEMENT_BYTES);
 /** Assumed maximum ratio of an input's JSON size to its encoded size. A 32-byte value has up to 77 decimal digits. */
 export const JSON_EXPANSION = 3;
 /**
@@ -52,9 +75,10 @@ export async function parseProveRequest(
   // A circuit can output its input. The check precedes the replay of an idempotency key, whose response has the roots.
   if (body.paths !== undefined) submitter.requireScope('leaves');
   const isBatch = body.inputs !== undefined;
-  if (isBatch === (body.input !== undefined)) {
-    throw requestError('input', 'send exactly one of input (for one proof) and inputs (for a batch)');
+  if ([body.input, body.inputs, body.witness].filter((given) => given !== undefined).length !== 1) {
+    throw requestError('input', 'send exactly one of input (for one proof), inputs (for a batch) and witness');
   }
+  if (body.witness !== undefined) return parseWitnessRequest(body.witness, body, submitter, deps);
   const inputs = body.inputs ?? [body.input as CircuitInput];
   const lists = perInput(body, 'expected_public_signals', 'list');
   const paths = new RequestPaths(perInput(body, 'paths', 'object') as NamedPaths[], isBatch, submitter, deps);
@@ -82,16 +106,15 @@ export async function parseProveRequest(
   return {
     hash: hash.digest(),
     resolve: async () => {
-      const circuit = await deps.circuits.forTask(owner, body.circuit_id, body.circuit_version);
+      const circuit = await findCircuit(owner, body, deps);
       const { manifest } = circuit;
-      // The circuits of fixed trees have task kinds of their own, which also check the tree and the leaves.
-      if ((merkleCircuitDepth(circuit.circuitId) ?? transitionCircuit(circuit.circuitId)) !== undefined) {
-        const message = `${body.circuit_id} takes its input from a tree; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition`;
-        throw requestError('circuit_id', message);
+      if (manifest.files.wasm === undefined) {
+        const message = `this version of ${body.circuit_id} has no witness calculator, so it takes only witnesses; send witness (zkraft submit --circuit ${body.circuit_id} --wtns FILE), or add the circuit again with --wasm`;
+        throw requestError(isBatch ? 'inputs' : 'input', message);
       }
       await paths.read();
       const limits = {
-        valuesMax: Math.floor(inputBytesMax(deps) / ELEMENT_BYTES),
+        valuesMax: inputValuesMax(deps),
         lengthOf: (signal: string) => inputLength(manifest, signal),
       };
       bytes = 0;
@@ -107,6 +130,50 @@ export async function parseProveRequest(
     },
     ...(body.paths && { describeTrees: (trees) => paths.describe(trees) }),
   };
+}
+
+function parseWitnessRequest(
+  base64: string,
+  body: ProveBody,
+  { owner, admission }: Submitter,
+  deps: ProveDependencies,
+): TaskRequest {
+  if (body.paths !== undefined) throw requestError('paths', 'a witness already has all its values, so omit paths');
+  const witness = readWitness(base64, 'witness');
+  if (witness.wires > inputValuesMax(deps)) throw witnessTooLarge(witness.wires, 'witness', inputValuesMax(deps));
+  // The decoded file is one more copy.
+  admission.reserve((ENCODED_COPIES + 1) * witness.values.length);
+  const expected = readExpected(body.expected_public_signals);
+  const identity = JSON.stringify(['witness', body.circuit_id, body.circuit_version, expected?.map(String)]);
+  return {
+    hash: createHash('sha256').update(identity).update(witness.values).digest(),
+    resolve: async () => {
+      const circuit = await findCircuit(owner, body, deps);
+      const task = witnessTask(circuit.manifest, witness, expected);
+      // A separate group keeps witnesses out of the chunks of inputs, which share proving work.
+      return { circuit, group: 'witness', trees: [], content: { kind: 'task', task } };
+    },
+  };
+}
+
+/** Decodes and checks a .wtns file in base64. Throws `wtns_invalid` for `field`. */
+export function readWitness(base64: string, field: string): Witness {
+  if (/[^A-Za-z0-9+/=\s]/.test(base64)) {
+    throw new ZkraftError('wtns_invalid', `${field} must be the contents of a .wtns file in base64`, { field });
+  }
+  try {
+    return parseWtns(Buffer.from(base64, 'base64'));
+  } catch (cause) {
+    throw new ZkraftError('wtns_invalid', messageOf(cause), { field, cause });
+  }
+}
+
+async function findCircuit(owner: string, body: ProveBody, { circuits }: ProveDependencies) {
+  const circuit = await circuits.forTask(owner, body.circuit_id, body.circuit_version);
+  // The circuits of fixed trees have task kinds of their own, which also check the tree and the leaves.
+  if ((merkleCircuitDepth(circuit.circuitId) ?? transitionCircuit(circuit.circuitId)) === undefined) return circuit;
+  const message = `${body.circuit_id} takes its input from a tree; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition`;
+  throw requestError('circuit_id', message);
 }
 
 /** Returns the entry of each input in a field that is a list in a batch. Returns no entries if the field is absent. */

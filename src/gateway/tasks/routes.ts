@@ -22,7 +22,14 @@ import {
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
 import { collectMetadata, readMetadata } from './metadata.ts';
-import { INPUT_JSON_LIMITS, inputBytesMax, JSON_EXPANSION, PROVE_ERRORS, parseProveRequest } from './prove-request.ts';
+import {
+  INPUT_JSON_LIMITS,
+  inputBytesMax,
+  inputValuesMax,
+  JSON_EXPANSION,
+  PROVE_ERRORS,
+  parseProveRequest,
+} from './prove-request.ts';
 import {
   describeBatch,
   describeTask,
@@ -119,16 +126,22 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
     {
       config: { scope: 'submit', jsonLimits: INPUT_JSON_LIMITS },
       bodyLimit: Math.max(deps['server.body_limit_bytes'], JSON_EXPANSION * inputBytesMax(deps)),
+      errorHandler(error) {
+        if (error.code !== 'body_too_large') throw error;
+        const limit = `one input may have at most ${inputValuesMax(deps)} values, and a witness as many wires`;
+        throw new ZkraftError(error.code, `${error.message}; ${limit}`);
+      },
       schema: {
         operationId: 'submitProofTask',
-        summary: 'Submit a task to prove one or more inputs of a registered circuit',
+        summary: 'Submit a task to prove one or more inputs, or a witness, of a registered circuit',
         description:
           'A proof is accepted only if it has the submitted public inputs and the values in expected_public_signals. The operator ' +
           'and the workers can read the private inputs. Returns 202 once the task is stored. An identical request (same owner, ' +
           'circuit version, input values, expected values and metadata) returns the existing task with 200, unless fresh is true or that task ' +
           'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. With paths, the gateway ' +
           'replaces each reference $NAME.FIELD at submission, and the response lists the version and root of each tree. Never copy ' +
-          'untrusted strings into such a request. Requires the submit scope, and with paths also the leaves scope.',
+          'untrusted strings into such a request. With witness, the proof has all public signals of the witness, and the task fails with ' +
+          'wtns_invalid if the witness does not satisfy the constraints. Requires the submit scope, and with paths also the leaves scope.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,

@@ -11,7 +11,6 @@ export {
   loadCircuit,
   provingFiles,
   publishCircuit,
-  type StoredCircuit,
 } from './load.ts';
 export {
   CIRCUIT_ID,

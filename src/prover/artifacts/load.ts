@@ -23,11 +23,6 @@ import { checkCircuitId, parseManifest } from './manifest.ts';
 import { verifyBlob } from './streams.ts';
 import type { ArtifactStore, CircuitManifest, ManifestFile, PinnedCircuit } from './types.ts';
 
-/** A circuit that was loaded from an artifact store. The witness calculator is always in memory. */
-export interface StoredCircuit extends CircuitArtifacts {
-  readonly wasm: Uint8Array;
-}
-
 export interface LoadOptions {
   readonly signal?: AbortSignal;
 }
@@ -44,19 +39,20 @@ export async function loadCircuit(
   store: ArtifactStore,
   circuitRef: PinnedCircuit | string,
   options: LoadOptions = {},
-): Promise<StoredCircuit> {
+): Promise<CircuitArtifacts> {
   const { digest, manifest } = await resolveManifest(store, circuitRef);
   const { zkey, wasm, vkey, wireNames } = manifest.files;
   const circuit = builtInCircuit(manifest.circuitId);
   const files = {
     zkey: await (wireNames && circuit?.type === 'merkle' ? fetchFile : openKey)(store, zkey),
-    wasm: await fetchFile(store, wasm),
+    wasm: wasm && (await fetchFile(store, wasm)),
     vkey: await fetchFile(store, vkey),
     ...(wireNames ? { wireNames: { circuitId: manifest.circuitId, names: await fetchFile(store, wireNames) } } : {}),
   };
-  const { verificationKey, wires, wireMap } = files.wireNames
-    ? await checkCircuitFiles(files, options.signal)
-    : checkKeys(files.zkey, files.vkey);
+  const { verificationKey, wires, wireMap } =
+    files.wasm && files.wireNames
+      ? await checkCircuitFiles({ ...files, wasm: files.wasm }, options.signal)
+      : checkKeys(files.zkey, files.vkey);
   if (wires !== manifest.wires || verificationKey.nPublic !== manifest.publicSignals.length) {
     throw new ZkraftError(
       'artifact_corrupt',
@@ -70,19 +66,15 @@ export async function loadCircuit(
     circuitId: manifest.circuitId,
     ...(manifest.owner === undefined ? {} : { owner: manifest.owner }),
     zkey: files.zkey,
-    wasm: files.wasm,
+    ...(files.wasm ? { wasm: files.wasm } : {}),
     verificationKey,
     ...(wireMap ? { wireMap } : {}),
   };
 }
 
 /** Lists the files that `loadCircuit` reads. */
-export const provingFiles = ({ files }: CircuitManifest): ManifestFile[] => [
-  files.vkey,
-  files.wasm,
-  files.zkey,
-  ...(files.wireNames ? [files.wireNames] : []),
-];
+export const provingFiles = ({ files }: CircuitManifest): ManifestFile[] =>
+  [files.vkey, files.wasm, files.zkey, files.wireNames].filter((file) => file !== undefined);
 
 /** Returns whether a circuit must be loaded again because its key on disk was removed, replaced or modified. */
 export function hasKeyChanged({ zkey }: CircuitArtifacts): boolean {

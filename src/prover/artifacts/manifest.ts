@@ -175,7 +175,7 @@ export function publicInputPositions(manifest: CircuitManifest): Set<number> {
 /** Validates `json` and builds a manifest from the validated fields. */
 function validateManifest(json: unknown): CircuitManifest {
   const object = requireFields(json, 'manifest', KEYS, OPTIONAL_KEYS);
-  const files = requireFields(object.files, 'files', ['wasm', 'zkey', 'vkey'], ['r1cs', 'wireNames']);
+  const files = requireFields(object.files, 'files', ['zkey', 'vkey'], ['wasm', 'r1cs', 'wireNames']);
   const { publicSignals: signals, createdAt, owner, contributions, ptauDigest, publicInputs, privateInputs } = object;
   if (!Array.isArray(signals) || signals.length > PUBLIC_SIGNALS_MAX) {
     fail(`field publicSignals must be an array of at most ${PUBLIC_SIGNALS_MAX} names`);
@@ -205,7 +205,7 @@ function validateManifest(json: unknown): CircuitManifest {
       : { privateInputs: readInputs(privateInputs, 'privateInputs', PRIVATE_INPUTS_MAX, 2 ** 32) }),
     files: {
       ...(files.r1cs === undefined ? {} : { r1cs: file(files.r1cs, 'files.r1cs') }),
-      wasm: file(files.wasm, 'files.wasm'),
+      ...(files.wasm === undefined ? {} : { wasm: file(files.wasm, 'files.wasm') }),
       zkey: file(files.zkey, 'files.zkey'),
       vkey: file(files.vkey, 'files.vkey'),
       ...(files.wireNames === undefined ? {} : { wireNames: file(files.wireNames, 'files.wireNames') }),
@@ -224,6 +224,7 @@ function checkBuiltIn({ circuitId, circuitType, depth, publicSignals, files }: C
     if (files.wireNames !== undefined) fail('must not list wire names for a custom circuit');
     return;
   }
+  if (files.wasm === undefined) fail('is missing files.wasm');
   if (builtIn?.type !== circuitType) fail(`has type ${circuitType}, which does not match its ID ${circuitId}`);
   if (builtIn.depth !== depth) fail(`has depth ${depth}, which does not match its ID ${circuitId}`);
   if (publicSignals.join() !== builtIn.publicSignals.join())

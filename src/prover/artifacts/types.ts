@@ -36,7 +36,7 @@ export interface CircuitCost {
   /** WebAssembly memory of one instance of the witness calculator. */
   readonly witnessBytes: number;
   /** Whether the validation replaced the calculator's field routines, and if not, why. */
-  readonly rewrite: 'applied' | 'unrecognized' | 'off';
+  readonly rewrite: 'applied' | 'unrecognized' | 'off' | 'none';
 }
 
 export const PUBLIC_SIGNALS_MAX = 4096;
@@ -84,7 +84,8 @@ export interface CircuitManifest {
   readonly createdAt?: string;
   readonly files: {
     readonly r1cs?: ManifestFile;
-    readonly wasm: ManifestFile;
+    /** The witness calculator. A registered circuit without one takes only witnesses. */
+    readonly wasm?: ManifestFile;
     readonly zkey: ManifestFile;
     readonly vkey: ManifestFile;
     /** File that lists each wire's signal name for the built-in witness generator. Only built-in circuits have it. */

@@ -108,7 +108,7 @@ export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> 
     if (options.source) {
       const { r1cs, wasm } = await resolveSource(source, signal);
       const { files } = existing.manifest;
-      if (files.wasm.digest !== sha256Hex(wasm) || (files.r1cs && files.r1cs.digest !== sha256Hex(r1cs))) {
+      if (files.wasm?.digest !== sha256Hex(wasm) || (files.r1cs && files.r1cs.digest !== sha256Hex(r1cs))) {
         const message = `${circuitId} already has keys for another source; choose another circuit ID or artifact store`;
         throw new ZkraftError('already_set_up', message, { field: 'source' });
       }

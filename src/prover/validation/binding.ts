@@ -66,16 +66,27 @@ export function deriveBinding(calculator: WitnessCalculator, publics: number, gi
     return { ...input, name, ...(dimensions && { dimensions }) };
   });
 
-  const publicSignals = Array.from({ length: publics }, (_, position) => `public[${position}]`);
   // A field follows its bus, and a declaration follows both, so the most exact name is written last.
-  for (const { name, position, length, dimensions = length === 1 ? [] : [length] } of [...inputs, ...declared].filter(
-    isPublic,
-  )) {
-    if (name !== undefined) publicSignals.splice(position, length, ...elementNames(name, dimensions));
-  }
+  const publicSignals = nameSignals(publics, [...inputs, ...declared]);
   const privateInputs = inputs.filter((input) => !isPublic(input));
   const isKnown = (table ?? sampleInput) !== undefined && privateInputs.length <= PRIVATE_INPUTS_MAX;
   return { publicInputs: inputs.filter(isPublic), ...(isKnown && { privateInputs }), publicSignals };
+}
+
+/**
+ * Names the public signals of a circuit without a calculator, whose inputs are unknown. Throws `invalid_request` if a
+ * declaration is partly public.
+ */
+export function declaredBinding(publics: number, { declarations = [] }: SignalNames): Pick<Binding, 'publicSignals'> {
+  return { publicSignals: nameSignals(publics, locateDeclarations(declarations, [], publics)) };
+}
+
+function nameSignals(publics: number, signals: readonly InputSignal[]): string[] {
+  const names = Array.from({ length: publics }, (_, position) => `public[${position}]`);
+  for (const { name, position, length, dimensions = length === 1 ? [] : [length] } of signals) {
+    if (name !== undefined && position < publics) names.splice(position, length, ...elementNames(name, dimensions));
+  }
+  return names;
 }
 
 /** Returns the names of an array's elements in row-major order. */
@@ -113,7 +124,7 @@ function locateDeclarations(declarations: readonly string[], inputs: readonly In
     if (!fits || !(length > 0) || located.has(name)) {
       throw new ZkraftError(
         'invalid_request',
-        `the .sym file (signal_declarations) does not match the witness calculator at ${declaration}; use files from one compilation`,
+        `the .sym file (signal_declarations) does not match the ${inputs.length > 0 ? 'witness calculator' : 'key'} at ${declaration}; use files from one compilation`,
         { field: 'signal_declarations' },
       );
     }

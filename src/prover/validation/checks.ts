@@ -1,6 +1,6 @@
 /** Runs the circuit validation checks, cheapest first. The checks block their thread and run in a child process. */
 import { createHash } from 'node:crypto';
-import { sha256Hex, ZkraftError } from '../../common/index.ts';
+import { sha256Hex, witnessLimitText, ZkraftError } from '../../common/index.ts';
 import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
@@ -24,7 +24,7 @@ import { countConstraints, requireSameConstraints, requireSameSizes } from '../s
 import type { BoundSignal, CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 import { readSignals, signalNameHash } from '../witness/input.ts';
-import { deriveBinding } from './binding.ts';
+import { declaredBinding, deriveBinding } from './binding.ts';
 import { countContributions, describeSetup, uncontributed } from './key-origin.ts';
 import type { ValidatedCircuit, ValidationProgress, ValidationRequest } from './types.ts';
 
@@ -37,7 +37,7 @@ interface OpenedCircuit
     Pick<CircuitCost, 'witnessBytes' | 'rewrite'> {
   readonly key: ZkeyFile;
   readonly verificationKey: VerificationKey;
-  readonly wasm: Uint8Array;
+  readonly wasm: Uint8Array | undefined;
   readonly witnessLimits: WitnessLimits;
 }
 
@@ -62,25 +62,37 @@ export async function runValidation(request: ValidationRequest, report: Validati
 }
 
 async function openCircuit(request: ValidationRequest, report: ValidationProgress): Promise<OpenedCircuit> {
-  const { circuitId, paths, base, sampleInput, rewriteCalculators = true } = request;
+  const {
+    circuitId,
+    paths,
+    base,
+    sampleInput,
+    rewriteCalculators = true,
+    witnessWiresMax = Number.POSITIVE_INFINITY,
+  } = request;
   checkCircuitId(circuitId);
   const key = openZkey(openFile(paths.zkey, 'zkey'));
   const verificationKey = checkHeader(key);
+  const { wires } = key.header;
+  if (!base && paths.wasm === undefined && wires > witnessWiresMax) {
+    const message = `a circuit without a witness calculator takes only witnesses, and this one has ${wires} wires; ${witnessLimitText(witnessWiresMax)}`;
+    throw new ZkraftError('circuit_too_large', message, { field: 'wasm' });
+  }
   const contributions = countContributions(key);
   if (base) requireSameSizes(key, { wires: base.wires, publics: base.publicSignals.length }, base.circuitId);
   const r1cs = paths.r1cs === undefined ? undefined : openR1cs(openFile(paths.r1cs, 'r1cs'));
   if (r1cs) requireSameConstraints(key, r1cs);
 
-  const wasm = readRange(openFile(paths.wasm, 'wasm'));
+  const wasm = paths.wasm === undefined ? undefined : readRange(openFile(paths.wasm, 'wasm'));
   // Stay below the process limits, so that a faulty calculator causes `witness_memory_exceeded` or `witness_timeout`.
   const witnessLimits = {
     memoryBytes: Math.floor(request.memoryBytesMax / 2),
-    timeoutMs: Math.min(Math.ceil(request.timeoutMs / 2), 30_000 + key.header.wires),
+    timeoutMs: Math.min(Math.ceil(request.timeoutMs / 2), 30_000 + wires),
   };
-  const calculator = new WitnessCalculator(wasm, witnessLimits, { rewrite: rewriteCalculators });
-  requireSameCircuit(calculator, key.header);
+  const calculator = wasm && new WitnessCalculator(wasm, witnessLimits, { rewrite: rewriteCalculators });
+  if (calculator) requireSameCircuit(calculator, key.header);
   try {
-    if (sampleInput) calculator.run(sampleInput);
+    if (sampleInput) calculator?.run(sampleInput);
   } catch (error) {
     throw sampleError(error);
   }
@@ -97,12 +109,27 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
     },
   };
   const bound = publicInputPositions(manifest).size;
-  if (!base && r1cs && r1cs.publicInputs !== bound) {
+  if (!base && calculator && r1cs && r1cs.publicInputs !== bound) {
     const message = `the r1cs file has ${r1cs.publicInputs} public input values, but ${bound} were found in the witness calculator; use files from one compilation, and list every public input in public_inputs`;
     throw new ZkraftError('invalid_request', message, { field: 'public_inputs' });
   }
-  const rewrite = calculator.isRewritten ? 'applied' : rewriteCalculators ? 'unrecognized' : 'off';
-  return { manifest, vkey, key, verificationKey, wasm, witnessLimits, witnessBytes: calculator.memoryBytes, rewrite };
+  const rewrite = !calculator
+    ? 'none'
+    : calculator.isRewritten
+      ? 'applied'
+      : rewriteCalculators
+        ? 'unrecognized'
+        : 'off';
+  return {
+    manifest,
+    vkey,
+    key,
+    verificationKey,
+    wasm,
+    witnessLimits,
+    witnessBytes: calculator?.memoryBytes ?? 0,
+    rewrite,
+  };
 }
 
 function checkHeader(key: ZkeyFile): VerificationKey {
@@ -123,7 +150,7 @@ const withoutSetupDetails = ({ createdAt: _at, ptauDigest: _digest, ptauFile: _f
   rest;
 
 /** Returns the manifest fields that remain the same when the key is replaced. */
-function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculator: WitnessCalculator) {
+function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculator: WitnessCalculator | undefined) {
   const { circuitId, owner, paths } = request;
   return {
     version: 1,
@@ -132,11 +159,13 @@ function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculato
     circuitType: 'custom',
     proofSystem: 'groth16',
     curve: 'bn254',
-    ...deriveBinding(calculator, key.header.publics, request),
+    ...(calculator
+      ? deriveBinding(calculator, key.header.publics, request)
+      : declaredBinding(key.header.publics, request)),
     constraints: countConstraints(key),
     wires: key.header.wires,
     files: {
-      wasm: describeFile(paths.wasm, 'wasm'),
+      ...(paths.wasm === undefined ? {} : { wasm: describeFile(paths.wasm, 'wasm') }),
       ...(paths.r1cs === undefined ? {} : { r1cs: describeFile(paths.r1cs, 'r1cs') }),
     },
   } as const;
@@ -149,24 +178,21 @@ function describeFile(path: string, field: string): ManifestFile {
   return { digest: hash.digest('hex'), bytes: file.length };
 }
 
-/** Loads the key, validating every point and coefficient. Then proves the sample input if there is one. */
+/** Loads the key, validating every point and coefficient. Then proves the sample input or witness if there is one. */
 async function loadAndProve(
   { manifest, key, verificationKey, wasm, witnessLimits, witnessBytes, rewrite }: OpenedCircuit,
-  { circuitId, sampleInput, memoryBytesMax, timeoutMs }: ValidationRequest,
+  { circuitId, sampleInput, sampleWitness, memoryBytesMax, timeoutMs }: ValidationRequest,
   report: ValidationProgress,
 ): Promise<CircuitCost> {
   report('key', 0);
-  // Stream the key's points from the file, unless there is a sample input and the points fit in `tableBytesMax`.
-  const tableBytesMax = sampleInput ? Math.floor(memoryBytesMax / 3) : 0;
+  const sample = sampleInput ?? sampleWitness;
+  // Stream the key's points from the file, unless there is a sample and the points fit in `tableBytesMax`.
+  const tableBytesMax = sample ? Math.floor(memoryBytesMax / 3) : 0;
   const selected = await selectKernels('auto');
   const threads = await startThreads(0, 1, { kernels: selected, rewriteCalculators: rewrite === 'applied' });
   // The watchdog limits the memory that this process really uses.
   const scheduler = new Scheduler(threads, { queueMax: 1, memoryBytesMax: Number.POSITIVE_INFINITY });
-  const backend = new WasmBackend(
-    { selected, circuitsMax: 1, tableBytesMax, isLoadOnly: !sampleInput },
-    threads,
-    scheduler,
-  );
+  const backend = new WasmBackend({ selected, circuitsMax: 1, tableBytesMax, isLoadOnly: !sample }, threads, scheduler);
   const { digest } = manifest.files.zkey;
   const startedAtMs = performance.now();
   const onProgress = (_phase: string, fraction: number) => report('key', fraction);
@@ -187,16 +213,15 @@ async function loadAndProve(
     witnessBytes,
     rewrite,
   };
-  if (!sampleInput) return cost;
+  if (!sample) return cost;
 
   report('sample', 0);
   const prover = new PooledProver('wasm', backend, { threads, scheduler });
+  const circuit = { digest, circuitId, zkey: key.file, ...(wasm && { wasm }), verificationKey };
   const prove = (): Promise<ProveResult> =>
-    prover.prove({ digest, circuitId, zkey: key.file, wasm, verificationKey }, sampleInput, {
-      witnessLimits,
-      timeoutMs,
-      boundSignals: boundInputs(manifest, sampleInput),
-    });
+    sample instanceof Uint8Array
+      ? prover.proveWitness(circuit, sample, { timeoutMs })
+      : prover.prove(circuit, sample, { witnessLimits, timeoutMs, boundSignals: boundInputs(manifest, sample) });
   try {
     const first = await prove();
     const { timings } = first.timings.witnessMs + first.timings.proveMs < REPEAT_BELOW_MS ? await prove() : first;
@@ -217,6 +242,9 @@ function boundInputs({ publicInputs = [] }: CircuitManifest, sample: CircuitInpu
 
 function sampleError(thrown: unknown): ZkraftError {
   const { code, message } = ZkraftError.from(thrown);
+  if (code === 'wtns_invalid') {
+    return new ZkraftError(code, `the sample witness cannot be proved: ${message}`, { field: 'sample_witness' });
+  }
   if (code !== 'self_check_failed') {
     return new ZkraftError(code, `the sample input cannot be proved: ${message}`, { field: 'sample_input' });
   }

@@ -10,12 +10,17 @@ export interface ValidationRequest extends SignalNames {
   /** The circuit's files. If `ptau` is given, `r1cs` is required and the key's ceremony is verified. */
   readonly paths: {
     readonly zkey: string;
-    readonly wasm: string;
+    /** Without a witness calculator, the circuit takes only witnesses. */
+    readonly wasm?: string | undefined;
     readonly r1cs?: string | undefined;
     readonly ptau?: string | undefined;
   };
   /** Manifest of the circuit version whose key is being replaced. Only the key files and setup fields change. */
   readonly base?: CircuitManifest | undefined;
+  /** For a circuit without a calculator, a confidential .wtns file. Validation proves it to measure the cost. */
+  readonly sampleWitness?: Uint8Array | undefined;
+  /** Limit on the wires of a new circuit without a calculator. Default: none. */
+  readonly witnessWiresMax?: number;
   /** Limit on the resident memory of the child process. */
   readonly memoryBytesMax: number;
   /** Time limit for the entire validation. */

@@ -295,7 +295,7 @@ class CalculatorInstance {
     if (exported.has('getPWitness')) {
       throw new ZkraftError(
         'circuit_wasm_outdated',
-        'the wasm file was compiled by circom 1; compute a .wtns file with snarkjs wtns calculate and pass that file with --wtns (library: proveWitness)',
+        'the wasm file was compiled by circom 1; compute a .wtns file with snarkjs wtns calculate and pass that file with --wtns (library: proveWitness); for a network, add the circuit without --wasm',
         { field: 'wasm' },
       );
     }

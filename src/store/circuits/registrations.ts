@@ -42,7 +42,7 @@ export interface RegistrationRequest {
 
 export interface NewRegistration {
   readonly request: RegistrationRequest;
-  /** Private JSON text. The store encrypts it, and erases it when the registration finishes. */
+  /** Private JSON text: an input, or a string with a witness in base64. The store encrypts it, and erases it when the registration finishes. */
   readonly sampleInput?: string;
   /** Text that identifies all inputs of the validation, except the circuit's name and the sample input. */
   readonly identity: string;

@@ -10,6 +10,7 @@ import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compil
 import { type FakeAccelerator, proverWithFakeGpu } from '../../support/fake-accelerator.ts';
 import { type MerkleKeys, makeMerkleKeys } from '../../support/merkle-circuits.ts';
 import { scaled } from '../../support/scale.ts';
+import { writeWtns } from '../../support/wtns.ts';
 
 const DEPTH = 2;
 const LEAVES = [5n, 6n, 7n, 8n];
@@ -158,6 +159,16 @@ describe('the webgpu backend', () => {
     const wtns = encodeWtns(new WitnessCalculator(square.wasm as Uint8Array).run({ a: 3 }));
     assert.equal((await prover.proveWitness(square, wtns)).backend, 'webgpu');
     gpu.onResponse = () => assert.fail('injected GPU failure');
+    assert.equal((await prover.proveWitness(square, wtns)).backend, 'wasm');
+    await prover.close();
+  });
+
+  it('a false witness does not disable the GPU, and a wrong GPU result does not fail a true witness', async () => {
+    await start();
+    await assert.rejects(prover.proveWitness(square, writeWtns([1n, 10n, 3n])), { code: 'wtns_invalid' });
+    const wtns = writeWtns([1n, 9n, 3n]);
+    assert.deepEqual([(await prover.proveWitness(square, wtns)).backend, warnings], ['webgpu', []]);
+    gpu.onResponse = (msms) => void msms.fill(0, 0, 64);
     assert.equal((await prover.proveWitness(square, wtns)).backend, 'wasm');
     await prover.close();
   });

@@ -157,7 +157,7 @@ describe('circuit setup', () => {
     const swapped = lines.with(20, lines[21] as string).with(21, lines[20] as string);
     await assert.rejects(renamed(swapped.join('\n')), { code: 'artifact_corrupt', message: /the witnesses differ/ });
     // Check the remaining cases on this thread, to avoid starting a new thread for each case.
-    const [zkey, wasm] = [await other.blobs.get(rest.zkey.digest), await other.blobs.get(rest.wasm.digest)];
+    const [zkey, wasm] = [await other.blobs.get(rest.zkey.digest), await other.blobs.get(rest.wasm?.digest ?? '')];
     for (const [changed, message] of [
       [lines.toSpliced(20, 1).join('\n'), /490 names for 491 wires/],
       [names.replace('one', 'two'), /wire 0/],
@@ -225,7 +225,7 @@ component main {public [b]} = Main();`,
     });
     assert.deepEqual(manifest.publicSignals, ['out[0]', 'out[1]', 'b']);
     assert.equal(manifest.circuitType, 'custom');
-    assert.ok(manifest.files.r1cs);
+    assert.ok(manifest.files.r1cs && manifest.files.wasm);
     const [r1cs, wasm] = await Promise.all(
       [manifest.files.r1cs, manifest.files.wasm].map((file) => other.blobs.get(file.digest)),
     );

@@ -21,7 +21,7 @@ export const requestFor = (
   options: Partial<ValidateOptions> = {},
 ): ValidateOptions => ({
   circuitId: 'product',
-  paths: { zkey: save(zkey), wasm: save(wasm), r1cs: r1cs && save(r1cs), ptau: ptau && save(ptau) },
+  paths: { zkey: save(zkey), wasm: wasm && save(wasm), r1cs: r1cs && save(r1cs), ptau: ptau && save(ptau) },
   memoryBytesMax: 2 ** 32,
   timeoutMs: 600_000,
   ...options,

@@ -256,8 +256,9 @@ class CommandBackend implements Backend {
       const verifyMs = await threads
         .run({ kind: 'self-check', circuitId, verificationKey, ...claim }, { ...limits, isUrgent: true })
         .catch((error) => {
-          // A network would blame `self_check_failed` on the circuit, but the program is the likelier cause.
-          if (ZkraftError.from(error).code !== 'self_check_failed') throw error;
+          // A network would blame `self_check_failed` on the circuit, but the program is the likelier cause,
+          // unless the caller supplied the witness.
+          if ('wtns' in request.input || ZkraftError.from(error).code !== 'self_check_failed') throw error;
           throw failed('wrote an invalid proof, unless the witness does not fit the zkey');
         });
       return { ...claim, backend: 'command', timings: { ...timings, verifyMs } };

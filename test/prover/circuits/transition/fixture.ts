@@ -26,7 +26,7 @@ const store = await openDirectoryArtifacts(`${dataDir}/artifacts`);
 export async function transitionCircuit(circuitId: string) {
   const pinned = await putBuiltInKeys(store, circuitId);
   const { r1cs, wasm, wireNames } = pinned.manifest.files;
-  assert.ok(r1cs && wireNames);
+  assert.ok(r1cs && wasm && wireNames);
   const names = parseWireNames(await store.blobs.get(wireNames.digest));
   return {
     manifest: pinned.manifest,
