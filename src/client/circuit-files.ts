@@ -80,7 +80,7 @@ const EXPORTED_NAMES: readonly (readonly [ExportedName, string])[] = [
 const DESCRIPTION = 'circuit.json';
 const SAMPLE = 'sample_input.json';
 /** The files that only some exports have. */
-const OPTIONAL_FILES = ['circuit.r1cs', 'Verifier.sol', SAMPLE];
+const OPTIONAL_FILES = ['circuit.r1cs', 'circuit.wasm', 'Verifier.sol', SAMPLE];
 
 /** The contents of `circuit.json`. */
 interface ExportDescription
@@ -91,7 +91,7 @@ interface ExportDescription
 }
 
 /**
- * Writes one version's `circuit.r1cs` (if the network has it), `circuit.wasm`, `circuit.zkey`, `verification_key.json`,
+ * Writes one version's `circuit.r1cs` and `circuit.wasm` (if it has them), `circuit.zkey`, `verification_key.json`,
  * `Verifier.sol` and `circuit.json`, which has the version, setup status and signal names. Returns the names of the
  * written files. After all downloads have succeeded, it replaces existing files and removes the other downloads of an earlier
  * export. Rejects with `artifact_corrupt` if a download does not match its digest. `warnings` says if the circuit has no
@@ -103,6 +103,10 @@ export async function exportCircuit(
   options: ExportOptions = {},
 ): Promise<{ circuit: Circuit; files: string[]; warnings: string[] }> {
   const circuit = await client.getCircuit(circuit_id, circuit_version, options);
+  if (sample_input !== undefined && circuit.files.wasm === undefined) {
+    const message = `this version of ${circuit_id} takes only witnesses; omit the sample input, and give --sample-wtns when you add the export`;
+    throw new ZkraftError('invalid_request', message, { field: 'sample_input' });
+  }
   const published = { ...circuit.files, vkey: { digest: circuit.verification_key_id, bytes: VKEY_BYTES_MAX } };
 
   async function* checkedChunks(name: ExportedName, file: string): AsyncGenerator<Uint8Array> {
@@ -178,7 +182,11 @@ function describeExport(circuit: Circuit, exported: readonly string[]): ExportDe
 }
 
 /** Returns the fields of a registration that give the same names. Declarations cannot skip a signal without a name. */
-function signalNames({ signals, inputs = [] }: Circuit): Pick<NewCircuit, 'signal_declarations' | 'public_inputs'> {
+function signalNames({
+  signals,
+  inputs = [],
+  files,
+}: Circuit): Pick<NewCircuit, 'signal_declarations' | 'public_inputs'> {
   // Each element of an array replaces the declaration that the previous element gave.
   const declarations = new Map<string, string>();
   const publicInputs = new Set<string>();
@@ -195,7 +203,7 @@ function signalNames({ signals, inputs = [] }: Circuit): Pick<NewCircuit, 'signa
     if (name === undefined) break;
     if (!isPublic) declarations.set(name, name + dimensions.map((size) => `[${size}]`).join(''));
   }
-  return { signal_declarations: [...declarations.values()], public_inputs: [...publicInputs] };
+  return { signal_declarations: [...declarations.values()], ...(files.wasm && { public_inputs: [...publicInputs] }) };
 }
 
 const exportError = (code: 'file_not_found' | 'file_invalid', path: string, problem: string): ZkraftError =>
@@ -216,7 +224,7 @@ async function readExportedJson(path: string) {
 async function readDescription(directory: string): Promise<ExportDescription> {
   const path = join(directory, DESCRIPTION);
   const description = await readExportedJson(path);
-  if (Array.isArray(description?.exported) && description.files?.zkey && description.files.wasm) return description;
+  if (Array.isArray(description?.exported) && description.files?.zkey) return description;
   throw exportError('file_invalid', path, 'does not describe an export');
 }
 
@@ -258,8 +266,8 @@ export async function readExport(
     signal_declarations,
     public_inputs,
     timeout,
-    sample_input: existsSync(sample) ? await readExportedJson(sample) : undefined,
-    wasm: await checkedPath('wasm'),
+    sample_input: files.wasm && existsSync(sample) ? await readExportedJson(sample) : undefined,
+    wasm: files.wasm && (await checkedPath('wasm')),
     r1cs: files.r1cs && (await checkedPath('r1cs')),
     zkey: await checkedPath('zkey'),
   };

@@ -22,7 +22,7 @@ import {
 } from './transport.ts';
 import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from './types.ts';
 import { beginUpload, type FileAccess, type UploadSource, upload } from './upload.ts';
-import { exactJson } from './values.ts';
+import { exactJson, witnessText } from './values.ts';
 
 /** Interval at which the client reads the progress of a validation. */
 const PROGRESS_MS = 1_000;
@@ -113,9 +113,14 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       const body = {
         ...fields,
         ...(sym !== undefined && {
-          signal_declarations: await readDeclarations(await access.open(sym, 'sym'), () => checkSignal(options)),
+          signal_declarations: await readDeclarations(
+            await access.open(sym, 'sym'),
+            () => checkSignal(options),
+            wasm === undefined,
+          ),
         }),
         sample_input: fields.sample_input === undefined ? undefined : exactJson(fields.sample_input, 'sample_input'),
+        sample_witness: witnessText(fields.sample_witness, 'sample_witness'),
         files: await uploadAll({ wasm, r1cs, zkey, ptau }, options),
       };
       return await register(fields.circuit_id, 'api/v1/circuits', body, options);

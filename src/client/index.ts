@@ -15,5 +15,14 @@ export type * from './api-types.ts';
 export { createClient } from './client.ts';
 export { TaskError } from './tasks.ts';
 export type * from './types.ts';
-export type { CircuitInput, FieldElement, HexString, Metadata, PathField, Reference, SignalValue } from './values.ts';
+export type {
+  CircuitInput,
+  FieldElement,
+  HexString,
+  Metadata,
+  PathField,
+  Reference,
+  SignalValue,
+  WitnessFile,
+} from './values.ts';
 export { ref } from './values.ts';

@@ -46,7 +46,7 @@ import type {
   WaitOptions,
   WriteOptions,
 } from './types.ts';
-import { exactJson } from './values.ts';
+import { exactJson, witnessText } from './values.ts';
 
 const POLL_MS = 20_000;
 /** Time allowed for a long poll's response in addition to the requested wait. */
@@ -114,7 +114,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     );
 
   async function submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: WriteOptions) {
-    const body: Record<string, unknown> = { ...request };
+    const body: Record<string, unknown> = { ...request, witness: witnessText(request.witness, 'witness') };
     for (const field of ['input', 'inputs', 'expected_public_signals']) {
       if (body[field] !== undefined) body[field] = exactJson(body[field], field);
     }

@@ -72,7 +72,7 @@ import type {
   WorkerPage,
   WorkersQuery,
 } from './api-types.ts';
-import type { FieldElement, Reference } from './values.ts';
+import type { FieldElement, Reference, WitnessFile } from './values.ts';
 
 /** Of the fields `Group` of `Body`, requires `Needed`, allows `Allowed` and forbids the others. */
 type Choice<Body, Group extends keyof Body, Needed extends Group, Allowed extends Group = never> = Required<
@@ -116,14 +116,21 @@ export type ExpectedSignals = readonly (FieldElement | Reference | null)[];
 /** Up to 16 Merkle paths by name, whose fields `ref` puts into an input. They need the `leaves` scope. */
 export type NamedPaths = Readonly<Record<string, PathSelector>>;
 
-type ProofOf<Field extends 'input' | 'inputs', Expected, Paths> = Omit<
-  ProveBody,
-  'input' | 'inputs' | 'expected_public_signals' | 'paths'
-> &
-  Choice<ProveBody, 'input' | 'inputs', Field> & { expected_public_signals?: Expected; paths?: Paths };
+type InputField = 'input' | 'inputs' | 'witness';
 
-/** One proof of a registered circuit. */
-export type CircuitTaskRequest = ProofOf<'input', ExpectedSignals, NamedPaths>;
+type ProofOf<Field extends InputField, Expected, Paths> = Omit<
+  ProveBody,
+  InputField | 'expected_public_signals' | 'paths'
+> &
+  Choice<Omit<ProveBody, 'witness'> & { witness?: WitnessFile }, InputField, Field> & {
+    expected_public_signals?: Expected;
+    paths?: Paths;
+  };
+
+/** One proof of a registered circuit, from its input or from a witness that was computed elsewhere. */
+export type CircuitTaskRequest =
+  | ProofOf<'input', ExpectedSignals, NamedPaths>
+  | ProofOf<'witness', ExpectedSignals, undefined>;
 /** A batch of proofs of a registered circuit. `expected_public_signals` and `paths` have one entry for each input. */
 export type CircuitBatchRequest = ProofOf<'inputs', readonly ExpectedSignals[], readonly NamedPaths[]>;
 
@@ -273,10 +280,12 @@ export interface NewCircuitKey extends Omit<SetCircuitKeyBody, 'zkey' | 'ptau'> 
   readonly ptau: CircuitFile;
 }
 
-export interface NewCircuit extends Omit<AddCircuitBody, 'files'> {
+export interface NewCircuit extends Omit<AddCircuitBody, 'files' | 'sample_witness'> {
   readonly zkey: CircuitFile;
-  /** circom's witness calculator. */
-  readonly wasm: CircuitFile;
+  /** The witness calculator of circom 2. Without it, the circuit takes only witnesses. */
+  readonly wasm?: CircuitFile | undefined;
+  /** For a circuit without `wasm`, a valid witness with which validation measures time and memory. */
+  readonly sample_witness?: WitnessFile | undefined;
   readonly r1cs?: CircuitFile | undefined;
   /** circom's symbol file, from which the client derives `signal_declarations`. The file is not uploaded. */
   readonly sym?: CircuitFile | undefined;
@@ -699,7 +708,8 @@ export interface TaskClient {
   /**
    * Submits a task or batch for a registered circuit. The operator and the workers can read the private inputs. With
    * `paths`, a value can be a `ref`, and the response has the version and root of each tree. Rejects with
-   * `invalid_input` if a value is a string that begins with `$`.
+   * `invalid_input` if a value is a string that begins with `$`, and with `wtns_invalid` if `witness` is malformed, too
+   * large or for another number of wires. A witness that violates a constraint fails the task with `wtns_invalid`.
    */
   submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: WriteOptions): Promise<SubmittedTask>;
   /**

@@ -1,5 +1,5 @@
 /** The values that requests accept in place of JSON strings, and their validation. */
-import { parseElement, ZkraftError } from '../common/core.ts';
+import { parseElement, WITNESS_WIRES_MAX, witnessTooLarge, ZkraftError } from '../common/core.ts';
 
 /** A field element: a decimal string, a 0x-prefixed hexadecimal string or a bigint. */
 export type FieldElement = string | bigint;
@@ -106,6 +106,23 @@ export function exactJson(value: unknown, field: string, depth = 0): unknown {
   return Object.fromEntries(
     Object.entries(value).map(([name, item]) => [name, exactJson(item, `${field}.${name}`, depth + 1)]),
   );
+}
+
+/** The contents of a `.wtns` file, as bytes or in base64. A string is never a path. */
+export type WitnessFile = Uint8Array | string;
+
+/** Size of a `.wtns` file for BN254 without its values, which take 32 bytes each. */
+const WTNS_HEADER_BYTES = 76;
+
+/** Returns a witness in base64. Throws `wtns_invalid` for bytes that are too large for any network. */
+export function witnessText(witness: WitnessFile | undefined, field: string): string | undefined {
+  if (!ArrayBuffer.isView(witness)) return witness;
+  const wires = Math.floor((witness.length - WTNS_HEADER_BYTES) / 32);
+  if (wires > WITNESS_WIRES_MAX) throw witnessTooLarge(wires, field);
+  let binary = '';
+  // A function call takes a limited number of arguments.
+  for (let at = 0; at < witness.length; at += 8192) binary += String.fromCharCode(...witness.subarray(at, at + 8192));
+  return btoa(binary);
 }
 
 /** Formats an element in hexadecimal, which is cheaper than decimal to format and to parse. */

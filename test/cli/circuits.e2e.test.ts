@@ -17,6 +17,7 @@ import { PACKAGE_ROOT, R, sha256Hex } from '../../src/common/index.ts';
 import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prover/index.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
+import { circom1Circuit } from '../support/circom1.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';
@@ -279,6 +280,16 @@ describe('registered circuits', () => {
     };
     await assert.rejects(bench({ submitMerkleBatch }, { tasks: 600, batch: 300 }));
     assert.equal((await client.waitForTask(batchId)).status, 'cancelled');
+  });
+
+  it('a witness from circom 1 is proved for a circuit without a calculator, and snarkjs verifies the proof', async () => {
+    const { zkey, verificationKey, witness } = await circom1Circuit();
+    writeFileSync(join(dir, 'old.zkey'), zkey);
+    writeFileSync(join(dir, 'old.wtns'), await witness({ a: 1, b: 2 }));
+    await run('circuits add old --zkey old.zkey');
+    const [{ task_id: id }] = (await cli('submit --circuit old --wtns old.wtns --out .')).tasks;
+    assert.ok(await snarkjsVerify(verificationKey, ['7776', '1'], readJson(`${id}/proof.json`)));
+    await client.deleteCircuit('old');
   });
 
   it('a circuit with 4,097 public signals is refused', async () => {

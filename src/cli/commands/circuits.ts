@@ -24,7 +24,7 @@ import {
 import { commandGroup } from '../command.ts';
 import { registerFolded } from '../folding.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
-import { readJson } from '../inputs.ts';
+import { readBytes, readJson } from '../inputs.ts';
 import { argument, requiredOption, stringOption, usageError } from '../options.ts';
 import { facts, type Progress, type Terminal, table } from '../terminal.ts';
 
@@ -47,7 +47,7 @@ const add = gatewayCommand(
     circuitArgument(yargs)
       .option('circom', {
         ...stringOption('Source file to compile. Without --zkey, new constraints get development keys'),
-        conflicts: ['wasm', 'sym', 'r1cs'],
+        conflicts: ['wasm', 'sym', 'r1cs', 'sample-wtns'],
       })
       .options(CIRCOM_OPTIONS)
       .option('from', {
@@ -55,18 +55,22 @@ const add = gatewayCommand(
         conflicts: ['circom', 'zkey', 'wasm', 'sym', 'r1cs', 'public-inputs'],
       })
       .option('zkey', stringOption('Groth16 proving key: plain, gzip, Brotli or a chunk'))
-      .option('wasm', stringOption('Witness calculator'))
+      .option('wasm', stringOption('Witness calculator; without it, the circuit takes only witnesses'))
       .option('sym', stringOption('Symbol file, which names the signals [default: the one beside --wasm]'))
       .option('public-inputs', stringOption('Comma-separated public inputs: declared with --main, otherwise checked'))
       .option('r1cs', stringOption('Constraint system, which --ptau and zkraft circuits set-key require'))
       .option('ptau', stringOption('Powers-of-tau file against which the key is verified'))
       .option('sample-input', stringOption('Input file that validation proves, to measure time and memory'))
+      .option('sample-wtns', {
+        ...stringOption('Witness file that validation proves, for a circuit without --wasm'),
+        conflicts: ['wasm', 'sample-input'],
+      })
       .option('proof-timeout', stringOption("Time limit for one witness [default: derived from the circuit's cost]"))
       .option('stage', STAGE_OPTION)
-      .check(({ circom, from, zkey, wasm, r1cs, ptau }) => {
+      .check(({ circom, from, zkey, r1cs, ptau }) => {
         if (from !== undefined) return true;
-        if (circom === undefined && (zkey === undefined || wasm === undefined)) {
-          throw usageError('specify --from, --circom, or both --zkey and --wasm (see zkraft circuits add --help)');
+        if (circom === undefined && zkey === undefined) {
+          throw usageError('specify --from, --circom or --zkey (see zkraft circuits add --help)');
         }
         if (ptau === undefined || (zkey !== undefined && (r1cs ?? circom) !== undefined)) return true;
         throw usageError(
@@ -77,21 +81,22 @@ const add = gatewayCommand(
       .example('$0 circuits add range --circom range.circom', 'Compile, generate development keys and register')
       .example('$0 circuits add range --zkey c.zkey --wasm c.wasm --sym c.sym', 'Upload a key; run it again to resume'),
   async (argv, context) => {
-    const { id: circuitId, zkey = '', wasm = '', sym, r1cs, ptau, stage } = argv;
-    const { 'sample-input': sample, 'proof-timeout': timeout } = argv;
+    const { id: circuitId, zkey = '', wasm, sym, r1cs, ptau, stage } = argv;
+    const { 'sample-input': sample, 'sample-wtns': witness, 'proof-timeout': timeout } = argv;
     const limit = timeout === undefined ? undefined : `${parseDurationMs(timeout, 'proof-timeout')}ms`;
     const circuit = {
       circuit_id: circuitId,
       stage,
       public_inputs: publicInputNames(argv),
       sample_input: await readSample(sample),
+      sample_witness: witness === undefined ? undefined : await readBytes(witness, 'sample-wtns'),
       timeout: limit,
     };
     if (argv.circom !== undefined) return await addSource(argv.circom, argv, circuit, context);
     if (argv.from !== undefined) return await addExport(argv.from, { ...circuit, ptau }, context);
     // zkraft setup --circom writes the two files side by side.
-    const beside = `${wasm.replace(/\.wasm$/, '')}.sym`;
-    const files = { zkey, wasm, sym: sym ?? (existsSync(beside) ? beside : undefined), r1cs, ptau };
+    const beside = wasm && `${wasm.replace(/\.wasm$/, '')}.sym`;
+    const files = { zkey, wasm, sym: sym ?? (beside && existsSync(beside) ? beside : undefined), r1cs, ptau };
     if (files.sym !== sym) context.terminal.note(`Reading the signal names from ${beside}`);
     await register(context, circuitId, (options) => context.client.addCircuit({ ...circuit, ...files }, options));
   },
@@ -133,9 +138,9 @@ async function addExport(
       'the export names a ceremony key, but this network has not verified it; to get the setup status ceremony, repeat the command with --ptau FILE',
     );
   }
-  if (sample_input === undefined) {
+  if ((sample_input ?? request.sample_witness) === undefined) {
     terminal.note(
-      'The export has no sample input. To measure time and memory, repeat the command with --sample-input FILE.',
+      `The export has no sample input. To measure time and memory, repeat the command with --sample-${fields.wasm ? 'input' : 'wtns'} FILE.`,
     );
   }
 }
@@ -186,7 +191,7 @@ async function addSource(
     const same = [current, newest].find((version) =>
       version?.files.r1cs
         ? version.files.r1cs.digest === r1csDigest
-        : version?.files.wasm.digest === wasmDigest && version.constraints === parseR1cs(compiled.r1cs).constraints,
+        : version?.files.wasm?.digest === wasmDigest && version.constraints === parseR1cs(compiled.r1cs).constraints,
     );
     if (current && current.trusted_setup !== 'single-party' && !stage) {
       if (same !== current) {
@@ -196,7 +201,7 @@ async function addSource(
       const hasOptions =
         request.sample_input !== undefined ||
         (request.timeout !== undefined && request.timeout !== `${current.timeout_ms}ms`);
-      if (current.files.wasm.digest !== wasmDigest || hasOptions || !(await build.hasNames(current.public_signals))) {
+      if (current.files.wasm?.digest !== wasmDigest || hasOptions || !(await build.hasNames(current.public_signals))) {
         const message = `the default version of ${id} has these constraints and a key that is not a development key; to change its calculator, names, sample input or time limit, also pass that key with --zkey FILE --ptau FILE`;
         throw new ZkraftError('already_set_up', message, { field: 'circom' });
       }
@@ -367,6 +372,7 @@ const activate = gatewayCommand(
     printVersions(terminal, circuit);
     warnOfPtau(terminal, circuit);
     warnOfNewKey(terminal, before, circuit);
+    warnOfLostCalculator(terminal, before, circuit);
   },
 );
 
@@ -490,6 +496,7 @@ async function register(
   printCircuit(terminal, circuit);
   warnOfPtau(terminal, circuit);
   warnOfNewKey(terminal, before, circuit);
+  warnOfLostCalculator(terminal, before, circuit);
   if (!circuit.is_default) {
     const command = `zkraft circuits activate ${circuit.circuit_id} ${circuit.circuit_version}`;
     terminal.note(`\nTo make this version the default, run: ${command}`);
@@ -514,6 +521,13 @@ function warnOfNewKey(terminal: Terminal, before: Circuit | undefined, after: Ci
   );
 }
 
+function warnOfLostCalculator(terminal: Terminal, before: Circuit | undefined, after: Circuit): void {
+  if (before?.files.wasm === undefined || !after.is_default || after.files.wasm !== undefined) return;
+  terminal.warn(
+    `the default version of ${after.circuit_id} now has no witness calculator, so it rejects inputs and takes only witnesses. To go back, run zkraft circuits activate ${after.circuit_id} ${before.circuit_version.slice(0, 8)}`,
+  );
+}
+
 function registrationLine({ circuit_id, status, stage, progress, circuit_version, error }: Registration): string {
   const detail = status === 'validating' ? `${stage}, ${Math.floor(progress * 100)}%` : (error ?? circuit_version);
   return `${circuit_id}  ${status}${detail === undefined ? '' : `  ${detail}`}`;
@@ -529,6 +543,7 @@ const REWRITES: Readonly<Record<Circuit['calculator_rewrite'], string>> = {
   applied: "runs with zkraft's field routines, except on workers with zkp.rewrite_calculators off",
   unrecognized: 'runs with its own field routines, because zkraft does not recognize them',
   off: 'validated with its own field routines, because the gateway had zkp.rewrite_calculators off; workers follow their own setting',
+  none: 'none, so the circuit takes only witnesses (submit --wtns)',
 };
 
 function printCircuit(terminal: Terminal, circuit: Circuit): void {

@@ -11,7 +11,7 @@ import type { JobOptions, JobSummary } from '../../client/node.ts';
 import { parseDurationMs, parseElement, timerMs, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { parseDepth, parseIndices, readJson, readKey } from '../inputs.ts';
+import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../inputs.ts';
 import { RESTART_OPTION, reportJob } from '../job-report.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
@@ -30,9 +30,10 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
     .option('key', stringOption('Key of a sparse --tree to prove; - reads standard input'))
     .option('items', stringOption('File of leaf_index (or key) and external_hash: a resumable job'))
-    .option('circuit', stringOption('ID of a circuit, with --input, --inputs or --template'))
+    .option('circuit', stringOption('ID of a circuit, with --input, --inputs, --wtns or --template'))
     .option('input', stringOption('File with the input JSON for --circuit'))
     .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
+    .option('wtns', stringOption('Witness file for --circuit, in place of --input'))
     .option('template', stringOption('File with paths, input and expected_public_signals as JSON'))
     .option('rows', stringOption('CSV or JSON Lines for $row.COLUMN: a resumable job'))
     .option('expected-public-signals', stringOption('File with a JSON array of signals (null: any) for each input'))
@@ -127,16 +128,16 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
       'specify exactly one of --circuit, --tree, --leaves and --path; to use a tree in a circuit, name it in the paths of --template',
     ],
     [
-      given('circuit') && given('input', 'inputs', 'template') !== 1,
-      '--circuit requires exactly one of --input, --inputs and --template',
+      given('circuit') && given('input', 'inputs', 'wtns', 'template') !== 1,
+      '--circuit requires exactly one of --input, --inputs, --wtns and --template',
     ],
     [
       given('circuit') && selections + given('external-hash'),
       '--index, --indices, --key, --items and --external-hash apply only to Merkle tasks, so use --template and --rows with --circuit',
     ],
     [
-      !given('circuit') && given('input', 'inputs', 'template', 'expected-public-signals'),
-      '--input, --inputs, --template and --expected-public-signals require --circuit',
+      !given('circuit') && given('input', 'inputs', 'wtns', 'template', 'expected-public-signals'),
+      '--input, --inputs, --wtns, --template and --expected-public-signals require --circuit',
     ],
     [given('rows') && !given('template'), '--rows requires --circuit and --template'],
     [
@@ -242,7 +243,7 @@ async function submitJob(
   ]);
 }
 
-/** Submits `--input`, `--inputs` or `--template` and returns the exit code. The SDK and the gateway validate them. */
+/** Submits `--input`, `--inputs`, `--wtns` or `--template` and returns the exit code. The SDK and the gateway validate them. */
 async function submitInputs(circuitId: string, argv: Args, context: GatewayContext, collector: ProofCollector) {
   const { client, signal } = context;
   const read = async <T>(flag: 'input' | 'inputs' | 'expected-public-signals') => {
@@ -263,7 +264,11 @@ async function submitInputs(circuitId: string, argv: Args, context: GatewayConte
   }
   if (argv.inputs === undefined) {
     const expected = await read<ExpectedSignals | undefined>('expected-public-signals');
-    const request = { ...common, input: await read<CircuitInput>('input'), expected_public_signals: expected };
+    const given =
+      argv.wtns === undefined
+        ? { input: await read<CircuitInput>('input') }
+        : { witness: await readBytes(argv.wtns, 'wtns') };
+    const request = { ...common, ...given, expected_public_signals: expected };
     return await collector.collectTasks([await client.submitProof(request, { signal })], [{ expected }]);
   }
   const inputs = await read<CircuitInput[]>('inputs');

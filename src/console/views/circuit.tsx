@@ -9,7 +9,7 @@ import { formatBytes, formatCount, formatMs, labelOf, shortId } from '../format.
 import { ActionButton, DialogButton, Field, type FieldValue, Form, TextArea } from '../forms.tsx';
 import { circuitPath, taskPath } from '../location.ts';
 import { Setup } from './circuits.tsx';
-import { declarationOf, InputForm } from './input-form.tsx';
+import { declarationOf, InputForm, WitnessForm } from './input-form.tsx';
 import { SignalTable } from './proof.tsx';
 import { ExternalHashField } from './tree.tsx';
 
@@ -188,7 +188,7 @@ const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
 );
 
 function CircuitActions(circuit: Circuit) {
-  const { circuit_id: circuitId, circuit_type: circuitType, status } = circuit;
+  const { circuit_id: circuitId, circuit_type: circuitType, status, files } = circuit;
   // The other built-in circuits take their inputs from stored trees.
   const takesInput = circuitType === 'merkle' || !circuit.built_in;
   const canSubmit = useAccess().can('submit') && status === 'ready' && takesInput;
@@ -198,12 +198,14 @@ function CircuitActions(circuit: Circuit) {
         View tasks
       </Link>
       {canSubmit && (
-        <DialogButton title="Submit an input" isPrimary>
+        <DialogButton title={files.wasm ? 'Submit an input' : 'Submit a witness'} isPrimary>
           {() =>
             circuitType === 'merkle' ? (
               <MerkleForm {...circuit} />
-            ) : (
+            ) : files.wasm ? (
               <InputForm key={circuit.circuit_version} {...circuit} />
+            ) : (
+              <WitnessForm {...circuit} />
             )
           }
         </DialogButton>

@@ -1,4 +1,4 @@
-/** The form that submits an input to a registered circuit: a field for each signal, or circom's input JSON. */
+/** The forms that submit a task for a registered circuit: a field for each signal, circom's input JSON, or a witness. */
 import { useState } from 'react';
 import type { Circuit, CircuitInput } from '../../client/index.ts';
 import type { ActionContext } from '../api.ts';
@@ -96,6 +96,29 @@ export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersi
         </>
       )}
       <p className="muted">The operator and the workers can read the private inputs.</p>
+    </Form>
+  );
+}
+
+export function WitnessForm({ circuit_id: circuitId, circuit_version: circuitVersion }: Circuit) {
+  const [file, setFile] = useState<File>();
+
+  async function submit({ client, signal }: ActionContext) {
+    if (file === undefined) throw new Error('Choose a .wtns file.');
+    const witness = new Uint8Array(await file.arrayBuffer());
+    const request = { circuit_id: circuitId, circuit_version: circuitVersion, witness };
+    return taskPath((await client.submitProof(request, { signal })).task_id);
+  }
+
+  return (
+    <Form submitLabel="Submit task" onSubmit={submit}>
+      <FileDrop
+        prompt="Drop a witness file"
+        hint="This circuit has no witness calculator, so it takes a .wtns file."
+        file={file}
+        onFile={setFile}
+      />
+      <p className="muted">The operator and the workers can read the witness.</p>
     </Form>
   );
 }
