@@ -59,6 +59,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .hide('depth')
     .hide('tree-version')
     .hide('priority')
+    .hide('wtns')
     .hide('circuit-version')
     .hide('fresh')
     .hide('timeout')
