@@ -13,12 +13,15 @@ export interface AddCircuitBody {
    * built-in circuit, such as merkle-.
    */
   circuit_id: string;
-  /** The digests of complete uploads: zkey, wasm, and optionally r1cs and ptau. */
+  /**
+   * The digests of complete uploads: zkey, and optionally wasm, r1cs and ptau; without wasm, the circuit
+   * takes only witnesses.
+   */
   files: {
     /** The SHA-256 of the uploaded proving key, as 64 lower-case hexadecimal digits. */
     zkey: string;
     /** The SHA-256 of the uploaded witness calculator, as 64 lower-case hexadecimal digits. */
-    wasm: string;
+    wasm?: string;
     /** The SHA-256 of the uploaded constraint system, as 64 lower-case hexadecimal digits. */
     r1cs?: string;
     /** The SHA-256 of the uploaded powers-of-tau file, as 64 lower-case hexadecimal digits. */
@@ -36,6 +39,8 @@ export interface AddCircuitBody {
    * measured.
    */
   sample_input?: CircuitInput;
+  /** For a circuit without wasm, a valid .wtns file in base64, with which time and memory are measured. */
+  sample_witness?: string;
   /** If true, an existing circuit keeps its default until the new version is activated. */
   stage?: boolean;
   /** The time limit for computing one witness, from 1s to 10m; by default derived from the circuit's cost. */
@@ -111,16 +116,16 @@ export interface Circuit {
   signals: {
     position: number;
     name: string;
-    /** Whether the coordinator checks this signal against the submitted input. */
+    /** Whether the coordinator checks this signal against the submitted input; a witness binds every signal. */
     bound: boolean;
   }[];
   constraints: number;
   /**
    * Whether zkraft's field routines replaced those of the witness calculator when the circuit was
-   * registered; off means that zkp.rewrite_calculators was false on the gateway. Each worker follows its own
-   * value of that setting.
+   * registered; off means that zkp.rewrite_calculators was false on the gateway, and none that the circuit
+   * has no calculator. Each worker follows its own value of that setting.
    */
-  calculator_rewrite: 'applied' | 'unrecognized' | 'off';
+  calculator_rewrite: 'applied' | 'unrecognized' | 'off' | 'none';
   cost: {
     /** True if measured with a sample input, false if estimated from the circuit's size. */
     measured: boolean;
@@ -137,9 +142,10 @@ export interface Circuit {
   };
   /** Time limit for computing one witness, if one was set. */
   timeout_ms?: number;
+  /** The files of the version; without wasm, it takes only witnesses. */
   files: {
     zkey: StoredFile;
-    wasm: StoredFile;
+    wasm?: StoredFile;
     r1cs?: StoredFile;
   };
   /** The same value as circuit_version. */
@@ -1020,6 +1026,11 @@ export interface ProveBody {
   input?: CircuitInput;
   /** 1 to 1000 inputs to prove as a batch, instead of input; results follow this order. */
   inputs?: readonly CircuitInput[];
+  /**
+   * A .wtns file in base64, instead of input; all of its public signals are bound. It may have 32,768 wires,
+   * or up to 62,500 with a higher server.body_limit_bytes.
+   */
+  witness?: string;
   /**
    * Up to 16 Merkle paths by name; with inputs, a list with one such object per input. In input and
    * expected_public_signals, the string $NAME.FIELD stands for a field of a path: root, siblings, version or
