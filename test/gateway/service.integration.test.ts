@@ -464,7 +464,7 @@ describe('the OpenAPI document', () => {
       strict: true,
       strictTypes: false,
       keywords: ['x-error-code', 'discriminator'],
-      formats: { uuid: true, 'date-time': true, binary: true },
+      formats: { uuid: true, 'date-time': true, binary: true, byte: true },
     });
     let compiled = 0;
     const walk = (value: unknown): void => {
