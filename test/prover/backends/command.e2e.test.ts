@@ -102,10 +102,12 @@ it("rapidsnark's NUL padding and its null for no public signals are accepted", a
   assert.deepEqual((await prover.prove(closed, { a: 1 })).publicSignals, []);
 });
 
-it('an invalid proof of a supplied witness is an error of the witness', async () => {
+it('an invalid proof or a refusal of a supplied witness is an error of the witness', async () => {
   const proof = JSON.parse(valid.proof);
   setPlan({ ...valid, proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) });
   await assert.rejects(prover.proveWitness(circuit, area.wtns), { code: 'wtns_invalid' });
+  setPlan({ ...valid, exitCode: 3 });
+  await assert.rejects(prover.proveWitness(circuit, area.wtns), { code: 'wtns_invalid', message: /code 3/ });
 });
 
 it('a wrong result or a failure is an error that quotes no output of the program [mutant:command-signals-unchecked]', async () => {

@@ -238,7 +238,7 @@ class CommandBackend implements Backend {
       restartTimer();
       const startedAtMs = performance.now();
       onStage?.('prove');
-      await run(this.#command, zkey, directory, { ...options, signal });
+      await run(this.#command, zkey, directory, { ...options, signal, isWitnessSupplied: 'wtns' in request.input });
       const proof = await readResult(directory, 'proof', parseProof);
       const claimed = await readResult(directory, 'public', (json) => parsePublicSignals(json, publicSignals.length));
       if (claimed.join() !== publicSignals.join()) throw failed('wrote other public signals than those of the witness');
@@ -370,7 +370,7 @@ async function run(
   [program, ...args]: Command,
   zkey: string,
   directory: string,
-  { signal, onOutput }: RunOptions,
+  { signal, onOutput, isWitnessSupplied }: RunOptions & { readonly isWitnessSupplied: boolean },
 ): Promise<void> {
   signal.throwIfAborted();
   const inherited = Object.entries(process.env).filter(([name]) => INHERITED.test(name));
@@ -404,7 +404,12 @@ async function run(
     const [code, killedBy] = await once(child, 'exit').catch((error) => {
       throw failed(`could not be started (${systemCodeOf(error)})`);
     });
-    if (code !== 0) throw failed(`exited with ${killedBy ?? `code ${code}`}`);
+    if (code === 0) return;
+    const problem = `exited with ${killedBy ?? `code ${code}`}`;
+    // Some programs refuse a false witness, which must not count as a crash. SIGKILL comes from outside the program.
+    if (!isWitnessSupplied || killedBy === 'SIGKILL') throw failed(problem);
+    const message = `the program of zkp.command ${problem}; check that the witness satisfies the circuit, and then the program`;
+    throw new ZkraftError('wtns_invalid', message, { field: 'wtns' });
   } finally {
     signal.removeEventListener('abort', kill);
     forget();
