@@ -44,13 +44,17 @@ export const follow = gatewayCommand(
       .option('root-check', {
         type: 'boolean',
         default: true,
-        describe: "Compare the tree's root with the contract's; --no-root-check accepts a tree that may be wrong",
+        describe: 'Compare roots; --no-root-check skips it',
       })
       .option('metrics-port', stringOption('Port on which to serve /metrics and /livez [default: none]'))
       .option('metrics-host', {
         ...stringOption('Address on which to serve them [default: 127.0.0.1]'),
         implies: 'metrics-port',
       })
+      .hide('poll-interval')
+      .hide('first-index')
+      .hide('metrics-host')
+      .showHidden('help-all', 'Show help including advanced options')
       .check((argv) => {
         if (argv['root-call'] !== undefined && !argv['root-check']) {
           throw usageError('specify either --root-call or --no-root-check');
