@@ -124,6 +124,9 @@ describe('a ceremony', () => {
     const status = async (name: string) =>
       (await describeSetup(openZkey(read(name)), 2, undefined, () => {})).trustedSetup;
     assert.deepEqual([await status('dev-2.zkey'), await status('3.zkey')], ['single-party', 'unknown']);
+    // A development key in chunks has neither folded points nor contributions.
+    const unfolded = await describeSetup(openZkey(read('dev-2.zkey')), 0, undefined, () => {});
+    assert.equal(unfolded.trustedSetup, 'single-party');
   });
 
   it('of two concurrent contributions with the same output, the one that succeeds is in the file', async () => {

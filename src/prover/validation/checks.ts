@@ -250,7 +250,7 @@ function sampleError(thrown: unknown): ZkraftError {
   }
   return new ZkraftError(
     'circuit_wasm_invalid',
-    'the proof of the sample input does not verify, so the witness calculator and the zkey belong to different circuits or one is damaged; use files from one compilation',
+    'the proof of the sample input does not verify, so the witness calculator and the zkey belong to different circuits or one is damaged; use files from one compilation, and chunks of one key',
     { field: 'wasm' },
   );
 }

@@ -35,8 +35,9 @@ export async function describeSetup(
   report: (fraction: number) => void,
 ): Promise<Pick<CircuitManifest, 'trustedSetup' | 'setupCheck' | 'contributions' | 'ptauDigest' | 'ptauFile'>> {
   // A key from zkraft's single-party setup records no phase 2 contribution, but has folded points (`isFolded`).
-  // Contributions drop those points, but keep that setup's tau and its random gamma. A ceremony has gamma = 1.
-  const isSingleParty = contributions === 0 ? isFolded : contributions === 1 || !G2.equals(header.gamma2, G2.generator);
+  // Contributions and chunks drop those points, but keep that setup's tau and its random gamma. A ceremony has gamma = 1.
+  const isSingleParty =
+    (contributions === 0 && isFolded) || contributions === 1 || !G2.equals(header.gamma2, G2.generator);
   if (ptau === undefined) {
     return { trustedSetup: isSingleParty ? 'single-party' : 'unknown', setupCheck: 'unverified', contributions };
   }
