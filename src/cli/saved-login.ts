@@ -24,7 +24,14 @@ export const loginFile = (): string =>
 
 /** Returns the saved login, if there is one. Throws `config_invalid` if its file is damaged. */
 export function readLogin(): Login | undefined {
-  const text = tryReadFile(loginFile());
+  let file: string;
+  try {
+    file = loginFile();
+  } catch {
+    // A service's user may have no home directory.
+    return undefined;
+  }
+  const text = tryReadFile(file);
   if (text === undefined) return undefined;
   try {
     const login = JSON.parse(text) as Login;
