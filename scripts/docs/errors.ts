@@ -8,8 +8,8 @@ export function errorsPage(): string {
     '`zkraft-error-bin` trailer of a gRPC status, and in brackets after a CLI error message. If an error is retryable, the',
     'same request can succeed later.',
     '',
-    'Exit codes: 1 general failure, 2 invalid input or usage, 3 the proof or key does not verify, 4 a required service or resource',
-    'is unavailable, 130 interrupted.',
+    'Exit codes: 1 general failure, 2 invalid input or usage, 3 the proof or key does not verify or a tree differs from its contract, 4 a required',
+    'service or resource is unavailable, 130 interrupted.',
     '',
     ...table(
       ['code', 'HTTP', 'gRPC', 'exit', 'retryable', 'meaning'],

@@ -5,7 +5,7 @@
  * that event's block, unless it is the first half of a sync. A version is therefore valid whenever that block's hash is in
  * the node's chain. Everything else that a follower knows is a cache, which it discards when another client changes the tree.
  */
-import { backoffMs, checkSynced, R, sha256Hex, ZkraftError } from '../common/index.ts';
+import { backoffMs, checkSynced, R, sha256Hex, shapeFlags, ZkraftError } from '../common/index.ts';
 import type { Tree, TreeVersion } from './api-types.ts';
 import {
   type BlockId,
@@ -568,10 +568,11 @@ class Follower {
     let size = this.#pending.at(-1)?.size ?? this.#tree.size;
     return changes.map(({ leaf, index = BigInt(size), key, value, root }, i) => {
       if (leaf !== undefined && (index > size || (index < size && this.#mapping.appendOnly))) {
-        const remedy =
-          size === 0
-            ? 'check fromBlock (--from-block), and whether the contract counts from 1 (--first-index)'
-            : `check fromBlock (--from-block); otherwise the node omits logs, another event changes the tree, or the contract ${index < size ? 'repeats' : 'skips'} an index`;
+        const causes =
+          'event' in this.#settings && size === 0 && index === 1n
+            ? 'the contract may count from 1 (--first-index 1)'
+            : `an event may be missing or misdeclared, the node may omit logs, or the contract ${index < size ? 'repeats' : 'skips'} an index`;
+        const remedy = `check fromBlock (--from-block); otherwise ${causes}`;
         throw new Error(`the event is for index ${index}, but the tree's next index is ${size}; ${remedy}`);
       }
       if (leaf !== undefined && Number(index) === size) size++;
@@ -591,10 +592,12 @@ class Follower {
         `the last event, at block ${cursor.block.number} and log index ${cursor.logIndex}, has no root`,
       );
     }
-    const block =
-      this.#tip() ?? (await this.#node.block(Math.max(0, Math.min(this.#head.number, this.#nextBlock() - 1))));
+    if (this.#nextBlock() === 0) return 'unchecked';
+    const block = this.#tip() ?? (await this.#node.block(Math.min(this.#head.number, this.#nextBlock() - 1)));
+    const returned = await this.#node.word(filter.address, rootCall, block).catch(explainMissingState(block));
     // The function has no result before the contract or its tree exists.
-    const root = (await this.#node.word(filter.address, rootCall, block).catch(explainMissingState(block))) ?? 0n;
+    if (returned === undefined && this.#tree.size + this.#pending.length === 0) return 'unchecked';
+    const root = returned ?? 0n;
     const last = this.#pending.at(-1);
     // As the condition of the last change, the root keeps a wrong tree from being published.
     if (last !== undefined && last.root === undefined && root !== 0n && root < R) {
@@ -604,7 +607,7 @@ class Follower {
     const { size, version, root: shown } = this.#tree;
     const own = shown === null ? this.#confirmedRoot : BigInt(shown);
     if (size === 0 && root === 0n) return 'caught_up';
-    if (root >= R || (own ?? root) !== root) throw callMismatch(block.number, root);
+    if (root >= R || (own ?? root) !== root) throw callMismatch(this.#tree, block.number, root);
     if (own !== undefined && this.#verified() === version) return 'caught_up';
     if (this.#cursor === undefined) {
       throw new ZkraftError(
@@ -613,7 +616,7 @@ class Follower {
       );
     }
     await this.#send(EMPTY, this.#cursor, root).catch((error: ZkraftError) => {
-      throw error.code === 'tree_root_mismatch' ? callMismatch(block.number, root) : error;
+      throw error.code === 'tree_root_mismatch' ? callMismatch(this.#tree, block.number, root) : error;
     });
     return 'caught_up';
   }
@@ -671,8 +674,8 @@ class Follower {
       if (isDivisible && steps[0]?.log !== last.log) return await this.#writeHalves(steps);
       if (!isRoot)
         throw new ZkraftError(error.code, `the event at ${placeOf(last.log)} does not fit: ${error.message}`);
-      if (last.calledAt !== undefined) throw callMismatch(last.calledAt, last.root as bigint);
-      const problem = `the event's root ${last.root} is not the root that its change produces; ${ROOT_CAUSES}`;
+      if (last.calledAt !== undefined) throw callMismatch(this.#tree, last.calledAt, last.root as bigint);
+      const problem = `the event's root ${last.root} is not the root that its change produces. ${rootCauses(this.#tree)}`;
       throw Object.assign(mismatchAt(last.log, problem), { isRoot });
     }
     this.#pending = this.#pending.slice(steps.length);
@@ -771,8 +774,9 @@ function merge(steps: readonly Step[], size: number): Edits {
   return { appends, updates, entries };
 }
 
-const ROOT_CAUSES =
-  'the contract may use a hash other than Poseidon, or another kind of tree, depth or zero value; otherwise check the leaves and events of the mapping, fromBlock (--from-block), and that the node has all logs';
+const rootCauses = ({ kind, depth, zero_value: zeroValue }: Tree): string =>
+  `The contract may use a hash other than Poseidon, or need a new tree with another kind, depth or zero value than ${shapeFlags({ kind, depth, zeroValue: BigInt(zeroValue) })}. ` +
+  "Otherwise, check the events' declarations and leaves, fromBlock (--from-block), and that the node has all logs";
 
 const shortHash = (text: string): string => sha256Hex(text).slice(0, 12);
 const digestOf = ({ topics, data }: Log): string => shortHash(`${topics}${data}`);
@@ -786,8 +790,8 @@ function mismatchAt(log: Log, problem: string): Mismatch {
   return Object.assign(new Mismatch('tree_diverged', message), { block: log.block.number });
 }
 
-function callMismatch(block: number, root: bigint): Mismatch {
-  const message = `the contract's root at block ${block} is ${root}, but its events lead to another root; ${ROOT_CAUSES}`;
+function callMismatch(tree: Tree, block: number, root: bigint): Mismatch {
+  const message = `the contract's root at block ${block} is ${root}, but its events lead to another root. ${rootCauses(tree)}`;
   return Object.assign(new Mismatch('tree_diverged', message), { isRoot: true });
 }
 

@@ -133,7 +133,7 @@ const invalidMapping: Reject = (problem) => invalidOption('mapping', problem);
 export const rootMissing = (problem: string): ZkraftError =>
   invalidOption(
     'rootCall',
-    `is required, because ${problem}; name the function that returns the contract's root, or pass --no-root-check (rootCheck: false) to accept a tree that may be wrong`,
+    `is required, because ${problem}; name the function that returns the contract's root, here or as root in a mapping, or pass --no-root-check (rootCheck: false) to accept a tree that may be wrong`,
   );
 
 /** Validates a source. `hash` computes Poseidon for the mapping's `hashLeaf`. Throws `invalid_request`, naming the option. */
@@ -175,9 +175,10 @@ export async function compileMapping(
     rootCall: rootCheck ? calldata : undefined,
     adminCall: group === undefined ? undefined : encodeCall('getGroupAdmin(uint256)', [group], abi, invalidMapping),
     changesOf(log) {
-      const event = events.get(log.topics[0] as string)?.decode(log) as MappedEvent;
-      const result = explained(`the mapping failed on ${event.name}`, () => mapping.map(event, tools));
-      return explained(`the mapping returned a bad change for ${event.name}`, () => {
+      const { decode, signature } = events.get(log.topics[0] as string) as ReturnType<typeof compileEvent>;
+      const event = decode(log);
+      const result = explained(`the mapping failed on ${signature}`, () => mapping.map(event, tools));
+      return explained(`the mapping returned a bad change for ${signature}`, () => {
         if (result instanceof Promise) result.catch(() => {});
         if (!Array.isArray(result)) throw new Error('map must return an array of changes, and cannot be async');
         return Array.from(result, (change, i) => parseChange(change, `changes[${i}]`, tree.kind, rootCheck));
@@ -191,7 +192,9 @@ function explained<T>(context: string, compute: () => T): T {
     return compute();
   } catch (error) {
     // The message can quote a string from a log.
-    const message = messageOf(error).replace(/\p{Cc}/gu, ' ');
+    const message = messageOf(error)
+      .replace(/\p{Cc}/gu, ' ')
+      .replace(/is not a field element \(got type undefined\).*/, 'is undefined; check the names of the arguments');
     throw new Error(`${context}: ${message.slice(0, QUOTED_CHARS_MAX)}`);
   }
 }
@@ -317,7 +320,7 @@ function compileEvent(text: string, abi: Abi, reject: Reject) {
     if (item.anonymous) throw new Error('an anonymous event cannot be identified');
   } catch (error) {
     const example = '"Added(uint256 indexed leaf, uint32 index)"';
-    throw reject(`must be a declaration such as ${example}, but has "${declaration}": ${messageOf(error)}`);
+    throw reject(`needs a declaration such as ${example}, but has "${declaration}": ${messageOf(error)}`);
   }
   const [name = '', inputs] = [item.name, (item.inputs ?? []) as readonly Parameter[]];
   // Without names, the library takes and returns arguments and structs as lists.
@@ -330,6 +333,8 @@ function compileEvent(text: string, abi: Abi, reject: Reject) {
   const toArgs = structReader(inputs);
   return {
     topic: topic as string,
+    /** The names of the event and of its arguments, for messages. */
+    signature: `${name}(${inputs.map((input, i) => input.name ?? i).join(', ')})`,
     inputs,
     /** Returns the topics after the first that a log has if its arguments have these values. Null stands for any. */
     select(values: NonNullable<Mapping['filter']>): (string | null)[] {

@@ -153,10 +153,10 @@ describe('followTree on a simulated chain', () => {
     it('stops at an event on which the mapping fails, with the earlier events and none of its changes', async () => {
       append([11, 22, 33]);
       for (const [bad, message] of [
-        [() => assert.fail('no \x1b[2J'), /failed on Put: no {2}\[2J/],
-        [() => [{ leaf: 1n }, { leaf: -1n }], /bad change for Put: changes\[1\].leaf is not a field element/],
+        [() => assert.fail('no \x1b[2J'), /failed on Put\(index, leaf, root\): no {2}\[2J/],
+        [() => [{ leaf: 1n }, { leaf: -1n }], /bad change for Put.*: changes\[1\].leaf is not a field element/],
         [() => [{ leaf: 1n }, { index: 5n, leaf: 1n }], /is for index 5, but the tree's next index is 2/],
-        [() => [{ index: undefined, leaf: 1n }], /changes\[0\].index is not a field element/],
+        [() => [{ index: undefined, leaf: 1n }], /changes\[0\].index is undefined; check the names/],
         [() => [{ key: 1n, value: 1n }], /must be \{ leaf \} or \{ index, leaf \} for a lean tree/],
         [() => Promise.reject(new Error('late')), /must return an array/],
       ] as const) {
@@ -182,6 +182,14 @@ describe('followTree on a simulated chain', () => {
       assert.equal((await follow(WITH_CALL, { rootCheck: false })).state, 'unchecked');
       await assert.rejects(follow(WITH_CALL), error);
       assert.deepEqual(await leavesOf(), []);
+    });
+
+    it('has compared nothing while no block is confirmed, or the contract did not exist at the confirmed one', async () => {
+      append([11], 5);
+      assert.equal((await follow(WITH_CALL, { confirmations: 12 })).state, 'unchecked');
+      const young: Fault = ({ method, params }, honest) =>
+        method === 'eth_call' && params[1].blockHash ? '0x' : honest();
+      assert.equal((await follow(WITH_CALL, { confirmations: 2, fault: young })).state, 'unchecked');
     });
 
     it('needs a source of roots', async () => {

@@ -171,7 +171,7 @@ describe('followTree', () => {
         [{ rpcUrl: 'wss://node.example/secret' }, 'rpcUrl', /^(?!.*secret).*must be a URL/],
         [{ address: '0x12' }, 'address', /40 hexadecimal digits/],
         [{ address: `0x${'12'.repeat(20)}` }, 'address', /has no contract on chain 31337/],
-        [{ event: 'Deposit' }, 'event', /must be a declaration such as/],
+        [{ event: 'Deposit' }, 'event', /needs a declaration such as/],
         [{ leafArg: 'leaf' }, 'leafArg', /--leaf-arg.*commitment, position, sender, root$/],
         [{ event: 'E(uint256[] indexed commitment)' }, 'leafArg', /not indexed/],
         [{ ...ANNOUNCEMENTS, rootArg: 'leaves' }, 'rootArg', /has the type uint256\[\]/],
@@ -253,7 +253,7 @@ describe('followTree', () => {
       await assert.rejects(follow({ ...options, address: pool.address }), /is not a Semaphore v4 contract/);
       await assert.rejects(follow({ ...options, fromBlock: await height() }), {
         code: 'tree_diverged',
-        message: /its events lead to another root; .*fromBlock/,
+        message: /its events lead to another root.*fromBlock/,
       });
       const { tree: result } = await follow(options);
       assert.equal(result.root, String(await semaphore.call('getMerkleTreeRoot', 1)));
