@@ -5,7 +5,7 @@
  * that event's block, unless it is the first half of a sync. A version is therefore valid whenever that block's hash is in
  * the node's chain. Everything else that a follower knows is a cache, which it discards when another client changes the tree.
  */
-import { backoffMs, checkSynced, R, sha256Hex, shapeFlags, ZkraftError } from '../common/index.ts';
+import { backoffMs, checkSynced, type ErrorCode, R, sha256Hex, shapeFlags, ZkraftError } from '../common/index.ts';
 import type { Tree, TreeVersion } from './api-types.ts';
 import {
   type BlockId,
@@ -151,8 +151,11 @@ function parseCursor(text: string | null): Cursor | undefined {
 class Mismatch extends ZkraftError {
   /** A change from a later block shows that the mismatch is gone. */
   block = Number.POSITIVE_INFINITY;
-  /** Whether roots differ, for which any change since the last verified version can be to blame. */
-  isRoot = false;
+  /**
+   * What is wrong. Any change since the last verified version can be to blame for a `root`, and for a `misfit`, which is a
+   * change that does not fit the tree. The usual cause of a misfit, however, is an omission just before it.
+   */
+  kind: 'root' | 'misfit' | 'other' = 'other';
 }
 
 /**
@@ -203,8 +206,8 @@ class Follower {
   #head: BlockId = { number: 0, hash: '' };
   /** The hash of the head at which the tree was found to be complete, and what was compared there. */
   #complete: { readonly head: string; readonly state: FollowProgress['state'] } | undefined;
-  /** The root that the gateway confirmed for the current version. It hides the root of a lean tree with one leaf. */
-  #confirmedRoot: bigint | undefined;
+  /** The root that the gateway last confirmed, and after which change. It hides the root of a lean tree with one leaf. */
+  #confirmed: { readonly root: bigint; readonly after: string } | undefined;
   /** The hash of the head at which this follower last undid a version that it had not written. */
   #overruledAt: string | undefined;
   #failures = 0;
@@ -245,10 +248,14 @@ class Follower {
 
   /** Rethrows `error`. After a mismatch, first discards what the node may have reported wrongly, so that it is read again. */
   async #undoUnverified(error: unknown): Promise<never> {
+    const { version, oldest_version: oldest, prove_transitions: isFinal, sync_base: syncBase } = this.#tree;
+    // The tree has no paths during a sync. If this rollback fails too, the next pass or run repeats it.
+    if (syncBase !== undefined && this.#isWriter) await this.#restore(syncBase).catch(() => {});
     if (!(error instanceof Mismatch)) throw error;
     [this.#pending, this.#trail] = [[], []];
-    const [verified, { version, oldest_version: oldest, prove_transitions: isFinal }] = [this.#verified(), this.#tree];
-    if (error.isRoot && verified !== version && verified >= oldest && !isFinal) await this.#restore(verified, true);
+    const isSuspect = error.kind === 'root' || (error.kind === 'misfit' && this.#mismatches.length === 1);
+    const verified = this.#verified();
+    if (isSuspect && verified !== version && verified >= oldest && !isFinal) await this.#restore(verified, true);
     throw error;
   }
 
@@ -353,7 +360,6 @@ class Follower {
     this.#cursor = parseCursor(tree.cursor);
     this.#isWriter = isWriter;
     this.#complete = undefined;
-    this.#confirmedRoot = undefined;
   }
 
   /** Returns the version to which the tree returns if its root turns out to be wrong. */
@@ -495,6 +501,8 @@ class Follower {
       throw reorganized();
     }
     await this.#collect(await this.#node.blockLogs(this.#mapping.filter, block), block);
+    const last = this.#pending.at(-1);
+    if (last?.log.block.hash === block.hash && last.root === undefined) await this.#callRoot(block);
   }
 
   /** Returns a block that descends from the tree's. While the node still has that block, its ranges continue the tree. */
@@ -546,7 +554,9 @@ class Follower {
         await this.#flush().finally(() => {
           [this.#pending, this.#trail] = [[], []];
         });
-        throw mismatchAt(log, (error as Error).message);
+        // If the mapping only appends, the indices have shown that no earlier change is missing.
+        const isMisfit = error instanceof RangeError && !this.#mapping.appendOnly;
+        throw mismatchAt(log, (error as Error).message, isMisfit ? 'misfit' : 'other');
       }
     }
     this.#trail = [...this.#trail.slice(-RECENT_BLOCKS), { number, hash }];
@@ -562,7 +572,7 @@ class Follower {
     throw new Mismatch('tree_diverged', message);
   }
 
-  /** Returns the last `count` changes of a log. Throws if any of them cannot follow the pending ones. */
+  /** Returns the last `count` changes of a log. Throws a `RangeError` if an index cannot follow the pending changes. */
   #stepsOf(log: Log, count: number): Step[] {
     const changes = this.#mapping.changesOf(log).slice(-count);
     let size = this.#pending.at(-1)?.size ?? this.#tree.size;
@@ -573,17 +583,31 @@ class Follower {
             ? 'the contract may count from 1 (--first-index 1)'
             : `an event may be missing or misdeclared, the node may omit logs, or the contract ${index < size ? 'repeats' : 'skips'} an index`;
         const remedy = `check fromBlock (--from-block); otherwise ${causes}`;
-        throw new Error(`the event is for index ${index}, but the tree's next index is ${size}; ${remedy}`);
+        throw new RangeError(`the event is for index ${index}, but the tree's next index is ${size}; ${remedy}`);
       }
       if (leaf !== undefined && Number(index) === size) size++;
       return { leaf, index, key, value, root, log, changesLeft: changes.length - 1 - i, size };
     });
   }
 
+  /**
+   * Returns the contract's root at `block`, up to which all events have been read, if it has a function for that. The root
+   * becomes the condition of the last pending change, which keeps a wrong tree from being published.
+   */
+  async #callRoot(block: BlockId): Promise<bigint | undefined> {
+    const { filter, rootCall } = this.#mapping;
+    if (rootCall === undefined) return undefined;
+    const root = await this.#node.word(filter.address, rootCall, block).catch(explainMissingState(block));
+    const last = this.#pending.at(-1);
+    if (last !== undefined && last.root === undefined && root && root < R) {
+      this.#pending[this.#pending.length - 1] = { ...last, root, calledAt: block.number };
+    }
+    return root;
+  }
+
   /** Writes the pending changes, compares the tree's root with the contract's, and returns what that shows. */
   async #finish(): Promise<FollowProgress['state']> {
-    const { filter, rootCall } = this.#mapping;
-    if (rootCall === undefined) {
+    if (this.#mapping.rootCall === undefined) {
       await this.#flush();
       const cursor = this.#cursor;
       if (cursor === undefined || !this.#settings.rootCheck) return 'unchecked';
@@ -594,18 +618,14 @@ class Follower {
     }
     if (this.#nextBlock() === 0) return 'unchecked';
     const block = this.#tip() ?? (await this.#node.block(Math.min(this.#head.number, this.#nextBlock() - 1)));
-    const returned = await this.#node.word(filter.address, rootCall, block).catch(explainMissingState(block));
+    const returned = await this.#callRoot(block);
     // The function has no result before the contract or its tree exists.
     if (returned === undefined && this.#tree.size + this.#pending.length === 0) return 'unchecked';
     const root = returned ?? 0n;
-    const last = this.#pending.at(-1);
-    // As the condition of the last change, the root keeps a wrong tree from being published.
-    if (last !== undefined && last.root === undefined && root !== 0n && root < R) {
-      this.#pending[this.#pending.length - 1] = { ...last, root, calledAt: block.number };
-    }
     await this.#flush();
     const { size, version, root: shown } = this.#tree;
-    const own = shown === null ? this.#confirmedRoot : BigInt(shown);
+    const isConfirmed = this.#cursor !== undefined && this.#confirmed?.after === keyOf(this.#cursor);
+    const own = shown !== null ? BigInt(shown) : isConfirmed ? this.#confirmed?.root : undefined;
     if (size === 0 && root === 0n) return 'caught_up';
     if (root >= R || (own ?? root) !== root) throw callMismatch(this.#tree, block.number, root);
     if (own !== undefined && this.#verified() === version) return 'caught_up';
@@ -630,14 +650,18 @@ class Follower {
     const firstRoot = steps.findIndex(({ root }) => root !== undefined);
     const needsRoot = this.#settings.rootCheck && this.#mapping.rootCall === undefined && this.#cursor === undefined;
     if (steps[0] && needsRoot && firstRoot < 0) throw rootMissing(`the event at ${placeOf(steps[0].log)} has no root`);
-    const endsRecentBlock = ({ block }: Log, next: Step | undefined): boolean =>
-      block.number > this.#head.number - RECENT_BLOCKS && block.number !== next?.log.block.number;
-    const ends = steps.flatMap(({ root, log }, i) =>
-      root !== undefined || endsRecentBlock(log, steps[i + 1]) ? [i + 1] : [],
+    const endsOf = (isEnd: (step: Step, next: Step | undefined) => boolean): number[] =>
+      steps.flatMap((step, i) => (isEnd(step, steps[i + 1]) ? [i + 1] : []));
+    const roots = endsOf(({ root }) => root !== undefined).slice(-SEPARATE_ROOTS);
+    // If the contract can be called, each recent block ends with a root anyway.
+    const recent = this.#mapping.rootCall === undefined ? this.#head.number - RECENT_BLOCKS : this.#head.number;
+    const blocks = endsOf(
+      ({ root, log: { block } }, next) =>
+        root === undefined && block.number > recent && block.number !== next?.log.block.number,
     );
     let start = 0;
     // The first root is checked on its own, which exposes a tree of the wrong shape at once.
-    for (const end of [firstRoot + 1, ...ends.slice(-SEPARATE_ROOTS), steps.length].sort((a, b) => a - b)) {
+    for (const end of [firstRoot + 1, ...roots, ...blocks, steps.length].sort((a, b) => a - b)) {
       if (steps.length - start <= kept) break;
       if (end > start) await this.#write(steps.slice(start, end));
       start = end;
@@ -672,11 +696,10 @@ class Follower {
       // Find the event that is to blame, and keep the earlier ones.
       const isDivisible = isRoot ? steps.some(({ root, log }) => root !== undefined && log !== last.log) : true;
       if (isDivisible && steps[0]?.log !== last.log) return await this.#writeHalves(steps);
-      if (!isRoot)
-        throw new ZkraftError(error.code, `the event at ${placeOf(last.log)} does not fit: ${error.message}`);
+      if (!isRoot) throw mismatchAt(last.log, error.message, 'misfit', error.code);
       if (last.calledAt !== undefined) throw callMismatch(this.#tree, last.calledAt, last.root as bigint);
       const problem = `the event's root ${last.root} is not the root that its change produces. ${rootCauses(this.#tree)}`;
-      throw Object.assign(mismatchAt(last.log, problem), { isRoot });
+      throw mismatchAt(last.log, problem, 'root');
     }
     this.#pending = this.#pending.slice(steps.length);
     this.#mismatches = this.#mismatches.filter((mismatch) => mismatch.block >= block.number);
@@ -709,7 +732,7 @@ class Follower {
         ? this.#client.updateLeaves(treeId, updates, options)
         : this.#client.appendLeaves(treeId, edits.appends, options));
     this.#adopt(tree, edits !== EMPTY || this.#isWriter);
-    this.#confirmedRoot = root;
+    if (root !== undefined) this.#confirmed = { root, after: keyOf(position) };
   }
 
   /**
@@ -780,19 +803,21 @@ const rootCauses = ({ kind, depth, zero_value: zeroValue }: Tree): string =>
 
 const shortHash = (text: string): string => sha256Hex(text).slice(0, 12);
 const digestOf = ({ topics, data }: Log): string => shortHash(`${topics}${data}`);
+const keyOf = ({ block, transactionIndex, logIndex, changesLeft }: Position): string =>
+  String([block.hash, transactionIndex, logIndex, changesLeft]);
 const placeOf = ({ block, transactionHash, logIndex }: Log): string =>
   `block ${block.number}, transaction ${transactionHash}, log index ${logIndex}`;
 const rollbackCommand = ({ name, tree_id: treeId }: Tree, version: number): string =>
   `zkraft trees rollback ${name ?? treeId} --to-version ${version}`;
 
-function mismatchAt(log: Log, problem: string): Mismatch {
+function mismatchAt(log: Log, problem: string, kind: Mismatch['kind'], code: ErrorCode = 'tree_diverged'): Mismatch {
   const message = `the tree cannot follow the contract at ${placeOf(log)}: ${problem}`;
-  return Object.assign(new Mismatch('tree_diverged', message), { block: log.block.number });
+  return Object.assign(new Mismatch(code, message), { kind, block: log.block.number });
 }
 
 function callMismatch(tree: Tree, block: number, root: bigint): Mismatch {
   const message = `the contract's root at block ${block} is ${root}, but its events lead to another root. ${rootCauses(tree)}`;
-  return Object.assign(new Mismatch('tree_diverged', message), { isRoot: true });
+  return Object.assign(new Mismatch('tree_diverged', message), { kind: 'root' as const });
 }
 
 const explainMissingState =

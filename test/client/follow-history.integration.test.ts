@@ -96,7 +96,7 @@ describe('followTree on a simulated chain', () => {
       assert.equal((await versions())[0]?.root, String(chain.events.at(-100)?.root));
     });
 
-    it('applies many appends and updates as one sync, which a restart undoes if it is incomplete', async () => {
+    it('applies many appends and updates as one sync, which is undone if it cannot be completed', async () => {
       for (const leaf of range(40)) put(leaf - 1, leaf, Number(leaf === 1));
       await follow(WITH_CALL);
       for (const i of range(80)) put(i % 2 === 0 ? i / 2 - 1 : reference.size, 100 + i, Number(i === 1));
@@ -107,11 +107,20 @@ describe('followTree on a simulated chain', () => {
       });
       await assert.rejects(follow(WITH_CALL, { signal: stop.signal }, killed), { code: 'cancelled' });
       await assert.rejects(client.treePath(tree, 0), { code: 'tree_syncing' });
+      const refused = createClient({
+        url: fixture.gateway.url,
+        fetch: async (url, init) =>
+          init?.method === 'POST' && String(url).endsWith('/leaves')
+            ? new Response('', { status: 403 })
+            : await fetch(url, init),
+      });
+      await assert.rejects(follow(WITH_CALL, {}, refused), { code: 'forbidden' });
+      assert.equal((await client.treePath(tree, 0)).leaf, '1');
       await follow(WITH_CALL);
       assert.deepEqual(await leavesOf(), reference.leaves.map(Number));
       assert.deepEqual(
         (await versions()).map(({ change }) => change.type),
-        ['create', 'append', 'update', 'rollback', 'update', 'append'],
+        ['create', 'append', 'update', 'rollback', 'update', 'rollback', 'update', 'append'],
       );
     });
 
@@ -146,7 +155,7 @@ describe('followTree on a simulated chain', () => {
       assert.deepEqual([state, result.size, result.version], ['caught_up', 2, 1]);
       for (const key of [4n, 129n, 5n]) emit([key, 1n], 1n);
       chain.head += 64;
-      await assert.rejects(follow(mapping), { code: 'key_collision', message: /^the event at block 71,/ });
+      await assert.rejects(follow(mapping), { code: 'key_collision', message: /at block 71,/ });
       assert.equal((await client.getTree(tree)).size, 3);
     });
 
@@ -175,8 +184,8 @@ describe('followTree on a simulated chain', () => {
   describe('roots', () => {
     it('publishes nothing if the contract has another hash [mutant:follow-call-unchecked]', async () => {
       emit([0n, 11n], 5n);
-      emit([1n, 22n], 6n, 0);
-      const error = { code: 'tree_diverged', message: /root at block 1 is 6, .* other than Poseidon.* zero value/ };
+      emit([1n, 22n], 6n);
+      const error = { code: 'tree_diverged', message: /root at block 1 is 5, .* other than Poseidon.* zero value/ };
       await assert.rejects(follow(WITH_CALL), error);
       assert.equal((await client.getTree(tree)).version, 0);
       assert.equal((await follow(WITH_CALL, { rootCheck: false })).state, 'unchecked');
@@ -211,6 +220,15 @@ describe('followTree on a simulated chain', () => {
       assert.equal((await follow(APPENDS)).state, 'caught_up');
       assert.deepEqual(await leavesOf(), [11, 22, 33]);
       assert.equal((await versions())[3]?.change.to_version, 1);
+    });
+
+    it('recovers from an omitted append that only an index after a later update exposes', async () => {
+      append([11, 22]);
+      put(0, 12);
+      append([33]);
+      chain.head += 64;
+      await assert.rejects(follow(WITH_CALL, { fault: omitting(2) }), /is for index 2, but the tree's next index is 1/);
+      assert.deepEqual([(await follow(WITH_CALL)).state, await leavesOf()], ['caught_up', [12, 22, 33]]);
     });
 
     it('records long runs without events ever more rarely, and reads them again if the root differs', async () => {
