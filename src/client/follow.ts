@@ -250,7 +250,7 @@ class Follower {
   async #undoUnverified(error: unknown): Promise<never> {
     const { version, oldest_version: oldest, prove_transitions: isFinal, sync_base: syncBase } = this.#tree;
     // The tree has no paths during a sync. If this rollback fails too, the next pass or run repeats it.
-    if (syncBase !== undefined && this.#isWriter) await this.#restore(syncBase).catch(() => {});
+    if (syncBase !== undefined && this.#isLoaded) await this.#restore(syncBase).catch(() => {});
     if (!(error instanceof Mismatch)) throw error;
     [this.#pending, this.#trail] = [[], []];
     const isSuspect = error.kind === 'root' || (error.kind === 'misfit' && this.#mismatches.length === 1);
