@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { messageOf, ZkraftError } from '../../src/common/index.ts';
 import { type Config, flagOf } from '../../src/config/index.ts';
-import { type CircuitManifest, describeBackends, type WitnessLimits, witnessBytesMax } from '../../src/prover/index.ts';
+import { describeBackends, type WitnessLimits, witnessBytesMax } from '../../src/prover/index.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { readBudget } from '../../src/worker/index.ts';
 import type { CircuitPaths } from '../circuits/files.ts';
@@ -157,9 +157,10 @@ export function planSteps(
 /** Returns the limits of the calculator, with the memory that it would get if it were registered with this input. */
 async function witnessLimitsOf(paths: CircuitPaths, config: Config): Promise<WitnessLimits | undefined> {
   const rewrite = config.get('zkp.rewrite_calculators');
-  const calculator = new WitnessCalculator(await readFile(paths.wasm), undefined, { rewrite });
+  const wasm = await readFile(paths.wasm);
+  const calculator = new WitnessCalculator(wasm, undefined, { rewrite });
   calculator.run(JSON.parse(await readFile(paths.input, 'utf8')));
   const cost = { witnessBytes: calculator.memoryBytes, measured: true };
-  const memoryBytes = witnessBytesMax({ circuitType: 'custom' } as CircuitManifest, cost);
+  const memoryBytes = witnessBytesMax({ circuitType: 'custom', files: { wasm } }, cost);
   return memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: WITNESS_TIMEOUT_MS };
 }

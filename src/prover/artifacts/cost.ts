@@ -10,7 +10,13 @@ type WitnessCost = Pick<CircuitCost, 'witnessBytes' | 'measured'>;
  * Returns the limit on the WebAssembly memory of a registered circuit's calculator. The margin is for inputs that need
  * more memory than the sample did. A built-in circuit's calculator is trusted, and has no limit.
  */
-export function witnessBytesMax({ circuitType, files }: CircuitManifest, cost: WitnessCost): number | undefined {
+export function witnessBytesMax(
+  {
+    circuitType,
+    files,
+  }: Pick<CircuitManifest, 'circuitType'> & { readonly files: { readonly wasm?: object | undefined } },
+  cost: WitnessCost,
+): number | undefined {
   return circuitType === 'custom' && files.wasm
     ? Math.ceil(cost.witnessBytes) + (cost.measured ? 64 : 256) * MIB
     : undefined;
