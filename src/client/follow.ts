@@ -82,7 +82,7 @@ const READ_RANGES_MAX = 32;
 const CHECKPOINT_BLOCKS = 5_000;
 /** Number of the newest roots that each become a version. A gateway always retains that many versions. */
 const SEPARATE_ROOTS = 100;
-/** Number of changes that a follower collects before it writes, and the most in one request. */
+/** Number of changes that a follower collects before it writes. The last read can add more, so a request may have twice as many. */
 const BULK_CHANGES = 2 ** 16;
 /** Time after which collected changes are written, which bounds the work that a restart repeats. */
 const COLLECT_MS = 60_000;
