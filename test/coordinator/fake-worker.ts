@@ -1,6 +1,6 @@
 /** A scriptable worker client. Only heartbeats are automatic, so a test can send any RPC in any order. */
 import { ChannelCredentials, type ClientReadableStream, Metadata } from '@grpc/grpc-js';
-import { type ErrorCode, sha256Hex } from '../../src/common/index.ts';
+import { type ErrorCode, sha256Hex, VERSION } from '../../src/common/index.ts';
 import {
   type Backend,
   CoordinatorServiceClient,
@@ -73,7 +73,7 @@ export class FakeWorker {
       this.#client.registerWorker(
         {
           workerId: this.id,
-          softwareVersion: '0.1.0',
+          softwareVersion: VERSION,
           slots: 2,
           backends,
           cachedCircuits: [],

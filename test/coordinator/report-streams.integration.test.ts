@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { describe, test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
+import { VERSION } from '../../src/common/index.ts';
 import { type Lease, RemoteError } from '../../src/common/rpc/index.ts';
 import { createReportStreams, type ReportStreamsOptions } from '../../src/coordinator/service/report-streams.ts';
 import { Connection } from '../../src/worker/connection.ts';
@@ -27,7 +28,7 @@ async function connect(fixture: CoordinatorFixture, { key = 'a'.repeat(64), toke
   const register = async (): Promise<void> => {
     const { sessionId } = await connection.register({
       workerId: 'w1',
-      softwareVersion: '0.1.0',
+      softwareVersion: VERSION,
       slots: 4,
       backends: [{ name: 'wasm', device: '' }],
       cachedCircuits: [],

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
 import { MAIN } from '../support/cli.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { COMPOSE } from './compose.ts';
@@ -231,7 +231,7 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
 
   it("the worker-gpu image has one of webgpu's binaries, and the libraries that NVIDIA's driver loads", async () => {
     const run = (script: string) =>
-      shell(`podman run --rm --network none --entrypoint sh zkraft-worker-gpu:0.1.0 -c '${script}'`);
+      shell(`podman run --rm --network none --entrypoint sh zkraft-worker-gpu:${VERSION} -c '${script}'`);
     assert.equal(await run('ls node_modules/webgpu/dist'), `linux-${process.arch}`);
     const libraries = await run('/sbin/ldconfig --print-cache');
     for (const name of ['libEGL.so.1', 'libXext.so.6', 'libX11.so.6']) assert.ok(libraries.includes(name), name);
@@ -260,7 +260,7 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     const addresses = '127.0.0.1:9090,127.0.0.1:9091,127.0.0.1:9092';
     const { token } = JSON.parse(await shell(`zkraft admin workers invite --addresses ${addresses} --json`));
     await shell(`podman run --detach --name joined --init --network host --volume joined:${DATA} \\
-      --env ZKRAFT_WORKER_TOKEN=${token} zkraft-worker-gpu:0.1.0`);
+      --env ZKRAFT_WORKER_TOKEN=${token} zkraft-worker-gpu:${VERSION}`);
     await prove();
     assert.match(await shell('podman logs joined 2>&1'), /webgpu.*llvmpipe.*software.*registered with the leader/);
     await shell('podman stop --time 60 joined');
