@@ -1,0 +1,44 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { VERSION } from '../../src/common/index.ts';
+import { filesUnder, read } from './source-tree.ts';
+
+/**
+ * The packages whose private interfaces or files zkraft uses, and where. An application does not get our lock file, so
+ * a range would let it install a version that no test has seen.
+ */
+const PINNED = {
+  '@electric-sql/pglite': 'the main loop and timers, in embedded-thread.ts',
+  '@grpc/grpc-js': 'connectors, servers and streams, in channel-sockets.ts, rejections.ts and artifact-sender.ts',
+  circom2: 'circom.wasm and the bindings of its runner, in compile.ts',
+  circomlib: 'the text of the Poseidon templates, in compile.ts',
+  pg: "a client's connection, host and process ID, in store/connection.ts",
+  'pg-pool': "a running pool's options, in store/database.ts",
+  piscina: "a running pool's options and the order of its events, in thread-pool.ts",
+  yargs: 'the cache of the help text, in cli/parser.ts',
+};
+
+test('each package whose private interfaces zkraft uses is pinned, and installed once for production', () => {
+  const { dependencies, optionalDependencies } = JSON.parse(read('package.json'));
+  const declared = { ...dependencies, ...optionalDependencies };
+  const locked = Object.entries<{ version: string; dev?: boolean }>(JSON.parse(read('package-lock.json')).packages);
+  for (const [name, use] of Object.entries(PINNED)) {
+    const copies = locked.filter(([path, { dev }]) => path.endsWith(`node_modules/${name}`) && !dev);
+    assert.deepEqual(
+      copies.map(([, { version }]) => version),
+      [declared[name]],
+      `${name} must have one exact version: zkraft depends on ${use}`,
+    );
+  }
+});
+
+test("the names of tarballs and images in the documentation and in docker/ have the package's version", () => {
+  const paths = ['README.md', ...['docs', 'docker', 'examples', 'packages'].flatMap((path) => filesUnder(path))];
+  const named = /(?:zkraft[a-z-]*[-:]|ZKRAFT_VERSION:-|image\.version=")(\d+\.\d+\.\d+(?:-[a-z]+\.\d+)?)/g;
+  const found = paths.flatMap((path) => [...read(path).matchAll(named)].map(([, version]) => ({ path, version })));
+  assert.ok(found.length > 0);
+  assert.deepEqual(
+    found.filter(({ version }) => version !== VERSION),
+    [],
+  );
+});
