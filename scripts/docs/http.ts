@@ -54,7 +54,8 @@ async function openApi(): Promise<{ paths: Record<string, Record<string, Operati
     artifacts: absent,
     trees: absent,
     uploads: absent,
-    notifications: absent,
+    // The webhook dispatcher starts with the gateway, and polls this.
+    notifications: { webhooks: { isInUse: async () => false } } as never,
     owners: absent,
     hasher: absent,
     authentication: { mode: 'none' },
