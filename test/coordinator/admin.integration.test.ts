@@ -122,10 +122,10 @@ describe('worker administration', () => {
   });
 
   test('a worker below the minimum version gets no tasks, and the worker and operator see the reason', async () => {
-    fixture = await CoordinatorFixture.start(proofs, { 'coordinator.min_worker_version': '1.0.0' });
+    fixture = await CoordinatorFixture.start(proofs, { 'coordinator.min_worker_version': '1.0.0-rc.1' });
     const old = fixture.client('old');
-    const response = await old.register({ softwareVersion: '1.0.0-rc.1' });
-    assert.match(response.notice, /1\.0\.0-rc\.1 is older than coordinator\.min_worker_version 1\.0\.0/);
+    const response = await old.register({ softwareVersion: '1.0.0-beta' });
+    assert.match(response.notice, /1\.0\.0-beta is older than coordinator\.min_worker_version 1\.0\.0-rc\.1/);
     assert.deepEqual(
       [response.condition?.state, response.condition?.remedy],
       ['incompatible', 'To receive tasks, upgrade the worker.'],
