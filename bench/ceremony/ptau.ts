@@ -7,6 +7,9 @@
  */
 import { open } from 'node:fs/promises';
 import { Q } from '../../src/common/index.ts';
+import { batchInverse, Fr, rootOfUnity } from '../../src/prover/bn254/index.ts';
+import { G1_BYTES, G2_BYTES, SCALAR_BYTES, viewOf, writeInteger } from '../../src/prover/formats/index.ts';
+import { createKernelMemory, instantiateKernels, selectKernels } from '../../src/prover/kernels/index.ts';
 import {
   buildFixedBase,
   fixedBaseBytes,
@@ -14,10 +17,7 @@ import {
   multiplyWorkBytes,
   planFixedBase,
   SLICE_PRODUCTS_MAX,
-} from '../../src/prover/backends/wasm/setup/index.ts';
-import { batchInverse, Fr, rootOfUnity } from '../../src/prover/bn254/index.ts';
-import { G1_BYTES, G2_BYTES, SCALAR_BYTES, viewOf, writeInteger } from '../../src/prover/formats/index.ts';
-import { createKernelMemory, instantiateKernels, selectKernels } from '../../src/prover/kernels/index.ts';
+} from '../../src/prover/setup/math/index.ts';
 
 export type PtauSecrets = Readonly<Record<'tau' | 'alpha' | 'beta', bigint>>;
 

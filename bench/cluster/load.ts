@@ -3,7 +3,7 @@
  * are separate processes, so that they do not share an event loop.
  */
 import { join } from 'node:path';
-import { writeCertificate } from '../../src/dev/certs/index.ts';
+import { writeCertificate } from '../../src/deploy/certs.ts';
 import { setNiceness } from '../../src/dev/cluster/index.ts';
 import { Child } from '../harness/child.ts';
 import type { ClientsMethods } from './clients-process.ts';

@@ -1,11 +1,11 @@
 /** Instantiates the WASM kernels with their own memory, for the field, MSM and NTT benchmarks. */
 
 import { VERSION } from '../../src/common/index.ts';
-import { MemoryRegions } from '../../src/prover/backends/wasm/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
   type Kernels,
+  MemoryRegions,
   RESERVED_BYTES,
   selectKernels,
 } from '../../src/prover/kernels/index.ts';

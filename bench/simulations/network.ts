@@ -8,7 +8,7 @@ import { ChannelCredentials } from '@grpc/grpc-js';
 import { createClient } from '../../src/client/node.ts';
 import { VERSION } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
-import { writeCertificate } from '../../src/dev/certs/index.ts';
+import { writeCertificate } from '../../src/deploy/certs.ts';
 import { openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { createProverOn } from '../../src/prover/prover.ts';
 import { ThreadPool } from '../../src/prover/threads/index.ts';

@@ -7,7 +7,7 @@ import { rootCertificates } from 'node:tls';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
 import { tryReadFile, ZkraftError } from '../common/index.ts';
-import { binDirectories } from '../dev/postgres/index.ts';
+import { binDirectories } from '../deploy/postgres-programs.ts';
 import { type DatabaseOptions, type Host, MAINTENANCE_CONNECTION, parseDatabaseOptions } from '../store/index.ts';
 
 export type PgToolName = 'pg_dump' | 'pg_restore';

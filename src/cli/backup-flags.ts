@@ -45,7 +45,7 @@ export async function withTarget<T>(
     throw usageError('--only database cannot be combined with --raft-dir; remove one of them', 'only');
   }
   const { databaseOptions, withDatabaseAddress } = await import('../launch/database.ts');
-  const { installServer } = await import('../dev/postgres/index.ts');
+  const { installServer } = await import('../deploy/postgres-programs.ts');
   const { isEmbedded } = await import('../store/index.ts');
   const runBody = (config: Config, local?: LocalNetwork): Promise<T> => {
     if (only !== 'raft' && isEmbedded(databaseOptions(config))) {

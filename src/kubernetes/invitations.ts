@@ -1,7 +1,7 @@
 /** Keeps a valid join token in the Secret of each worker pool. */
 import { randomUUID } from 'node:crypto';
 import { encodeJoinToken, invitationId, type Logger, newJoinSecret } from '../common/index.ts';
-import { COORDINATORS } from '../dev/cluster/init.ts';
+import { COORDINATORS } from '../deploy/init.ts';
 import type { WorkerRequestStore } from '../store/index.ts';
 import { offeredMemoryBytes } from '../worker/index.ts';
 import type { SecretStore } from './secret-store.ts';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { tryReadFile, ZkraftError } from '../common/index.ts';
-import { COORDINATORS, initContainers } from '../dev/cluster/init.ts';
+import { COORDINATORS, initContainers } from '../deploy/init.ts';
 import type { SecretData, SecretStore } from './secret-store.ts';
 
 export const MASTER_KEY = 'master-key';

@@ -23,7 +23,6 @@ export {
   type BackendName,
   describeBackends,
 } from './backends/registry.ts';
-export type { MsmShape } from './backends/wasm/index.ts';
 export { checkGpu, type GpuSurvey, surveyGpus } from './backends/webgpu/host/index.ts';
 export { type Hash2, verifyGroth16Reference } from './bn254/index.ts';
 export {
@@ -77,6 +76,7 @@ export {
   type TreeEdit,
   type TreeProgress,
 } from './merkle-tree.ts';
+export type { MsmShape } from './msm/index.ts';
 export { createProver, type ProverConfig } from './prover.ts';
 export {
   applyBeacon,

@@ -9,7 +9,7 @@ import { it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient, type Tree } from '../../src/client/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { binDirectories } from '../../src/dev/postgres/index.ts';
+import { binDirectories } from '../../src/deploy/postgres-programs.ts';
 import { Tab } from '../console/tab.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { type DevProcess, MAIN, startDev, zkraft } from '../support/cli.ts';

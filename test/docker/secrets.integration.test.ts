@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { loadConfig } from '../../src/config/index.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
-import { writeCertificate } from '../../src/dev/certs/index.ts';
+import { writeCertificate } from '../../src/deploy/certs.ts';
 import { workerCaOf } from '../../src/launch/coordinator.ts';
 import { masterKeysOf } from '../../src/launch/encryption.ts';
 import { configureRaftNode } from '../../src/launch/raft.ts';

@@ -8,7 +8,7 @@ import { VERSION } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Config, loadConfig } from '../../src/config/index.ts';
 import { withDefaults } from '../../src/coordinator/options.ts';
-import { writeCa, writeCertificate } from '../../src/dev/certs/index.ts';
+import { writeCa, writeCertificate } from '../../src/deploy/certs.ts';
 import { raftStates } from '../../src/dev/cluster/control.ts';
 import { checkSettings, type ServiceCommand } from '../../src/launch/check-settings.ts';
 import { launchCoordinator } from '../../src/launch/coordinator.ts';

@@ -43,7 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'failed-hash-kernel-reused',
     description: 'A Poseidon kernel that failed its known-answer test is used by the next call.',
-    edits: [{ file: 'src/prover/backends/wasm/lane-hash.ts', find: 'this.#parameters.delete(arity);', replace: '' }],
+    edits: [{ file: 'src/prover/kernels/lane-hash.ts', find: 'this.#parameters.delete(arity);', replace: '' }],
   },
   {
     id: 'metadata-not-hashed',

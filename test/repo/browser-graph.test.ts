@@ -55,13 +55,13 @@ describe('browser verifier import graph', () => {
 
   it('the sources of the browser verifier import no Node module, and no package except the one that the build inlines', () => {
     const isNotInlined = ({ specifier }: Import): boolean => !specifier.startsWith('@noble/hashes/');
-    assertSelfContained(walk('src/prover/verifier/index.ts', isNotInlined), /wasm\/verify\/miller-loop\.ts$/);
+    assertSelfContained(walk('src/prover/verifier/index.ts', isNotInlined), /pairing\/miller-loop\.ts$/);
   });
 
   it('the compiled modules and type declarations of the browser verifier import no Node module or package', () => {
     const { types, default: script } = MANIFEST.exports['./verifier'] as { types: string; default: string };
     assert.ok(existsSync(join(PACKAGE_ROOT, script)), `${script} is not built; npm run build`);
-    assertSelfContained(walk(script.slice(2), all), /wasm\/verify\/miller-loop\.js$/);
+    assertSelfContained(walk(script.slice(2), all), /pairing\/miller-loop\.js$/);
     const declared = walk(types.slice(2), all);
     assert.deepEqual(declared.outside, []);
     assert.ok(declared.files.length > 3, 'the declaration graph must include the imported declarations');

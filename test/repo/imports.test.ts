@@ -17,11 +17,12 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   gateway: ['api', 'store', 'tasks', 'prover', 'config', 'common'],
   coordinator: ['store', 'raft', 'tasks', 'prover', 'config', 'common'],
   launch: ['gateway', 'worker', 'coordinator', 'store', 'raft', 'prover', 'config', 'common'],
-  dev: ['launch', 'store', 'raft', 'prover', 'config', 'common'],
-  backup: ['dev', 'launch', 'store', 'raft', 'config', 'common'],
-  kubernetes: ['backup', 'dev', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
-  bench: ['dev', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
-  cli: ['backup', 'dev', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
+  deploy: ['launch', 'store', 'config', 'common'],
+  dev: ['deploy', 'launch', 'store', 'raft', 'prover', 'config', 'common'],
+  backup: ['deploy', 'launch', 'store', 'raft', 'config', 'common'],
+  kubernetes: ['backup', 'deploy', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
+  bench: ['dev', 'deploy', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
+  cli: ['backup', 'dev', 'deploy', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
 };
 
 /**
@@ -38,7 +39,7 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ['circuits'],
     ['trees'],
     ['backends'],
-    ['witness', 'threads'],
+    ['witness', 'threads', 'pairing', 'msm', 'polynomials'],
     ['kernels', 'formats'],
     ['bn254'],
     ['types.ts'],
@@ -147,16 +148,16 @@ describe('imports', () => {
     );
   });
 
-  it('a subsystem imports another only through an entry point, unless the imported module is in src/launch or src/dev', () => {
+  it('a subsystem imports another only through an entry point, unless the imported module is in src/launch, src/deploy or src/dev', () => {
     const offenders = files.flatMap((file) =>
       file.imports
         .map((i) => i.target)
         .filter(isShipped)
         .filter((target) => subsystemOf(target) !== subsystemOf(file.path))
         .filter((target) => !ENTRY_POINTS.has(target) && target !== entryPointOf(target))
-        // Any module in src/launch or src/dev may be imported directly, so that a CLI command loads only what
+        // Any module in these directories may be imported directly, so that a CLI command loads only what
         // it needs and starts faster.
-        .filter((target) => !/^src\/(launch|dev)\//.test(target))
+        .filter((target) => !/^src\/(launch|deploy|dev)\//.test(target))
         // The schemas of each feature are a module of their own.
         .filter((target) => !target.startsWith('src/api/'))
         // The simulations replace the prover's threads, and are not part of the package.
@@ -166,6 +167,27 @@ describe('imports', () => {
         .map((target) => `${file.path} -> ${target}`),
     );
     assert.deepEqual(offenders, []);
+  });
+
+  it('code outside src/prover/backends imports only backend.ts of the wasm backend', () => {
+    const offenders = files
+      .filter(({ path }) => path.startsWith('src/') && !path.startsWith('src/prover/backends/'))
+      .flatMap(({ path, imports }) => imports.map(({ target }) => `${path} -> ${target}`))
+      .filter((edge) => /-> src\/prover\/backends\/wasm\/(?!backend\.ts)/.test(edge));
+    assert.deepEqual(offenders, []);
+  });
+
+  it('the CLI imports src/dev only to run, find or describe a local network', () => {
+    const importers = files.filter(
+      ({ path, imports }) =>
+        path.startsWith('src/cli/') &&
+        // Any command may recognize the directory of a local network.
+        imports.some(({ target }) => target?.startsWith('src/dev/') && target !== 'src/dev/local-network.ts'),
+    );
+    assert.deepEqual(
+      importers.map(({ path }) => path),
+      ['src/cli/commands/cluster.ts', 'src/cli/commands/dev.ts', 'src/cli/commands/info.ts', 'src/cli/network.ts'],
+    );
   });
 
   it('only the bench command imports the benchmarks, and the registry does not load their code', () => {

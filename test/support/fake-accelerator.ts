@@ -7,10 +7,7 @@ import {
   computeMsm,
   computeQuotient,
   entireTable,
-  g1Of,
-  g2Of,
   type MsmName,
-  type PlainPoint,
   type PreparedCircuit,
   scalarsOffset,
   WasmHost,
@@ -22,6 +19,7 @@ import type { MsmDevice } from '../../src/prover/backends/webgpu/gpu-proving.ts'
 import { G1 } from '../../src/prover/bn254/index.ts';
 import { g1ToMontgomery, g2ToMontgomery } from '../../src/prover/formats/index.ts';
 import { selectKernels } from '../../src/prover/kernels/index.ts';
+import { g1Of, g2Of, type PlainPoint } from '../../src/prover/msm/index.ts';
 import { PooledProver, startThreads } from '../../src/prover/prover.ts';
 import type { Prover } from '../../src/prover/types.ts';
 

@@ -9,12 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import {
-  installServer,
-  removePrivatePostgres,
-  startEmbeddedPostgres,
-  startPrivatePostgres,
-} from '../../src/dev/postgres/index.ts';
+import { installServer } from '../../src/deploy/postgres-programs.ts';
+import { removePrivatePostgres, startEmbeddedPostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { migrate } from '../../src/store/migrations/index.ts';
 import { fixtureDirectory } from './fixture-cache.ts';
 

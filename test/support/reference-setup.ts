@@ -1,5 +1,5 @@
 /** Key generation in BigInt, as the oracle for the single-party setup on the kernels. */
-import { keyCounts, TRAPDOOR_FIELDS } from '../../src/prover/backends/wasm/index.ts';
+
 import { Fr, G1, G2, TWO_ADICITY } from '../../src/prover/bn254/index.ts';
 import {
   g1ToMontgomery,
@@ -13,6 +13,7 @@ import {
   viewOf,
   visitTerms,
 } from '../../src/prover/formats/index.ts';
+import { keyCounts, TRAPDOOR_FIELDS } from '../../src/prover/setup/math/index.ts';
 import { coefficientSection, domainSizeOf } from '../../src/prover/setup/qap.ts';
 import { assembleKey, type SetupResult } from '../../src/prover/setup/single-party.ts';
 import { drawTrapdoor, type RandomBytes, TRAPDOOR_BYTES } from '../../src/prover/setup/trapdoor.ts';

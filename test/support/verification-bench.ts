@@ -1,17 +1,10 @@
 /** A test harness that runs the WebAssembly verifier directly, with one prepared key in a private memory. */
 import { randomBytes } from 'node:crypto';
 import type { ErrorCode } from '../../src/common/index.ts';
-import {
-  type BatchItem,
-  batchWorkBytes,
-  type InvalidItem,
-  preparationBytes,
-  prepareVerificationKey,
-  verificationWorkBytes,
-  verify,
-  verifyBatch,
-} from '../../src/prover/backends/wasm/index.ts';
 import type { VerificationKey } from '../../src/prover/formats/index.ts';
+import { type BatchItem, batchWorkBytes, type InvalidItem, verifyBatch } from '../../src/prover/pairing/batch.ts';
+import { preparationBytes, prepareVerificationKey } from '../../src/prover/pairing/prepared-key.ts';
+import { verificationWorkBytes, verify } from '../../src/prover/pairing/verify.ts';
 import { thrownCode } from './coded-errors.ts';
 import { FREE_AT, laneKernels } from './kernels.ts';
 

@@ -17,7 +17,6 @@ import {
   type RandomSource,
   scalarsOffset,
   sumParts,
-  Verifier,
   WasmHost,
   WasmThread,
   writeWitness,
@@ -31,6 +30,7 @@ import {
   writeInteger,
 } from '../../src/prover/formats/index.ts';
 import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
+import { Verifier } from '../../src/prover/pairing/verifier.ts';
 import type { KernelName } from './kernels.ts';
 import { keyRequest } from './key-request.ts';
 import { allParts } from './msm-parts.ts';

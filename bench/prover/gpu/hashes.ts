@@ -1,7 +1,7 @@
 /** Measures two-input Poseidon hashing on the GPU, including the transfers to and from the GPU. */
 
-import { WORDS_BYTES } from '../../../src/prover/backends/wasm/index.ts';
 import { GpuTreeHasher } from '../../../src/prover/backends/webgpu/index.ts';
+import { WORDS_BYTES } from '../../../src/prover/kernels/index.ts';
 import type { Contender } from '../contender.ts';
 import { hashesText, PAIRS, pairBytes } from '../hash/instance.ts';
 import { countFor, openDevice } from './device.ts';

@@ -1,5 +1,6 @@
 /** The baseline of the GPU's MSM: a single-threaded MSM that uses precomputed multiples of the points. */
 
+import { TABLE_BYTES_MAX } from '../../../src/prover/backends/wasm/index.ts';
 import {
   BucketMsm,
   countFinitePoints,
@@ -12,9 +13,8 @@ import {
   precomputeWorkBytes,
   readPoints,
   readWorkBytes,
-  TABLE_BYTES_MAX,
   tableBytes,
-} from '../../../src/prover/backends/wasm/index.ts';
+} from '../../../src/prover/msm/index.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { openKernels } from '../kernels.ts';
 import { pointText, readInstance } from './msm-instance.ts';

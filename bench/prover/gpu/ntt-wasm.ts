@@ -1,4 +1,6 @@
 /** The baseline of the GPU's NTT: the prover's in-place inverse NTT on one thread. */
+
+import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import {
   arrayBytes,
   DOMAIN_WORK_PACKS,
@@ -7,8 +9,7 @@ import {
   layOutDomain,
   nttWorkPacks,
   writeDomain,
-} from '../../../src/prover/backends/wasm/index.ts';
-import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
+} from '../../../src/prover/polynomials/index.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { openKernels } from '../kernels.ts';
 import { readCoefficients } from './ntt-instance.ts';

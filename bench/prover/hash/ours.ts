@@ -1,7 +1,6 @@
 /** The zkraft side of `bench hash`, which computes one hash per SIMD lane. */
 import { VERSION } from '../../../src/common/index.ts';
-import { LaneHasher, WORDS_BYTES } from '../../../src/prover/backends/wasm/index.ts';
-import { selectKernels } from '../../../src/prover/kernels/index.ts';
+import { LaneHasher, selectKernels, WORDS_BYTES } from '../../../src/prover/kernels/index.ts';
 import type { Contender } from '../contender.ts';
 import { hashesText, PAIRS, pairBytes } from './instance.ts';
 

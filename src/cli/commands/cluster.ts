@@ -5,8 +5,8 @@ import { basename, dirname, join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../common/index.ts';
 import { DEFAULT_SETTINGS, settingVariables } from '../../config/index.ts';
+import type { InitResult } from '../../deploy/init.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
-import type { InitResult } from '../../dev/cluster/init.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
@@ -68,7 +68,7 @@ const init = defineCommand(
           'To change settings of all hosts, edit operator/host-settings.yaml and run the command again. See docs/guides/deploy.md.',
       ),
   async (argv, { terminal }) => {
-    const { initContainers, initHosts } = await import('../../dev/cluster/init.ts');
+    const { initContainers, initHosts } = await import('../../deploy/init.ts');
     const options = { out: argv.out, renew: argv.renew, now: new Date() };
     const upToDate = `Everything in ${argv.out} is up to date.`;
     if (argv.containers) {

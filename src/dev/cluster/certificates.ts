@@ -1,5 +1,5 @@
 /** Issues the TLS certificates of a local cluster. */
-import { caFiles, ensureCa, ensureCertificate, filesOf, LOCAL_HOSTS } from '../certs/index.ts';
+import { caFiles, ensureCa, ensureCertificate, filesOf, LOCAL_HOSTS } from '../../deploy/certs.ts';
 import { CA_NAMES, certificatesDir, type PlannedProcess } from './plan.ts';
 
 /** Creates missing CAs and node certificates, and renews node certificates that expire within 60 days. */

@@ -1,5 +1,6 @@
 /** Computes the list of processes in a local cluster and the settings of each. This module performs no I/O. */
 import { join } from 'node:path';
+import { coordinatorPlan, type TlsFiles } from '../../deploy/coordinator-plan.ts';
 
 export interface ClusterTopology {
   readonly dir: string;
@@ -46,18 +47,6 @@ export const CA_NAMES = ['raft', 'grpc', 'worker'] as const;
 export type CaName = (typeof CA_NAMES)[number];
 
 export const certificatesDir = (dir: string, caName: CaName): string => join(dir, 'certs', caName);
-
-type TlsFiles = Readonly<Record<'cert_file' | 'key_file' | 'ca_file', string>>;
-
-/** Returns the settings of a coordinator that uses mutual TLS on both ports and admits workers with a token. */
-export const coordinatorPlan = (
-  id: string,
-  peers: readonly { readonly id: string; readonly address: string }[],
-  files: { readonly grpc: TlsFiles; readonly raft: TlsFiles; readonly workerCa: string },
-) => ({
-  tls: files.grpc,
-  coordinator: { id, worker_ca_cert_file: files.workerCa, raft: { peers, tls_enabled: true, ...files.raft } },
-});
 
 /** Returns the coordinators in peer-list order, followed by the gateway and the workers. */
 export function planCluster(topology: ClusterTopology): PlannedProcess[] {

@@ -26,7 +26,7 @@ import {
   startSupervisedServer,
 } from './server-process.ts';
 
-export { binDirectories, downloadPath, installServer } from './binaries.ts';
+export { downloadPath } from './binaries.ts';
 export { startEmbeddedPostgres } from './embedded.ts';
 
 export interface PrivatePostgresOptions {

@@ -24,6 +24,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, isAbsolute, join, resolve } from 'node:path';
 import { sha256Hex, tryReadFile, ZkraftError } from '../../common/index.ts';
+import { SYSTEM_ROOT } from '../../deploy/postgres-programs.ts';
 import { type Account, canEnter, USE_ANOTHER_DATABASE } from './account.ts';
 import { serverProcesses } from './orphans.ts';
 
@@ -34,11 +35,6 @@ export const LOCK = { file: LOCK_FILE, field: 'data_dir', code: 'postgres_failed
 /** For each kind of database, the entry of `<dir>` that exists once the network uses that kind. */
 export const KIND_ENTRIES = { server: RECORD_FILE, embedded: 'embedded/data', external: 'external-database' } as const;
 export type DatabaseKind = keyof typeof KIND_ENTRIES;
-/**
- * System-wide directory for the server's data or binaries, used if the server's account cannot reach their usual
- * location.
- */
-export const SYSTEM_ROOT = '/var/lib/zkraft';
 /**
  * Maximum length of the socket directory's path. A Unix socket path (sun_path) is limited to 104 bytes on macOS and 108
  * on Linux, and must also hold the socket's file name.

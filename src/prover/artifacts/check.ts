@@ -1,11 +1,11 @@
 /** Checks that the files of a stored circuit belong together. The work runs in a separate thread. */
 import { ZkraftError } from '../../common/index.ts';
-import { WasmHost, WasmThread } from '../backends/wasm/index.ts';
+import { checkKeyPoints } from '../backends/wasm/backend.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
 import { parseWireNames } from '../circuits/wire-names.ts';
 import { type BinaryFile, openZkey, parseVerificationKey, type VerificationKey } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
-import { loadKernelModule, selectKernels } from '../kernels/index.ts';
+import { loadKernelModule } from '../kernels/index.ts';
 import { runInChild } from '../threads/child.ts';
 import type { WireMap } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
@@ -67,7 +67,7 @@ export async function runFileCheck({ zkey, wasm, vkey, wireNames, checksPoints }
   requireSameCircuit(calculator, key.header);
   const wireMap = wireNames && (await buildCheckedWireMap(wireNames, calculator));
   const verificationKey = checkKeyHeader(key, { verificationKey: vkey && parseVerificationKey(parseVkeyJson(vkey)) });
-  if (checksPoints) await checkPoints(zkey, verificationKey);
+  if (checksPoints) await checkKeyPoints(openZkey(zkey), verificationKey);
   return { verificationKey, wires: key.header.wires, ...(wireMap ? { wireMap } : {}) };
 }
 
@@ -94,14 +94,6 @@ async function buildCheckedWireMap(
   if (!(await generator.matchesCalculator(map, calculator, await loadKernelModule('int2'))))
     fail('the witnesses differ');
   return map;
-}
-
-/** Validates a key by loading it on this thread. */
-async function checkPoints(zkey: BinaryFile, verificationKey: VerificationKey): Promise<void> {
-  const host = await WasmHost.create({ selected: await selectKernels('int2'), circuitsMax: 1, tableBytesMax: 0 });
-  const thread = await WasmThread.create(host.threadData);
-  const request = { digest: '', key: openZkey(zkey), verificationKey };
-  await host.use(request, thread.runner).ready;
 }
 
 export function parseVkeyJson(vkey: Uint8Array): unknown {

@@ -6,6 +6,7 @@
 
 import { invariant } from '../../common/index.ts';
 import { instantiateKernelsSync } from '../kernels/index.ts';
+import { Verifier } from '../pairing/verifier.ts';
 import type { SharedValues } from '../threads/calls.ts';
 import type { WitnessProvider } from '../witness/provider.ts';
 import { commandCalls } from './command/calls.ts';
@@ -13,8 +14,9 @@ import { commonCalls } from './common-calls.ts';
 import { snarkjsCalls, snarkjsVerifier } from './snarkjs/index.ts';
 import { wasmCalls } from './wasm/calls.ts';
 import { ProofFinisher, WasmThread, type WasmThreadData } from './wasm/thread.ts';
-import { Verifier } from './wasm/verifier.ts';
 import { gpuAssistCalls } from './webgpu/assist-calls.ts';
+
+export type { WasmThreadData };
 
 const callsWithoutKernels = (witnesses: WitnessProvider) => ({
   ...commonCalls(snarkjsVerifier, witnesses),

@@ -7,7 +7,9 @@ export {
 } from './hash-parameters.ts';
 export * from './kernels.ts';
 export { findFailingKernel, readWords, writeWords } from './known-answers.ts';
+export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
 export { FIELD_CELL_STRIDE, POINT_SCRATCH_PACKS, RESERVED_BYTES, TWIDDLE_BYTES } from './layout-constants.ts';
+export { MemoryRegions, wipeMemory } from './memory-regions.ts';
 export {
   fullSboxPack,
   POSEIDON_TRACE_PACKS,

@@ -1,6 +1,8 @@
 /** The arithmetic of the single-party setup, which runs on the WebAssembly kernels in a pool of threads. */
 
 import { invariant } from '../../common/index.ts';
+import { parseZkey, SCALAR_BYTES, sharedCopy, usedRows, type VerificationKey } from '../formats/index.ts';
+import { createKernelMemory, type KernelModule } from '../kernels/index.ts';
 import {
   type FixedBaseTable,
   fixedBaseBytes,
@@ -11,9 +13,7 @@ import {
   ORDER_WORK_PACKS,
   planFixedBase,
   SLICE_PRODUCTS_MAX,
-} from '../backends/wasm/index.ts';
-import { parseZkey, SCALAR_BYTES, sharedCopy, usedRows, type VerificationKey } from '../formats/index.ts';
-import { createKernelMemory, type KernelModule } from '../kernels/index.ts';
+} from './math/index.ts';
 import { SetupPool, wipe } from './pool.ts';
 import { drawTrapdoor, type RandomBytes, TRAPDOOR_BYTES } from './trapdoor.ts';
 

@@ -7,14 +7,6 @@
 
 import { ZkraftError } from '../../common/index.ts';
 import {
-  buildFixedBase,
-  computeKeyScalars,
-  type FixedBaseShape,
-  type FixedBaseTable,
-  keyCounts,
-  multiplyFixedBase,
-} from '../backends/wasm/index.ts';
-import {
   COEFFICIENT_BYTES,
   G1_BYTES,
   G2_BYTES,
@@ -26,6 +18,14 @@ import {
 } from '../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../kernels/index.ts';
 import { ceremonyCalls, type WithScratch } from './ceremony/calls.ts';
+import {
+  buildFixedBase,
+  computeKeyScalars,
+  type FixedBaseShape,
+  type FixedBaseTable,
+  keyCounts,
+  multiplyFixedBase,
+} from './math/index.ts';
 import { coefficientSection, domainSizeOf } from './qap.ts';
 import { TRAPDOOR_BYTES } from './trapdoor.ts';
 

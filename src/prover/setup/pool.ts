@@ -1,15 +1,16 @@
 /** The threads of a setup or a ceremony step, and the kernel memory that they share. */
 import { ZkraftError } from '../../common/index.ts';
-import { MemoryRegions, wipeMemory } from '../backends/wasm/index.ts';
-import type { Region } from '../backends/wasm/memory-regions.ts';
 import {
   createKernelMemory,
   instantiateKernels,
   type KernelModule,
   type Kernels,
+  MemoryRegions,
   RESERVED_BYTES,
   selectKernels,
+  wipeMemory,
 } from '../kernels/index.ts';
+import type { Region } from '../kernels/memory-regions.ts';
 import { runUntilReleased } from '../threads/executor.ts';
 import { type Call, type CallResult, type Executor, InlineExecutor, ThreadPool } from '../threads/index.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';

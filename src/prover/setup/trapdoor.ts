@@ -9,8 +9,8 @@
  * of key.
  */
 import { invariant, R } from '../../common/index.ts';
-import { TRAPDOOR_FIELDS } from '../backends/wasm/index.ts';
 import { SCALAR_BYTES, viewOf, writeInteger } from '../formats/index.ts';
+import { TRAPDOOR_FIELDS } from './math/index.ts';
 
 /** A source of random bytes. It must return a new buffer each time, because the setup zeroes the buffer after use. */
 export type RandomBytes = (count: number) => Uint8Array;

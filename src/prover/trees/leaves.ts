@@ -16,8 +16,7 @@ import {
   parseLeafValues,
   ZkraftError,
 } from '../../common/index.ts';
-import { LaneHasher } from '../backends/wasm/index.ts';
-import { selectKernels } from '../kernels/index.ts';
+import { LaneHasher, selectKernels } from '../kernels/index.ts';
 
 /** An element of the BN254 scalar field, as a bigint or a string matching `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. */
 export type Leaf = bigint | string;

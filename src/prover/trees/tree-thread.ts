@@ -1,6 +1,7 @@
 /** Entry point of a tree hashing thread. */
-import { LaneHasher } from '../backends/wasm/index.ts';
+
 import type { KernelModule } from '../kernels/index.ts';
+import { LaneHasher } from '../kernels/index.ts';
 import { serveCalls } from '../threads/calls.ts';
 import { hashCalls } from './hash-calls.ts';
 

@@ -5,8 +5,7 @@ import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
 import { Scheduler } from '../backends/scheduler.ts';
-import { WasmBackend } from '../backends/wasm/backend.ts';
-import { incrementalBytes } from '../backends/wasm/index.ts';
+import { incrementalBytes, WasmBackend } from '../backends/wasm/backend.ts';
 import {
   openFile,
   openR1cs,

@@ -4,8 +4,8 @@
  * form, dist/bundles/verifier-edge.mjs.
  */
 import { ZkraftError } from '../../common/core.ts';
-import { Verifier } from '../backends/wasm/verifier.ts';
 import { createUnsharedMemory, instantiateKernels, kernelModuleOf, requireKnownAnswers } from '../kernels/core.ts';
+import { Verifier } from '../pairing/verifier.ts';
 import int2 from './int2-unshared.wasm?module';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierOptions } from './types.ts';

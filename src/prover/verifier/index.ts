@@ -5,7 +5,6 @@
  * HTTP headers.
  */
 import { messageOf, ZkraftError } from '../../common/core.ts';
-import { Verifier } from '../backends/wasm/verifier.ts';
 import {
   compileKernelModule,
   createUnsharedMemory,
@@ -16,6 +15,7 @@ import {
   requireKnownAnswers,
   withoutSharing,
 } from '../kernels/core.ts';
+import { Verifier } from '../pairing/verifier.ts';
 import { type KernelFile, kernelFiles } from './kernel-files.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';

@@ -3,8 +3,8 @@
  * `kernelUrl` or `load` is set, `createVerifier` delegates to the browser entry point.
  */
 
-import { Verifier } from '../backends/wasm/verifier.ts';
 import { selectKernels } from '../kernels/index.ts';
+import { Verifier } from '../pairing/verifier.ts';
 import { createVerifier as createPageVerifier } from './index.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierOptions } from './types.ts';

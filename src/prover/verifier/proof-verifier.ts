@@ -3,8 +3,6 @@
  * including the BigInt recheck of rejected proofs.
  */
 import { ZkraftError } from '../../common/core.ts';
-import type { Verifier } from '../backends/wasm/verifier.ts';
-import { verifyBatchWithRecheck, verifyWithRecheck } from '../backends/wasm/verifier.ts';
 import {
   BATCH_SLICE,
   type BadProof,
@@ -15,6 +13,8 @@ import {
   type VerificationKeyLike,
 } from '../claims.ts';
 import { admitVerificationKey } from '../formats/verification-key.ts';
+import type { Verifier } from '../pairing/verifier.ts';
+import { verifyBatchWithRecheck, verifyWithRecheck } from '../pairing/verifier.ts';
 import {
   type ProofVerifier,
   VERIFIER_KERNELS,

@@ -17,21 +17,18 @@ import {
   type HostOptions,
   incrementalBytes,
   MSM_NAMES,
-  type PointTable,
   type PrepareCalls,
   type PreparedCircuit,
   partWorkBytes,
   planKey,
   planWorkBytes,
-  precomputeWorkBytes,
-  readWorkBytes,
   TABLE_BYTES_MAX,
-  tableBytes,
   WasmHost,
 } from '../../../src/prover/backends/wasm/index.ts';
-import type { Region } from '../../../src/prover/backends/wasm/memory-regions.ts';
 import { COEFFICIENT_BYTES, G1_BYTES, G2_BYTES, type ZkeyFile } from '../../../src/prover/formats/index.ts';
 import { RESERVED_BYTES, selectKernels } from '../../../src/prover/kernels/index.ts';
+import type { Region } from '../../../src/prover/kernels/memory-regions.ts';
+import { type PointTable, precomputeWorkBytes, readWorkBytes, tableBytes } from '../../../src/prover/msm/index.ts';
 import { abortedError, allowManyListeners } from '../../../src/prover/threads/executor.ts';
 import type { Call, CallOptions } from '../../../src/prover/threads/index.ts';
 

@@ -6,13 +6,14 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import * as lite from 'poseidon-lite';
 import { R } from '../../../src/common/index.ts';
-import { createLaneHash, LaneHasher } from '../../../src/prover/backends/wasm/index.ts';
 import { applyMatrix, Fr, poseidon2Reference, poseidonParameters } from '../../../src/prover/bn254/index.ts';
 import {
   createKernelMemory,
+  createLaneHash,
   fullSboxPack,
   instantiateKernels,
   type Kernels,
+  LaneHasher,
   loadKernelModule,
   POSEIDON_TRACE_PACKS,
   partialSboxPack,

@@ -3,7 +3,6 @@ import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { packElements, R } from '../../../src/common/index.ts';
-import { LaneHasher } from '../../../src/prover/backends/wasm/index.ts';
 import {
   appendLeaves,
   capacityOf,
@@ -14,6 +13,7 @@ import {
   treeShape,
   updateLeaves,
 } from '../../../src/prover/index.ts';
+import { LaneHasher } from '../../../src/prover/kernels/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { oraclePoseidon } from '../../support/merkle-circuits.ts';
 import { scaled } from '../../support/scale.ts';

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Q, R } from '../../../src/common/index.ts';
-import { combineG2, multiplyPoint, multiplyPointBytes } from '../../../src/prover/backends/wasm/index.ts';
 import { G1, type G1Point, G2 } from '../../../src/prover/bn254/index.ts';
 import { KERNEL_MODULES } from '../../../src/prover/kernels/index.ts';
+import { combineG2, multiplyPoint, multiplyPointBytes } from '../../../src/prover/pairing/multiply-point.ts';
 import { KERNEL_NAMES, TestMemory, testKernels } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 

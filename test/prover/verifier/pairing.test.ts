@@ -1,28 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { LaneMemory } from '../../../src/prover/backends/wasm/verify/lane-memory.ts';
-import {
-  FIXED_LINE_PACKS,
-  isInSubgroup,
-  LINES,
-  MILLER_WORK_PACKS,
-  millerLoop,
-  preparePair,
-  TWIST_CONSTANT_PACKS,
-  VARIABLE_PAIR_PACKS,
-  variablePairAt,
-  writeFixedLines,
-  writeTwistConstants,
-} from '../../../src/prover/backends/wasm/verify/miller-loop.ts';
-import { putVariablePoint } from '../../../src/prover/backends/wasm/verify/proof-input.ts';
-import { nonAdjacentForm, windowForm } from '../../../src/prover/backends/wasm/verify/signed-digits.ts';
-import {
-  FinalExponentiation,
-  Fq12Lanes,
-  TOWER_CONSTANT_PACKS,
-  TOWER_WORK_PACKS,
-  writeTowerConstants,
-} from '../../../src/prover/backends/wasm/verify/tower.ts';
 import {
   BN_X,
   Fq,
@@ -47,6 +24,29 @@ import {
   loadKernelModule,
   pairingExports,
 } from '../../../src/prover/kernels/index.ts';
+import { LaneMemory } from '../../../src/prover/pairing/lane-memory.ts';
+import {
+  FIXED_LINE_PACKS,
+  isInSubgroup,
+  LINES,
+  MILLER_WORK_PACKS,
+  millerLoop,
+  preparePair,
+  TWIST_CONSTANT_PACKS,
+  VARIABLE_PAIR_PACKS,
+  variablePairAt,
+  writeFixedLines,
+  writeTwistConstants,
+} from '../../../src/prover/pairing/miller-loop.ts';
+import { putVariablePoint } from '../../../src/prover/pairing/proof-input.ts';
+import { nonAdjacentForm, windowForm } from '../../../src/prover/pairing/signed-digits.ts';
+import {
+  FinalExponentiation,
+  Fq12Lanes,
+  TOWER_CONSTANT_PACKS,
+  TOWER_WORK_PACKS,
+  writeTowerConstants,
+} from '../../../src/prover/pairing/tower.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { FREE_AT, laneKernels } from '../../support/kernels.ts';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
-import { RECHECKS_MAX, verifyBatchWithRecheck, verifyWithRecheck } from '../../../src/prover/backends/wasm/verifier.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
+import { RECHECKS_MAX, verifyBatchWithRecheck, verifyWithRecheck } from '../../../src/prover/pairing/verifier.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';
 

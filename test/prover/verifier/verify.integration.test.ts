@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { weightModuloR } from '../../../src/prover/backends/wasm/verify/batch.ts';
-import { CUBE_ROOT, ENDOMORPHISM_SCALAR } from '../../../src/prover/backends/wasm/verify/prepared-key.ts';
 import { Fq, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../src/prover/bn254/index.ts';
+import { weightModuloR } from '../../../src/prover/pairing/batch.ts';
+import { CUBE_ROOT, ENDOMORPHISM_SCALAR } from '../../../src/prover/pairing/prepared-key.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';

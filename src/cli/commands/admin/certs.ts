@@ -37,7 +37,7 @@ const init = defineCommand(
       )
       .example('$0 admin certs init --dir certs', 'Create the CA (once per cluster)'),
   async (argv, { terminal }) => {
-    const { nodeCaFile, writeCa } = await import('../../../dev/certs/index.ts');
+    const { nodeCaFile, writeCa } = await import('../../../deploy/certs.ts');
     const files = await writeCa(argv.name, writeOptions(argv), listOf(argv.hosts));
     terminal.result({ success: true, name: argv.name, cert_file: files.certFile, key_file: files.keyFile }, [
       `${nodeCaFile(argv.dir)} is the CA certificate. Copy it to every node.`,
@@ -77,7 +77,7 @@ const issue = defineCommand(
         'Issue a certificate for a coordinator',
       ),
   async (argv, { terminal }) => {
-    const { caFiles, LOCAL_HOSTS, nodeCaFile, writeCertificate } = await import('../../../dev/certs/index.ts');
+    const { caFiles, LOCAL_HOSTS, nodeCaFile, writeCertificate } = await import('../../../deploy/certs.ts');
     const given = listOf(argv.hosts);
     const role = argv.role ?? defaultRole(given ?? []);
     const hosts = given ?? (isServerRole(role) ? [...[argv.name].filter(isDnsName), ...LOCAL_HOSTS] : []);

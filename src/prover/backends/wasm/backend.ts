@@ -25,11 +25,13 @@ import type { Scheduler, WaitOptions } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { BatchRun, type BatchSource } from './batch-run.ts';
 import type { WasmCalls } from './calls.ts';
-import type { HostOptions } from './host.ts';
+import { type HostOptions, WasmHost } from './host.ts';
 import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
 import { KernelMemories, type Space } from './memories.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
-import type { LoadedCircuit } from './thread.ts';
+import { type LoadedCircuit, WasmThread } from './thread.ts';
+
+export { incrementalBytes } from './incremental-prover.ts';
 
 export async function describe(settings: ProverSettings): Promise<string> {
   const { kernel, reasons } = await selectKernels(settings.kernel);
@@ -161,4 +163,14 @@ export class WasmBackend implements Backend {
   proveFrom(circuit: SharedCircuit, source: BatchSource, options: BatchOptions): AsyncIterable<BatchItem> {
     return new BatchRun(this.#context, circuit, source, options.onItemStart).items(options.signal);
   }
+}
+
+/** Validates all points and coefficients of a key by loading it on this thread. Rejects with `zkey_invalid`. */
+export async function checkKeyPoints(
+  key: SharedCircuit['key'],
+  verificationKey: SharedCircuit['verificationKey'],
+): Promise<void> {
+  const host = await WasmHost.create({ selected: await selectKernels('int2'), circuitsMax: 1, tableBytesMax: 0 });
+  const thread = await WasmThread.create(host.threadData);
+  await host.use({ digest: '', key, verificationKey }, thread.runner).ready;
 }

@@ -1,5 +1,7 @@
 /** The calls that a proving thread serves for the `wasm` backend. Each proof is verified before it leaves its thread. */
 
+import { type Region, wipeMemory } from '../../kernels/memory-regions.ts';
+import type { Share } from '../../polynomials/index.ts';
 import { type Call, handleCall } from '../../threads/calls.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type OnStage, type ProofRequest, selfCheck, type TimedProof, withWitness } from '../proof-steps.ts';
@@ -15,8 +17,7 @@ import {
   sumParts,
   writeWitness,
 } from './groth16/index.ts';
-import { type Region, wipeMemory } from './memory-regions.ts';
-import { type QuotientStage, runQuotientStage, type Share } from './quotient/index.ts';
+import { type QuotientStage, runQuotientStage } from './quotient.ts';
 import { proveSlice, type SliceRequest } from './slice.ts';
 import type { LoadedCircuit, ProofFinisher, WasmThread } from './thread.ts';
 

@@ -13,10 +13,10 @@ import {
   RESERVED_BYTES,
   type SelectedKernels,
 } from '../../kernels/index.ts';
+import { aligned, MemoryRegions, type Region } from '../../kernels/memory-regions.ts';
 import { type FreeSpace, fits, type MemoryState, type Room } from '../policy.ts';
 import { type KeyPlan, type MemoryLimits, planKey } from './groth16/index.ts';
 import { type KeyEnvironment, LoadedKey, type PrepareRunner } from './loaded-key.ts';
-import { aligned, MemoryRegions, type Region } from './memory-regions.ts';
 import type { WasmThreadData } from './thread.ts';
 
 /** The part of WebAssembly's 4 GiB address space that can be allocated, in bytes. */

@@ -9,6 +9,8 @@
 
 import { type Groth16Proof, R_WORDS, readInteger, viewOf, type Witness, writeInteger } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
+import { aligned } from '../../kernels/memory-regions.ts';
+import { additionsOf, addPoints, countFullScalars, type PlainPoint, planMsm } from '../../msm/index.ts';
 import type { Sharing } from '../../types.ts';
 import {
   type BlindingContext,
@@ -23,8 +25,6 @@ import {
   WORDS_BYTES,
   writeWitness,
 } from './groth16/index.ts';
-import { aligned } from './memory-regions.ts';
-import { additionsOf, addPoints, countFullScalars, type PlainPoint, planMsm } from './msm/index.ts';
 
 export interface IncrementalProof {
   readonly proof: Groth16Proof;

@@ -6,6 +6,17 @@
 import { invariant, ZkraftError } from '../../../common/index.ts';
 import type { VerificationKey } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
+import { aligned, type Region } from '../../kernels/memory-regions.ts';
+import {
+  type MsmShape,
+  type PointSource,
+  type PointTable,
+  plainShape,
+  planTable,
+  precomputeWorkBytes,
+  sliceTable,
+  tableBytes,
+} from '../../msm/index.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
 import {
   type KeyPlan,
@@ -18,18 +29,7 @@ import {
   pointSource,
   SECTION_NAMES,
 } from './groth16/index.ts';
-import { aligned, type Region } from './memory-regions.ts';
-import {
-  type MsmShape,
-  type PointSource,
-  type PointTable,
-  plainShape,
-  planTable,
-  precomputeWorkBytes,
-  sliceTable,
-  tableBytes,
-} from './msm/index.ts';
-import { planWorkBytes, type QuotientPlan } from './quotient/index.ts';
+import { planWorkBytes, type QuotientPlan } from './quotient.ts';
 
 /** Number of points per precomputation call. Each point takes up to 250 doublings. */
 const PRECOMPUTE_SLICE_POINTS = 1024;

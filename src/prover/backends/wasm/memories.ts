@@ -5,6 +5,7 @@
  * the others are full, with copies of the keys that they need. Every thread can work in every memory.
  */
 import { createKernelMemory, instantiateKernelsSync } from '../../kernels/index.ts';
+import { aligned, alignedDown, type Region, wipeMemory } from '../../kernels/memory-regions.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
 import { runUntilReleased } from '../../threads/executor.ts';
 import type { WarmOptions } from '../../types.ts';
@@ -16,7 +17,6 @@ import type { WasmCalls } from './calls.ts';
 import type { KeyPlan, PrepareCalls } from './groth16/index.ts';
 import { type HostOptions, type KeyUse, loadedDigests, WasmHost } from './host.ts';
 import { KeyOverflowError, type PrepareRunner } from './loaded-key.ts';
-import { aligned, alignedDown, type Region, wipeMemory } from './memory-regions.ts';
 
 /** Size up to which the main thread wipes a region itself, because a call to another thread would take it longer. */
 const WIPE_INLINE_BYTES = 2 ** 20;

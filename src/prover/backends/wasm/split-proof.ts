@@ -7,6 +7,7 @@
  * 4. One thread blinds and verifies the proof, while others wipe the area.
  */
 import { ZkraftError } from '../../../common/index.ts';
+import { MemoryRegions, type Region } from '../../kernels/memory-regions.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
 import { allowManyListeners, runUntilReleased, timeoutError, unlessAborted } from '../../threads/executor.ts';
 import type { ProveResult } from '../../types.ts';
@@ -25,8 +26,7 @@ import {
   type ScheduledPart,
 } from './groth16/index.ts';
 import type { KernelMemories, Space } from './memories.ts';
-import { MemoryRegions, type Region } from './memory-regions.ts';
-import { QUOTIENT_STAGES, SHARES_MAX } from './quotient/index.ts';
+import { QUOTIENT_STAGES, SHARES_MAX } from './quotient.ts';
 
 /**
  * Largest domain of a small circuit. One thread proves it in about a second at most, so a proof that starts with one

@@ -4,6 +4,7 @@
  */
 import type { Groth16Proof, VerificationKey, Witness } from '../../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../../kernels/index.ts';
+import { Verifier, verifyBatchWithRecheck, verifyWithRecheck } from '../../pairing/verifier.ts';
 import { handleCall } from '../../threads/calls.ts';
 import type { BadProof, UncheckedClaim } from '../../types.ts';
 import type { ThreadVerifier } from '../proof-steps.ts';
@@ -18,7 +19,6 @@ import {
 } from './groth16/index.ts';
 import { type IncrementalProof, IncrementalProver } from './incremental-prover.ts';
 import type { PrepareRunner } from './loaded-key.ts';
-import { Verifier, verifyBatchWithRecheck, verifyWithRecheck } from './verifier.ts';
 
 /** The data that each thread receives at startup. */
 export interface WasmThreadData {

@@ -7,7 +7,6 @@
  * copied to the wires according to the wire map (see wire-map.ts).
  */
 import { invariant, R, sha256Hex, ZkraftError } from '../../../common/index.ts';
-import { createLaneHash } from '../../backends/wasm/lane-hash.ts';
 import { poseidon2Reference } from '../../bn254/index.ts';
 import { readInteger, type Witness } from '../../formats/index.ts';
 import {
@@ -21,6 +20,7 @@ import {
   writePoseidonParameters,
   writeWords,
 } from '../../kernels/index.ts';
+import { createLaneHash } from '../../kernels/lane-hash.ts';
 import type { WireMap } from '../../types.ts';
 import type { WitnessGenerator } from '../../witness/generator.ts';
 import type { WitnessCalculator } from '../../witness/index.ts';

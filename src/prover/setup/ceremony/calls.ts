@@ -3,21 +3,6 @@
  * encoding, and scalars are canonical 32-byte little-endian integers.
  */
 import { hash } from 'node:crypto';
-import {
-  addSparseProduct,
-  areInG2,
-  butterflies,
-  copyPoint,
-  GROUPS,
-  type PointSource,
-  type PointTerms,
-  readTerms,
-  type SparseProduct,
-  scalePoints,
-  toHashEncoding,
-  transformScalars,
-  weightedSum,
-} from '../../backends/wasm/index.ts';
 import { Fr, G1, type G1Point, type G2Point, isInG2, pairingProductIsOne } from '../../bn254/index.ts';
 import {
   G1_BYTES,
@@ -30,6 +15,20 @@ import {
   writeInteger,
 } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
+import { GROUPS, type PointSource } from '../../msm/index.ts';
+import {
+  addSparseProduct,
+  areInG2,
+  butterflies,
+  copyPoint,
+  type PointTerms,
+  readTerms,
+  type SparseProduct,
+  scalePoints,
+  toHashEncoding,
+  transformScalars,
+  weightedSum,
+} from '../math/index.ts';
 import { coefficientEntries } from '../qap.ts';
 import { Sampler } from './challenge.ts';
 

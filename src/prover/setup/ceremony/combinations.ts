@@ -3,9 +3,10 @@
  * 128 bits, so arrays that violate the relation pass with probability at most 2^-128.
  */
 import { randomFillSync } from 'node:crypto';
-import { addPoints, g1Of, type PointTerms, pointWorkBytes, transformWorkBytes } from '../../backends/wasm/index.ts';
 import { Fr, G1, type G1Point } from '../../bn254/index.ts';
 import { SCALAR_BYTES, type ZkeyFile } from '../../formats/index.ts';
+import { addPoints, g1Of } from '../../msm/index.ts';
+import { type PointTerms, pointWorkBytes, transformWorkBytes } from '../math/index.ts';
 import type { SetupPool } from '../pool.ts';
 import { differencesOf, keyPoints, type Report, sharedBytes } from './files.ts';
 

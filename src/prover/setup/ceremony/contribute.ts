@@ -13,14 +13,6 @@ import {
   sha256,
   ZkraftError,
 } from '../../../common/index.ts';
-import {
-  type GroupName,
-  invertScalar,
-  partsOf,
-  pointsIn,
-  pointWorkBytes,
-  transformWorkBytes,
-} from '../../backends/wasm/index.ts';
 import { type G1Point, G2 } from '../../bn254/index.ts';
 import {
   type Beacon,
@@ -36,6 +28,8 @@ import {
   writeContributions,
   writeInteger,
 } from '../../formats/index.ts';
+import type { GroupName } from '../../msm/index.ts';
+import { invertScalar, partsOf, pointsIn, pointWorkBytes, transformWorkBytes } from '../math/index.ts';
 import { SetupPool } from '../pool.ts';
 import { drawScalar } from '../trapdoor.ts';
 import { History, Sampler } from './challenge.ts';

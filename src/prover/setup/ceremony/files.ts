@@ -4,7 +4,6 @@ import { existsSync, renameSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { diskFailure, syncDirectory, ZkraftError } from '../../../common/index.ts';
-import { type PointSource, partsOf } from '../../backends/wasm/index.ts';
 import {
   type BinaryFile,
   containerHeader,
@@ -27,7 +26,9 @@ import {
   type ZkeySectionName,
   zkeyHeaderSections,
 } from '../../formats/index.ts';
+import type { PointSource } from '../../msm/index.ts';
 import { hermezFileFor } from '../hermez.ts';
+import { partsOf } from '../math/index.ts';
 import type { SetupPool, SetupPoolOptions } from '../pool.ts';
 import { domainSizeOf } from '../qap.ts';
 

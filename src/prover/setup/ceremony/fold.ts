@@ -8,8 +8,7 @@
  * The folded H points are F_i for the used rows. The folded C point of a wire is its C point, if it has one, plus the
  * sum of E_i times the wire's coefficient in row i of the matrix C.
  */
-import { copyPoint, type PointSource, partsOf, pointsIn, pointWorkBytes } from '../../backends/wasm/index.ts';
-import { reversedBits } from '../../backends/wasm/quotient/ntt.ts';
+
 import { Fr, G1, rootOfUnity } from '../../bn254/index.ts';
 import {
   checkHeaderPoints,
@@ -23,7 +22,10 @@ import {
   type ZkeyFile,
   type ZkeySectionName,
 } from '../../formats/index.ts';
+import type { PointSource } from '../../msm/index.ts';
+import { reversedBits } from '../../polynomials/ntt.ts';
 import { allowedThreads } from '../../threads/thread-count.ts';
+import { copyPoint, partsOf, pointsIn, pointWorkBytes } from '../math/index.ts';
 import { SetupPool } from '../pool.ts';
 import { requireSameConstraints } from '../same-circuit.ts';
 import { combine, combineMonomials, randomWeights, transform } from './combinations.ts';

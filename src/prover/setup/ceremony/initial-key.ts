@@ -5,16 +5,6 @@
  * B1 and B2, each preceded by its length. H is hashed in the monomial basis, as the differences tau^(n + k) - tau^k.
  */
 import type { Hash } from 'node:crypto';
-import {
-  GROUPS,
-  type GroupName,
-  type PointSource,
-  type ProductFactor,
-  partsOf,
-  pointsIn,
-  pointWorkBytes,
-  sparseProductBytes,
-} from '../../backends/wasm/index.ts';
 import { G1, G2 } from '../../bn254/index.ts';
 import {
   COEFFICIENT_BYTES,
@@ -32,6 +22,8 @@ import {
   writeContributions,
   type ZkeyHeader,
 } from '../../formats/index.ts';
+import { GROUPS, type GroupName, type PointSource } from '../../msm/index.ts';
+import { type ProductFactor, partsOf, pointsIn, pointWorkBytes, sparseProductBytes } from '../math/index.ts';
 import { SetupPool } from '../pool.ts';
 import { coefficientCount, publicRows } from '../qap.ts';
 import { createBlake2b, hashPoints } from './challenge.ts';

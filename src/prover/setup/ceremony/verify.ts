@@ -1,6 +1,5 @@
 /** Verifies that a key results from an r1cs file, a ptau file and the contributions that it records. */
 import { isDeepStrictEqual } from 'node:util';
-import { partsOf, pointsIn, pointWorkBytes } from '../../backends/wasm/index.ts';
 import { G1, type G1Point, G2 } from '../../bn254/index.ts';
 import {
   checkHeaderPoints,
@@ -13,6 +12,7 @@ import {
   ZKEY_SECTION_IDS,
   type ZkeyFile,
 } from '../../formats/index.ts';
+import { partsOf, pointsIn, pointWorkBytes } from '../math/index.ts';
 import { SetupPool } from '../pool.ts';
 import { combine, combineMonomials, MSM_POINTS_MAX, randomWeights } from './combinations.ts';
 import {

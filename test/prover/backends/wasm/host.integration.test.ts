@@ -12,7 +12,6 @@ import {
   MSM_NAMES,
   type PreparedCircuit,
   proveGroth16,
-  tableBytes,
 } from '../../../../src/prover/backends/wasm/index.ts';
 import { G1 } from '../../../../src/prover/bn254/index.ts';
 import {
@@ -23,6 +22,7 @@ import {
   writeZkey,
   type ZkeySections,
 } from '../../../../src/prover/formats/index.ts';
+import { tableBytes } from '../../../../src/prover/msm/index.ts';
 import { checkProvingKey } from '../../../../src/prover/setup/index.ts';
 import { withoutFolded } from '../../../support/folded-points.ts';
 import { keyRequest } from '../../../support/key-request.ts';

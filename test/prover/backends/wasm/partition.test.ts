@@ -7,9 +7,9 @@ import {
   type MsmName,
   type PreparedCircuit,
   partitionMsms,
-  plainShape,
   type ScheduledPart,
 } from '../../../../src/prover/backends/wasm/index.ts';
+import { plainShape } from '../../../../src/prover/msm/index.ts';
 import { fc } from '../../../support/fast-check.ts';
 import { TestMemory, testKernels } from '../../../support/kernels.ts';
 import { allParts } from '../../../support/msm-parts.ts';

@@ -1,11 +1,11 @@
 /** An in-process fake of `GpuHost` that hashes trees on the CPU and can simulate a crash or incorrect results. */
 import { closeSync, openSync } from 'node:fs';
 import { ZkraftError } from '../../../../src/common/index.ts';
-import { LaneHasher } from '../../../../src/prover/backends/wasm/index.ts';
 import type { GpuHost } from '../../../../src/prover/backends/webgpu/host/index.ts';
 import { levelAt, readNodes, writeNodes } from '../../../../src/prover/backends/webgpu/tree/exchange-file.ts';
 import type { HashBlocksArgs } from '../../../../src/prover/backends/webgpu/tree/tree-hasher.ts';
 import { selectKernels } from '../../../../src/prover/index.ts';
+import { LaneHasher } from '../../../../src/prover/kernels/index.ts';
 
 export interface FakeGpuHost {
   readonly host: GpuHost;

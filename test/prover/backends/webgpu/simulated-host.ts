@@ -10,7 +10,7 @@ import { Scheduler } from '../../../../src/prover/backends/scheduler.ts';
 import type { SharedCircuit } from '../../../../src/prover/backends/shared-circuits.ts';
 import type { ThreadCalls } from '../../../../src/prover/backends/thread-calls.ts';
 import { WasmBackend } from '../../../../src/prover/backends/wasm/backend.ts';
-import { QUOTIENT_STAGES } from '../../../../src/prover/backends/wasm/quotient/index.ts';
+import { QUOTIENT_STAGES } from '../../../../src/prover/backends/wasm/quotient.ts';
 import { MSM_RESULT_BYTES } from '../../../../src/prover/backends/webgpu/assist-calls.ts';
 import { WebGpuBackend } from '../../../../src/prover/backends/webgpu/backend.ts';
 import type { MsmDevice } from '../../../../src/prover/backends/webgpu/gpu-proving.ts';

@@ -9,7 +9,7 @@
 import { ZkraftError } from '../../../../common/index.ts';
 import { type ByteRange, COEFFICIENT_BYTES, G1_BYTES, type ZkeyFile } from '../../../formats/index.ts';
 import type { Kernels } from '../../../kernels/index.ts';
-import { aligned } from '../memory-regions.ts';
+import { aligned } from '../../../kernels/memory-regions.ts';
 import {
   GROUPS,
   type GroupName,
@@ -21,8 +21,8 @@ import {
   subgroupWorkBytes,
   tableBytes,
   widestShape,
-} from '../msm/index.ts';
-import { planWorkBytes, type QuotientPlan, quotientWorkBytes } from '../quotient/index.ts';
+} from '../../../msm/index.ts';
+import { planWorkBytes, type QuotientPlan, quotientWorkBytes } from '../quotient.ts';
 
 export const WORDS_BYTES = 32;
 

@@ -6,7 +6,7 @@
  * full. All costs in this file are in units of one G1 addition.
  */
 import type { Kernels } from '../../../kernels/index.ts';
-import { costOf, countFullScalars, planMsm, sliceTable } from '../msm/index.ts';
+import { costOf, countFullScalars, planMsm, sliceTable } from '../../../msm/index.ts';
 import { MSM_NAMES, type MsmName, type PreparedCircuit, scalarsOffset } from './circuit.ts';
 import type { MsmPart } from './prove.ts';
 

@@ -18,9 +18,9 @@ import {
   type PointTable,
   precomputeMultiples,
   readPoints,
-} from '../msm/index.ts';
-import { QuotientBuilder } from '../quotient/index.ts';
-import type { Verifier } from '../verifier.ts';
+} from '../../../msm/index.ts';
+import type { Verifier } from '../../../pairing/verifier.ts';
+import { QuotientBuilder } from '../quotient.ts';
 import { pointSource } from './circuit.ts';
 import { hasPassedSubgroupCheck, recordSubgroupCheck } from './subgroup-cache.ts';
 

@@ -9,7 +9,7 @@ import { invariant, ZkraftError } from '../../../../common/index.ts';
 import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../../bn254/index.ts';
 import { type Groth16Proof, readInteger, viewOf, type Witness, witnessValue } from '../../../formats/index.ts';
 import type { Kernels } from '../../../kernels/index.ts';
-import { aligned, wipeMemory } from '../memory-regions.ts';
+import { aligned, wipeMemory } from '../../../kernels/memory-regions.ts';
 import {
   addPoints,
   BucketMsm,
@@ -22,10 +22,10 @@ import {
   readPoints,
   sliceTable,
   tableBytes,
-} from '../msm/index.ts';
-import { computeHScalars } from '../quotient/index.ts';
+} from '../../../msm/index.ts';
+import type { Verifier } from '../../../pairing/verifier.ts';
+import { computeHScalars } from '../quotient.ts';
 import { type RandomSource, sampleScalar } from '../scalars.ts';
-import type { Verifier } from '../verifier.ts';
 import {
   type KeyPlan,
   MSM_NAMES,

@@ -8,7 +8,7 @@ import { existsSync, readdirSync, readSync, rmSync, statSync, writeSync } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { TemporaryFile } from '../../../../common/index.ts';
-import { WORDS_BYTES } from '../../wasm/index.ts';
+import { WORDS_BYTES } from '../../../kernels/index.ts';
 
 const IN_MEMORY = '/dev/shm';
 const PREFIX = 'zkraft-tree-';

@@ -1,0 +1,264 @@
+/**
+ * Multi-scalar multiplication (MSM) over point tables by the bucket method. For each signed digit d of a scalar,
+ * a multiple of the scalar's point is added to or subtracted from bucket |d|. The result is the sum of d * bucket[d].
+ *
+ * Additions run in batches with distinct buckets. If many digits are equal, as when the scalars are all 0 or 1, a
+ * `SlotQueue` keeps the batches large.
+ *
+ * The buckets are reduced as a binary tree. In step s, bucket p + 2^s is added to bucket p for each multiple p of
+ * 2^(s + 1), and the same batches sum the buckets that were the operands of earlier steps. Finally bucket 2^j holds the
+ * sum of all buckets whose index has bit j set, and Horner's rule combines these sums. The tree takes two additions per
+ * bucket, as does the usual running-sum method. However, the additions within one step of the tree are independent and
+ * do not systematically produce equal operands.
+ */
+import { randomFillSync } from 'node:crypto';
+import type { Kernels } from '../kernels/index.ts';
+import { align, GROUPS, type PlainPoint } from './groups.ts';
+import { bucketsOf, digitWidths, type MsmShape, slotsOf } from './plan.ts';
+import { magnitudeBits, RECODED_WORDS, Recoder } from './recode.ts';
+import { BATCH, SlotBatch } from './slot-batch.ts';
+import { SlotQueue, slotQueueBytes } from './slot-queue.ts';
+import type { PointTable } from './table.ts';
+
+/**
+ * Index of the point slot that accumulates the weighted sum of the buckets. Slot d holds the bucket for digit d, and
+ * slot 0 is available because zero digits are skipped.
+ */
+const RESULT = 0;
+
+export class BucketMsm {
+  readonly #kernels: Kernels;
+  readonly #shape: MsmShape;
+  readonly #pointsMax: number;
+  readonly #widths: readonly number[];
+  readonly #recoder: Recoder;
+  readonly #recoded: Uint32Array;
+  /** For each recoded scalar, the reference (address / 16) of the first precomputed multiple of its point. */
+  readonly #references: Uint32Array;
+  /** For each recoded scalar, an upper bound on the bit position at which a nonzero digit can start. */
+  readonly #lastBits: Uint8Array;
+  readonly #batch: SlotBatch;
+  readonly #queue: SlotQueue;
+  readonly #total: number;
+  /** Address of scratch space for the coordinates of the total. */
+  readonly #wordsAt: number;
+
+  /**
+   * Creates an MSM that accepts up to `pointsMax` points per call to `add`. `at` is the 16-byte-aligned address of the
+   * MSM's scratch space, whose size is given by `msmWorkBytes`.
+   */
+  constructor(kernels: Kernels, shape: MsmShape, pointsMax: number, at: number) {
+    const { buffer } = kernels.memory;
+    this.#kernels = kernels;
+    this.#shape = shape;
+    this.#pointsMax = pointsMax;
+    this.#widths = digitWidths(shape);
+    this.#recoder = new Recoder({ ...shape, widths: this.#widths });
+    const { buckets, total } = slotsOf(shape);
+    let next = at;
+    const allocate = (bytes: number): number => {
+      const address = next;
+      next += align(bytes);
+      return address;
+    };
+    this.#recoded = new Uint32Array(buffer, allocate(pointsMax * RECODED_WORDS * 4), pointsMax * RECODED_WORDS);
+    this.#references = new Uint32Array(buffer, allocate(4 * pointsMax), pointsMax);
+    this.#lastBits = new Uint8Array(buffer, allocate(pointsMax), pointsMax);
+    this.#wordsAt = allocate(GROUPS.g2.fileBytes);
+    const queueAt = allocate(slotQueueBytes(buckets + 2));
+    this.#batch = new SlotBatch(kernels, GROUPS[shape.group], total, next);
+    this.#queue = new SlotQueue(this.#batch, buckets + 2, queueAt);
+    this.#total = buckets + 1;
+    this.clear();
+  }
+
+  /** Number of point additions executed so far, excluding the doublings of Horner's rule. */
+  get additions(): number {
+    return this.#batch.additions;
+  }
+
+  /** Resets the total to the point at infinity. */
+  clear(): void {
+    this.#batch.clear(this.#total, this.#total + 1);
+  }
+
+  /**
+   * Multiplies each point of `table` by its scalar, and adds the products to the running total. `scalarsAt` is the
+   * address of an array of canonical 32-byte little-endian scalars, which the table's scalar indices refer to.
+   */
+  add(table: PointTable, scalarsAt: number): void {
+    this.#requireFit(table);
+    this.#accumulate(this.#recode(table, scalarsAt));
+  }
+
+  /**
+   * Adds a random linear combination of the points of `table` to the running total. The MSM's shape must consist of
+   * one digit. Each weight is uniform over the 2^spacingBits consecutive integers that the digit can represent.
+   */
+  addRandomCombination(table: Pick<PointTable, 'at' | 'points'>): void {
+    this.#requireFit({ ...this.#shape, points: table.points });
+    const weights = randomFillSync(new Uint16Array(table.points));
+    for (let i = 0; i < table.points; i++) {
+      this.#recoded[i * RECODED_WORDS] = weights[i] as number;
+      this.#references[i] = (table.at >>> 4) + i * this.#batch.referenceStep;
+      this.#lastBits[i] = 0;
+    }
+    this.#accumulate(table.points);
+  }
+
+  #requireFit(table: Omit<PointTable, 'at' | 'indicesAt'>): void {
+    const { group, spacingBits, stored } = this.#shape;
+    if (table.group !== group || table.spacingBits !== spacingBits || table.stored !== stored) {
+      throw new RangeError('the table must have the same group, spacing and number of multiples as the MSM');
+    }
+    if (table.points > this.#pointsMax) {
+      throw new RangeError(`the MSM has ${table.points} points, but its capacity is ${this.#pointsMax}`);
+    }
+  }
+
+  /** Adds the products of the first `points` recoded scalars and their points to the running total. */
+  #accumulate(points: number): void {
+    const batch = this.#batch;
+    batch.restart(this.#total);
+    for (let pass = this.#widths.length - 1, bitOffset = this.#shape.spacingBits; pass >= 0; pass--) {
+      const width = this.#widths[pass] as number;
+      bitOffset -= width;
+      batch.clear(1, bucketsOf(width) + 1);
+      this.#collect(points, bitOffset, width);
+      this.#queue.drain();
+      this.#reduceBuckets(width);
+    }
+    if (!batch.isEmpty(RESULT)) {
+      this.#queue.schedule(this.#total, batch.reference(RESULT));
+      batch.flush();
+    }
+  }
+
+  /**
+   * Writes the affine x and y of the running total to address `target`, 32 bytes per Fq component, and returns true. If
+   * the total is the point at infinity, writes nothing and returns false.
+   */
+  writeTotal(target: number): boolean {
+    if (this.#batch.isEmpty(this.#total)) return false;
+    this.#batch.write(this.#total, target);
+    return true;
+  }
+
+  /** Returns the running total of the calls to `add`, or null if the total is the point at infinity. */
+  total(): PlainPoint | null {
+    const parts = GROUPS[this.#shape.group].parts;
+    const words = new DataView(this.#kernels.memory.buffer, this.#wordsAt, 2 * 32 * parts);
+    if (!this.writeTotal(words.byteOffset)) return null;
+    const part = (i: number): bigint =>
+      [3, 2, 1, 0].reduce((sum, word) => (sum << 64n) | words.getBigUint64(32 * i + 8 * word, true), 0n);
+    return {
+      x: Array.from({ length: parts }, (_, i) => part(i)),
+      y: Array.from({ length: parts }, (_, i) => part(parts + i)),
+    };
+  }
+
+  /**
+   * Converts the nonzero scalars to signed digits in `#recoded`, and records the locations of their points in
+   * `#references`. Returns the number of nonzero scalars.
+   */
+  #recode(table: PointTable, scalarsAt: number): number {
+    const { buffer } = this.#kernels.memory;
+    const step = table.stored * this.#batch.referenceStep;
+    const indices = new Uint32Array(buffer, table.indicesAt, table.points);
+    const scalars = new Uint32Array(buffer, scalarsAt);
+    let points = 0;
+    for (let entry = 0; entry < indices.length; entry++) {
+      const first = 8 * (indices[entry] as number);
+      const bits = magnitudeBits(scalars, first);
+      if (bits === 0) continue;
+      this.#recoder.recode(scalars, first, this.#recoded, points * RECODED_WORDS);
+      // Signed digits can carry into a window that starts at bit position `bits` or `bits + 1`, but no higher.
+      this.#lastBits[points] = bits + 1;
+      this.#references[points++] = (table.at >>> 4) + entry * step;
+    }
+    return points;
+  }
+
+  /**
+   * Processes the first `points` recoded scalars. Each scalar consists of blocks of `spacingBits` bits, with one table
+   * point per block. Reads the signed digit of `width` bits at `bitOffset` in each block. For each nonzero digit d,
+   * schedules the addition of the block's table point to bucket |d|. The point is negated if d is negative.
+   */
+  #collect(points: number, bitOffset: number, width: number): void {
+    const { spacingBits, stored } = this.#shape;
+    const recoded = this.#recoded;
+    const references = this.#references;
+    const lastBits = this.#lastBits;
+    const batch = this.#batch;
+    const { stamps, targets, operands, firstReference, referenceStep: step } = batch;
+    const mask = (1 << width) - 1;
+    const half = 1 << (width - 1);
+    let { now, adds } = batch;
+    for (let point = 0, words = 0; point < points; point++, words += RECODED_WORDS) {
+      const lastBit = lastBits[point] as number;
+      let reference = references[point] as number;
+      for (
+        let bit = bitOffset, block = 0;
+        block < stored && bit <= lastBit;
+        block++, bit += spacingBits, reference += step
+      ) {
+        const word = words + (bit >>> 5);
+        const shift = bit & 31;
+        const low = (recoded[word] as number) >>> shift;
+        const high = ((recoded[word + 1] as number) << 1) << (31 - shift);
+        const digit = ((low | high) & mask) - half;
+        if (digit === 0) continue;
+        // The sign of a digit is unpredictable, so take the absolute value without a branch.
+        const sign = digit >> 31;
+        const slot = (digit ^ sign) - sign;
+        const operand = reference | (sign << 31);
+        const stamp = stamps[slot] as number;
+        if (stamp !== now && stamp !== 0) {
+          stamps[slot] = now;
+          targets[adds] = firstReference + slot * step;
+          operands[adds++] = operand;
+          if (adds < BATCH) continue;
+          batch.adds = adds;
+          this.#queue.flushAndRetry();
+        } else {
+          batch.adds = adds;
+          this.#queue.schedule(slot, operand);
+        }
+        now = batch.now;
+        adds = batch.adds;
+      }
+    }
+    batch.adds = adds;
+  }
+
+  /**
+   * Multiplies the point in slot RESULT by 2^width, where `width` is the digit width in bits, and adds d * bucket[d] to
+   * that slot for every bucket index d. Overwrites the buckets.
+   */
+  #reduceBuckets(width: number): void {
+    const batch = this.#batch;
+    const buckets = bucketsOf(width);
+    for (let distance = 1; distance < buckets; distance *= 2) {
+      this.#join(2 * distance, distance, buckets);
+      for (let first = 1; first < distance; first *= 2) this.#join(first, distance, buckets);
+      batch.flush();
+    }
+    for (let weight = buckets; weight >= 1; weight /= 2) {
+      if (!batch.isEmpty(RESULT)) batch.double(RESULT);
+      if (batch.isEmpty(weight)) continue;
+      this.#queue.schedule(RESULT, batch.reference(weight));
+      batch.flush();
+    }
+  }
+
+  /**
+   * Schedules the addition of bucket p + distance to bucket p, for p = first, first + 2 * distance, and so on while
+   * p + distance is less than `buckets`.
+   */
+  #join(first: number, distance: number, buckets: number): void {
+    const batch = this.#batch;
+    for (let slot = first; slot + distance < buckets; slot += 2 * distance) {
+      if (!batch.isEmpty(slot + distance)) this.#queue.schedule(slot, batch.reference(slot + distance));
+    }
+  }
+}

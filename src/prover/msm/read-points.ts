@@ -1,0 +1,224 @@
+/**
+ * Reads the points of a zkey section into a plain MSM table (one without precomputed multiples), and validates the
+ * points on the kernels.
+ */
+import type { Hash } from 'node:crypto';
+import { G1, G2, isInG2 } from '../bn254/index.ts';
+import {
+  type BinaryFile,
+  fileChanged,
+  isBelow,
+  Q_WORDS,
+  readChunks,
+  readInto,
+  rejectPoint,
+  rejectPtau,
+  SCALAR_BYTES,
+  toWords,
+} from '../formats/index.ts';
+import type { Kernels } from '../kernels/index.ts';
+import { BucketMsm } from './bucket-msm.ts';
+import { align, GROUPS, type GroupName, g2Of, pointBytes, referenceTo } from './groups.ts';
+import { type MsmShape, msmWorkBytes } from './plan.ts';
+import type { PointTable } from './table.ts';
+
+/** The points [from, to) of an array of points in a zkey or ptau file. */
+export interface PointSource {
+  readonly file: BinaryFile;
+  /** Byte offset of point 0 in the file. */
+  readonly offset: number;
+  readonly from: number;
+  readonly to: number;
+  readonly group: GroupName;
+  /** Name of the array in error messages. */
+  readonly name: string;
+  readonly allowsInfinity: boolean;
+  /** Whether an invalid point is reported as `ptau_invalid` instead of `key_refused`. */
+  readonly isPtau?: boolean;
+}
+
+/** Number of bytes per read from the file. A chunk of this size stays in the CPU's cache during conversion. */
+const CHUNK_BYTES = 256 * 1024;
+const LANES_MAX = 4;
+/** Number of packs for the coordinates x and y of a G2 point and two temporary Fq2 values. */
+const WORK_PACKS = 8;
+/** The constant b of each curve equation y^2 = x^3 + b, as the words of its Fq components. */
+const CURVE_CONSTANTS = { g1: [toWords(G1.b)], g2: [toWords(G2.b.c0), toWords(G2.b.c1)] };
+
+function isZero(words: Uint32Array, from: number, count: number): boolean {
+  for (let i = 0; i < count; i++) if (words[from + i] !== 0) return false;
+  return true;
+}
+
+/** Returns the number of points in `source` that are not the point at infinity. */
+export function countFinitePoints({ file, offset, from, to, group }: PointSource): number {
+  const { fileBytes } = GROUPS[group];
+  const pointWords = fileBytes >> 2;
+  let count = 0;
+  for (const chunk of readChunks(
+    file,
+    { offset: offset + from * fileBytes, length: (to - from) * fileBytes },
+    CHUNK_BYTES,
+  )) {
+    const words = new Uint32Array(chunk.buffer, 0, chunk.length / 4);
+    for (let at = 0; at < words.length; at += pointWords) if (!isZero(words, at, pointWords)) count++;
+  }
+  return count;
+}
+
+/** Returns the size in bytes of the scratch space that `readPoints` needs. */
+export const readWorkBytes = ({ packBytes }: Kernels): number =>
+  align(CHUNK_BYTES + LANES_MAX * (4 + SCALAR_BYTES) + WORK_PACKS * packBytes);
+
+/**
+ * Fills the plain table `table` with the finite points of `source`, and records each point's position in the source
+ * array as its scalar index. `table.points` must equal `countFinitePoints(source)`. `workAt` is the address of
+ * `readWorkBytes` bytes of scratch space. If `hash` is given, it receives all bytes that are read.
+ *
+ * Throws `key_refused` if a coordinate is not canonical, a point is not on its curve, or a point is at infinity
+ * although `source.allowsInfinity` is false. This function does not check subgroup membership; use `isTableInG2` for
+ * that.
+ */
+export function readPoints(
+  kernels: Kernels,
+  source: PointSource,
+  table: PointTable,
+  workAt: number,
+  hash?: Hash,
+): void {
+  const { buffer } = kernels.memory;
+  const { fileBytes } = GROUPS[source.group];
+  const entryBytes = pointBytes(GROUPS[source.group], kernels.cellBytes);
+  const indices = new Uint32Array(buffer, table.indicesAt, table.points);
+  let entries = 0;
+  for (let first = source.from; first < source.to; first += CHUNK_BYTES / fileBytes) {
+    const chunk = new Uint8Array(buffer, workAt, Math.min(CHUNK_BYTES, (source.to - first) * fileBytes));
+    readInto(source.file, source.offset + first * fileBytes, chunk);
+    hash?.update(chunk);
+    const count = compactChunk(source, chunk, first, indices.subarray(entries));
+    const invalid = convertChunk(kernels, source.group, count, table.at + entries * entryBytes, workAt);
+    if (invalid !== undefined) {
+      const curve = source.group === 'g1' ? 'curve' : 'twisted curve';
+      reject(source, indices[entries + invalid] as number, `is not on the ${curve}`);
+    }
+    entries += count;
+  }
+  if (entries !== table.points) throw fileChanged('zkey');
+}
+
+function reject({ name, isPtau }: PointSource, index: number, reason: string): never {
+  if (isPtau) rejectPtau(`is damaged: its point ${name}[${index}] ${reason}; download it again`);
+  return rejectPoint(`${name}[${index}]`, reason, 'key_refused');
+}
+
+/**
+ * Checks the coordinate ranges of the points in `chunk` and moves the finite points to the start of the chunk. Writes
+ * the indices of those points to `indices`, counting from `first`, and returns the number of finite points.
+ */
+function compactChunk(source: PointSource, chunk: Uint8Array, first: number, indices: Uint32Array): number {
+  const words = new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
+  const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.length);
+  const pointWords = GROUPS[source.group].fileBytes >> 2;
+  let count = 0;
+  for (let at = 0, index = first; at < words.length; at += pointWords, index++) {
+    if (isZero(words, at, pointWords)) {
+      if (!source.allowsInfinity) reject(source, index, 'is the point at infinity');
+      continue;
+    }
+    for (let word = at; word < at + pointWords; word += 8) {
+      if (!isBelow(view, 4 * word, Q_WORDS)) {
+        reject(source, index, 'has a coordinate that is not below q, the base field modulus');
+      }
+    }
+    if (count === indices.length) throw fileChanged('zkey');
+    const to = count * pointWords;
+    if (to !== at) for (let i = 0; i < pointWords; i++) words[to + i] = words[at + i] as number;
+    indices[count++] = index;
+  }
+  return count;
+}
+
+/**
+ * Converts the first `count` points of the chunk at address `workAt` to the kernels' representation and stores them at
+ * address `target`. Returns the position of a point that is not on its curve, or undefined if all points are on the
+ * curve.
+ */
+function convertChunk(
+  kernels: Kernels,
+  group: GroupName,
+  count: number,
+  target: number,
+  workAt: number,
+): number | undefined {
+  const { exports: k, lanes, packBytes, cellBytes, memory } = kernels;
+  const { fq_read, fq_scatter, fq_write } = k;
+  const [square, multiply, subtract] =
+    group === 'g1' ? [k.fq_sqr, k.fq_mul, k.fq_sub] : [k.fq2_sqr, k.fq2_mul, k.fq2_sub];
+  const { parts, fileBytes } = GROUPS[group];
+  const listAt = workAt + CHUNK_BYTES;
+  const resultAt = listAt + 4 * LANES_MAX;
+  const list = new Uint32Array(memory.buffer, listAt, LANES_MAX);
+  const result = new Uint32Array(memory.buffer, resultAt, 8 * LANES_MAX);
+  const x = resultAt + SCALAR_BYTES * LANES_MAX;
+  const [y, left, right] = [x + parts * packBytes, x + 4 * packBytes, x + 6 * packBytes];
+  const factor = kernels.element('fq_snarkjs');
+  const step = pointBytes(GROUPS[group], cellBytes) / 16;
+  const constant = CURVE_CONSTANTS[group];
+  for (let i = 0; i < count; ) {
+    // When fewer points remain than there are SIMD lanes, convert one point at a time and load that point into every
+    // lane.
+    const laneStep = count - i >= lanes ? 1 : 0;
+    for (let lane = 0; lane < lanes; lane++) list[lane] = referenceTo(target) + (i + lane * laneStep) * step;
+    for (let part = 0; part < 2 * parts; part++) {
+      fq_read(x + part * packBytes, workAt + i * fileBytes + SCALAR_BYTES * part, laneStep * fileBytes, factor);
+      fq_scatter(listAt, part * cellBytes, x + part * packBytes);
+    }
+    square(left, x);
+    multiply(right, left, x);
+    square(left, y);
+    subtract(x, left, right);
+    for (let part = 0; part < parts; part++) {
+      fq_write(resultAt, SCALAR_BYTES, x + part * packBytes);
+      const expected = constant[part] as Uint32Array;
+      for (let word = 0; word < 8 * lanes; word++) {
+        if (result[word] !== expected[word & 7]) return i + (word >> 3) * laneStep;
+      }
+    }
+    i += laneStep === 1 ? lanes : 1;
+  }
+  return undefined;
+}
+
+/** A table with a point outside G2 passes `isTableInG2` with probability at most 2^-SECURITY_BITS. */
+const SECURITY_BITS = 128;
+
+/**
+ * Returns the MSM shape for one round of `isTableInG2`. Each point's random weight must have fewer possible values than
+ * 10069, the smallest prime factor of G2's cofactor, so a weight has at most 13 bits. Smaller tables use fewer buckets
+ * and more rounds.
+ */
+const subgroupShape = (points: number): MsmShape => ({
+  group: 'g2',
+  spacingBits: points < 2 ** 14 ? 11 : 13,
+  stored: 1,
+  passes: 1,
+});
+
+export const subgroupWorkBytes = (kernels: Kernels, points: number): number =>
+  msmWorkBytes(kernels, subgroupShape(points), points);
+
+/**
+ * Returns whether all points of a plain table are in the subgroup G2. The points must be on the twisted curve. The
+ * function tests random linear combinations of the points; bn254/subgroup.ts explains the method. `workAt` is
+ * the address of `subgroupWorkBytes` bytes of scratch space. `multiply` is passed to `isInG2`.
+ */
+export function isTableInG2(kernels: Kernels, table: PointTable, workAt: number, multiply = G2.multiply): boolean {
+  const shape = subgroupShape(table.points);
+  const msm = new BucketMsm(kernels, shape, table.points, workAt);
+  for (let bits = 0; bits < SECURITY_BITS; bits += shape.spacingBits) {
+    msm.clear();
+    msm.addRandomCombination(table);
+    if (!isInG2(g2Of(msm.total()), multiply)) return false;
+  }
+  return true;
+}

@@ -1,0 +1,86 @@
+/**
+ * Converts scalars to signed digits without carries between the digits. A window is the run of w bits that forms one
+ * digit. Let H be the integer in which only the top bit of each window is set. Each signed digit of a scalar s is then
+ * the corresponding window of s + H, minus 2^(w - 1), so every digit can be read independently.
+ *
+ * Scalars are first mapped to [-r/2, r/2], where r is the group order, so that values just below r become small
+ * negative numbers with few nonzero digits.
+ */
+import { R } from '../../common/index.ts';
+
+/** Number of bits that the signed digits must cover to represent [-r/2, r/2], where r is the group order. */
+export const SCALAR_BITS = 254;
+/** Number of 32-bit words in a recoded scalar. The ninth word allows the top window to extend beyond bit 255. */
+export const RECODED_WORDS = 9;
+const SCALAR_WORDS = 8;
+
+const wordsOf = (x: bigint): Uint32Array =>
+  Uint32Array.from({ length: RECODED_WORDS }, (_, i) => Number((x >> BigInt(32 * i)) & 0xffff_ffffn));
+
+const HALF_R = wordsOf(R / 2n);
+const ORDER = wordsOf(R);
+
+/**
+ * Returns an upper bound on the bit length of the smaller of s and r - s, where r is the group order and s is the
+ * canonical scalar in the eight words that start at `scalars[from]`. The result is 0 only if s is 0.
+ */
+export function magnitudeBits(scalars: Uint32Array, from: number): number {
+  let top = SCALAR_WORDS - 1;
+  if (scalars[from + top] === ORDER[top]) {
+    while (top > 0 && scalars[from + top] === ORDER[top]) top--;
+    return 32 * top + 32 - Math.clz32((ORDER[top] as number) - (scalars[from + top] as number));
+  }
+  while (top > 0 && scalars[from + top] === 0) top--;
+  return 32 * top + 32 - Math.clz32(scalars[from + top] as number);
+}
+
+/**
+ * The positions of a scalar's digits.
+ *
+ * - `stored`: the number of blocks into which the scalar is divided.
+ * - `spacingBits`: the number of bits per block.
+ * - `widths`: the bit widths of the digits within each block, least significant first.
+ */
+export interface DigitLayout {
+  readonly spacingBits: number;
+  readonly stored: number;
+  readonly widths: readonly number[];
+}
+
+export class Recoder {
+  readonly #positive: Uint32Array;
+  readonly #negative: Uint32Array;
+
+  constructor({ spacingBits, stored, widths }: DigitLayout) {
+    let halves = 0n;
+    for (let block = 0; block < stored; block++) {
+      let bit = block * spacingBits;
+      for (const width of widths) {
+        halves += 1n << BigInt(bit + width - 1);
+        bit += width;
+      }
+    }
+    if (halves >> BigInt(32 * RECODED_WORDS) !== 0n)
+      throw new RangeError(`the digit layout exceeds the ${32 * RECODED_WORDS} bits of a recoded scalar`);
+    this.#positive = wordsOf(halves);
+    this.#negative = wordsOf(halves - R);
+  }
+
+  /**
+   * Reads the reduced scalar in the eight 32-bit words that start at `scalars[from]`, and writes its signed-digit form
+   * to the RECODED_WORDS words that start at `recoded[to]`.
+   */
+  recode(scalars: Uint32Array, from: number, recoded: Uint32Array, to: number): void {
+    let above = SCALAR_WORDS - 1;
+    while (above > 0 && scalars[from + above] === HALF_R[above]) above--;
+    const negative = (scalars[from + above] as number) > (HALF_R[above] as number);
+    const addend = negative ? this.#negative : this.#positive;
+    let carry = 0;
+    for (let i = 0; i < SCALAR_WORDS; i++) {
+      const sum = (scalars[from + i] as number) + (addend[i] as number) + carry;
+      recoded[to + i] = sum;
+      carry = sum > 0xffff_ffff ? 1 : 0;
+    }
+    recoded[to + SCALAR_WORDS] = (addend[SCALAR_WORDS] as number) + carry;
+  }
+}

@@ -1,0 +1,215 @@
+/**
+ * A single-threaded Groth16 verifier with a cache of prepared keys, and the BigInt recheck of rejected proofs.
+ *
+ * The verifier has its own memory and its own two-lane kernel instance, so it shares no state with the prover whose
+ * output it checks. The verifier also provides the prover's variable-base G1 multiplication, which needs the two-lane
+ * kernels.
+ */
+import { ZkraftError } from '../../common/core.ts';
+import { type G1Point, type G2Point, verifyGroth16Reference } from '../bn254/core.ts';
+import type { BadProof, UncheckedClaim } from '../claims.ts';
+import {
+  isMalformedClaim,
+  normalizeVerificationKey,
+  parseProof,
+  parsePublicSignals,
+  parseVerificationKey,
+} from '../formats/core.ts';
+import {
+  createKernelMemory,
+  instantiateKernels,
+  type KernelModule,
+  type Kernels,
+  RESERVED_BYTES,
+} from '../kernels/core.ts';
+import { MemoryRegions, type Region } from '../kernels/memory-regions.ts';
+import { type BatchItem, batchWorkBytes, type InvalidItem, verifyBatch } from './batch.ts';
+import { combineG2, type G2Term, multiplyPoint, multiplyPointBytes } from './multiply-point.ts';
+import { type PreparedKey, preparationBytes, prepareVerificationKey } from './prepared-key.ts';
+import { matchesKeyPoint, verificationWorkBytes, verify } from './verify.ts';
+
+/** Maximum number of prepared verification keys in the cache. The least recently used key is evicted first. */
+const KEYS_MAX = 32;
+/** Size of the prepared keys beyond which all but the newest can be evicted. A public signal takes about 2 KB. */
+const KEYS_BYTES_MAX = 64 * 1024 * 1024;
+const BYTES_MAX = 512 * 1024 * 1024;
+
+interface Entry {
+  readonly prepared: PreparedKey;
+  readonly region: Region;
+  readonly work: Region;
+}
+
+/** Returns random bytes from Web Crypto, which both Node and browsers provide. */
+const randomBytes = (count: number): Uint8Array => crypto.getRandomValues(new Uint8Array(count));
+
+export class Verifier {
+  readonly #kernels: Kernels;
+  readonly #regions: MemoryRegions;
+  readonly #keys = new Map<string, Entry>();
+
+  /**
+   * Creates a verifier with exclusive use of `memory`. The memory must be a shared WebAssembly memory if and only if
+   * `module` was built for shared memory.
+   */
+  static async create(module: KernelModule, memory = createKernelMemory()): Promise<Verifier> {
+    return new Verifier(await instantiateKernels(module, memory));
+  }
+
+  constructor(kernels: Kernels) {
+    this.#kernels = kernels;
+    this.#regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, BYTES_MAX);
+  }
+
+  /**
+   * Precomputes and caches the data for a verification key, unless that data is already cached. Throws `vkey_invalid`
+   * for a malformed key. A key that allows forgery is accepted; see `admitVerificationKey`.
+   */
+  prepare(key: unknown): void {
+    this.#entry(key);
+  }
+
+  /** Verifies one proof. Throws `vkey_invalid`, `proof_malformed` or `public_signals_malformed`. */
+  verify(key: unknown, proof: unknown, publicSignals: unknown): boolean {
+    const { prepared, work } = this.#entry(key);
+    return verify(this.#kernels, prepared, proof, publicSignals, work.at);
+  }
+
+  /**
+   * Returns the invalid items in index order. The result for a malformed item includes an error. Throws `vkey_invalid`
+   * if the key is malformed.
+   */
+  verifyBatch(key: unknown, items: readonly BatchItem[]): InvalidItem[] {
+    const [first] = items;
+    if (first !== undefined && items.length === 1) return this.#verifySingle(key, first);
+    const { prepared } = this.#entry(key);
+    const work = this.#regions.allocate(batchWorkBytes(this.#kernels, prepared, items.length));
+    try {
+      return verifyBatch(this.#kernels, prepared, items, randomBytes, work.at);
+    } finally {
+      // No wipe is needed: proofs are public, and the random weights of a batch are never reused.
+      this.#regions.free(work, { wipe: false });
+    }
+  }
+
+  /**
+   * Returns whether the G1 point `point` has the same discrete logarithm as the G2 point `name` of a verification key.
+   */
+  matchesKeyPoint(key: unknown, name: 'beta' | 'delta', point: G1Point): boolean {
+    const { prepared, work } = this.#entry(key);
+    return matchesKeyPoint(this.#kernels, prepared, name, point, work.at);
+  }
+
+  /** Verifies a batch of one item directly, which avoids the cost of random weights. */
+  #verifySingle(key: unknown, { proof, publicSignals }: BatchItem): InvalidItem[] {
+    this.prepare(key);
+    try {
+      return this.verify(key, proof, publicSignals) ? [] : [{ index: 0 }];
+    } catch (thrown) {
+      const error = ZkraftError.from(thrown);
+      if (isMalformedClaim(error)) return [{ index: 0, error }];
+      throw thrown;
+    }
+  }
+
+  /**
+   * Returns scalar * point in G1, and wipes the scratch space that it used. The scalar must be a canonical Fr element.
+   */
+  multiplyG1(point: G1Point, scalar: bigint): G1Point {
+    return this.#withSecretScratch((at) => multiplyPoint(this.#kernels, point, scalar, at));
+  }
+
+  /** Returns the sum of two multiples of G2 points, and wipes the scratch space that it used. */
+  combineG2(first: G2Term, second: G2Term): G2Point {
+    return this.#withSecretScratch((at) => combineG2(this.#kernels, [first, second], at));
+  }
+
+  #withSecretScratch<T>(compute: (at: number) => T): T {
+    const region = this.#regions.allocate(multiplyPointBytes(this.#kernels));
+    try {
+      return compute(region.at);
+    } finally {
+      this.#regions.free(region, { wipe: true });
+    }
+  }
+
+  #entry(key: unknown): Entry {
+    // Identify keys by their JSON text. A different property order only causes a cache miss.
+    const name = JSON.stringify(key);
+    let entry = this.#keys.get(name);
+    if (entry === undefined) {
+      entry = this.#prepareKey(key);
+    } else {
+      // Move the entry to the most recently used position.
+      this.#keys.delete(name);
+    }
+    this.#keys.set(name, entry);
+    for (const [oldest, { region, work }] of this.#keys) {
+      if (oldest === name || (this.#keys.size <= KEYS_MAX && this.#regions.usedBytes <= KEYS_BYTES_MAX)) break;
+      this.#keys.delete(oldest);
+      this.#regions.free(region, { wipe: false });
+      this.#regions.free(work, { wipe: false });
+    }
+    return entry;
+  }
+
+  #prepareKey(key: unknown): Entry {
+    const parsed = normalizeVerificationKey(key);
+    const region = this.#regions.allocate(preparationBytes(this.#kernels, parsed.nPublic));
+    try {
+      const prepared = prepareVerificationKey(this.#kernels, parsed, region.at);
+      const work = this.#regions.allocate(verificationWorkBytes(this.#kernels, prepared));
+      return { prepared, region, work };
+    } catch (error) {
+      this.#regions.free(region, { wipe: false });
+      throw error;
+    }
+  }
+}
+
+/**
+ * Maximum number of rejected proofs per batch that the slow BigInt verifier checks again. This limits the CPU time that
+ * invalid proofs can consume.
+ */
+export const RECHECKS_MAX = 4;
+
+/**
+ * Verifies a proof with the function `first`, and returns false only if the BigInt reference verifier also rejects the
+ * proof. Both verifiers must agree, because an invalid proof counts against the worker that produced it. Errors from
+ * `first` propagate without a recheck.
+ */
+export function verifyWithRecheck(
+  first: (verificationKey: unknown, proof: unknown, publicSignals: unknown) => boolean,
+  verificationKey: unknown,
+  proof: unknown,
+  publicSignals: unknown,
+): boolean {
+  return first(verificationKey, proof, publicSignals) || recheck(verificationKey, { proof, publicSignals });
+}
+
+/**
+ * Verifies a batch with the function `first`. Returns the rejected items, except those that the BigInt reference
+ * verifier accepts. Malformed items are not rechecked. Up to RECHECKS_MAX other rejected items are rechecked, and the
+ * rest are returned with `confirmed: false`. Errors from `first` propagate.
+ */
+export function verifyBatchWithRecheck(
+  first: (
+    verificationKey: unknown,
+    items: readonly UncheckedClaim[],
+  ) => readonly { readonly index: number; readonly error?: ZkraftError }[],
+  verificationKey: unknown,
+  items: readonly UncheckedClaim[],
+): BadProof[] {
+  let rechecks = 0;
+  return first(verificationKey, items).flatMap(({ index, error }): BadProof[] => {
+    if (error !== undefined) return [{ index, error, confirmed: true }];
+    if (rechecks === RECHECKS_MAX) return [{ index, confirmed: false }];
+    rechecks += 1;
+    return recheck(verificationKey, items[index] as UncheckedClaim) ? [] : [{ index, confirmed: true }];
+  });
+}
+
+function recheck(verificationKey: unknown, { proof, publicSignals }: UncheckedClaim): boolean {
+  const key = parseVerificationKey(verificationKey);
+  return verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic));
+}
