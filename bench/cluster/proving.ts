@@ -1,6 +1,6 @@
 /**
  * The `proving` measure: the throughput of a registered circuit through a network, compared with `proveBatch` of the
- * local library on the same inputs and cores. docs/guides/bench.md describes the method.
+ * local library on the same inputs and cores. bench/results/README.md describes the method.
  */
 import { readFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';

@@ -2,7 +2,7 @@
  * `zkraft bench trees`: the import time, latency, memory and disk usage of stored trees of several sizes.
  *
  * The gateway, PostgreSQL, three coordinators, one worker and each measured command are separate processes. The worker
- * generates real proofs, and the leader verifies them. docs/guides/bench.md describes the measures.
+ * generates real proofs, and the leader verifies them. bench/results/README.md describes the method.
  */
 import { createHash, randomBytes, randomInt } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';

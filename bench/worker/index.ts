@@ -1,6 +1,6 @@
 /**
  * `zkraft bench worker`: the throughput, latency and memory of this host as a worker, and the correctness of its GPU.
- * docs/guides/bench.md describes the method.
+ * bench/results/README.md describes the method.
  */
 import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';

@@ -57,13 +57,14 @@ it("the HTML report uses the console's colours", () => {
 });
 
 const RESULTS = join(PACKAGE_ROOT, 'bench/results');
+const SAVED = readdirSync(RESULTS).filter((file) => file.endsWith('.json'));
 const readSaved = (file: string): Report => JSON.parse(readFileSync(join(RESULTS, file), 'utf8'));
 /** Returns the text and the HTML of a report, without the JSON that the page embeds. */
 const rendered = (of: Report): string[] => [reportLines(of).join('\n'), reportHtml(of).replace(/<details>.*/s, '')];
 
 it('every saved report has the current format, and fits 80 columns without losing a figure', () => {
   const longName = { title: 'long', params: {}, rows: [{ name: 'a long name '.repeat(9), figures: { runs: 987 } }] };
-  for (const file of readdirSync(RESULTS)) {
+  for (const file of SAVED) {
     const results = [...readSaved(file).results, longName];
     const [text = '', page = ''] = rendered({ ...readSaved(file), results });
     assert.match(page, /class="bar"/, file);
@@ -95,7 +96,7 @@ it('a simulated headline and table are marked, and a measured table of the same 
 
 it('the README neither links to a simulated report nor quotes its headline', () => {
   const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8');
-  const simulated = readdirSync(RESULTS).filter((file) => readSaved(file).simulated);
+  const simulated = SAVED.filter((file) => readSaved(file).simulated);
   assert.ok(simulated.includes('cluster.json'));
   for (const file of simulated)
     assert.ok(!readme.includes(file) && !readme.includes(readSaved(file).headline.figure), file);
