@@ -10,6 +10,7 @@ import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, liste
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import { expiriesOf } from '../common/x509/index.ts';
 import type { Settings } from '../config/index.ts';
+import { DatabaseClock } from '../store/index.ts';
 import { addAccessControl } from './access.ts';
 import { addKeyRoutes } from './admin/key-routes.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
@@ -160,37 +161,40 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     validators.start();
     dispatcher?.start();
     const certificates = expiriesOf('tls.cert_file', options.tls?.cert);
-    const recordClock = async (): Promise<boolean> => {
-      const databaseMs = await options.health.recordTime().catch((error: unknown) => {
+    const clock = new DatabaseClock(() => options.health.time());
+    const report = async (): Promise<boolean> => {
+      await clock.refresh().catch((error: unknown) => {
         metrics.clockSkew.remove({});
         throw error;
       });
-      metrics.clockSkew.set((Date.now() - databaseMs) / 1_000);
+      metrics.clockSkew.set(clock.skewMs / 1_000);
       await options.monitoring.report({ role: 'gateway', name: `${hostname()}:${port}`, certificates });
       return false;
     };
     metrics.clockSkew.remove({});
-    // Take the first reading now, because the gateway dates rows before its first cleanup.
-    recordClock().catch(() => {});
+    report().catch(() => {});
     void runMaintenance(
       {
-        record_clock: recordClock,
-        erase_inputs: () => options.tasks.eraseInputs(options['server.task_input_retention']),
-        prune_tasks: async () =>
-          options['server.task_retention'] > 0 && (await options.tasks.pruneFinished(options['server.task_retention'])),
-        prune_history: () => options.tasks.pruneHistory(HISTORY_RETENTION_MS),
-        remove_files: () => options.uploads.removeUnused(),
-        prune_versions: () => options.trees.prune(options.treeLimits),
-        release_circuit_files: () => options.artifacts.circuits.releaseFiles(RETIRED_FILES_GRACE_MS),
-        prune_registrations: () => options.artifacts.registrations.prune(REGISTRATION_RETENTION_MS),
-        reset_future_times: () => options.health.resetFutureTimes(),
-        purge_trees: () => options.trees.purge(),
-        ...(notifications && {
-          prune_events: () => notifications.events.prune(notificationLimits.eventRetentionMs),
-          prune_deliveries: () => notifications.webhooks.prune(notificationLimits.logRetentionMs),
-        }),
+        byAge: {
+          erase_inputs: () => options.tasks.eraseInputs(options['server.task_input_retention']),
+          prune_tasks: async () =>
+            options['server.task_retention'] > 0 &&
+            (await options.tasks.pruneFinished(options['server.task_retention'])),
+          prune_history: () => options.tasks.pruneHistory(HISTORY_RETENTION_MS),
+          remove_files: () => options.uploads.removeUnused(),
+          prune_versions: () => options.trees.prune(options.treeLimits),
+          release_circuit_files: () => options.artifacts.circuits.releaseFiles(RETIRED_FILES_GRACE_MS),
+          prune_registrations: () => options.artifacts.registrations.prune(REGISTRATION_RETENTION_MS),
+          reset_future_times: () => options.health.resetFutureTimes(),
+          prune_statistics: () => options.monitoring.prune(),
+          ...(notifications && {
+            prune_events: () => notifications.events.prune(notificationLimits.eventRetentionMs),
+            prune_deliveries: () => notifications.webhooks.prune(notificationLimits.logRetentionMs),
+          }),
+        },
+        others: { report, purge_trees: () => options.trees.purge() },
       },
-      { intervalMs: options.maintenanceIntervalMs, signal: app.closing, logger: options.logger, metrics },
+      { intervalMs: options.maintenanceIntervalMs, clock, signal: app.closing, logger: options.logger, metrics },
     );
     return { port, url, close, [Symbol.asyncDispose]: close };
   } catch (thrown) {

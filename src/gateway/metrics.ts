@@ -57,12 +57,12 @@ export function createGatewayMetrics(registry: Registry, resources: Partial<Reso
     }),
     clockSkew: new Gauge({
       name: 'gateway_clock_skew_seconds',
-      help: "Time by which this gateway's clock is ahead of the database's; negative if it is behind. Absent unless the latest reading succeeded.",
+      help: "Time by which this gateway's clock is ahead of the database's; negative if it is behind. Beyond 300 s, this gateway pauses its cleanup. Absent unless the latest reading succeeded.",
       registers,
     }),
     maintenanceFailures: new Counter({
       name: 'gateway_maintenance_failures_total',
-      help: 'Failed database cleanup steps, by operation: record_clock, erase_inputs, prune_tasks, prune_history, remove_files, prune_registrations, release_circuit_files, prune_versions, reset_future_times, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
+      help: 'Database cleanup steps that failed, or were skipped because a clock may be wrong, by operation: report, erase_inputs, prune_tasks, prune_history, prune_statistics, remove_files, prune_registrations, release_circuit_files, prune_versions, reset_future_times, purge_trees, prune_events, prune_deliveries or dispatch_webhooks.',
       labelNames: ['operation'],
       registers,
     }),

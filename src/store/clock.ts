@@ -1,13 +1,17 @@
 /**
- * Keeps a wrong clock from causing lasting damage. Stored times follow the database's clock. `ClockHistory` records what
- * that clock has shown, and `expiryBounds` derives from the record which rows are really old. `DatabaseClock` compares
- * the leader's clock with the database's. See "Clocks" in docs/design/operations.md.
+ * Limits the damage of a wrong clock. Stored times and retention periods follow the database's clock, and
+ * `DatabaseClock` checks it before a decision that cannot be undone. See "Clocks" in docs/design/operations.md.
  */
 import { ZkraftError } from '../common/index.ts';
 import type { Run } from './database.ts';
 
 /** Largest difference at which two clocks agree. It exceeds the time that a query can wait, which distorts a reading. */
 const CLOCK_SKEW_MS_MAX = 300_000;
+/**
+ * Monotonic time for which cleanup pauses after the wall clock has jumped. A host that wakes from sleep sees the same
+ * jump, so a longer pause would keep private inputs on a laptop.
+ */
+const JUMP_PAUSE_MS = 900_000;
 
 /** Returns the database's time, in milliseconds since the Unix epoch. */
 export async function databaseTime(run: Run): Promise<number> {
@@ -15,98 +19,19 @@ export async function databaseTime(run: Run): Promise<number> {
   return row?.ms;
 }
 
-/**
- * Records a reading. $1 is the caller's steady time in milliseconds, or null if the caller has just started. Offsets are
- * rounded, so that the delay of a query rarely adds a row.
- */
-const RECORD = `
-WITH reading AS (
-  SELECT coalesce(greatest(to_timestamp($1::float8 / 1000), max(steady_at)), now()) AS steady_at FROM clock_history
-), forgotten AS (
-  DELETE FROM clock_history WHERE steady_at < (SELECT steady_at FROM reading) - interval '10 years'
-)
-INSERT INTO clock_history AS stored (offset_s, steady_at)
-SELECT round(date_part('epoch', now() - steady_at) / 10) * 10, steady_at FROM reading
-ON CONFLICT (offset_s) DO UPDATE SET steady_at = greatest(stored.steady_at, excluded.steady_at)
-RETURNING date_part('epoch', steady_at) * 1000 AS steady_ms, date_part('epoch', now()) * 1000 AS database_ms`;
+/** Returns the time `retentionMs` ago by the database's clock. */
+export const cutoffTime = async (run: Run, retentionMs: number): Promise<Date> =>
+  new Date((await databaseTime(run)) - retentionMs);
+
+/** Returns an SQL expression for the time `ms` milliseconds ago. `ms` is an SQL expression. */
+export const ago = (ms: string): string => `now() - ${ms}::float8 * interval '1 millisecond'`;
 
 /**
- * Writes the table `clock_history`. Its steady time advances with the monotonic clocks of the processes that record, and
- * stands still while none does. Each process continues from the largest value, so concurrent ones count no time twice.
+ * Returns an SQL condition that selects and locks up to `limit` rows of `table` whose `time` is at least $1 milliseconds
+ * ago. It needs an index on `time`. The order makes the planner use that index, even if it expects many expired rows.
  */
-export class ClockHistory {
-  readonly #run: Run;
-  readonly #now: () => number;
-  /** The steady time minus the monotonic time. */
-  #baseMs: number | undefined;
-
-  constructor(run: Run, now = () => performance.now()) {
-    this.#run = run;
-    this.#now = now;
-  }
-
-  /** Records a reading of the database's clock, and returns it in milliseconds since the Unix epoch. */
-  async record(): Promise<number> {
-    const [row] = await this.#run(RECORD, [this.#baseMs === undefined ? null : this.#baseMs + this.#now()]);
-    this.#baseMs = Math.max(this.#baseMs ?? Number.NEGATIVE_INFINITY, row?.steady_ms - this.#now());
-    return row?.database_ms;
-  }
-}
-
-const intervalOf = (ms: string): string => `${ms}::float8 * interval '1 millisecond'`;
-/** The present by the `min` or `max` of the offsets that the clock has had in the last `ms` of steady time. Null if none. */
-const presentBy = (extreme: 'min' | 'max', ms: string): string => `(
-  SELECT max(steady_at) + ${extreme}(offset_s) * interval '1 second' FROM clock_history
-  WHERE steady_at > (SELECT max(steady_at) FROM clock_history) - ${intervalOf(ms)})`;
-
-/**
- * Returns an SQL expression for the present that ignores the forward steps of the last `ms` milliseconds (an SQL
- * expression). It equals `now()` if there was no step: the added minute exceeds the time between two readings.
- */
-export const earliestPresent = (ms: string): string => `least(now(), ${presentBy('min', ms)} + interval '1 minute')`;
-
-/** The margins exceed `CLOCK_SKEW_MS_MAX`, by which a time that the leader has written can be ahead. */
-const EXPIRY_BOUNDS = `
-SELECT to_json(ARRAY[
-  ${earliestPresent('$1')} - ${intervalOf('$1')},
-  greatest(now(), ${presentBy('max', '$1')}) + interval '10 minutes',
-  (SELECT max(steady_at + offset_s * interval '1 second') FROM clock_history) + interval '10 minutes']) AS bounds`;
-
-/** ISO 8601 times. A stored time has expired if it is at most `before`, or after `aheadFrom` and at most `aheadUntil`. */
-export type ExpiryBounds = readonly [before: string, aheadFrom: string, aheadUntil: string | null];
-
-/**
- * Returns the times that the database's clock has not shown in the last `retentionMs`, so that a row with such a time is
- * at least that old. The second range holds the times that the clock showed while it was ahead, and is normally empty.
- */
-export async function expiryBounds(run: Run, retentionMs: number): Promise<ExpiryBounds> {
-  const [row] = await run(EXPIRY_BOUNDS, [retentionMs]);
-  return row?.bounds;
-}
-
-/**
- * Returns an SQL condition for each range of the `ExpiryBounds` in the parameter `bounds`. A query that reads an index in
- * order needs them separately.
- */
-export function expiredRanges(time: string, bounds = '$1'): readonly [past: string, ahead: string] {
-  const bound = (position: number): string => `(${bounds}::timestamptz[])[${position}]`;
-  return [`${time} <= ${bound(1)}`, `${time} > ${bound(2)} AND ${time} <= ${bound(3)}`];
-}
-
-/** Returns an SQL condition for both ranges of `expiredRanges`. */
-export const isExpired = (time: string, bounds = '$1'): string => `(${expiredRanges(time, bounds).join(' OR ')})`;
-
-/**
- * Returns an SQL condition that selects and locks the oldest expired rows of `table`, up to `limit` in each range. It
- * needs an index on `time`. The order makes the planner use that index, even if it expects many expired rows.
- */
-export function oldestExpired(table: string, time: string, limit: number, bounds = '$1'): string {
-  const ranges = expiredRanges(time, bounds).map(
-    (isOld) =>
-      `ARRAY(SELECT ctid FROM ${table} WHERE ${isOld} ORDER BY ${time} LIMIT (SELECT ${limit}) FOR UPDATE SKIP LOCKED)`,
-  );
-  return `ctid = ANY(${ranges.join(' || ')})`;
-}
+export const oldestExpired = (table: string, time: string, limit: number): string => `ctid = ANY(ARRAY(
+  SELECT ctid FROM ${table} WHERE ${time} <= ${ago('$1')} ORDER BY ${time} LIMIT (SELECT ${limit}) FOR UPDATE SKIP LOCKED))`;
 
 /**
  * Brings back the deadlines that were written while the database's clock was ahead, and would otherwise hold up work for
@@ -141,16 +66,21 @@ export interface LocalClocks {
 
 const SYSTEM_CLOCKS: LocalClocks = { now: () => performance.now(), wallNow: () => Date.now() };
 
+/** Compares this host's wall clock with the database's clock and with the monotonic clock. */
 export class DatabaseClock {
   readonly #read: () => Promise<number>;
   readonly #local: LocalClocks;
   /** The database's time minus the monotonic time, at the last reading. */
   #offsetMs: number | undefined;
   #reading: Promise<void> | undefined;
+  /** This host's wall time minus the monotonic time, at the last check for a jump. */
+  #wallOffsetMs: number;
+  #jump: { readonly byMs: number; readonly pausedUntilMs: number } | undefined;
 
   constructor(read: () => Promise<number>, local = SYSTEM_CLOCKS) {
     this.#read = read;
     this.#local = local;
+    this.#wallOffsetMs = local.wallNow() - local.now();
   }
 
   /** Time by which this host's clock is ahead of the database's. 0 before the first reading. */
@@ -184,6 +114,25 @@ export class DatabaseClock {
     throw new ZkraftError(
       'clock_skew',
       `the clock of a zkraft process is ${Math.round(Math.abs(skewMs) / 1_000)} s ${skewMs > 0 ? 'ahead of' : 'behind'} the database's clock (limit ${CLOCK_SKEW_MS_MAX / 1_000} s); correct the wrong clock, then retry`,
+    );
+  }
+
+  /**
+   * Like `requireAgreement`, but also rejects for `JUMP_PAUSE_MS` after this host's clock has jumped, because the database
+   * may share that clock. A further jump does not extend the pause, so that a host that often sleeps still cleans up.
+   */
+  async requireSettled(): Promise<void> {
+    await this.requireAgreement();
+    const nowMs = this.#local.now();
+    const byMs = this.#local.wallNow() - nowMs - this.#wallOffsetMs;
+    this.#wallOffsetMs += byMs;
+    if (this.#jump && nowMs >= this.#jump.pausedUntilMs) this.#jump = undefined;
+    if (Math.abs(byMs) > CLOCK_SKEW_MS_MAX) this.#jump ??= { byMs, pausedUntilMs: nowMs + JUMP_PAUSE_MS };
+    if (this.#jump === undefined) return;
+    const { byMs: jumpMs, pausedUntilMs } = this.#jump;
+    throw new ZkraftError(
+      'clock_skew',
+      `this host's clock has jumped ${jumpMs > 0 ? 'forward' : 'back'} by ${Math.round(Math.abs(jumpMs) / 1_000)} s, because it was set or the host slept; if it is wrong, correct it or stop the gateways before cleanup resumes in ${Math.ceil((pausedUntilMs - nowMs) / 60_000)} min`,
     );
   }
 }

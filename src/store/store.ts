@@ -13,7 +13,7 @@ import { WorkerRequestStore } from './admin/worker-requests.ts';
 import { Objects, PgBlobStore, S3Bucket, type S3Options, UploadStore } from './circuits/blobs/index.ts';
 import { RegistrationStore } from './circuits/registrations.ts';
 import { CircuitStore } from './circuits/versions.ts';
-import { ClockHistory, resetFutureTimes } from './clock.ts';
+import { databaseTime, resetFutureTimes } from './clock.ts';
 import { Connector } from './connection.ts';
 import type { DatabaseOptions } from './connection-options.ts';
 import { Database, type PoolLimits } from './database.ts';
@@ -99,8 +99,8 @@ export interface Store {
   readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
   /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
   ping(): Promise<void>;
-  /** Adds a reading to the history of the database's clock, and returns it in milliseconds since the Unix epoch. */
-  recordTime(): Promise<number>;
+  /** Returns the database's time, in milliseconds since the Unix epoch. */
+  time(): Promise<number>;
   /** Brings back some deadlines that a fast database clock put far in the future. Returns whether more may remain. */
   resetFutureTimes(): Promise<boolean>;
   /**
@@ -113,7 +113,7 @@ export interface Store {
 }
 
 export type StoreHealth = Pick<Store, 'ping' | 'checkEncryptionKey'>;
-export type StoreClock = Pick<Store, 'recordTime' | 'resetFutureTimes'>;
+export type StoreClock = Pick<Store, 'time' | 'resetFutureTimes'>;
 
 const CONNECT_RETRY_MS = 250;
 
@@ -156,8 +156,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     logger,
   });
   const control = new TaskControl(database, keyring);
-  const clock = new ClockHistory(database.runner("recording the database's clock"));
-  const monitoring = new MonitoringStore(database, keyring, clock);
+  const monitoring = new MonitoringStore(database, keyring);
   const workerRequests = new WorkerRequestStore(database, listener);
   const singleConnection = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
   // A leader writes task changes in a dedicated connection, which opens on first use. The next leader can find that
@@ -194,7 +193,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     checkEncryptionKey: () => keyring.check(),
     encryption: keyring,
     ping: () => database.ping(),
-    recordTime: () => clock.record(),
+    time: () => databaseTime(database.runner("reading the database's clock")),
     resetFutureTimes: () => resetFutureTimes(database.runner('resetting times in the future')),
     artifacts: { blobs, circuits, registrations: new RegistrationStore(database, keyring) },
     trees: new TreeStore(database, treeWriter, keyring),

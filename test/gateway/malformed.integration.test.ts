@@ -93,7 +93,7 @@ describe('a stalled database or client', { concurrency: true }, () => {
     withGateway(
       {
         health: {
-          recordTime: async () => Date.now(),
+          time: async () => Date.now(),
           resetFutureTimes: async () => false,
           ping: () => new Promise(() => {}),
           checkEncryptionKey: async () => {},

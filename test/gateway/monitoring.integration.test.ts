@@ -115,7 +115,7 @@ test('statistics count each outcome once, for its owner and for the network', as
   assert.deepEqual([proofs, slowestMs, peak], [3, 9_000, 6]);
 
   await pg.query("UPDATE task_statistics SET bucket = bucket - interval '26 hours'");
-  await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
+  await store.monitoring.prune();
   assert.equal((await pg.query('SELECT FROM task_statistics')).rowCount, 0);
 });
 

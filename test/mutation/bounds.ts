@@ -394,8 +394,8 @@ const POSTGRESQL: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/admin/prune.ts',
-        find: 'tasks += (await run(statement, values)).length',
-        replace: 'tasks += 0',
+        find: 'AND created_at <= $1',
+        replace: 'AND false',
       },
     ],
   },
@@ -523,7 +523,7 @@ const POSTGRESQL: readonly Mutant[] = [
   {
     id: 'history-kept',
     description: 'Daily totals and unusable API keys never expire.',
-    edits: [{ file: 'src/store/admin/prune.ts', find: 'retentionMs), STEP_ROWS]', replace: 'retentionMs), 0]' }],
+    edits: [{ file: 'src/store/admin/prune.ts', find: '[retentionMs, STEP_ROWS]', replace: '[retentionMs, 0]' }],
   },
 ];
 

@@ -151,8 +151,8 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'cleanup-trusts-clock',
-    description: 'Retention ignores the history of the clock.',
-    edits: [{ file: 'src/store/clock.ts', find: "+ interval '1 minute')", replace: "+ interval '100 years')" }],
+    description: 'Gateways delete old rows while a clock may be wrong.',
+    edits: [{ file: 'src/gateway/maintenance.ts', find: 'await clock.requireSettled();', replace: '' }],
   },
   {
     id: 'replicated-time-never-decreases',

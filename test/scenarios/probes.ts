@@ -58,8 +58,8 @@ export async function tableDigests(network: Network): Promise<Record<string, str
     `SELECT relname AS name FROM pg_class WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY relname`,
   );
   const digests: Record<string, string> = {};
-  // Every gateway keeps writing to these two tables.
-  for (const { name } of tables.filter(({ name }) => !['clock_history', 'service_reports'].includes(name))) {
+  // Every gateway keeps writing to `service_reports`.
+  for (const { name } of tables.filter(({ name }) => name !== 'service_reports')) {
     const [row] = await network.query<{ digest: string }>(
       `SELECT count(*) || ' rows, ' || md5(coalesce(string_agg(t::text, E'\\n' ORDER BY t::text), '')) AS digest FROM "${name}" AS t`,
     );

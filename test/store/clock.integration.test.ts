@@ -1,9 +1,10 @@
-/** Tests retention under a wrong clock. A step of the clock is simulated by moving every stored time the other way. */
+/** Tests that retention is in calendar time, and pauses. The database's clock is advanced by moving every stored time back. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import type { Client } from 'pg';
-import { ClockHistory } from '../../src/store/clock.ts';
 import { prune, type Store } from '../../src/store/index.ts';
+import { gatewayOn } from '../gateway/support.ts';
+import { until } from '../support/polling.ts';
 import { completed, sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { databasePerTest, HOUR_MS } from './support.ts';
 
@@ -12,41 +13,22 @@ const DAY_MS = 24 * HOUR_MS;
 const YEAR_MS = 365 * DAY_MS;
 
 let [url, store, client] = [] as unknown as [string, Store, Client];
-let [monotonicMs, cursor] = [0, 0];
-let history: ClockHistory;
-const startProcess = () =>
-  new ClockHistory(
-    async (text, values = []) => (await client.query(text, [...values])).rows,
-    () => monotonicMs,
-  );
 
 databasePerTest(async (database) => {
   ({ url, store, client } = database);
   await store.scheduling.claimCluster(CLUSTER.clusterId);
   // The test changes immutable rows, and inserts rows without their parents.
   await client.query('SET session_replication_role = replica');
-  [history, cursor] = [startProcess(), 0];
-  await history.record();
 });
 
-/** Steps the clock forward by `ms`, without a reading. */
-async function step(ms: number): Promise<void> {
+/** Makes all rows older by `ms`. */
+async function age(ms: number): Promise<void> {
   const { rows } = await client.query(`
     SELECT format('UPDATE %I SET %s', table_name, string_agg(format('%1$I = %1$I - interval ''${ms / 1_000} s''', column_name), ','))
     FROM information_schema.columns
-    WHERE table_schema = current_schema() AND data_type = 'timestamp with time zone' AND table_name <> 'clock_history'
+    WHERE table_schema = current_schema() AND data_type = 'timestamp with time zone'
     GROUP BY table_name`);
   for (const { format } of rows) await client.query(format);
-  await client.query(`
-    CREATE TEMP TABLE moved AS SELECT offset_s - ${ms / 1_000}, steady_at FROM clock_history;
-    DELETE FROM clock_history; INSERT INTO clock_history TABLE moved; DROP TABLE moved`);
-}
-
-/** Lets time pass while the network runs. */
-async function pass(ms: number): Promise<void> {
-  monotonicMs += ms;
-  await step(ms);
-  await history.record();
 }
 
 /** Adds rows that expire to each table. */
@@ -55,9 +37,8 @@ async function addRows(name: string): Promise<void> {
   const { batch } = await store.batches.insertBatch(sampleBatch(name, [0]));
   const [item] = (await client.query('SELECT id FROM tasks WHERE batch_id = $1', [batch.id])).rows;
   const times = { startedAtMs: Date.now(), completedAtMs: Date.now() };
-  cursor += 1;
-  const rows = [task.id, item.id].map((id) => completed(id, cursor, times));
-  await store.scheduling.project(CLUSTER, cursor - 1, cursor, rows);
+  const rows = [task.id, item.id].map((id) => completed(id, 1, times));
+  await store.scheduling.project(CLUSTER, 0, 1, rows);
   await client.query(`
     INSERT INTO uploads (id, owner, digest) VALUES (gen_random_uuid(), '${name}', sha256(''));
     INSERT INTO api_keys (id, name, hash, scopes, revoked_at) VALUES (gen_random_uuid(), '${name}', sha256('${name}'), '{read}', now());
@@ -89,85 +70,79 @@ const TABLES = [
   'tree_versions WHERE version = 0',
 ];
 
-/** Runs all cleanup with a retention of about a day, and asserts whether each table still has rows. */
-async function assertAfterCleanup(expected: 'kept' | 'deleted'): Promise<void> {
-  await store.resetFutureTimes();
-  await store.tasks.eraseInputs(DAY_MS);
-  await store.tasks.pruneFinished(DAY_MS);
-  await prune(
-    { connectionString: url },
-    { retentionMs: DAY_MS, actor: 'a', requestId: 'r', signal: AbortSignal.any([]) },
-  );
-  await store.tasks.pruneHistory(DAY_MS);
-  await store.uploads.removeUnused();
-  await store.notifications.webhooks.prune(DAY_MS);
-  await store.artifacts.registrations.prune(DAY_MS);
-  await store.artifacts.circuits.releaseFiles(DAY_MS);
-  await store.trees.prune({ versionsKept: 1, versionRetentionMs: DAY_MS });
-  await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
-  const actual: Record<string, string> = {};
-  for (const table of TABLES)
-    actual[table] = (await client.query(`SELECT FROM ${table}`)).rowCount ? 'kept' : 'deleted';
-  assert.deepEqual(actual, Object.fromEntries(TABLES.map((table) => [table, expected])));
+const count = async (table: string): Promise<number> => (await client.query(`SELECT FROM ${table}`)).rows.length;
+
+async function tablesWithRows(): Promise<string[]> {
+  const tables = [];
+  for (const table of TABLES) if ((await count(table)) > 0) tables.push(table);
+  return tables;
 }
 
-async function assertKeptForADay(): Promise<void> {
-  await assertAfterCleanup('kept');
-  await pass(23 * HOUR_MS);
-  await assertAfterCleanup('kept');
-  await pass(3 * HOUR_MS);
-  await assertAfterCleanup('deleted');
-}
+const pruneAfterADay = () =>
+  prune({ connectionString: url }, { retentionMs: DAY_MS, actor: 'a', requestId: 'r', signal: AbortSignal.any([]) });
 
-test('a clock that jumps ahead by a year shortens no retention, even if all processes restart [mutant:cleanup-trusts-clock]', async () => {
-  await addRows('ann');
-  await step(YEAR_MS);
-  await assertAfterCleanup('kept');
-  await store.notifications.events.prune(DAY_MS);
-  assert.equal((await client.query('SELECT FROM events')).rowCount, 3);
-  history = startProcess();
-  await history.record();
-  await assertKeptForADay();
-});
-
-for (const [title, errorMs] of [
-  ['ahead', YEAR_MS],
-  ['behind', -YEAR_MS],
-] as const) {
-  test(`rows that were written while the clock was a year ${title} are kept for their retention period after the correction`, async () => {
-    await step(errorMs);
-    await history.record();
-    await addRows('ann');
-    await step(-errorMs);
-    await history.record();
-    await assertKeptForADay();
+/** Starts a gateway, and returns a function that waits for a whole round of its cleanup. */
+async function startCleanup(t: TestContext, time = store.time) {
+  const purge = t.mock.method(store.trees, 'purge');
+  const gateway = await gatewayOn(store, {
+    artifacts: store.artifacts,
+    health: { ...store, time },
+    'server.task_retention': DAY_MS,
+    'trees.version_retention': DAY_MS,
+    treeLimits: { versionsKept: 1 },
+    maintenanceIntervalMs: 5,
   });
+  const round = async (): Promise<void> => {
+    const earlier = purge.mock.callCount();
+    await until(() => purge.mock.callCount() > earlier + 1);
+  };
+  return { round, [Symbol.asyncDispose]: gateway.close };
 }
 
-test('an outage does not delay the expiry of the rows that are written after it', async () => {
-  await step(YEAR_MS);
-  history = startProcess();
-  await history.record();
+test('the first run after an outage deletes what has expired in calendar time, and nothing else', async (t) => {
   await addRows('ann');
-  await assertKeptForADay();
-});
-
-test('several processes count the same time once', async () => {
-  const other = startProcess();
-  await other.record();
-  await addRows('ann');
-  await step(YEAR_MS);
-  await pass(20 * HOUR_MS);
-  await other.record();
-  await assertAfterCleanup('kept');
-});
-
-test('a jump of the clock does not use up the retry period of a delivery', async () => {
-  await client.query(
-    `INSERT INTO webhook_deliveries (id, webhook_id, owner, body) VALUES (gen_random_uuid(), gen_random_uuid(), 'ann', '')`,
+  const afterOutage = async (ms: number): Promise<string[]> => {
+    await age(ms);
+    await using cleanup = await startCleanup(t);
+    await cleanup.round();
+    return await tablesWithRows();
+  };
+  const afterADay = ['api_keys', 'webhook_deliveries'];
+  assert.deepEqual(
+    await afterOutage(23 * HOUR_MS),
+    TABLES.filter((table) => !table.endsWith('has_files')),
   );
-  await step(YEAR_MS);
-  await pass(2 * HOUR_MS);
-  const [lease] = await store.notifications.queue.lease([], 1, HOUR_MS, DAY_MS);
-  assert.equal(Math.round((lease?.ageMs ?? 0) / HOUR_MS), 2);
+  assert.deepEqual(await afterOutage(3 * HOUR_MS), afterADay);
+  assert.deepEqual(await afterOutage(5 * YEAR_MS), []);
+});
+
+test('after a shared clock jumps ahead, a gateway deletes nothing by age, but still removes deleted trees', async (t) => {
+  await addRows('ann');
+  await using cleanup = await startCleanup(t, async () => Date.now());
+  const { now } = Date;
+  t.mock.method(Date, 'now', () => now() + 6 * YEAR_MS);
+  await cleanup.round();
+  await age(6 * YEAR_MS);
+  await client.query(`INSERT INTO trees (id, owner, public_leaves, prove_transitions, storage_bytes, deleted_at)
+    VALUES (gen_random_uuid(), 'ann', false, false, 0, now())`);
+  await cleanup.round();
+  assert.deepEqual([await tablesWithRows(), await count('events'), await count('trees')], [TABLES, 3, 1]);
+});
+
+test("prune counts calendar time, and refuses to run while its host's clock differs from the database's", async (t) => {
+  await addRows('ann');
+  await age(25 * HOUR_MS);
+  const { now } = Date;
+  const wrong = t.mock.method(Date, 'now', () => now() - HOUR_MS);
+  await assert.rejects(pruneAfterADay(), { code: 'clock_skew' });
+  wrong.mock.restore();
+  assert.equal((await pruneAfterADay()).tasks, 2);
+});
+
+test('audit rows that are dated in the future do not hold back later rows', async () => {
+  await client.query(`
+    INSERT INTO audit (at, actor, action, target, request_id)
+    SELECT now() + CASE WHEN n <= 200 THEN interval '1 year' ELSE interval '-2 days' END, 'ann', 'task.submit', 't', 'r'
+    FROM generate_series(1, 201) AS n`);
+  assert.equal((await pruneAfterADay()).auditRows, 1);
 });

@@ -93,7 +93,7 @@ describe('prune', () => {
     await client.query(`
       INSERT INTO task_statistics SELECT 'ann', now() - unnest('{26h,24h}'::interval[]), 1, 0, 0, 0, 0;
       INSERT INTO queue_samples SELECT 'ann', now() - unnest('{26h,24h}'::interval[]), 0, 0, 0, 0`);
-    await store.monitoring.sampleQueue(CLUSTER.clusterId);
+    assert.equal(await store.monitoring.prune(), false);
     assert.deepEqual([await count('task_statistics'), await count(`queue_samples WHERE owner = 'ann'`)], [1, 1]);
   });
 

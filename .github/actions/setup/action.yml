@@ -8,7 +8,7 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update -qq
-        apt-get install -y -qq --no-install-recommends chromium faketime pgbouncer procps strace
+        apt-get install -y -qq --no-install-recommends chromium pgbouncer procps strace
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none

@@ -104,12 +104,12 @@ export class WebhookDispatcher {
 
   /** Starts an attempt for each owner that has a due delivery and room in its share. */
   async #startAttempts(): Promise<void> {
-    const { concurrency, timeoutMs, retryPeriodMs } = this.#limits;
+    const { concurrency, timeoutMs } = this.#limits;
     const { queue } = this.#store;
     const slots = this.#slots;
     if (slots.used >= concurrency) return;
     const full = [...this.#attempts.keys()].map(({ owner }) => owner).filter((owner) => !slots.hasRoom(owner));
-    for (const lease of await queue.lease(full, concurrency - slots.used, timeoutMs + LEASE_MARGIN_MS, retryPeriodMs)) {
+    for (const lease of await queue.lease(full, concurrency - slots.used, timeoutMs + LEASE_MARGIN_MS)) {
       this.#queueWakeup.wake();
       // The attempts that this loop has started can have reduced the owner's share.
       if (!slots.hasRoom(lease.owner)) {

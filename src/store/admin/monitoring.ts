@@ -6,7 +6,7 @@
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
 import type { CertificateExpiry } from '../../common/x509/index.ts';
-import { type ClockHistory, expiryBounds, oldestExpired } from '../clock.ts';
+import { oldestExpired } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
@@ -167,9 +167,7 @@ export const countOutcomes = (changed: string): string => `
 const IS_OWN_DATABASE = 'EXISTS (SELECT FROM cluster WHERE cluster_id = $1)';
 
 const RETENTION_MS = 25 * 3_600_000;
-
-const expire = (table: string): string =>
-  `DELETE FROM ${table} WHERE ${IS_OWN_DATABASE} AND ${oldestExpired(table, 'bucket', 500, '$2')}`;
+const PRUNE_ROWS_MAX = 500;
 
 /** Limit on the pairs of owner and circuit in one sample. Those that have been due longest go first. */
 const SAMPLED_COUNTS_MAX = 100;
@@ -315,10 +313,8 @@ SELECT ${HAS_LEADER} AS "hasLeader", (SELECT status FROM cluster_status WHERE $1
 export class MonitoringStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
-  readonly #clock: ClockHistory;
 
-  constructor(database: Database, keyring: Keyring, clock: ClockHistory) {
-    this.#clock = clock;
+  constructor(database: Database, keyring: Keyring) {
     this.#database = database;
     this.#keyring = keyring;
   }
@@ -329,16 +325,20 @@ export class MonitoringStore {
     await this.#database.query("storing the cluster's status", PUBLISH, values);
   }
 
-  /**
-   * Records the number of unfinished tasks of each owner, and deletes expired statistics, unless another cluster owns
-   * the database. Also records the database's clock, because the leader dates rows even if no gateway runs.
-   */
+  /** Records the number of unfinished tasks of each owner, unless another cluster owns the database. */
   async sampleQueue(clusterId: string): Promise<void> {
-    const run = this.#database.runner('sampling the queue');
-    await this.#clock.record();
-    await run(SAMPLE_QUEUE, [clusterId]);
-    const bounds = await expiryBounds(run, RETENTION_MS);
-    for (const table of ['task_statistics', 'queue_samples']) await run(expire(table), [clusterId, bounds]);
+    await this.#database.query('sampling the queue', SAMPLE_QUEUE, [clusterId]);
+  }
+
+  /** Deletes a bounded number of expired statistics and queue samples. Returns whether more may remain. */
+  async prune(): Promise<boolean> {
+    let hasMore = false;
+    for (const table of ['task_statistics', 'queue_samples']) {
+      const text = `DELETE FROM ${table} WHERE ${oldestExpired(table, 'bucket', PRUNE_ROWS_MAX)} RETURNING 1`;
+      const rows = await this.#database.query('pruning statistics', text, [RETENTION_MS]);
+      hasMore ||= rows.length === PRUNE_ROWS_MAX;
+    }
+    return hasMore;
   }
 
   /** Returns `steps` points up to the present, oldest first, and their total. `stepSeconds` must be a multiple of 10. */

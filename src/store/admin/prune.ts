@@ -7,7 +7,7 @@
 
 import { ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
-import { type ExpiryBounds, expiredRanges, expiryBounds, isExpired } from '../clock.ts';
+import { ago, cutoffTime, DatabaseClock, databaseTime } from '../clock.ts';
 import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import type { Run } from '../database.ts';
@@ -44,58 +44,57 @@ const LOCK_KEY = 7_218_804_151_204n;
  * Deletes the oldest batches, until they have $2 items in total. A cascading foreign key deletes the items in the same statement,
  * so clients never see a partly deleted batch.
  */
-const BATCHES = expiredRanges('ended_at').map(
-  (isOld) => `
+const BATCHES = `
 WITH old AS (
-  SELECT id, size FROM batches WHERE ${isOld} ORDER BY ended_at LIMIT 100 FOR UPDATE SKIP LOCKED
+  SELECT id, size FROM batches WHERE ended_at <= $1 ORDER BY ended_at LIMIT 100 FOR UPDATE SKIP LOCKED
 ), counted AS (
   SELECT id, sum(size) OVER (ORDER BY size DESC, id) - size AS earlier FROM old
 )
-DELETE FROM batches WHERE id IN (SELECT id FROM counted WHERE earlier < $2) RETURNING size`,
-);
+DELETE FROM batches WHERE id IN (SELECT id FROM counted WHERE earlier < $2) RETURNING size`;
 
-const TASKS = expiredRanges('coalesce(completed_at, created_at)').map(
-  (isOld) => `
+const TASKS = `
 DELETE FROM tasks WHERE id = ANY(ARRAY(
   SELECT id FROM tasks
   WHERE batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
-    AND ${isOld} AND ${isExpired('created_at')}
+    AND coalesce(completed_at, created_at) <= $1 AND created_at <= $1
   ORDER BY coalesce(completed_at, created_at) LIMIT $2 FOR UPDATE SKIP LOCKED))
-RETURNING 1`,
-);
+RETURNING 1`;
 
 /** Whether an audit row records something that an owner can do. The other rows are the operators', and are few. */
 const IS_OWNER_ACTION = `split_part(action, '.', 1) IN ('task', 'tree', 'circuit', 'webhook')`;
 
-/** Deletes the old rows among the first audit rows of owners. IDs are assumed to increase with time. */
-const AUDIT = `
-DELETE FROM audit WHERE ${isExpired('at')} AND id = ANY(ARRAY(SELECT id FROM audit WHERE ${IS_OWNER_ACTION} ORDER BY id LIMIT $2))
+/**
+ * Returns a statement that deletes the old rows among the first $2 audit rows that meet `condition`. IDs are assumed to
+ * increase with time. Rows that a wrong clock has dated in the future are skipped, or they would hold back all others.
+ */
+const oldAuditRows = (before: string, condition: string): string => `
+DELETE FROM audit WHERE at <= ${before} AND id = ANY(ARRAY(
+  SELECT id FROM audit WHERE ${condition} AND at <= now() ORDER BY id LIMIT $2))
 RETURNING 1`;
 
+const AUDIT = oldAuditRows('$1', IS_OWNER_ACTION);
+
 const HISTORY = `
-WITH audit_rows AS (
-  DELETE FROM audit WHERE ${isExpired('at')} AND id = ANY(ARRAY(SELECT id FROM audit ORDER BY id LIMIT $2)) RETURNING 1
+WITH audit_rows AS (${oldAuditRows(ago('$1'), 'true')}
 ), keys AS (
   DELETE FROM api_keys WHERE id = ANY(ARRAY(
     SELECT id FROM api_keys
-    WHERE NOT is_first AND (${isExpired('revoked_at')} OR ${expiredRanges('expires_at')[0]}) LIMIT $2)) RETURNING 1
+    WHERE NOT is_first AND least(revoked_at, expires_at) <= ${ago('$1')} LIMIT $2)) RETURNING 1
 ), days AS (
   DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(
-    SELECT ctid FROM owner_usage WHERE day < ($1::timestamptz[])[1]::date ORDER BY day LIMIT $2))
+    SELECT ctid FROM owner_usage WHERE day < (${ago('$1')})::date ORDER BY day LIMIT $2))
   RETURNING 1
 )
 SELECT FROM audit_rows UNION ALL SELECT FROM keys UNION ALL SELECT FROM days`;
 
 /**
- * Deletes some of the expired records of each kind, so that a stream of one kind cannot keep the
+ * Deletes some records of each kind from before the cutoff time, so that a stream of one kind cannot keep the
  * others from expiring. Returns undefined if there are none. Several processes can run steps concurrently.
  */
-export async function pruneStep(run: Run, bounds: ExpiryBounds): Promise<Pruned | undefined> {
-  const values = [bounds, STEP_ROWS];
-  const batches = [];
-  for (const statement of BATCHES) batches.push(...(await run(statement, values)));
-  let tasks = batches.reduce((sum, { size }) => sum + size, 0);
-  for (const statement of TASKS) tasks += (await run(statement, values)).length;
+export async function pruneStep(run: Run, before: Date): Promise<Pruned | undefined> {
+  const values = [before, STEP_ROWS];
+  const batches = await run(BATCHES, values);
+  const tasks = batches.reduce((sum, { size }) => sum + size, (await run(TASKS, values)).length);
   const { length: auditRows } = await run(AUDIT, values);
   return tasks + auditRows > 0 ? { tasks, batches: batches.length, auditRows } : undefined;
 }
@@ -105,11 +104,12 @@ export async function pruneStep(run: Run, bounds: ExpiryBounds): Promise<Pruned 
  * Returns whether more may remain.
  */
 export const pruneHistory = async (run: Run, retentionMs: number): Promise<boolean> =>
-  (await run(HISTORY, [await expiryBounds(run, retentionMs), STEP_ROWS])).length >= STEP_ROWS;
+  (await run(HISTORY, [retentionMs, STEP_ROWS])).length >= STEP_ROWS;
 
 /**
  * Deletes old records and returns the counts and the cutoff time. Rejects with `already_running` if another prune is
- * running, on a database error, or when `signal` is aborted. Deletions made before a rejection remain committed.
+ * running, and with `clock_skew` if this host's clock differs from the database's. Also rejects on a database error or
+ * when `signal` is aborted. Deletions made before a rejection remain committed.
  */
 export function prune(target: DatabaseOptions, options: PruneOptions): Promise<Pruned & { readonly before: Date }> {
   return withConnection(target, 'pruning old tasks', async (client) => {
@@ -119,11 +119,12 @@ export function prune(target: DatabaseOptions, options: PruneOptions): Promise<P
     if (!rows[0]?.acquired)
       throw new ZkraftError('already_running', 'another prune is already running; wait for it to finish');
     const run: Run = async (text, values = []) => (await client.query(text, [...values])).rows;
-    const bounds = await expiryBounds(run, retentionMs);
-    const before = new Date(bounds[0]);
+    await new DatabaseClock(() => databaseTime(run)).requireAgreement();
+    // The cutoff is fixed, so a later jump of the clock has no effect.
+    const before = await cutoffTime(run, retentionMs);
     let done = NOTHING;
     try {
-      for (let step = await pruneStep(run, bounds); step !== undefined; step = await pruneStep(run, bounds)) {
+      for (let step = await pruneStep(run, before); step !== undefined; step = await pruneStep(run, before)) {
         const { tasks, batches, auditRows } = done;
         done = { tasks: tasks + step.tasks, batches: batches + step.batches, auditRows: auditRows + step.auditRows };
         onProgress?.(done);

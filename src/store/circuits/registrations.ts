@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { fromHex, toHex, ZkraftError } from '../../common/index.ts';
 import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts';
 import type { AuditContext } from '../audit.ts';
-import { expiryBounds, isExpired } from '../clock.ts';
+import { ago } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { isUuid } from '../tasks/rows.ts';
@@ -98,7 +98,7 @@ SELECT (SELECT count(*)::int FROM queued) AS registrations, (SELECT count(*)::in
 const PRUNE = `
 WITH old AS (
   SELECT id, finished_at IS NOT NULL AS is_finished FROM circuit_registrations
-  WHERE ${isExpired('coalesce(finished_at, created_at)')}
+  WHERE coalesce(finished_at, created_at) <= ${ago('$1')}
   LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED
 ), expired AS (
   UPDATE circuit_registrations SET status = 'failed', error_code = 'validation_failed', error_message = $2,
@@ -282,8 +282,8 @@ export class RegistrationStore {
   async prune(retentionMs: number): Promise<boolean> {
     const message =
       'the registration expired before a gateway validated it; set circuits.validation_memory_bytes_max above 0 on a gateway, and register the files again';
-    const run = this.#database.runner('pruning registrations');
-    return (await run(PRUNE, [await expiryBounds(run, retentionMs), message])).length === PRUNE_ROWS_MAX;
+    const rows = await this.#database.query('pruning registrations', PRUNE, [retentionMs, message]);
+    return rows.length === PRUNE_ROWS_MAX;
   }
 }
 

@@ -15,7 +15,7 @@ import {
   parseManifest,
 } from '../../prover/index.ts';
 import { type AuditContext, writeAudit } from '../audit.ts';
-import { expiryBounds, isExpired } from '../clock.ts';
+import { ago } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import { lockQuota } from '../storage.ts';
 
@@ -69,7 +69,7 @@ const RELEASE_FILES = `
 WITH released AS (
   UPDATE circuit_versions SET has_files = false WHERE digest = (
     SELECT digest FROM circuit_versions v
-    WHERE has_files AND ${isExpired('retired_at')}
+    WHERE has_files AND retired_at <= ${ago('$1')}
       AND digest NOT IN (SELECT circuit_digest FROM task_counts GROUP BY 1 HAVING sum(pending + running) > 0)
       AND NOT EXISTS (SELECT FROM circuit_registrations
                       WHERE finished_at IS NULL AND request ->> 'baseDigest' = encode(v.digest, 'hex'))
@@ -269,8 +269,7 @@ export class CircuitStore implements CircuitRegistry {
    * unfinished task or registration uses. Returns false if there is no such version.
    */
   async releaseFiles(graceMs: number): Promise<boolean> {
-    const run = this.#database.runner('releasing the files of retired circuits');
-    return (await run(RELEASE_FILES, [await expiryBounds(run, graceMs)])).length > 0;
+    return (await this.#database.query('releasing the files of retired circuits', RELEASE_FILES, [graceMs])).length > 0;
   }
 
   async #select(condition: string, values: readonly unknown[]): Promise<CircuitVersion[]> {

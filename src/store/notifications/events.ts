@@ -6,7 +6,7 @@
  */
 
 import { ZkraftError } from '../../common/index.ts';
-import { expiryBounds } from '../clock.ts';
+import { cutoffTime } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Listener } from '../listener.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
@@ -129,7 +129,7 @@ export class EventStore {
 
   /** Deletes a bounded number of old events, and returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
-    const [before] = await expiryBounds(this.#run, retentionMs);
+    const before = await cutoffTime(this.#run, retentionMs);
     return await this.#pruning.advance(async (after) => (await this.#run(PRUNE, [before, after]))[0] as SweepStep);
   }
 }

@@ -4,7 +4,6 @@
  * A gateway leases a delivery for one attempt. If the gateway crashes or cannot log the attempt, the lease expires and
  * any gateway repeats the attempt. All times come from the database's clock.
  */
-import { earliestPresent } from '../clock.ts';
 import type { Database, Run } from '../database.ts';
 import type { Listener } from '../listener.ts';
 
@@ -55,7 +54,7 @@ WITH RECURSIVE waiting (owner) AS (
 UPDATE webhook_deliveries SET lease_expires_at = now() + $3::float8 * interval '1 millisecond'
 WHERE id = ANY(ARRAY(SELECT id FROM chosen))
 RETURNING id, owner, webhook_id, body, attempt_count,
-  extract(epoch FROM ${earliestPresent('$4')} - queued_at)::float8 * 1000 AS age_ms`;
+  extract(epoch FROM now() - queued_at)::float8 * 1000 AS age_ms`;
 
 const IS_HELD = `id = $1 AND attempt_count = $2`;
 
@@ -87,17 +86,9 @@ export class DeliveryQueue {
     return this.#listener.subscribe(CHANNEL, { notified: wake, resync: wake });
   }
 
-  /**
-   * Leases the delivery that has been due longest for each of up to `count` owners, other than `skippedOwners`. Steps of
-   * the clock and outages in the last `retryPeriodMs` do not count towards `ageMs`.
-   */
-  async lease(
-    skippedOwners: readonly string[],
-    count: number,
-    leaseMs: number,
-    retryPeriodMs = 0,
-  ): Promise<DeliveryLease[]> {
-    const rows = await this.#run(LEASE, [skippedOwners, count, leaseMs, retryPeriodMs]);
+  /** Leases the delivery that has been due longest for each of up to `count` owners, other than `skippedOwners`. */
+  async lease(skippedOwners: readonly string[], count: number, leaseMs: number): Promise<DeliveryLease[]> {
+    const rows = await this.#run(LEASE, [skippedOwners, count, leaseMs]);
     return rows.map((row) => ({
       id: row.id,
       owner: row.owner,

@@ -9,7 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
-import { expiryBounds, oldestExpired } from '../clock.ts';
+import { oldestExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { lockQuota } from '../storage.ts';
@@ -268,8 +268,7 @@ export class WebhookStore {
   /** Deletes a bounded number of old finished deliveries and of deleted webhooks' deliveries. Returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
     const hasMore = await this.#purge.advance(async (after) => (await this.#run(PURGE, [after]))[0] as SweepStep);
-    const bounds = await expiryBounds(this.#run, retentionMs);
-    return (await this.#run(PRUNE, [bounds])).length >= PRUNE_ROWS_MAX || hasMore;
+    return (await this.#run(PRUNE, [retentionMs])).length >= PRUNE_ROWS_MAX || hasMore;
   }
 
   readonly #run: Run = (text, values) => this.#database.query('accessing webhooks', text, values);

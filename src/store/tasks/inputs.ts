@@ -5,7 +5,7 @@
 
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { kindOf, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
-import { expiredRanges, expiryBounds } from '../clock.ts';
+import { ago } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
@@ -30,7 +30,7 @@ const ERASE_ROWS_MAX = 400;
 /** Erases expired inputs. Skips locked rows, so that several gateways can erase inputs at the same time. */
 const ERASE = `
 DELETE FROM task_inputs WHERE task_id = ANY(ARRAY(
-  SELECT task_id FROM task_inputs WHERE ${expiredRanges('ended_at')[0]}
+  SELECT task_id FROM task_inputs WHERE ended_at <= ${ago('$1')}
   ORDER BY ended_at LIMIT ${ERASE_ROWS_MAX} FOR UPDATE SKIP LOCKED))
 RETURNING task_id`;
 
@@ -97,10 +97,8 @@ export async function withInputs<T>(
   });
 }
 
-export async function eraseInputs(database: Database, retentionMs: number): Promise<boolean> {
-  const run = database.runner('erasing task inputs');
-  return (await run(ERASE, [await expiryBounds(run, retentionMs)])).length === ERASE_ROWS_MAX;
-}
+export const eraseInputs = async (database: Database, retentionMs: number): Promise<boolean> =>
+  (await database.query('erasing task inputs', ERASE, [retentionMs])).length === ERASE_ROWS_MAX;
 
 interface StoredInput {
   readonly input: Uint8Array | undefined;

@@ -10,7 +10,7 @@
 import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../../common/index.ts';
 import { pruneHistory, pruneStep } from '../admin/prune.ts';
-import { expiryBounds } from '../clock.ts';
+import { cutoffTime } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
@@ -267,7 +267,7 @@ export class TaskStore {
    */
   async pruneFinished(retentionMs: number): Promise<boolean> {
     const run = this.#database.runner('pruning old tasks');
-    return (await pruneStep(run, await expiryBounds(run, retentionMs))) !== undefined;
+    return (await pruneStep(run, await cutoffTime(run, retentionMs))) !== undefined;
   }
 
   /** Deletes some of the operators' audit rows, unusable API keys and daily totals. Returns true if more may remain. */

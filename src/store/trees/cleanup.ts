@@ -1,6 +1,6 @@
 /** Removes expired tree versions and the rows of deleted trees, in steps of bounded size. */
 import { ZkraftError } from '../../common/index.ts';
-import { expiryBounds, isExpired, oldestExpired } from '../clock.ts';
+import { ago, oldestExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Sweep } from '../sweep.ts';
 import { lockTree } from './lock.ts';
@@ -23,8 +23,8 @@ const OLDEST_MAX = `least(t.version - $1 + 1,
   (SELECT sync_base FROM tree_versions WHERE tree_id = t.id AND version = t.version),
   (SELECT min(version) - 1 FROM tree_versions WHERE tree_id = t.id AND needs_proof),
   (SELECT min(retained_version) FROM task_trees WHERE tree_id = t.id AND retained_version >= t.oldest_version))`;
-/** Whether a version replaced its predecessor at an expired time. $2 has the `ExpiryBounds`. */
-const HAS_EXPIRED_PREDECESSOR = isExpired('created_at', '$2');
+/** Whether a version replaced its predecessor at least $2 milliseconds ago. */
+const HAS_EXPIRED_PREDECESSOR = `created_at <= ${ago('$2')}`;
 
 /** Examines the trees that follow $3. Owners take turns, so that one owner's trees cannot fill every step. */
 const SELECT_PRUNABLE = `
@@ -89,7 +89,7 @@ SELECT FROM detached LIMIT 1`;
 export async function pruneVersions(database: Database, retention: TreeRetention, sweep: Sweep): Promise<boolean> {
   const operation = 'pruning tree versions';
   const query = database.runner(operation);
-  const limits = [retention.versionsKept, await expiryBounds(query, retention.versionRetentionMs)];
+  const limits = [retention.versionsKept, retention.versionRetentionMs];
   const hasMore = await sweep.advance(async (after) => {
     const [{ last, trees }] = (await query(SELECT_PRUNABLE, [...limits, after])) as [Row];
     let hasPruned = false;
@@ -103,7 +103,7 @@ export async function pruneVersions(database: Database, retention: TreeRetention
     }
     return { last, hasMore: hasPruned };
   });
-  const records = await query(DELETE_RECORDS, [await expiryBounds(query, KEY_RETENTION_MS)]);
+  const records = await query(DELETE_RECORDS, [KEY_RETENTION_MS]);
   return hasMore || records.length >= STEP_ROWS_MAX;
 }
 

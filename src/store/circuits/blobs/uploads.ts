@@ -6,7 +6,7 @@
 import { randomUUID } from 'node:crypto';
 import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/index.ts';
-import { expiryBounds, isExpired } from '../../clock.ts';
+import { ago } from '../../clock.ts';
 import type { Database, Run } from '../../database.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
@@ -192,8 +192,8 @@ export class UploadStore {
   async removeUnused(): Promise<boolean> {
     const uploads = await this.#run(
       `DELETE FROM uploads WHERE id IN (
-         SELECT id FROM uploads WHERE ${isExpired('used_at')} LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING 1`,
-      [await expiryBounds(this.#run, UNUSED_RETENTION_MS), DELETE_ROWS_MAX],
+         SELECT id FROM uploads WHERE used_at <= ${ago('$1')} LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING 1`,
+      [UNUSED_RETENTION_MS, DELETE_ROWS_MAX],
     );
     // If a reference is added concurrently, its foreign key makes this statement fail and the blob remains.
     const blobs = await this.#run(

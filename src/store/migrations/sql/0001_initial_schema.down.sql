@@ -9,7 +9,6 @@ DROP TABLE task_counts;
 DROP TABLE queue_samples;
 DROP TABLE task_statistics;
 DROP TABLE worker_requests;
-DROP TABLE clock_history;
 DROP TABLE service_reports;
 DROP TABLE cluster_status;
 DROP TABLE webhook_deliveries;

@@ -462,14 +462,6 @@ CREATE TABLE service_reports (
   PRIMARY KEY (role, name)
 );
 
--- The offsets that the database's clock has had from the steady time, which counts the monotonic time for which the
--- network has run. A step of the clock or an outage adds a row. Retention reads this table.
-CREATE TABLE clock_history (
-  offset_s bigint PRIMARY KEY,
-  -- The steady time of the last reading with this offset.
-  steady_at timestamptz NOT NULL
-);
-
 -- Requests about workers and invitations, from a gateway to the leader. The leader can claim a request once, until it
 -- expires, and then stores its response. The gateway deletes the row.
 CREATE TABLE worker_requests (
