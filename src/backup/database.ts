@@ -4,10 +4,12 @@ import { open } from 'node:fs/promises';
 import type { Client } from 'pg';
 import { diskFailure, ZkraftError } from '../common/index.ts';
 import {
+  createSchema,
   type DatabaseOptions,
   MAINTENANCE_CONNECTION,
   PROBE_CONNECTION,
   readSchemaVersion,
+  SCHEMA,
   withConnection,
 } from '../store/index.ts';
 import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
@@ -39,19 +41,14 @@ export interface DatabaseSummary {
 async function readSummary(client: Client): Promise<DatabaseSummary> {
   const { rows } = await client.query(
     `SELECT current_database() AS name, current_setting('server_version_num')::int AS version,
-            pg_database_size(current_database()) AS bytes, to_regclass('schema_migrations') IS NOT NULL AS migrated`,
+            pg_database_size(current_database()) AS bytes`,
   );
-  const [{ name, version, bytes, migrated }] = rows as [Record<string, unknown>];
+  const [{ name, version, bytes }] = rows as [Record<string, unknown>];
   const serverMajor = Math.floor((version as number) / 10_000);
   const server = { serverMajor, serverVersion: `${serverMajor}.${(version as number) % 10_000}` };
   const base = { name: name as string, bytes: Number(bytes), ...server };
-  if (migrated !== true) return { ...base, schemaVersion: 0, cluster: undefined, tasks: {} };
   const schemaVersion = await readSchemaVersion(client);
-  // The migration table can exist without the other tables, for example after `migrate down`.
-  const tables = await client.query(
-    `SELECT to_regclass('tasks') IS NOT NULL AND to_regclass('cluster') IS NOT NULL AS is`,
-  );
-  if (tables.rows[0]?.is !== true) return { ...base, schemaVersion, cluster: undefined, tasks: {} };
+  if (schemaVersion === 0) return { ...base, schemaVersion, cluster: undefined, tasks: {} };
   const cluster = await client.query('SELECT cluster_id, generation, cursor FROM cluster');
   const tasks = await client.query('SELECT status, count(*) AS tasks FROM tasks GROUP BY status ORDER BY status');
   const row = cluster.rows[0];
@@ -94,7 +91,7 @@ export interface Dump extends DatabaseSummary {
 }
 
 /**
- * Dumps the database without blocking writers. The returned summary is read from the same snapshot as the dump.
+ * Dumps zkraft's schema without blocking writers. The returned summary is read from the same snapshot as the dump.
  *
  * Resolves when the file is durable and pg_restore can list its contents. Rejects with `postgres_missing`,
  * `schema_outdated`, `backup_failed`, `disk_full`, `cancelled` or `database_unavailable`.
@@ -128,7 +125,7 @@ async function writeDump(options: DumpOptions, path: string, snapshot: string, d
   try {
     const { child, exited } = runPgTool({
       path,
-      args: ['--format=custom', '--no-password', `--snapshot=${snapshot}`],
+      args: ['--format=custom', '--no-password', `--schema=${SCHEMA}`, `--snapshot=${snapshot}`],
       env: options.env,
       code: 'backup_failed',
       consequence: 'no backup was created',
@@ -174,16 +171,15 @@ async function verifyDump(options: DumpOptions, majorMin: number): Promise<void>
 }
 
 export interface TargetSummary extends DatabaseSummary {
-  /** Whether the database has no tables, views or sequences, other than those of extensions. */
+  /** Whether zkraft's schema is absent, or has no tables. Other schemas do not matter. */
   readonly isEmpty: boolean;
   /** Number of zkraft connections to the database, excluding those of backup, restore and pruning. */
   readonly connections: number;
 }
 
-const RELATIONS = `
-SELECT count(*) AS relations FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S', 'f') AND n.nspname <> 'information_schema' AND n.nspname !~ '^pg_'
-  AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')`;
+const RELATIONS = `SELECT count(*) AS relations FROM pg_class WHERE relnamespace = to_regnamespace('${SCHEMA}')`;
+
+const TABLES = `SELECT quote_ident(tablename) AS name FROM pg_tables WHERE schemaname = '${SCHEMA}'`;
 
 const CONNECTIONS = `
 SELECT count(*) AS connections FROM pg_stat_activity
@@ -231,15 +227,17 @@ export const findPgRestore = (pgDumpMajor: number, binDir: string | undefined) =
 export async function restoreDatabase(options: RestoreOptions): Promise<DatabaseSummary> {
   const { database, file, pgDumpMajor, replace, binDir, signal } = options;
   const tool = await findPgRestore(pgDumpMajor, binDir);
-  const env = await withConnection(database, 'finding the primary', async (client) =>
-    libpqEnvironment(database, client, options.env),
-  );
+  const env = await withConnection(database, 'preparing the restore', async (client) => {
+    await createSchema(client);
+    return libpqEnvironment(database, client, options.env);
+  });
   if (env.PGDATABASE === undefined)
     throw new ZkraftError('config_invalid', 'no database name is configured; set DATABASE_URL');
   const { child, exited } = runPgTool({
     path: tool.path,
     args: [
       ...['--single-transaction', '--exit-on-error', '--no-owner', '--no-privileges', '--no-password'],
+      `--schema=${SCHEMA}`,
       ...(replace ? ['--clean', '--if-exists'] : []),
       `--dbname=dbname='${env.PGDATABASE.replaceAll(/['\\]/g, '\\$&')}'`,
       file,
@@ -253,7 +251,8 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
   await exited;
   return await withConnection(database, 'analyzing the restored database', async (client) => {
     // Collect planner statistics. Without them, a coordinator's first queries could time out.
-    await client.query('ANALYZE');
+    const { rows } = await client.query(TABLES);
+    await client.query(`ANALYZE ${rows.map(({ name }) => name).join(', ')}`);
     return await readSummary(client);
   });
 }

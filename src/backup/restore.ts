@@ -237,14 +237,14 @@ async function checkDatabase(
   if (replaceDatabase === undefined) {
     throw new ZkraftError(
       'target_not_empty',
-      `database ${name} is not empty; use an empty database, or replace it with --replace-database ${name}`,
+      `the schema zkraft of database ${name} is not empty; use an empty database, or replace the schema's contents with --replace-database ${name}`,
       { field: 'replace-database' },
     );
   }
   if (schemaVersion === 0) {
     throw new ZkraftError(
       'target_not_empty',
-      `database ${name} is not a zkraft database and will not be replaced; use an empty database`,
+      `the schema zkraft of database ${name} has no applied migration, and will not be replaced; use an empty database`,
       { field: 'replace-database' },
     );
   }

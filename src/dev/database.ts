@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { type Logger, lockDir, messageOf, tryReadFile, ZkraftError } from '../common/index.ts';
 import { parseMasterKeys } from '../launch/encryption.ts';
 import { inspectDirectory } from '../raft/index.ts';
-import { masterKeyId, parseDatabaseOptions, withConnection } from '../store/index.ts';
+import { masterKeyId, parseDatabaseOptions, readSchemaVersion, withConnection } from '../store/index.ts';
 import { devRaftDir, encryptionKeyFile, postgresDir } from './local-network.ts';
 import { describePostgresBinaries, startEmbeddedPostgres, startPrivatePostgres } from './postgres/index.ts';
 import { type DatabaseKind, KIND_ENTRIES, LOCK, openDir, storedKind } from './postgres/layout.ts';
@@ -79,7 +79,6 @@ async function openExternal(dir: string, connectionString: string): Promise<Loca
   return { kind: 'external', connectionString, exited: new Promise(() => {}), stop: async () => lock.release() };
 }
 
-const HAS_SCHEMA = `SELECT FROM to_regclass('cluster') AS a, to_regclass('data_keys') AS b WHERE (a, b) IS NOT NULL`;
 const READ_OWNER = `
 SELECT (SELECT cluster_id FROM cluster),
   EXISTS (SELECT FROM api_keys) OR EXISTS (SELECT FROM data_keys WHERE master_key_id <> ALL($1)) AS has_other_keys`;
@@ -89,7 +88,7 @@ async function belongsToAnotherNetwork(dir: string, connectionString: string): P
   const keyFile = encryptionKeyFile(dir);
   const ownKeys = parseMasterKeys(tryReadFile(keyFile) ?? '', `file ${keyFile}`).map(masterKeyId);
   const owner = await withConnection({ connectionString }, 'opening the database of --database-url', async (client) =>
-    (await client.query(HAS_SCHEMA)).rowCount ? (await client.query(READ_OWNER, [ownKeys])).rows[0] : undefined,
+    (await readSchemaVersion(client)) > 0 ? (await client.query(READ_OWNER, [ownKeys])).rows[0] : undefined,
   );
   if (owner === undefined) return false;
   if (owner.cluster_id === null) return owner.has_other_keys;

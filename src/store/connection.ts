@@ -32,14 +32,17 @@ const NOTIFICATION_MS = 2_000;
 /** PostgreSQL settings by name. A setting that the server's version does not have is ignored. */
 export type Settings = Readonly<Record<string, string | number>>;
 
+/** The PostgreSQL schema that holds all of zkraft's tables and functions. Statements find them through the search path. */
+export const SCHEMA = 'zkraft';
+
 const STATE = `pg_backend_pid() AS pid, current_setting('transaction_read_only') = 'on' AS read_only`;
 
 /**
- * Applies the settings $1. Also makes commits wait for the disk and for any synchronous standby, whatever the role's
- * default is, and enables the warning that reports an interrupted wait.
+ * Selects the schema and applies the settings $1. Also makes commits wait for the disk and for any synchronous standby,
+ * whatever the role's default is, and enables the warning that reports an interrupted wait.
  */
 const START_SESSION = `
-SELECT ${STATE}, set_config('client_min_messages', 'warning', false),
+SELECT ${STATE}, set_config('search_path', '${SCHEMA}', false), set_config('client_min_messages', 'warning', false),
   (SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') IN ('off', 'local')),
   (SELECT count(set_config(key, value, false)) FROM json_each_text($1) WHERE current_setting(key, true) IS NOT NULL)`;
 

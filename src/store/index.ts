@@ -42,7 +42,7 @@ export {
   type VersionSummary,
 } from './circuits/versions.ts';
 export { DatabaseClock } from './clock.ts';
-export { MAINTENANCE_CONNECTION, PROBE_CONNECTION, withConnection } from './connection.ts';
+export { MAINTENANCE_CONNECTION, PROBE_CONNECTION, SCHEMA, withConnection } from './connection.ts';
 export {
   type DatabaseOptions,
   EMBEDDED_ROLE,
@@ -52,7 +52,7 @@ export {
   parseDatabaseOptions,
 } from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
-export { migrate, readSchemaVersion } from './migrations/index.ts';
+export { createSchema, migrate, readSchemaVersion } from './migrations/index.ts';
 export {
   EVENT_TYPES,
   type EventStore,

@@ -116,7 +116,7 @@ describe('backup and restore of a network', () => {
   const lastLine = (stdout: string): Record<string, Record<string, unknown> & string> =>
     JSON.parse(stdout.trim().split('\n').at(-1) ?? '{}');
   const tablesOf = async (url: string): Promise<unknown> =>
-    (await query(url, "SELECT count(*)::int AS n FROM pg_class WHERE relnamespace = 'public'::regnamespace"))[0]?.n;
+    (await query(url, "SELECT count(*)::int AS n FROM pg_class WHERE relnamespace = to_regnamespace('zkraft')"))[0]?.n;
 
   /** Calls the implementation of `zkraft admin restore` directly, to avoid starting a process. */
   const restore = (overrides: Partial<RestoreBackupOptions>, url = databaseUrl): Promise<RestoredBackup> =>

@@ -55,7 +55,7 @@ export async function until<T>(
 /** Returns a digest of each table's contents, independent of row order. */
 export async function tableDigests(network: Network): Promise<Record<string, string>> {
   const tables = await network.query<{ name: string }>(
-    `SELECT relname AS name FROM pg_class WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY relname`,
+    `SELECT relname AS name FROM pg_class WHERE relkind = 'r' AND relnamespace = to_regnamespace('zkraft') ORDER BY relname`,
   );
   const digests: Record<string, string> = {};
   // Every gateway keeps writing to `service_reports`.

@@ -52,12 +52,12 @@ describe('migrations', () => {
     try {
       const { rows } = await client.query(`
         SELECT 'column ' || table_name || '.' || column_name || ' ' || data_type AS line FROM information_schema.columns
-          WHERE table_schema = 'public'
+          WHERE table_schema = 'zkraft'
         UNION ALL SELECT 'constraint ' || conname || ' ' || pg_get_constraintdef(oid) FROM pg_constraint
-          WHERE connamespace = 'public'::regnamespace
-        UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'public'
+          WHERE connamespace = to_regnamespace('zkraft')
+        UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'zkraft'
         UNION ALL SELECT 'trigger ' || tgname FROM pg_trigger WHERE NOT tgisinternal
-        UNION ALL SELECT 'function ' || proname FROM pg_proc WHERE pronamespace = 'public'::regnamespace
+        UNION ALL SELECT 'function ' || proname FROM pg_proc WHERE pronamespace = to_regnamespace('zkraft')
         ORDER BY line`);
       return rows.map((row) => row.line).join('\n');
     } finally {
@@ -77,6 +77,40 @@ describe('migrations', () => {
     assert.doesNotMatch(left, /tasks|blobs|circuits|cluster|function|trigger/);
     await migrate(url, 'up');
     assert.equal(await describeSchema(url), created);
+  });
+
+  test("another application's tables of the same names, and the role's own search path, do not matter", async () => {
+    const url = await empty();
+    await execute(
+      url,
+      `CREATE TABLE schema_migrations (version bigint, dirty boolean); INSERT INTO schema_migrations VALUES (1, false);
+       CREATE TABLE owners (name text); ALTER DATABASE ${new Client(url).database} SET search_path = public`,
+    );
+    assert.equal((await migrate(url, 'status')).current, 0);
+    await migrate(url, 'up');
+    await (await openTestStore({ connectionString: url })).close();
+    await migrate(url, 'down', { to: 0 });
+    assert.deepEqual(await execute(url, 'TABLE schema_migrations'), [{ version: '1', dirty: false }]);
+    assert.deepEqual(await execute(url, 'TABLE owners'), []);
+  });
+
+  test('a role that may not create the schema is told the statement that lets it migrate', async () => {
+    const url = await empty();
+    const role = `Guest of ${new Client(url).database}`;
+    await execute(url, `CREATE ROLE "${role}" LOGIN`);
+    const guest = url.replace('//zkraft@', `//${encodeURIComponent(role)}@`);
+    const followRemedy = async (): Promise<unknown> =>
+      execute(
+        url,
+        await migrate(guest, 'up').then(
+          () => assert.fail(),
+          (error) => error.message.split('run: ')[1],
+        ),
+      );
+    await followRemedy();
+    await execute(url, 'ALTER SCHEMA zkraft OWNER TO zkraft');
+    await followRemedy();
+    assert.equal((await migrate(guest, 'up')).current, NAMES.length);
   });
 
   test('reverting the first migration requires an explicit target version of 0', async () => {
@@ -162,16 +196,6 @@ describe('migrations', () => {
     await Promise.all(stores.map((store) => store.close()));
     assert.deepEqual([name, scopes], ['operator', ['admin', 'access']]);
     assert.deepEqual(await execute(url, 'SELECT action FROM audit'), [{ action: 'key.create' }]);
-  });
-
-  test('a role that may not create the schema gets an error with the remedy', async () => {
-    const [url, role] = [await empty(), `guest_${process.pid}`];
-    await execute(url, `CREATE ROLE ${role} LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
-    const options = { startsWithoutDatabase: true, initialize: { firstKeyHash: '' } };
-    await assert.rejects(openTestStore({ connectionString: url.replace('zkraft@', `${role}@`), ...options }), {
-      field: 'database.user',
-      message: /make it the owner of the database/,
-    });
   });
 
   test('a revoked first key stays revoked after other revoked keys have been pruned [mutant:first-key-pruned]', async () => {

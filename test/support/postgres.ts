@@ -69,7 +69,7 @@ function embeddedDatabases(root: string): TestPostgres {
   return {
     createDatabase: async ({ migrated = true } = {}) => {
       const connectionString = unused.pop() ?? (await start());
-      await execute(connectionString, 'DROP SCHEMA public CASCADE; CREATE SCHEMA public');
+      await execute(connectionString, 'DROP SCHEMA IF EXISTS zkraft CASCADE');
       if (migrated) await migrate(connectionString, 'up');
       return connectionString;
     },

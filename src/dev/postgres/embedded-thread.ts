@@ -21,7 +21,14 @@ export interface ThreadOptions {
 export type ThreadMessage = 'ready' | { readonly failure: string };
 
 const CONNECTIONS_MAX = 200;
-const SETTINGS = ['shared_buffers=32MB', 'max_wal_size=256MB', 'log_min_messages=fatal', 'log_error_verbosity=terse'];
+/** The search path is for psql, whose role is not named after the schema here as it is on a private server. */
+const SETTINGS = [
+  'search_path=zkraft,public',
+  'shared_buffers=32MB',
+  'max_wal_size=256MB',
+  'log_min_messages=fatal',
+  'log_error_verbosity=terse',
+];
 
 /** Lists the statements that autovacuum would run with its default thresholds. */
 const MAINTENANCE = `

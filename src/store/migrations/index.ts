@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { ClientBase } from 'pg';
 import { sha256Hex, ZkraftError } from '../../common/index.ts';
-import { withConnection } from '../connection.ts';
+import { SCHEMA, withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
 
@@ -62,6 +62,11 @@ const LOCK_WAIT_MS = 120_000;
 const TABLE_LOCK_MS = 1_500;
 const TABLE_LOCK_RETRY_MS = 2_000;
 const LOCK_NOT_AVAILABLE = '55P03';
+const SCHEMA_ACCESS = `
+SELECT id IS NOT NULL AS found, quote_ident(current_user) AS role,
+  coalesce(has_schema_privilege(id, 'CREATE') AND has_schema_privilege(id, 'USAGE'),
+    has_database_privilege(current_database(), 'CREATE')) AS allowed
+FROM to_regnamespace('${SCHEMA}') AS id`;
 const TABLE = `CREATE TABLE IF NOT EXISTS schema_migrations (
   version integer PRIMARY KEY CHECK (version >= 1),
   name text NOT NULL,
@@ -112,6 +117,7 @@ async function runMigrations(
   await client.query(`SET lock_timeout = ${LOCK_WAIT_MS}`);
   await client.query(`SELECT pg_advisory_lock(${LOCK_KEY})`);
   await client.query(`SET lock_timeout = ${TABLE_LOCK_MS}`);
+  await createSchema(client);
   await client.query(TABLE);
   const applied = await readApplied(client);
   // This build cannot revert a migration that it does not have, even a compatible one.
@@ -129,6 +135,21 @@ async function runMigrations(
       ? migrations.slice(applied.length, to)
       : migrations.slice(to ?? Math.max(0, applied.length - 1), applied.length).reverse();
   for (const migration of steps) await runOne(client, migration, direction);
+}
+
+/**
+ * Creates the empty PostgreSQL schema, unless it exists. Rejects with `config_invalid` if the role may not create it or
+ * may not use it.
+ */
+export async function createSchema(client: ClientBase): Promise<void> {
+  // CREATE SCHEMA IF NOT EXISTS would require the privilege even if an administrator has created the schema.
+  const [{ found, allowed, role }] = (await client.query(SCHEMA_ACCESS)).rows;
+  if (!allowed) {
+    const remedy = found ? `ALTER SCHEMA ${SCHEMA} OWNER TO` : `CREATE SCHEMA ${SCHEMA} AUTHORIZATION`;
+    const message = `the role ${role} may not create the tables of the schema ${SCHEMA}; as the owner of the database, run: ${remedy} ${role}`;
+    throw new ZkraftError('config_invalid', message, { field: 'database.user' });
+  }
+  if (!found) await client.query(`CREATE SCHEMA ${SCHEMA}`);
 }
 
 /** Runs one migration. After a lock timeout, pauses so that blocked queries can proceed, and tries again. */
@@ -183,9 +204,7 @@ export async function assertSchemaCompatible(client: ClientBase): Promise<void> 
 
 /** Returns the schema version, or 0 if no schema exists. */
 export async function readSchemaVersion(client: ClientBase): Promise<number> {
-  const version = (await readApplied(client)).at(-1)?.version;
-  // Another application may have created a `schema_migrations` table with text versions. Treat that as no schema.
-  return typeof version === 'number' ? version : 0;
+  return (await readApplied(client)).length;
 }
 
 async function readApplied(client: ClientBase): Promise<readonly AppliedRow[]> {
