@@ -8,16 +8,27 @@ import { FairCache, ZkraftError } from '../common/index.ts';
 import type { Database, Row, Run } from './database.ts';
 
 const CIPHER = 'aes-256-gcm';
+/** First byte of every record. A SQL migration cannot rewrite a record, so later releases must keep reading this format. */
+const RECORD_FORMAT = 1;
 const KEY_BYTES = 32;
 const FINGERPRINT_BYTES = 8;
 const SALT_BYTES = 12;
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
-const HEADER_BYTES = FINGERPRINT_BYTES + SALT_BYTES + NONCE_BYTES;
+const HEADER_BYTES = 1 + FINGERPRINT_BYTES + SALT_BYTES + NONCE_BYTES;
+
+/** Throws `data_corrupt` if `stored` starts with another byte than `format`. `subject` names it in the message. */
+export function checkFormat(subject: string, stored: Uint8Array, format: number): void {
+  if (stored.length === 0 || stored[0] === format) return;
+  throw new ZkraftError(
+    'data_corrupt',
+    `${subject} in the database has format ${stored[0]}, but this release reads only format ${format}; upgrade zkraft if a newer release wrote it, or else restore the database from a backup`,
+  );
+}
 
 /**
- * A 32-byte key that encrypts records and computes keyed hashes. An encrypted record is 48 bytes longer than its
- * plaintext: `fingerprint | salt | nonce | ciphertext | tag`.
+ * A 32-byte key that encrypts records and computes keyed hashes. An encrypted record is 49 bytes longer than its
+ * plaintext: `format | fingerprint | salt | nonce | ciphertext | tag`.
  */
 export class DataKey {
   /** Public identifier of the key. */
@@ -38,13 +49,14 @@ export class DataKey {
    * another.
    */
   encrypt(identity: string, plaintext: Uint8Array): Buffer {
-    const header = Buffer.concat([this.fingerprint, randomBytes(SALT_BYTES + NONCE_BYTES)]);
+    const header = Buffer.concat([Buffer.of(RECORD_FORMAT), this.fingerprint, randomBytes(SALT_BYTES + NONCE_BYTES)]);
     const cipher = createCipheriv(CIPHER, ...this.#keyAndNonce(header)).setAAD(Buffer.from(identity));
     return Buffer.concat([header, cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]);
   }
 
   /** Decrypts a record. Throws `data_corrupt` unless this key encrypted these exact bytes for `identity`. */
   decrypt(identity: string, record: Uint8Array): Buffer {
+    checkFormat('an encrypted record', record, RECORD_FORMAT);
     try {
       const body = record.subarray(HEADER_BYTES);
       const decipher = createDecipheriv(CIPHER, ...this.#keyAndNonce(record), { authTagLength: TAG_BYTES });

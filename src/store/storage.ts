@@ -29,7 +29,7 @@ const TREE_REFERENCE_BYTES = 384;
 /** The bytes of an audit row, as in the schema. */
 export const AUDIT_BYTES = 512;
 /** What the row of an input adds to the input: 128 bytes as in the schema, the encryption and a remainder. */
-export const INPUT_OVERHEAD_BYTES = 128 + 48 + 80;
+export const INPUT_OVERHEAD_BYTES = 128 + 49 + 81;
 /** A row of `metadata_index` with its index entries. */
 const METADATA_PAIR_BYTES = 320;
 

@@ -274,7 +274,7 @@ describe('stored trees', () => {
         const [stored] = await sql(
           `SELECT count(*) FILTER (WHERE page_id BETWEEN 0 AND 16777215)::int AS leaf_pages,
              (count(*) - count(DISTINCT page_id) FILTER (WHERE content <> ''))::int AS stale,
-             coalesce(sum(length(content)) FILTER (WHERE page_id < 0), 0)::int / 6 AS entries,
+             coalesce(sum(length(content) / 6) FILTER (WHERE page_id < 0), 0)::int AS entries,
              coalesce(sum(length(content)), 0)::int
                + (SELECT sum(256 + coalesce(length(cursor), 0))::int FROM tree_versions WHERE tree_id = $1) AS bytes
            FROM tree_pages WHERE tree_id = $1`,
@@ -629,15 +629,18 @@ describe('stored trees', () => {
     const id = await createTree();
     await ok('POST', '/t/leaves', lines(range(129, 0).map((i) => (i === 64 || i === 128 ? 5 : 0))));
     const [{ content }] = await sql('SELECT content FROM tree_pages WHERE tree_id = $1 AND page_id < 0', id);
-    const tag = content.subarray(0, 4).toString('hex');
+    const tag = content.subarray(1, 5).toString('hex');
     const lookUpAfter = async (entries: string) => {
-      const row = Buffer.concat([Buffer.from(entries, 'hex'), content]);
+      const row = Buffer.concat([Buffer.from(`01${entries}`, 'hex'), content.subarray(1)]);
       await sql('UPDATE tree_pages SET content = $2 WHERE tree_id = $1 AND page_id < 0', id, row);
       return await call('POST', '/t/lookup', { leaf: '5' });
     };
     // A page without the leaf, a page beyond the tree, and bytes of two entries that resemble an entry for the third page.
     assert.equal((await lookUpAfter(`${tag}0000${tag}0009ffff${tag}0002ffffffff`)).json.leaf_index, 64);
     assertError(await lookUpAfter(`${tag}0000`.repeat(16)), 500, 'data_corrupt');
+    // In a row of a later format, a tag that is not found may still be there.
+    await sql("UPDATE tree_pages SET content = '\\x02ff' WHERE tree_id = $1 AND page_id < 0", id);
+    assertError(await call('POST', '/t/lookup', { leaf: '5' }), 500, 'data_corrupt');
   });
 
   test('tree names are unique, and the lists of trees, versions and leaves are paginated', async () => {
@@ -942,6 +945,8 @@ describe('stored trees', () => {
   const damages = {
     'an altered page':
       'UPDATE tree_pages SET content = set_byte(content, 40, get_byte(content, 40) # 1) WHERE tree_id = $1 AND page_id >= 0',
+    'a page of a later format':
+      'UPDATE tree_pages SET content = set_byte(content, 0, 2) WHERE tree_id = $1 AND page_id >= 0',
     'a page from another position': copyPage('o.version = 2 AND o.page_id <> p.page_id'),
     'a page from another version': copyPage('o.version = 1 AND o.page_id = p.page_id'),
     'a missing page': 'DELETE FROM tree_pages WHERE tree_id = $1',

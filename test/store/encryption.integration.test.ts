@@ -26,11 +26,11 @@ describe('DataKey', () => {
       false,
       ['sign'],
     );
-    const recordKey = await subtle.sign('HMAC', encryptionKey, record.slice(0, 20));
+    const recordKey = await subtle.sign('HMAC', encryptionKey, record.slice(0, 21));
     const plaintext = await subtle.decrypt(
-      { name: 'AES-GCM', iv: record.slice(20, 32), additionalData: Buffer.from('row') },
+      { name: 'AES-GCM', iv: record.slice(21, 33), additionalData: Buffer.from('row') },
       await subtle.importKey('raw', recordKey, 'AES-GCM', false, ['decrypt']),
-      record.slice(32),
+      record.slice(33),
     );
     assert.deepEqual(Buffer.from(plaintext), PLAINTEXT);
     assert.notDeepEqual(new Uint8Array(key.encrypt('row', PLAINTEXT)), record);
@@ -44,6 +44,7 @@ describe('DataKey', () => {
       assert.throws(() => key.decrypt('row', record.with(i, byte ^ 1)), corrupt);
       assert.throws(() => key.decrypt('row', record.subarray(0, i)), corrupt);
     }
+    assert.throws(() => key.decrypt('row', record.with(0, 2)), /has format 2, .* upgrade zkraft/);
     assert.throws(() => key.decrypt('other row', record), corrupt);
     assert.throws(() => new DataKey(NEW).decrypt('row', record), corrupt);
   });

@@ -11,7 +11,7 @@ import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { ELEMENT_BYTES, packElements, toBytesBE, ZkraftError } from '../../common/index.ts';
 import { PAGE_LEAVES, type PageReader, readLeaves, type TreeChange, zeroValueOf } from '../../prover/index.ts';
 import type { DataKey } from '../encryption.ts';
-import { IS_RETAINED, newestRow, type VersionPages } from './pages.ts';
+import { checkPageFormat, IS_RETAINED, newestRow, PAGE_FORMAT, type VersionPages } from './pages.ts';
 import type { StoredTree } from './types.ts';
 
 const BUCKETS = 1_024;
@@ -29,17 +29,18 @@ const PAGES_PER_TURN = 64;
 
 /**
  * For each bucket $3 and tag $4, finds the first occurrence of the tag from address $5 on, in the segments up to $6. Only
- * the entry's page leaves the database, whatever the size of its row.
+ * the entry's page leaves the database, whatever the size of its row. A row of another format also ends the search.
  */
 const SELECT_MATCHES = `
 SELECT match.* FROM unnest($3::int[], $4::int[], $5::int[]) WITH ORDINALITY AS wanted (bucket, tag, start, n)
 LEFT JOIN LATERAL (
-  SELECT segment, skipped + at - 1 AS offset, substring(content FROM skipped + at + ${TAG_BYTES} FOR 2) AS page
+  SELECT segment, format, skipped + at - 2 AS offset, substring(content FROM skipped + at + ${TAG_BYTES} FOR 2) AS page
   FROM generate_series(start / ${ROW_SPAN}, $6) WITH ORDINALITY AS segments (segment, n),
     LATERAL ${newestRow(`-1 - segment * ${BUCKETS} - bucket`)} p,
-    greatest(0, start - segment * ${ROW_SPAN}) AS skipped,
+    substring(content FOR 1) AS format,
+    greatest(1, 1 + start - segment * ${ROW_SPAN}) AS skipped,
     position(int4send(tag) IN substring(content FROM skipped + 1)) AS at
-  WHERE at > 0 ORDER BY segments.n LIMIT 1
+  WHERE at > 0 OR format NOT IN ('', set_byte('0', 0, ${PAGE_FORMAT})) ORDER BY segments.n LIMIT 1
 ) match ON true
 WHERE ${IS_RETAINED} ORDER BY wanted.n`;
 
@@ -129,8 +130,9 @@ export class LookupIndex {
         Math.floor(size / SEGMENT_LEAVES),
       ]);
       const candidates = searches.flatMap((search, i) => {
-        const { segment, offset, page } = matches[i] ?? {};
+        const { segment, format, offset, page } = matches[i] ?? {};
         if (segment === null) return [];
+        checkPageFormat(format);
         // The tag's bytes can also occur across two entries.
         const position = offset % ENTRY_BYTES === 0 ? segment * SEGMENT_PAGES + page.readUInt16BE() : Infinity;
         return { ...search, start: segment * ROW_SPAN + offset + 1, page: position };

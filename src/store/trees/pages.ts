@@ -1,11 +1,23 @@
 /**
  * Reads and writes the rows of `tree_pages`: the encrypted pages of a tree, and the unencrypted rows of its lookup index.
- * A change inserts new rows and never modifies existing rows. An empty row means that the page does not exist.
+ * A change inserts new rows and never modifies existing rows. An empty row means that the page does not exist. Any other
+ * row starts with a format byte, which covers the layout of the page or of the index.
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { PageId, PageReader } from '../../prover/index.ts';
 import type { Row, Run } from '../database.ts';
-import type { DataKey } from '../encryption.ts';
+import { checkFormat, type DataKey } from '../encryption.ts';
+
+export const PAGE_FORMAT = 1;
+const FORMAT_BYTE = Buffer.of(PAGE_FORMAT);
+
+export const checkPageFormat = (row: Buffer): void => checkFormat('a page of the tree', row, PAGE_FORMAT);
+
+/** Returns a row's content without its format byte. Throws `data_corrupt` for an unknown format. */
+function contentOf(row: Buffer): Buffer {
+  checkPageFormat(row);
+  return row.subarray(1);
+}
 
 /** Maximum pages per statement (about 512 KiB). The limit also bounds how long encryption blocks the event loop. */
 const STATEMENT_PAGES_MAX = 128;
@@ -69,7 +81,7 @@ export class VersionPages {
         if (content === null) {
           throw new ZkraftError('data_corrupt', 'a page of the tree is missing; restore the database from a backup');
         }
-        this.#decrypted.set(id, this.#key.decrypt(this.#identity(id, origin), content));
+        this.#decrypted.set(id, this.#key.decrypt(this.#identity(id, origin), contentOf(content)));
       }
     }
     return new Map(ids.map((id) => [id, this.#decrypted.get(id) as Uint8Array]));
@@ -78,7 +90,7 @@ export class VersionPages {
   /** Reads unencrypted rows in one statement. A row that does not exist is returned as empty. */
   async readPlain(ids: readonly PageId[]): Promise<Map<PageId, Buffer>> {
     const rows = ids.length === 0 ? [] : await this.select(SELECT_PAGES, [ids]);
-    return new Map(rows.map(({ id, content }) => [id, content ?? Buffer.alloc(0)]));
+    return new Map(rows.map(({ id, content }) => [id, contentOf(content ?? Buffer.alloc(0))]));
   }
 
   /** Runs a query that takes the tree and the version as $1 and $2, and returns rows if and only if `IS_RETAINED` holds. */
@@ -105,12 +117,12 @@ export class VersionPages {
     await inserting;
   }
 
-  /** Writes rows as they are, in one statement. */
+  /** Writes rows without encrypting them, in one statement. */
   async writePlain(rows: ReadonlyMap<PageId, Uint8Array>): Promise<void> {
     if (rows.size === 0) return;
     // The driver sends a single buffer in binary, whereas it would send an array of buffers as hexadecimal text.
-    const [ids, contents] = [[...rows.keys()], Buffer.concat([...rows.values()])];
-    const lengths = [...rows.values()].map((row) => row.length);
+    const contents = Buffer.concat([...rows.values()].flatMap((row) => (row.length === 0 ? [] : [FORMAT_BYTE, row])));
+    const [ids, lengths] = [[...rows.keys()], [...rows.values()].map(({ length }) => length && 1 + length)];
     let end = 1;
     const starts = lengths.map((length) => {
       end += length;

@@ -1,11 +1,11 @@
 -- Data keys, each wrapped with a master key that is not in the database. A tree's key has the tree's ID, and the key for
--- all tasks has the nil UUID. Every encrypted record starts with the fingerprint of its data key.
+-- all tasks has the nil UUID. Every encrypted record starts with a format byte and the fingerprint of its data key.
 
 CREATE TABLE data_keys (
   id uuid PRIMARY KEY,
   fingerprint bytea NOT NULL CHECK (octet_length(fingerprint) = 8),
   master_key_id text NOT NULL CHECK (master_key_id ~ '^[0-9a-f]{16}$'),
-  wrapped bytea NOT NULL CHECK (octet_length(wrapped) = 80)
+  wrapped bytea NOT NULL
 );
 CREATE INDEX data_keys_master_key_id_idx ON data_keys (master_key_id);
 
@@ -379,7 +379,7 @@ CREATE INDEX task_inputs_ended_at_idx ON task_inputs (ended_at) WHERE ended_at I
 -- cache after the database is replaced or restored.
 CREATE FUNCTION zkraft_check_input_key() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-  IF EXISTS (SELECT FROM inserted WHERE substring(ciphertext FOR 8) IS DISTINCT FROM
+  IF EXISTS (SELECT FROM inserted WHERE substring(ciphertext FROM 2 FOR 8) IS DISTINCT FROM
       (SELECT fingerprint FROM data_keys WHERE id = '00000000-0000-0000-0000-000000000000')) THEN
     RAISE EXCEPTION 'a task input is not encrypted with the task key of this database' USING ERRCODE = 'ZKKEY';
   END IF;
@@ -909,6 +909,7 @@ CREATE TRIGGER batches_chain_completed AFTER UPDATE OF completed ON batches FOR 
 -- This table has no foreign key, which would add a query for each imported row. Writers lock the tree's row.
 -- A page row is valid from its version until the next version of the same page. An empty row ends a page. The rows with
 -- negative IDs are the lookup index, which holds keyed tags of the leaves.
+-- Content that is not empty starts with a format byte.
 CREATE TABLE tree_pages (
   tree_id uuid NOT NULL,
   version bigint NOT NULL,
