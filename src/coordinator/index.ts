@@ -7,7 +7,7 @@
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type HttpServer, listenHttp } from '../common/http/index.ts';
-import { isLoopback, type Logger, VERSION, ZkraftError } from '../common/index.ts';
+import { isLoopback, type Logger, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { LogStatus, ReplicatedLog } from '../raft/index.ts';
@@ -333,7 +333,6 @@ class CoordinatorNode implements Coordinator {
       catalog: this.#catalog,
       streams: this.#streams,
       limits: this.#options,
-      softwareVersion: VERSION,
       caFingerprint: this.#caFingerprint,
       metrics: this.#metrics,
       logger: this.#logger,

@@ -62,7 +62,6 @@ export interface LeaderOptions {
   readonly catalog: CircuitCatalog;
   readonly streams: TaskStreams;
   readonly limits: LeaderLimits;
-  readonly softwareVersion: string;
   /** Fingerprint that join tokens carry. Undefined if there is no worker CA. */
   readonly caFingerprint?: string | undefined;
   readonly metrics: CoordinatorMetrics;
@@ -149,10 +148,9 @@ export class Leader {
       now,
       logger,
     });
-    const { softwareVersion } = options;
     const { ageingMs, 'coordinator.min_worker_version': minWorkerVersion, backoffBaseMs, backoffCapMs } = limits;
     const retry = { attemptsMax: limits.maxAttempts, backoffBaseMs, backoffCapMs };
-    this.policy = createPolicy({ ageingMs, softwareVersion, minWorkerVersion });
+    this.policy = createPolicy({ ageingMs, minWorkerVersion });
     this.#cancellations = new Cancellations({
       replica,
       store,
@@ -470,8 +468,8 @@ export class Leader {
   }
 
   #warnOfVersion(workerId: string): void {
-    const version = this.#options.replica.state.workers.get(workerId)?.softwareVersion;
-    const problem = version === undefined ? undefined : this.policy.versionProblem(version);
+    const worker = this.#options.replica.state.workers.get(workerId);
+    const problem = worker && this.policy.versionProblem(worker);
     if (problem !== undefined)
       this.#options.logger.warn({ worker_id: workerId }, `worker will not be assigned tasks: ${problem}`);
   }

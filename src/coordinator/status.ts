@@ -191,7 +191,7 @@ export class StatusPublisher {
     const release = (name: string): string => `zkraft admin workers release ${name}`;
     if (isQuarantined(state, workerId))
       return { state: 'quarantined', ...quarantineAdvice(standing.quarantined ? identity : workerId) };
-    const versionProblem = worker && policy.versionProblem(worker.softwareVersion);
+    const versionProblem = worker && policy.versionProblem(worker);
     if (versionProblem !== undefined) {
       const [problem, remedy] = versionProblem.split(/; (?=[^;]*$)/);
       return { state: 'incompatible', ...workerAdvice(`The ${problem}.`, `To receive tasks, ${remedy}.`) };
@@ -252,7 +252,7 @@ export class StatusPublisher {
             `ejected after repeated failures${scope && ` from the circuits of owner ${scope}`}, for another ${Math.ceil(remainingMs / 1_000)} s`,
         ),
       worker?.draining && 'stopping',
-      worker && policy.versionProblem(worker.softwareVersion),
+      worker && policy.versionProblem(worker),
     ];
     const { circuitDigest = '', proofsByWindow = [] } = this.#outputs.get(workerId) ?? {};
     const recent = [...proofsByWindow].filter(([window]) => window > this.#window() - WINDOWS);

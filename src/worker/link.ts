@@ -28,6 +28,7 @@ import {
   RemoteError,
   type TaskAssignment,
   type TaskCancellation,
+  WORKER_PROTOCOL,
   type WorkerCondition,
   type WorkerUsage,
 } from '../common/rpc/index.ts';
@@ -369,6 +370,7 @@ export class Link {
     const slots = Math.min(peak, Math.max(least, new Set(held.map(({ epoch }) => epoch)).size));
     const response = await connection.register({
       workerId,
+      protocol: WORKER_PROTOCOL,
       softwareVersion,
       slots,
       memoryBytes: BigInt(this.#options.memoryBytes),

@@ -137,6 +137,7 @@ describe('worker administration', () => {
     assert.equal(fixture.store.row(id).status, 'pending');
     const [info] = await list();
     assert.match(info?.unschedulable_reason ?? '', /older than/);
+    assert.match((await fixture.client('later').register({ protocol: 2 })).notice, /speaks protocol 2/);
     const current = await fixture.worker('new', 1);
     await current.assignment();
     assert.equal(old.assignments.length, 0);

@@ -17,6 +17,7 @@ const worker: WorkerView = {
   sessionId: 1,
   slots: 1,
   freeSlots: 0,
+  protocol: 1,
   softwareVersion: '0.1.0',
   chunkMax: 128,
   memoryBytes: 100,

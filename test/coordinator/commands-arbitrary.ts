@@ -91,6 +91,7 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
       const worker = {
         id: workerId,
         slots,
+        protocol: 1,
         softwareVersion: '0.1.0',
         backends: [step.task === 0 ? 'command' : 'snarkjs'],
         cachedCircuits: [],

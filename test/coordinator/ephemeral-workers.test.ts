@@ -69,7 +69,7 @@ class Group {
   register(id: string): void {
     const worker = {
       ...{ id, identity: id, invitation: 'invitation:a', slots: 1, chunkMax: 1, memoryBytes: 1, host: '', keyHash: '' },
-      ...{ softwareVersion: '1.0.0', backends: [], cachedCircuits: [], taskKinds: ['merkle'] },
+      ...{ protocol: 1, softwareVersion: '1.0.0', backends: [], cachedCircuits: [], taskKinds: ['merkle'] },
     };
     this.commit({ kind: 'worker_added', worker, held: [], hasJoined: true });
     this.#leader.heartbeats.seen(id, this.nowMs);

@@ -162,7 +162,7 @@ test('Heap returns its lowest items in order after any sequence of changes', () 
 
 test("the worker index's shortlist gives the same decisions as the list of all workers", () => {
   const random = new SeededRandom(2);
-  const policy = createPolicy({ softwareVersion: '1.0.0', ageingMs: 30_000 });
+  const policy = createPolicy({ ageingMs: 30_000 });
   const index = new WorkerIndex(policy);
   const workers = new Map<string, WorkerView>();
   const rare = (oneIn: number): boolean => random.below(oneIn) === 0;
@@ -171,7 +171,7 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     const [id, isConnected, memoryBytes] = [`w${random.below(300)}`, !rare(10), 100 + random.below(900)];
     const reliability = rare(40) ? RELIABILITY.proven : RELIABILITY.new;
     const view: WorkerView = {
-      ...{ id, sessionId: 1, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
+      ...{ id, sessionId: 1, protocol: 1, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
       ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, reliability: () => reliability },
       ...{ identity: id, invitation: `certificate:${id}`, loadMax: 5, admits: () => true },
       ...{ memoryBytes, freeBytes: memoryBytes - random.below(90), running: new Map() },

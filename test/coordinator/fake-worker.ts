@@ -73,6 +73,8 @@ export class FakeWorker {
       this.#client.registerWorker(
         {
           workerId: this.id,
+          // As a worker that sends no protocol number.
+          protocol: 0,
           softwareVersion: VERSION,
           slots: 2,
           backends,

@@ -63,7 +63,15 @@ function joinedWith(limits: WorkerLimits) {
   return {
     /** Registers the worker, which claims all its leases. */
     register(slots: number): void {
-      const offer = { slots, chunkMax: 128, memoryBytes: 1, softwareVersion: '1.0.0', host: '', keyHash: '' };
+      const offer = {
+        slots,
+        chunkMax: 128,
+        memoryBytes: 1,
+        protocol: 1,
+        softwareVersion: '1.0.0',
+        host: '',
+        keyHash: '',
+      };
       const worker = {
         ...offer,
         id: 'w',

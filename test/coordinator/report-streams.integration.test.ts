@@ -28,6 +28,7 @@ async function connect(fixture: CoordinatorFixture, { key = 'a'.repeat(64), toke
   const register = async (): Promise<void> => {
     const { sessionId } = await connection.register({
       workerId: 'w1',
+      protocol: 1,
       softwareVersion: VERSION,
       slots: 4,
       backends: [{ name: 'wasm', device: '' }],

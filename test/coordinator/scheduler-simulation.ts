@@ -91,7 +91,15 @@ export class Simulation {
       const memoryBytes = workers.memoryBytes?.[i] ?? WORKER_BYTES;
       const offer = { slots, chunkMax, memoryBytes, backends: ['wasm'], taskKinds: [PAYLOAD.kind] };
       const cachedCircuits = [0, 1, 2].flatMap((n) => owners[(i + n) % owners.length]?.name ?? []);
-      const worker = { ...offer, id: `worker-${i}`, softwareVersion: VERSION, cachedCircuits, host: '', keyHash: '' };
+      const worker = {
+        ...offer,
+        id: `worker-${i}`,
+        protocol: 1,
+        softwareVersion: VERSION,
+        cachedCircuits,
+        host: '',
+        keyHash: '',
+      };
       const limits = workers.limits?.(i);
       if (limits)
         this.#state.joined.set(worker.id, { keyFingerprint: '', secretHash: worker.id, expiresAtMs: 0, limits });
@@ -104,7 +112,7 @@ export class Simulation {
     const now = () => this.nowMs;
     const common = {
       replica: { state: this.#state, propose: async (command: CommandBody) => this.#assign(command) },
-      policy: createPolicy({ softwareVersion: VERSION, ageingMs: 30_000 }),
+      policy: createPolicy({ ageingMs: 30_000 }),
       catalog: {
         cached: (digest: string) => this.#queues.get(digest)?.circuit,
         async refresh() {},

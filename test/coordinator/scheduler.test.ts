@@ -27,13 +27,14 @@ import { type FakeRow, FakeStore } from './fake-store.ts';
 const DIGEST = 'ab'.repeat(32);
 const OTHER = 'cd'.repeat(32);
 const AGEING_MS = 30_000;
-const policy = createPolicy({ softwareVersion: '0.1.0', ageingMs: AGEING_MS });
+const policy = createPolicy({ ageingMs: AGEING_MS });
 
 const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
   id,
   sessionId: 1,
   slots: 2,
   freeSlots: 2,
+  protocol: 1,
   softwareVersion: '0.1.9',
   chunkMax: 1,
   memoryBytes: 100,
@@ -76,20 +77,19 @@ describe('scheduling policy', () => {
       worker('small', { memoryBytes: 59 }),
       worker('occupied', { freeBytes: 59 }),
       worker('no-room-for-spare', { freeSlots: 0, spareFor: 'alice', running: new Map([[DIGEST, 2]]), freeBytes: 19 }),
-      worker('other-major', { softwareVersion: '7.0.0' }),
+      worker('other-protocol', { protocol: 2 }),
     ];
     assert.equal(policy.choose(task(), never), undefined);
   });
 
-  test('a worker must have the major version of the coordinator, and before 1.0.0 also the minor version', () => {
-    const workers = ['0.0.9', '0.1.0-rc.1', '0.1.7', '0.10.0', '0.2.0', '1.0.0', '1.3.0', '2.2.0'];
-    const acceptedBy = (softwareVersion: string): string[] =>
-      workers.filter(
-        (version) => createPolicy({ softwareVersion, ageingMs: AGEING_MS }).versionProblem(version) === undefined,
+  test("a worker of any release gets tasks if it speaks the coordinator's protocol", () => {
+    for (const softwareVersion of ['0.1.0', '1.0.0-rc.1', '1.3.0', '7.0.0', 'nightly']) {
+      assert.equal(policy.versionProblem({ softwareVersion, protocol: 1 }), undefined);
+      assert.match(
+        policy.versionProblem({ softwareVersion, protocol: 2 }) ?? '',
+        /speaks protocol 2.*upgrade the coord/,
       );
-    assert.deepEqual(acceptedBy('0.1.2'), ['0.1.0-rc.1', '0.1.7']);
-    assert.deepEqual(acceptedBy('1.2.0'), ['1.0.0', '1.3.0']);
-    assert.match(policy.versionProblem('0.2.0') ?? '', /0\.2\.0 is not compatible .* run a 0\.1\.x release/);
+    }
   });
 
   test('the scheduling policy prefers a worker with the circuit cached, and breaks ties by lowest load and then by earliest registration', () => {
@@ -119,7 +119,7 @@ describe('scheduling policy', () => {
     assert.equal(choice([a, b, proven], 'a', 'z'), 'b');
     assert.equal(choice([a, b, proven], 'a', 'b', 'z'), 'a', 'every worker has failed the task');
     assert.equal(choice([a, b], 'b', 'a'), 'b', 'the earliest failure ranks first');
-    assert.equal(choice([a, { ...proven, softwareVersion: '9.0.0' }], 'a'), 'a', 'the proven worker is incompatible');
+    assert.equal(choice([a, { ...proven, protocol: 2 }], 'a'), 'a', 'the proven worker is incompatible');
   });
 
   test('a fault report is checked by another invitation if possible, and last by the same identity', () => {

@@ -42,7 +42,15 @@ class StateFixture {
   }
 
   worker(id: string, slots = 2, held: LeaseRef[] = [], chunkMax = 1, backend = 'snarkjs'): number {
-    const worker = { id, slots, softwareVersion: '0.1.0', backends: [backend], cachedCircuits: [], host: 'h' };
+    const worker = {
+      id,
+      slots,
+      protocol: 1,
+      softwareVersion: '0.1.0',
+      backends: [backend],
+      cachedCircuits: [],
+      host: 'h',
+    };
     this.do({
       kind: 'worker_added',
       worker: {

@@ -8,7 +8,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, afterEach, before, type TestContext, test } from 'node:test';
 import { type Client, createClient } from '../../src/client/index.ts';
-import { isPortFree, PACKAGE_ROOT, type WorkerHealth } from '../../src/common/index.ts';
+import { isPortFree, type WorkerHealth } from '../../src/common/index.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { ClusterUnderTest } from '../support/network/cluster-up.ts';
 import { send, type TestProcess } from '../support/network/process.ts';
@@ -95,10 +95,11 @@ for (const [state, method] of [
 }
 
 test('an incompatible worker says so, and is never ready', async (t) => {
-  const patch = `import { createRequire } from 'node:module';
-    createRequire(${JSON.stringify(join(PACKAGE_ROOT, 'package.json'))})('./package.json').version = '99.0.0';`;
+  const patch = `import { RegisterWorkerRequest as type } from '${new URL('../../src/common/rpc/index.js', import.meta.url)}';
+    const { encode } = type;
+    type.encode = (request) => encode({ ...request, protocol: 2 });`;
   const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(patch)}` };
-  await expectState(t, 'incompatible', /99\.0\.0 is not compatible.*run a .* release/, () =>
+  await expectState(t, 'incompatible', /speaks protocol 2.*upgrade the coordinators/, () =>
     joinWorker('newer', 'started', env),
   );
   await until(() => logged('preloaded a proving key').length > 0);

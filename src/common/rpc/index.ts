@@ -15,3 +15,6 @@ export {
 } from './gen/zkraft/v1/join.ts';
 export * from './gen/zkraft/v1/worker.ts';
 export * from './worker-key.ts';
+
+/** Number of the worker protocol, whose rules of change are in proto/zkraft/v1/worker.proto. */
+export const WORKER_PROTOCOL = 1;

@@ -192,7 +192,7 @@ export class Fleet {
   #isEligible(worker: Worker): boolean {
     const { replica, policy } = this.#options;
     if (isDraining(replica.state, worker) || isQuarantined(replica.state, worker.id)) return false;
-    return policy.versionProblem(worker.softwareVersion) === undefined && !this.#isAbsent(worker.id);
+    return policy.versionProblem(worker) === undefined && !this.#isAbsent(worker.id);
   }
 
   /** Returns whether the worker can receive an assignment now. */
@@ -232,6 +232,7 @@ export class Fleet {
       slots,
       loadMax,
       memoryBytes,
+      protocol: worker.protocol,
       softwareVersion: worker.softwareVersion,
       chunkMax: worker.chunkMax,
       taskKinds: worker.taskKinds,

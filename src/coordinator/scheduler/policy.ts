@@ -10,6 +10,7 @@
  */
 import compare from 'semver/functions/compare.js';
 import valid from 'semver/functions/valid.js';
+import { WORKER_PROTOCOL } from '../../common/rpc/index.ts';
 import type { CircuitCost } from '../../prover/artifacts/types.ts';
 import type { Failure } from '../../tasks/index.ts';
 import { claimsUnprovable, mayServe } from '../state/index.ts';
@@ -56,6 +57,7 @@ export interface WorkerView {
   isConnected: boolean;
   /** Whether the current scheduling pass has reserved the worker for a waiting task. */
   isReserved: boolean;
+  readonly protocol: number;
   readonly softwareVersion: string;
   /** Maximum number of tasks in one assignment. */
   readonly chunkMax: number;
@@ -73,6 +75,8 @@ export interface WorkerView {
   readonly admits: (task: TaskView) => boolean;
 }
 
+type WorkerVersion = Pick<WorkerView, 'protocol' | 'softwareVersion'>;
+
 export interface SchedulingPolicy {
   /**
    * Ranks a task; higher ranks run first. `scanReady` requires that, at equal priority, an older task never ranks lower
@@ -83,9 +87,9 @@ export interface SchedulingPolicy {
    * Returns whether the worker could run the task if the worker were idle. The worker's backend does not matter, because
    * the leader verifies every proof.
    */
-  canRun(task: TaskView, worker: Pick<WorkerView, 'softwareVersion' | 'owners' | 'taskKinds' | 'memoryBytes'>): boolean;
-  /** Returns the reason why workers of this version get no tasks, or undefined if the version is acceptable. */
-  versionProblem(softwareVersion: string): string | undefined;
+  canRun(task: TaskView, worker: WorkerVersion & Pick<WorkerView, 'owners' | 'taskKinds' | 'memoryBytes'>): boolean;
+  /** Returns the reason why a worker's protocol or version keeps it from getting tasks, if one does. */
+  versionProblem(worker: WorkerVersion): string | undefined;
   /**
    * Chooses a worker for the task, or returns undefined if the task must wait. For a retry, `workers` must include busy
    * workers.
@@ -99,8 +103,6 @@ export interface SchedulingPolicy {
 
 export interface PolicyOptions {
   readonly ageingMs: number;
-  /** The coordinator's version. Workers of another release series (see `seriesOf`) get no tasks. */
-  readonly softwareVersion: string;
   /** Minimum software version that a worker needs to receive tasks. If empty or absent, there is no minimum. */
   readonly minWorkerVersion?: string;
 }
@@ -136,33 +138,20 @@ export function compareVersions(a: string, b: string): number {
   return left === null || right === null ? Number(left !== null) - Number(right !== null) : compare(left, right);
 }
 
-/**
- * Returns the part of a version that compatible releases share: the major version, or `0.MINOR` before 1.0.0, where
- * any minor release may break compatibility.
- */
-const seriesOf = (version: string): string => version.split('.', version.startsWith('0.') ? 2 : 1).join('.');
-
-export function createPolicy(options: PolicyOptions): SchedulingPolicy {
-  const { ageingMs } = options;
-  const series = seriesOf(options.softwareVersion);
-
-  const checkVersion = (version: string): string | undefined => {
-    if (seriesOf(version) !== series)
-      return `worker version ${version} is not compatible with the coordinator's version ${options.softwareVersion}; run a ${series}.x release on the worker`;
-    const { minWorkerVersion = '' } = options;
-    if (minWorkerVersion === '' || compareVersions(version, minWorkerVersion) >= 0) return undefined;
+export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions): SchedulingPolicy {
+  // Cache the last comparison: it is needed for every task and worker, and most workers have the same version.
+  let last = { version: minWorkerVersion, isTooOld: false };
+  const versionProblem = ({ protocol, softwareVersion: version }: WorkerVersion): string | undefined => {
+    if (protocol !== WORKER_PROTOCOL)
+      return `worker of version ${version} speaks protocol ${protocol}, but the coordinator speaks protocol ${WORKER_PROTOCOL}; upgrade the coordinators, or run their release on the worker`;
+    if (minWorkerVersion === '') return undefined;
+    if (version !== last.version) last = { version, isTooOld: compareVersions(version, minWorkerVersion) < 0 };
+    if (!last.isTooOld) return undefined;
     return `worker version ${version} is older than coordinator.min_worker_version ${minWorkerVersion}; upgrade the worker`;
   };
 
-  // Cache the last result: this check runs for every task and worker, and most workers have the same version.
-  let last = { version: '', reason: checkVersion('') };
-  const versionProblem = (version: string): string | undefined => {
-    if (version !== last.version) last = { version, reason: checkVersion(version) };
-    return last.reason;
-  };
-
   const canRun: SchedulingPolicy['canRun'] = (task, worker) =>
-    versionProblem(worker.softwareVersion) === undefined &&
+    versionProblem(worker) === undefined &&
     mayServe(worker, task) &&
     worker.taskKinds.includes(task.kind) &&
     task.cost.keyBytes + task.cost.proofBytes <= worker.memoryBytes;

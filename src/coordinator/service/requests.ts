@@ -91,6 +91,7 @@ export function checkRegistration(
       id,
       slots,
       memoryBytes: checkCount(request.memoryBytes, 'memory_bytes'),
+      protocol: request.protocol || 1,
       softwareVersion,
       backends: request.backends.map((backend, i) => checkText(backend.name, `backends[${i}].name`)),
       cachedCircuits: request.cachedCircuits.map((circuit, i) =>

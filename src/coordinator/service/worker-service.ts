@@ -279,8 +279,11 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
    * Returns a notice for a worker that will get no tasks, either because the worker's version is not accepted or
    * because an operator drained the worker. Otherwise returns an empty string.
    */
-  function noticeFor({ replica, policy }: LeaderContext, worker: { id: string; softwareVersion: string }): string {
-    const versionProblem = policy.versionProblem(worker.softwareVersion);
+  function noticeFor(
+    { replica, policy }: LeaderContext,
+    worker: Pick<Worker, 'id' | 'protocol' | 'softwareVersion'>,
+  ): string {
+    const versionProblem = policy.versionProblem(worker);
     if (versionProblem !== undefined) return versionProblem;
     return isDrained(replica.state, worker.id) ? 'drained by an operator' : '';
   }

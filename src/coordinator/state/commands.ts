@@ -209,6 +209,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(worker.invitation) &&
     isCount(worker.slots) &&
     isCount(worker.memoryBytes) &&
+    isCount(worker.protocol) &&
     isString(worker.softwareVersion) &&
     isStringArray(worker.backends) &&
     isStringArray(worker.cachedCircuits) &&

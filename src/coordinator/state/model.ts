@@ -103,6 +103,8 @@ export interface Worker {
   slots: number;
   /** Memory that the worker offers for keys and running proofs. */
   readonly memoryBytes: number;
+  /** Number of the worker protocol that the worker speaks. */
+  readonly protocol: number;
   readonly softwareVersion: string;
   readonly backends: readonly string[];
   /** Hex manifest digests of the circuits that the worker had cached when it registered. */

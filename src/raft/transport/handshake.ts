@@ -11,7 +11,11 @@ import type { Member } from '../membership/members.ts';
 import type { PeerIdentity } from '../node/ports.ts';
 import { id } from './codec.ts';
 
-/** Version of the peer protocol. Increment the version for changes that older nodes cannot handle. */
+/**
+ * Version of the peer protocol. Nodes of different versions refuse each other, so it must stay the same wherever a rolling
+ * upgrade is promised. A newer peer of the same version may send unknown protobuf fields, which are ignored, and a higher
+ * `hostVersion`. It may send a new kind of message or entry only to nodes whose `hostVersion` shows that they know it.
+ */
 export const PROTOCOL_VERSION = 1;
 
 const TEXT_CHARS_MAX = 255;

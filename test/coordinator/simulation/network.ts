@@ -26,7 +26,7 @@ import { DatabaseClock, type ScheduledVersion } from '../../../src/store/index.t
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { VirtualClock } from './clock.ts';
 import { SimulatedStore, type SimulatedTask } from './store.ts';
-import { SimulatedWorker, SOFTWARE_VERSION, type WorkerSpec } from './worker.ts';
+import { SimulatedWorker, type WorkerSpec } from './worker.ts';
 
 export const SECOND = 1_000;
 export const MINUTE = 60 * SECOND;
@@ -138,7 +138,6 @@ export class Network {
       ...shared,
       store,
       limits: LIMITS,
-      softwareVersion: SOFTWARE_VERSION,
       clock: new DatabaseClock(store.time),
       random: () => this.random.below(1_000) / 1_000,
     });

@@ -75,7 +75,6 @@ interface Session {
   readonly unanswered: Map<number, Attempt>;
 }
 
-export const SOFTWARE_VERSION = '1.0.0';
 const NETWORK_MS = 1;
 const RECONNECT_MS = 250;
 const RESTART_MS = 3_000;
@@ -157,7 +156,7 @@ export class SimulatedWorker {
         slots: this.slots,
         memoryBytes: BigInt(this.#memoryBytes),
         chunkMax: LIMITS.chunkMax,
-        softwareVersion: SOFTWARE_VERSION,
+        softwareVersion: '1.0.0',
         backends: [{ name: PROOF.backend }],
         taskKinds: ['merkle', 'circuit'],
         cachedCircuits: [...this.#loaded.values()].map((manifestDigest) => ({ manifestDigest })),

@@ -38,6 +38,9 @@ export const protobufFileName = "zkraft/v1/worker.proto";
  * worker is registered, a caller with a different key gets `worker_id_taken` if it uses that worker's ID, and
  * `stale_lease` if it reports on that worker's leases.
  *
+ * This is protocol 1. A later release may add fields, calls and task kinds without a new number, if a peer that does not
+ * know them can ignore them. Any other change needs a new number, and the coordinator must keep serving the previous one.
+ *
  * Encodings:
  * - A field element is 32 bytes, big-endian, and less than its field's modulus.
  * - A digest is a 32-byte SHA-256.
@@ -117,7 +120,11 @@ export interface RegisterWorkerRequest {
   taskKinds: string[];
   /** memory that the worker offers for keys and running proofs */
   memoryBytes: bigint;
-  usage?: WorkerUsage | undefined;
+  usage?:
+    | WorkerUsage
+    | undefined;
+  /** number of the protocol that the worker speaks; 0 is treated as 1 */
+  protocol: number;
 }
 
 export interface RegisterWorkerResponse {
@@ -765,6 +772,7 @@ function createBaseRegisterWorkerRequest(): RegisterWorkerRequest {
     taskKinds: [],
     memoryBytes: 0n,
     usage: undefined,
+    protocol: 0,
   };
 }
 
@@ -811,6 +819,9 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
     }
     if (message.usage !== undefined) {
       WorkerUsage.encode(message.usage, writer.uint32(98).fork()).join();
+    }
+    if (message.protocol !== 0) {
+      writer.uint32(104).uint32(message.protocol);
     }
     return writer;
   },
@@ -922,6 +933,14 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
             }
 
             message.usage = WorkerUsage.decode(reader, reader.uint32());
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.protocol = reader.uint32();
             continue;
           }
         }
