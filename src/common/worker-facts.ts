@@ -25,7 +25,7 @@ export interface WorkerFigures {
   readonly uptime_seconds: number;
 }
 
-/** The body of a worker's `GET /health`. docs/guides/worker.md describes the fields. */
+/** The body of a worker's `GET /health`. */
 export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
   /** The state in which the leader sees the worker, or `disconnected`. */
   readonly state: string;
