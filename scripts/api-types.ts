@@ -13,7 +13,7 @@ import { ELEMENT } from '../src/api/common.ts';
 import { expandVariants, type Schema } from '../src/api/json-schema.ts';
 import { merkleBody } from '../src/api/submissions.ts';
 import { PACKAGE_ROOT } from '../src/common/index.ts';
-import { DEFAULT_DEPTH, MERKLE_LEAVES_MAX } from '../src/prover/index.ts';
+import { DEFAULT_DEPTH, MERKLE_LEAVES_MAX } from '../src/prover/internal.ts';
 
 export const API_TYPES_PATH = 'src/client/api-types.ts';
 

@@ -16,7 +16,7 @@ import {
   compileCircuit,
   MerkleTree,
   singlePartySetup,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { runMeasured } from '../harness/external-process.ts';
 import type { CEREMONY_CIRCUITS, CIRCUIT_NAMES, OwnCircuit } from '../options.ts';
 import { snarkjsCli } from '../prover/snarkjs-curve.ts';

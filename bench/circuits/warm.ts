@@ -2,7 +2,7 @@
 import { readFile, stat } from 'node:fs/promises';
 import { VERSION } from '../../src/common/index.ts';
 import type { Witness } from '../../src/prover/formats/index.ts';
-import type { CircuitInput } from '../../src/prover/index.ts';
+import type { CircuitInput } from '../../src/prover/internal.ts';
 import { failure } from '../harness/benchmark.ts';
 import type { Contender, ContenderFactory } from '../prover/contender.ts';
 import type { CircuitPaths } from './files.ts';
@@ -53,7 +53,7 @@ export const makeCalculator: ContenderFactory = async ({ params }) => {
 };
 
 export const makeOurs: ContenderFactory = async ({ params, threads }) => {
-  const { circuitFromFiles, createProver } = await import('../../src/prover/index.ts');
+  const { circuitFromFiles, createProver } = await import('../../src/prover/internal.ts');
   const { describeOurs } = await import('../prover/ours.ts');
   const { measure, prover: name, zkey, wasm, ...paths } = params as WarmParams;
   const wtns = measure === 'warm' ? await readFile(paths.wtns) : undefined;

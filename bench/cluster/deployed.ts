@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { BatchResult, Client, SubmittedTask, TaskOrBatch, VerificationKey } from '../../src/client/index.ts';
 import { plural } from '../../src/common/index.ts';
-import { createProver } from '../../src/prover/index.ts';
+import { createProver } from '../../src/prover/internal.ts';
 import { element } from '../circuits/fixtures.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';

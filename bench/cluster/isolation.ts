@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../src/client/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import { DEFAULT_SETTINGS } from '../../src/config/index.ts';
-import { compileCircuit, singlePartySetup } from '../../src/prover/index.ts';
+import { compileCircuit, singlePartySetup } from '../../src/prover/internal.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { Child } from '../harness/child.ts';
 import { duration, type Findings, type Row } from '../harness/report.ts';

@@ -8,7 +8,7 @@ import {
   type ProveResult,
   type Prover,
   proveSequentially,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import type { Statement } from './statements.ts';
 
 export class PrecomputedProver implements Prover {

@@ -7,7 +7,7 @@ import { basename, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { CircuitInput } from '../../src/client/index.ts';
 import { createClient } from '../../src/client/node.ts';
-import { circuitFromFiles, createProver, MerkleTree } from '../../src/prover/index.ts';
+import { circuitFromFiles, createProver, MerkleTree } from '../../src/prover/internal.ts';
 import { builtInCircuit, element, type FixtureContext, unpackCircuit } from '../circuits/fixtures.ts';
 import { semaphorePathSignals } from '../circuits/semaphore.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';

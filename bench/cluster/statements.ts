@@ -13,7 +13,7 @@ import {
   openDirectoryArtifacts,
   type ProveResult,
   setUpCircuit,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { DEPTH, LEAVES_PER_TREE } from './tree-shape.ts';
 
 const TREES = 64;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { ChannelCredentials } from '@grpc/grpc-js';
 import { VERSION } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
-import { type CircuitArtifacts, loadCircuit, openDirectoryArtifacts } from '../../src/prover/index.ts';
+import { type CircuitArtifacts, loadCircuit, openDirectoryArtifacts } from '../../src/prover/internal.ts';
 import { type Clock, startWorker, type Worker } from '../../src/worker/index.ts';
 import { notify, serve } from '../harness/child.ts';
 import { ConnectionTurns } from './connection-turns.ts';

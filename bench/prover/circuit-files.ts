@@ -18,7 +18,7 @@ import {
   setUpCircuit,
   type VerificationKey,
   type WireMap,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
 
 /** Maximum number of leaves, and therefore of distinct inputs. */

@@ -4,7 +4,7 @@
  * Each contender runs in a separate child process, so its CPU time and peak memory can be measured in isolation.
  * `compare` runs one contender at a time.
  */
-import type { KernelChoice } from '../../src/prover/index.ts';
+import type { KernelChoice } from '../../src/prover/internal.ts';
 import type { Params } from '../harness/report.ts';
 
 /** What a contender needs to prepare itself. */

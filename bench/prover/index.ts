@@ -3,7 +3,7 @@
  * of one benchmark, and `contender-process.ts` maps the name of a contender to its module.
  */
 import { GpuHost } from '../../src/prover/backends/webgpu/index.ts';
-import { builtInCircuit, KERNEL_CHOICES, merkleCircuitId } from '../../src/prover/index.ts';
+import { builtInCircuit, KERNEL_CHOICES, merkleCircuitId } from '../../src/prover/internal.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { oneOf, usage } from '../harness/flags.ts';
 import { stallWarnings } from '../harness/machine.ts';

@@ -9,7 +9,7 @@ import { createClient } from '../../src/client/node.ts';
 import { VERSION } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { writeCertificate } from '../../src/deploy/certs.ts';
-import { openDirectoryArtifacts } from '../../src/prover/index.ts';
+import { openDirectoryArtifacts } from '../../src/prover/internal.ts';
 import { createProverOn } from '../../src/prover/prover.ts';
 import { ThreadPool } from '../../src/prover/threads/index.ts';
 import { provingMemoryBytes, startWorker } from '../../src/worker/index.ts';

@@ -1,7 +1,7 @@
 /** Replays real proofs on virtual cores. Every call really runs, and every proof passes the prover's own verification. */
 import { readFile } from 'node:fs/promises';
 import type { ThreadCalls } from '../../src/prover/backends/thread-calls.ts';
-import { circuitFromFiles } from '../../src/prover/index.ts';
+import { circuitFromFiles } from '../../src/prover/internal.ts';
 import { createProverOn, type ProverConfig } from '../../src/prover/prover.ts';
 import { createProvingCalls } from '../../src/prover/proving-thread.ts';
 import { handleCall } from '../../src/prover/threads/calls.ts';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { createClient } from '../../src/client/index.ts';
 import { fromBytesBE, packElements, unpackElements } from '../../src/common/index.ts';
-import { TreeHasher } from '../../src/prover/index.ts';
+import { TreeHasher } from '../../src/prover/internal.ts';
 import { withCluster } from '../cluster/launch.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';

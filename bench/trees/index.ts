@@ -19,7 +19,7 @@ import {
   type TreePath,
 } from '../../src/client/index.ts';
 import { ELEMENT_BYTES, SPARSE_DEPTH_DEFAULT, SPARSE_ENTRIES_MAX } from '../../src/common/index.ts';
-import { setUpCircuit } from '../../src/prover/index.ts';
+import { setUpCircuit } from '../../src/prover/internal.ts';
 import { builtInSource, compileCircuit, singlePartySetup } from '../../src/prover/setup/index.ts';
 import { openStore } from '../../src/store/index.ts';
 import type { BenchDatabase, DiskBytes } from '../cluster/database.ts';

@@ -1,6 +1,6 @@
 /** Describes and tests the GPU for the report of `zkraft bench worker`, as `zkraft info --gpu-test` does. */
 import { createRequire } from 'node:module';
-import { checkGpu, surveyGpus } from '../../src/prover/index.ts';
+import { checkGpu, surveyGpus } from '../../src/prover/internal.ts';
 import { failure } from '../harness/benchmark.ts';
 import { versionOf } from '../prover/snarkjs-curve.ts';
 

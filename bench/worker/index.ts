@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { messageOf, ZkraftError } from '../../src/common/index.ts';
 import { type Config, flagOf } from '../../src/config/index.ts';
-import { describeBackends, type WitnessLimits, witnessBytesMax } from '../../src/prover/index.ts';
+import { describeBackends, type WitnessLimits, witnessBytesMax } from '../../src/prover/internal.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { readBudget } from '../../src/worker/index.ts';
 import type { CircuitPaths } from '../circuits/files.ts';

@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { createWorkerProver } from '../../src/launch/worker.ts';
-import { circuitFromFiles, type ProveResult, type Prover, type WitnessLimits } from '../../src/prover/index.ts';
+import { circuitFromFiles, type ProveResult, type Prover, type WitnessLimits } from '../../src/prover/internal.ts';
 import type { CircuitPaths } from '../circuits/files.ts';
 import { failure } from '../harness/benchmark.ts';
 import { notify, serve } from '../harness/child.ts';

@@ -2,11 +2,11 @@
  * Generates the SDK reference from the declarations and doc comments of the package's entry points.
  *
  * TypeDoc does not support TypeScript 7. This script uses the compiler only to resolve names, and quotes each
- * declaration from its source file, without bodies and private members.
+ * declaration from its source file, without bodies, private members and members that are tagged as internal.
  */
 import { join } from 'node:path';
 import { type Node, SyntaxKind } from 'typescript/unstable/ast';
-import { API, type Checker, SymbolFlags, type Symbol as TsSymbol } from 'typescript/unstable/sync';
+import { API, type Checker, SymbolFlags, type Symbol as TsSymbol, type Type } from 'typescript/unstable/sync';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { page, table } from './page.ts';
 
@@ -14,10 +14,6 @@ interface EntryPoint {
   readonly name: string;
   readonly file: string;
   readonly summary: string;
-  /** The functions and classes to document, if not all. The types that they use are added. */
-  readonly only?: readonly string[];
-  /** The object through which the file's functions are exported. */
-  readonly prefix?: string;
 }
 
 const ENTRY_POINTS: readonly EntryPoint[] = [
@@ -41,31 +37,18 @@ const ENTRY_POINTS: readonly EntryPoint[] = [
   {
     name: 'zkraft/prover',
     file: 'src/prover/index.ts',
-    summary:
-      "Proves and builds trees locally, in Node.js. The exports that this page omits serve zkraft's own services, and can change.",
-    only: [
-      ...['createProver', 'circuitFromFiles', 'unpackFile', 'setUpCircuit', 'openDirectoryArtifacts', 'loadCircuit'],
-      ...['proveTransition', 'parsePublicSignals', 'pathToJson', 'hashLeaf'],
-      ...['MerkleTree', 'SparseMerkleTree', 'LeafFile', 'EntryFile'],
-    ],
+    summary: 'Proves and builds trees locally, in Node.js.',
   },
   {
     name: 'zkraft/snarkjs',
-    file: 'src/prover/drop-in/groth16.ts',
+    file: 'src/prover/drop-in/index.ts',
     summary:
-      'A replacement for snarkjs. It implements `groth16` and the ceremony functions of `zKey`, and forwards everything else. Also packed as `@zkraft/snarkjs`.',
-    prefix: 'groth16.',
+      'A replacement for snarkjs. It implements `groth16` and the ceremony functions of `zKey`, and forwards everything else. The default export is an object with the same members. Also packed as `@zkraft/snarkjs`.',
   },
 ];
 
 /** The interfaces whose methods get their own headings, as those of a class do. */
-const SERVICES = /Client$|^Prover$|^ProofVerifier$/;
-
-/** Declarations that are exported or named in public signatures, but that applications neither create nor inspect. */
-const OMITTED = [
-  ...['ErrorRow', 'Reference', 'JobDirectory', 'OpenLeaves', 'OpenEntries', 'GpuHost', 'TreeHasher', 'TreeChange'],
-  ...['Tuning', 'BlobStore', 'LocalBlobStore', 'CircuitRegistry', 'PageReader', 'Pages', 'DiskFile'],
-];
+export const SERVICES = /Client$|^Prover$|^ProofVerifier$/;
 
 const LITERALS_MAX = 16;
 
@@ -118,32 +101,37 @@ class Collector {
 
   addExports(entry: EntryPoint, file: Node): void {
     const exported = this.#checker.getExportsOfModule(this.#checker.getSymbolAtLocation(file) as TsSymbol);
-    const byName = new Map(exported.map((symbol) => [symbol.name, this.#resolve(symbol)]));
-    const values = [...byName].filter(([, { flags }]) => flags & SymbolFlags.Value).map(([name]) => name);
-    const createsFirst = (a: string, b: string): number => Number(/^create/.test(b)) - Number(/^create/.test(a));
-    for (const name of entry.only ?? values.sort(createsFirst)) {
-      const symbol = byName.get(name);
-      if (symbol === undefined) throw new Error(`${entry.file} does not export ${name}`);
-      this.#add(symbol, entry);
+    const rank = ({ name }: TsSymbol): number => Number(!name.startsWith('create'));
+    for (const alias of exported.filter(({ name }) => name !== 'default').sort((a, b) => rank(a) - rank(b))) {
+      const symbol = this.#resolve(alias);
+      // The functions of a namespace, such as `groth16`, each get a heading.
+      const isNamespace = (symbol.flags & SymbolFlags.ValueModule) !== 0;
+      for (const member of isNamespace ? this.#checker.getExportsOfModule(symbol) : [symbol]) {
+        const item = this.#add(member, entry, isNamespace ? `${alias.name}.` : '');
+        if (item === undefined || (member.flags & SymbolFlags.Value && item.signatures[0]?.doc === '')) {
+          throw new Error(`${entry.name} exports ${alias.name}, which needs a declaration with a doc comment`);
+        }
+        item.exporters.push(entry.name);
+      }
     }
-    for (const { id } of byName.values()) this.items.get(id)?.exporters.push(entry.name);
   }
 
   #resolve(symbol: TsSymbol): TsSymbol {
     return symbol.flags & SymbolFlags.Alias ? this.#checker.getAliasedSymbol(symbol) : symbol;
   }
 
-  #add(symbol: TsSymbol, entry: EntryPoint): Item | undefined {
+  #add(symbol: TsSymbol, entry: EntryPoint, prefix = ''): Item | undefined {
     if (this.items.has(symbol.id)) return this.items.get(symbol.id);
-    if (symbol.flags & SymbolFlags.TypeParameter || OMITTED.includes(symbol.name)) return undefined;
+    if (symbol.flags & SymbolFlags.TypeParameter) return undefined;
     if (symbol.declarations.every(({ path }) => path.includes('/node_modules/'))) return undefined;
     const nodes = symbol.declarations.map((handle) => handle.resolve() as Declaration);
     const isValue = (symbol.flags & SymbolFlags.Value) !== 0;
-    const item = this.#item((isValue ? (entry.prefix ?? '') : '') + symbol.name, entry);
+    const item = this.#item((isValue ? prefix : '') + symbol.name, entry);
     this.items.set(symbol.id, item);
     const members = nodes[0]?.members?.filter(isPublic) ?? [];
     const hasMethods = isValue || SERVICES.test(symbol.name);
-    item.isCallable = hasMethods;
+    // The class `Reference` is exported only as a type.
+    item.isCallable = hasMethods && symbol.name !== 'Reference';
     item.signatures = this.#signatures(nodes, entry, hasMethods);
     if (!hasMethods) return item;
     // The methods of a client are spread over several interfaces, but called on one object.
@@ -181,14 +169,28 @@ class Collector {
     return declared.map((node) => this.#signature(node, entry, omitsMembers));
   }
 
+  /** Lists the functions of an object, such as `plonk`. */
+  #functionTable(node: Declaration): Signature {
+    const name = node.name as Node;
+    const functions = this.#checker.getPropertiesOfType(this.#checker.getTypeAtLocation(name) as Type);
+    const lines = functions.map((member) => `  ${member.name}(...)\n`).sort();
+    return { doc: docOf(node), code: `const ${name.getText()}: {\n${lines.join('')}}`, uses: [] };
+  }
+
   #signature(node: Declaration, entry: EntryPoint, omitsMembers: boolean): Signature {
     const { text } = node.getSourceFile();
     const arrow = node.initializer?.equalsGreaterThanToken;
     const omitted = arrow ?? node.body ?? (omitsMembers ? node.members?.[0] : undefined);
     const end = omitted?.getFullStart() ?? node.getEnd();
+    if (node.kind === SyntaxKind.VariableDeclaration && arrow === undefined) return this.#functionTable(node);
     const names: Node[] = [];
+    let quoted = text.slice(node.getStart(), end);
     const visit = (child: Node): void => {
       if (child.getStart() >= end) return;
+      if (MEMBERS.includes(child.kind) && !isPublic(child) && child !== node) {
+        quoted = quoted.replace(child.getFullText(), '');
+        return;
+      }
       if (child.kind === SyntaxKind.Identifier && TYPE_USES.includes(child.parent.kind)) names.push(child);
       child.forEachChild(visit);
     };
@@ -197,8 +199,7 @@ class Collector {
       .getSymbolAtLocation(names)
       .flatMap((used) => (used && this.#add(this.#resolve(used), entry)) ?? []);
     const indent = /[ ]*$/.exec(text.slice(node.getFullStart(), node.getStart()))?.[0] ?? '';
-    const code = text
-      .slice(node.getStart(), end)
+    const code = quoted
       .replace(arrow ? /^(\w+) = (async )?/ : /^export /, arrow ? '$2function $1' : '')
       .replace(/( \{|;)$/, '')
       .replace(/= (keyof typeof \w+|\(typeof \w+\)\[number\])$/, (type) => this.#literals(node) ?? type)
@@ -210,6 +211,7 @@ class Collector {
 
 /** The kinds of node in which an identifier names a type. */
 const TYPE_USES = [SyntaxKind.TypeReference, SyntaxKind.ExpressionWithTypeArguments];
+const MEMBERS = [SyntaxKind.PropertySignature, SyntaxKind.MethodSignature];
 
 const isPublic = (member: Declaration): boolean =>
   member.kind !== SyntaxKind.ClassStaticBlockDeclaration &&
@@ -233,8 +235,8 @@ function render(item: Item, level: string): string[] {
     const others = uses.filter((used) => used !== item).map(({ title }) => link(title));
     return [fenced(code), doc, others.length > 0 ? `See ${others.join(', ')}.` : ''];
   });
-  const [exporter] = item.exporters;
-  const origin = exporter === undefined ? 'Not exported by name.' : `Exported by \`${exporter}\`.`;
+  const exporters = item.exporters.map((name) => `\`${name}\``).join(', ');
+  const origin = exporters === '' ? 'Not exported by name.' : `Exported by ${exporters}.`;
   return [
     `${level} ${item.title}`,
     item.isCallable ? '' : origin,
@@ -264,11 +266,15 @@ export function sdkPage(): string {
     const own = items.filter((item) => item.entry === entry && item.isCallable);
     // Error classes are collected where a signature first names them, but belong at the end.
     own.sort((a, b) => Number(a.title.endsWith('Error')) - Number(b.title.endsWith('Error')));
+    const shared = items.filter(
+      (item) => item.entry !== entry && item.isCallable && item.exporters.includes(entry.name),
+    );
     const index = own.map(({ title, members }) =>
       members.length > 0
         ? `- ${link(title)}: ${members.map((member) => link(member.title)).join(', ')}`
         : `- ${link(title)}`,
     );
+    if (shared.length > 0) index.push(`- Also exported: ${shared.map(({ title }) => link(title)).join(', ')}`);
     return [`## ${entry.name}`, entry.summary, index.join('\n'), ...own.flatMap((item) => render(item, '###'))];
   });
   const types = items.filter((item) => !item.isCallable).sort((a, b) => a.title.localeCompare(b.title, 'en'));

@@ -1,7 +1,7 @@
 /** Request and response schemas of the routes under /api/v1/circuits and /api/v1/registrations. */
 import Type, { type Static } from 'typebox';
 import { DECLARATIONS_MAX } from '../common/index.ts';
-import { CIRCUIT_ID, PUBLIC_SIGNALS_MAX } from '../prover/index.ts';
+import { CIRCUIT_ID, PUBLIC_SIGNALS_MAX } from '../prover/internal.ts';
 import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/index.ts';
 import {
   closed,

@@ -1,7 +1,7 @@
 /** Request and response schemas of the routes under /api/v1/tasks. submissions.ts has the bodies of submissions. */
 import Type, { type Static } from 'typebox';
 import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
-import type { TransitionLink } from '../prover/index.ts';
+import type { TransitionLink } from '../prover/internal.ts';
 import { TASK_STATUSES } from '../store/index.ts';
 import { FAULTS } from '../tasks/index.ts';
 import {

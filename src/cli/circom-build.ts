@@ -88,7 +88,7 @@ export class CircomBuild {
       );
     }
     const { terminal, signal } = this.#context;
-    const { compileCircuit } = await import('../prover/index.ts');
+    const { compileCircuit } = await import('../prover/internal.ts');
     await writeOut(this.#directory, (directory) => mkdir(directory, { recursive: true }).then(() => {}));
     const simplification = ([0, 1] as const).find((level) => args[`O${level}`]) ?? 2;
     terminal.note(`Compiling ${file} with --O${simplification}`);
@@ -134,7 +134,7 @@ export class CircomBuild {
   /** Runs a single-party setup and writes the keys. The proving key is written last. */
   async generateKeys(r1cs: Uint8Array): Promise<void> {
     const { terminal, signal } = this.#context;
-    const { singlePartySetup } = await import('../prover/index.ts');
+    const { singlePartySetup } = await import('../prover/internal.ts');
     terminal.note('Generating development keys');
     const progress = terminal.progress('');
     const { zkey, verificationKey } = await singlePartySetup(r1cs, {

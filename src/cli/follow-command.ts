@@ -138,7 +138,7 @@ async function loadMapping(file: string) {
   if (module.default === undefined) {
     throw usageError(`--mapping ${file} has no default export; write export default { events, map }`, 'mapping');
   }
-  const { createLeafHash } = await import('../prover/index.ts');
+  const { createLeafHash } = await import('../prover/internal.ts');
   return { mapping: module.default, hashLeaf: await createLeafHash() };
 }
 

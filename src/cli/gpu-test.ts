@@ -1,6 +1,6 @@
 /** `zkraft info --gpu-test`: lists this machine's GPUs, and tests the arithmetic of the selected one. */
 import { ZkraftError } from '../common/index.ts';
-import type { GpuSurvey } from '../prover/index.ts';
+import type { GpuSurvey } from '../prover/internal.ts';
 import type { CommandContext } from './run.ts';
 
 /**
@@ -8,7 +8,7 @@ import type { CommandContext } from './run.ts';
  * text. Rejects with `backend_unavailable` if there is no such GPU, and with `self_check_failed` if a result is wrong.
  */
 export async function testGpu(adapter: string, { terminal, signal }: CommandContext) {
-  const { checkGpu, surveyGpus } = await import('../prover/index.ts');
+  const { checkGpu, surveyGpus } = await import('../prover/internal.ts');
   // Print driver warnings, because they can explain a failure to find a GPU.
   const options = { signal, onWarning: (line: string) => terminal.note(line), ...(adapter === '' ? {} : { adapter }) };
   const survey = await surveyGpus(options);

@@ -2,7 +2,7 @@
 import { access, constants, lstat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { type ErrorCode, messageOf, type PackedKind, unpackFile, ZkraftError } from '../common/index.ts';
-import type { CeremonyOptions } from '../prover/index.ts';
+import type { CeremonyOptions } from '../prover/internal.ts';
 import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 import type { Progress } from './terminal.ts';

@@ -102,7 +102,7 @@ export const leafPathOf = (path: string): string =>
 /** Returns the file that the flags select. Opening it prints any warning about the file. */
 export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead): LeafReader {
   async function open(start?: number) {
-    const { LeafFile } = await import('../prover/index.ts');
+    const { LeafFile } = await import('../prover/internal.ts');
     const leaves = await new LeafFile(leafPathOf(argv.leaves ?? ''), {
       name: `--leaves ${argv.leaves}`,
       format: argv.format,

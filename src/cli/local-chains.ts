@@ -3,7 +3,7 @@ import { appendFile, writeFile } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Argv } from 'yargs';
 import { describeJsonError, plural, THREADS_MAX, ZkraftError } from '../common/index.ts';
-import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/index.ts';
+import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/internal.ts';
 import { defineCommand } from './command.ts';
 import { integerFlag } from './gateway-calls.ts';
 import { parseDepth, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
@@ -83,7 +83,7 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
   const sequence = integerFlag(argv, 'sequence');
   const config = proverConfig(argv, terminal);
   const edits = await readEdits(argv);
-  const { createProver, loadCircuit, proveTransition, requireBuiltInCircuit } = await import('../prover/index.ts');
+  const { createProver, loadCircuit, proveTransition, requireBuiltInCircuit } = await import('../prover/internal.ts');
   const artifacts = await localArtifacts(argv);
   const circuits =
     argv.circuits?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuits').circuitId) ??
@@ -121,7 +121,7 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
       ? ((await readJson(argv.state as string, 'state')) as TransitionState)
       : emptyTransitionState(parseDepth(argv.depth, 'depth'));
   const keys = await readKeys(argv);
-  const { builtInCircuit } = await import('../prover/index.ts');
+  const { builtInCircuit } = await import('../prover/internal.ts');
   const lines = Buffer.from(await readBytes(argv.chain, 'chain', CHAIN_BYTES_MAX))
     .toString()
     .trimEnd()
@@ -167,7 +167,7 @@ const describeState = ({ size, sequence, root }: TransitionState): string =>
 
 /** Reads `--append` or `--changes`. `MerkleTree.applyChanges` validates the result. */
 async function readEdits({ append, changes }: LocalChainArgs): Promise<TreeEdit[]> {
-  const { LeafFile } = await import('../prover/index.ts');
+  const { LeafFile } = await import('../prover/internal.ts');
   if (append !== undefined) {
     return [{ type: 'append', leaves: new LeafFile(leafPathOf(append), { name: `--append ${append}` }) }];
   }

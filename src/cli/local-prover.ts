@@ -1,6 +1,6 @@
 /** The prover's configuration and key store for the commands that prove without a network. */
 import { resolve } from 'node:path';
-import type { ArtifactStore, BackendChoice, ProverConfig } from '../prover/index.ts';
+import type { ArtifactStore, BackendChoice, ProverConfig } from '../prover/internal.ts';
 import { parseThreads } from './inputs.ts';
 import { settingsOf } from './options.ts';
 import type { Terminal } from './terminal.ts';
@@ -27,6 +27,6 @@ export const artifactsDir = (argv: object): string => resolve(settingsOf(argv).g
 
 /** Opens the store of keys in the data directory. */
 export async function localArtifacts(argv: object): Promise<ArtifactStore> {
-  const { openDirectoryArtifacts } = await import('../prover/index.ts');
+  const { openDirectoryArtifacts } = await import('../prover/internal.ts');
   return await openDirectoryArtifacts(artifactsDir(argv));
 }

@@ -2,7 +2,7 @@
 import { writeFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import { checkExportedShape, checkRoot, parseElement, type Shape, ZkraftError } from '../common/index.ts';
-import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../prover/index.ts';
+import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../prover/internal.ts';
 import { parseDepth, parseIndex, parseThreads, readKey, writeOut } from './inputs.ts';
 import {
   ENTRY_FLAGS,
@@ -75,7 +75,7 @@ export async function buildTree(
   const shape = shapeOf(argv);
   const threads = parseThreads(argv.threads);
   const resultingRoot = resultingRootOf(argv);
-  const { MerkleTree } = await import('../prover/index.ts');
+  const { MerkleTree } = await import('../prover/internal.ts');
   let fractionRead = 0;
   const onRead = (bytes: number, bytesTotal: number): void => {
     fractionRead = bytes / bytesTotal;
@@ -109,7 +109,7 @@ export async function buildSparseTree(
 ): Promise<SparseMerkleTree> {
   const options = { depth: shapeOf(argv).depth, threads: parseThreads(argv.threads), kernel, signal };
   const resultingRoot = resultingRootOf(argv);
-  const { SparseMerkleTree } = await import('../prover/index.ts');
+  const { SparseMerkleTree } = await import('../prover/internal.ts');
   const progress = terminal.progress('Tree');
   const tree = await SparseMerkleTree.build({
     ...options,
@@ -124,7 +124,7 @@ export async function buildSparseTree(
 /** Builds the tree of `--leaves`, and checks that the built-in Merkle circuits can prove its leaves. */
 export async function provableTree(...args: Parameters<typeof buildTree>): Promise<MerkleTree> {
   const tree = await buildTree(...args);
-  const prover: typeof import('../prover/index.ts') = await import('../prover/index.ts');
+  const prover: typeof import('../prover/internal.ts') = await import('../prover/internal.ts');
   prover.checkProvableShape(tree.shape, 'leaves');
   if (tree.leafCount > 0) return tree;
   const message = `--leaves ${args[0].leaves} must contain at least one leaf`;
@@ -142,7 +142,7 @@ export async function printLocalRoot(argv: OutputArgs, context: CommandContext):
 /** Implements `zkraft trees path` for a file. */
 export async function printLocalPath(argv: OutputArgs & PositionArgs, context: CommandContext): Promise<undefined> {
   const at = await positionOf(argv, context);
-  const { pathToJson, sparsePathToJson } = await import('../prover/index.ts');
+  const { pathToJson, sparsePathToJson } = await import('../prover/internal.ts');
   const found =
     typeof at === 'number'
       ? await buildTree(argv, context).then((tree) => ({ ...summaryOf(tree), ...pathToJson(tree.path(at)) }))

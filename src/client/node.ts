@@ -15,7 +15,7 @@ export {
   proveRows,
   type RowsJobRequest,
 } from './job.ts';
-export { JobDirectory, type JobFailure, type JobPass, type JobResult } from './job-files.ts';
+export type { JobFailure, JobResult } from './job-files.ts';
 export { type RowSource, readItems, readTemplate, rowRef, type Template } from './job-rows.ts';
 export type {
   ContractEvent,

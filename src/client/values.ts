@@ -29,11 +29,12 @@ export type PathField =
 export class Reference {
   readonly #text: string;
 
+  /** @internal */
   constructor(text: string) {
     this.#text = text;
   }
 
-  /** Returns the text of a reference, or undefined for any other value. */
+  /** @internal Returns the text of a reference, or undefined for any other value. */
   static textOf(value: unknown): string | undefined {
     return typeof value === 'object' && value !== null && #text in value ? value.#text : undefined;
   }

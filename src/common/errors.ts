@@ -44,6 +44,7 @@ export class ZkraftError extends Error {
     this.field = options.field;
   }
 
+  /** @internal */
   get row(): ErrorRow {
     return ERROR_TABLE[this.code];
   }
@@ -57,6 +58,7 @@ export class ZkraftError extends Error {
     return { code: this.code, message: this.message, ...(this.field === undefined ? {} : { field: this.field }) };
   }
 
+  /** @internal */
   static fromJSON(json: { code: string; message: string; field?: string }): ZkraftError {
     return new ZkraftError(
       isErrorCode(json.code) ? json.code : 'internal',
@@ -68,6 +70,7 @@ export class ZkraftError extends Error {
   /**
    * Converts any thrown value to a ZkraftError. A failed allocation becomes `out_of_memory`. Any other value without a
    * known code becomes `internal`, with the thrown value as the cause.
+   * @internal
    */
   static from(thrown: unknown): ZkraftError {
     if (thrown instanceof ZkraftError) return thrown;

@@ -7,7 +7,7 @@
  */
 import { FairCache, type VerificationKey, ZkraftError } from '../common/index.ts';
 import type { BlobStore } from '../prover/artifacts/types.ts';
-import { parseVerificationKey } from '../prover/index.ts';
+import { parseVerificationKey } from '../prover/internal.ts';
 import type { ScheduledVersion, SchedulingStore } from '../store/index.ts';
 
 export interface VerifyingCircuit {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { hideFromGit, type Logger, makePrivateDirectory, ZkraftError } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import type { ServiceGroup } from '../launch/lifecycle.ts';
-import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
+import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/internal.ts';
 import { generateMasterKey, migrate, openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { type DatabaseChoice, type LocalDatabase, startLocalDatabase } from './database.ts';
 import { encryptionKeyFile, privatePaths } from './local-network.ts';

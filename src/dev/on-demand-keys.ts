@@ -1,6 +1,6 @@
 /** Generates the keys of transition and sparse tree circuits for `zkraft dev` when a tree first needs them. */
 import type { Logger } from '../common/index.ts';
-import { openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/index.ts';
+import { openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/internal.ts';
 import type { Store } from '../store/index.ts';
 
 export class OnDemandKeys {

@@ -5,7 +5,7 @@
 import type { Static } from 'typebox';
 import type { problem } from '../api/service.ts';
 import { isInvitationName, plural, type ZkraftError } from '../common/index.ts';
-import { merkleCircuitId, sparseCircuitId } from '../prover/index.ts';
+import { merkleCircuitId, sparseCircuitId } from '../prover/internal.ts';
 import type { HealthFacts, ServiceFacts, WorkerStatus } from '../store/index.ts';
 
 export type Problem = Static<typeof problem>;

@@ -2,7 +2,7 @@
 import type { TlsIdentity } from '../common/http/index.ts';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
-import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../prover/index.ts';
+import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../prover/internal.ts';
 import type {
   ApiKeyStore,
   BatchStore,

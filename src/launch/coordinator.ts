@@ -4,7 +4,7 @@ import { checkBindAddress, type Logger, ZkraftError } from '../common/index.ts';
 import { expiriesOf } from '../common/x509/index.ts';
 import type { Config } from '../config/index.ts';
 import { type CoordinatorOptions, checkWorkerToken, startCoordinator, WorkerCa } from '../coordinator/index.ts';
-import type { Prover } from '../prover/index.ts';
+import type { Prover } from '../prover/internal.ts';
 import type { Store } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
 import { configureRaftNode, type RaftNodeLocation } from './raft.ts';

@@ -4,7 +4,7 @@ import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
 import { addressMatcher, checkBind, type GatewayOptions, startGateway } from '../gateway/index.ts';
-import { allowedThreads, TreeHasher } from '../prover/index.ts';
+import { allowedThreads, TreeHasher } from '../prover/internal.ts';
 import type { Store } from '../store/index.ts';
 import { ANONYMOUS_OWNER } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';

@@ -1,6 +1,6 @@
 /** Creates the prover with which a coordinator verifies proofs. */
 import type { Config } from '../config/index.ts';
-import { allowedThreads, createProver, type Prover } from '../prover/index.ts';
+import { allowedThreads, createProver, type Prover } from '../prover/internal.ts';
 
 /** Verification gets a thread for every two CPUs, so that it does not starve Raft and the scheduler. */
 const CPUS_PER_THREAD = 2;

@@ -27,7 +27,7 @@ import {
   type Prover,
   requireDeadlines,
   singlePartySetup,
-} from '../prover/index.ts';
+} from '../prover/internal.ts';
 import {
   checkOptions,
   createStartingHttp,

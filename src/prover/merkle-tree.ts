@@ -6,7 +6,7 @@
  */
 import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../common/index.ts';
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
-import { type LeafChanges, type PlannedLink, type PlanOptions, planTransition } from './circuits/transition/plan.ts';
+import { type LeafChanges, type PlannedLink, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './kernels/index.ts';
 import { hashBlocks, leavesToBoundary, unlessAborted } from './trees/block-hasher.ts';
 import { createBlockHasher, type GpuOptions } from './trees/gpu-block-hasher.ts';
@@ -51,7 +51,10 @@ export interface BuildOptions extends GrowOptions, TreeShapeOptions {
   readonly depth?: number | undefined;
   /** Kernel module for hashing. Default: `auto`. */
   readonly kernel?: KernelChoice | undefined;
-  /** Hasher for the build and all later changes. Overrides `threads` and `kernel`. The caller must close the hasher. */
+  /**
+   * Hasher for the build and all later changes. Overrides `threads` and `kernel`. The caller must close the hasher.
+   * @internal
+   */
   readonly hasher?: TreeHasher | undefined;
 }
 
@@ -62,6 +65,7 @@ export type TreeEdit =
 
 type Hashing = Pick<BuildOptions, 'hasher' | 'kernel' | 'threads'>;
 
+/** A fixed or lean Poseidon Merkle tree of up to 2^24 leaves, which takes about 64 bytes of memory per leaf. */
 export class MerkleTree {
   readonly #hashing: Hashing;
   /** Hasher for the nodes outside complete blocks. */
@@ -77,7 +81,7 @@ export class MerkleTree {
    * Builds a tree, which may be empty.
    *
    * Rejects with `invalid_request`, `invalid_depth`, `invalid_leaf`, `invalid_leaves`, `config_invalid`,
-   * `backend_unavailable`, `cancelled` or an error of `TreeHasher.run`. Reading a `LeafFile` can also cause
+   * `backend_unavailable`, `cancelled`, `prover_crashed` or `prover_timeout`. A `LeafFile` can also cause
    * `file_not_found` or `file_invalid`. Exceptions from the iterator and from callbacks also reject the build.
    */
   static async build(options: BuildOptions): Promise<MerkleTree> {
@@ -204,12 +208,16 @@ export class MerkleTree {
    * Applies changes in order, as one atomic change, and returns the chain of links that `proveTransition` proves.
    *
    * `circuits` lists the IDs of the transition circuits that may be used. `sequence` is the sequence number of the first
-   * link. Specify it if the tree had updates before it was built here. Rejects with the errors of `planTransition`, with
-   * `invalid_request` for a malformed change or sequence number, and with the errors of `build` for bad leaves.
+   * link. Specify it if the tree had updates before it was built here. Rejects if those circuits cannot prove the changes,
+   * with `invalid_request` for a malformed change or sequence number, and with the errors of `build` for bad leaves.
    */
   applyChanges(
     edits: readonly TreeEdit[],
-    options: Pick<PlanOptions, 'circuits' | 'signal'> & { readonly sequence?: number | undefined },
+    options: {
+      readonly circuits: readonly string[];
+      readonly signal?: AbortSignal | undefined;
+      readonly sequence?: number | undefined;
+    },
   ): Promise<PlannedLink[]> {
     return this.#enqueue(async () => {
       const changes: LeafChanges[] = [];

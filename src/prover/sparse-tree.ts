@@ -32,6 +32,7 @@ export interface SparseBuildOptions extends SetOptions {
   readonly depth?: number | undefined;
 }
 
+/** A sparse Merkle tree in memory, which maps up to 2^22 keys to values. */
 export class SparseMerkleTree {
   readonly #hashing: TreeHasherOptions;
   readonly #hasher: TreeHasher;
@@ -77,7 +78,7 @@ export class SparseMerkleTree {
 
   /**
    * Inserts or replaces entries. A repeated entry counts once. Rejects with `invalid_entry` (also for a key with two
-   * values), `key_collision`, `tree_full`, `cancelled`, or an error of the source or of `TreeHasher`.
+   * values), `key_collision`, `tree_full`, `cancelled`, `prover_crashed`, `prover_timeout`, or an error of the source.
    */
   set(source: EntrySource, { signal, onProgress, ...hashing }: SetOptions = {}): Promise<void> {
     return this.#change(async (apply) => {

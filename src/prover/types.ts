@@ -80,7 +80,10 @@ export interface CircuitArtifacts {
   /** Lower-case hex SHA-256 that identifies this set of files and serves as their cache key. */
   readonly digest: string;
   readonly circuitId: string;
-  /** Who registered the circuit. When a prover must evict a key, it takes one of the owner that has most loaded. */
+  /**
+   * Who registered the circuit. When a prover must evict a key, it takes one of the owner that has most loaded.
+   * @internal
+   */
   readonly owner?: string | undefined;
   /** Groth16 proving key over BN254, in snarkjs's .zkey format. */
   readonly zkey: BinaryFile;
@@ -90,6 +93,7 @@ export interface CircuitArtifacts {
   /**
    * Wire map that lets the `wasm` backend use the built-in witness generator. `loadCircuit` sets this field for
    * built-in circuits.
+   * @internal
    */
   readonly wireMap?: WireMap;
 }
@@ -127,7 +131,9 @@ export interface BoundSignal {
   readonly isInput: boolean;
 }
 
-export interface ProveOptions extends WarmOptions, Pick<BatchOptions, 'owner'> {
+export interface ProveOptions extends WarmOptions {
+  /** @internal As in `BatchOptions`. */
+  readonly owner?: string | undefined;
   /**
    * Signals that `Prover.prove` compares with the witness before it proves. It rejects with `public_inputs_changed` for
    * a different input, and otherwise with `public_signals_mismatch` for a different output.
@@ -257,12 +263,15 @@ export type BatchItem =
   | { readonly position: number; readonly error: ZkraftError };
 
 export interface BatchOptions {
-  /** Identifies the party for which the proofs are made. Proofs of different owners never share a GPU call. */
+  /**
+   * Identifies the party for which the proofs are made. Proofs of different owners never share a GPU call.
+   * @internal
+   */
   readonly owner?: string | undefined;
   readonly witnessLimits?: WitnessLimits | undefined;
   /** If this signal is aborted, the batch stops and the iterator throws `prover_aborted`. */
   readonly signal?: AbortSignal;
-  /** Called with an item's position when the prover starts to work on the item, and possibly again later. */
+  /** @internal Called with an item's position when the prover starts to work on the item, and possibly again later. */
   readonly onItemStart?: ((position: number) => void) | undefined;
 }
 
@@ -300,12 +309,17 @@ export interface Prover extends AsyncDisposable {
   /**
    * Number of proofs or batches, from 1 to 512, that keep the prover busy when they are in progress together. With a
    * GPU, it changes with the measured speeds.
+   * @internal
    */
   readonly slots: number;
+  /** @internal */
   readonly usage: ProverUsage;
   /** Human-readable name of the device on which the backend computes, such as a GPU. Undefined for the CPU. */
   readonly device?: string | undefined;
-  /** Digests of the circuits whose keys are loaded, least recently used first. Undefined for the `snarkjs` backend. */
+  /**
+   * Digests of the circuits whose keys are loaded, least recently used first. Undefined for the `snarkjs` backend.
+   * @internal
+   */
   readonly loadedCircuits?: readonly string[] | undefined;
   /**
    * Loads and validates the circuit, and builds its precomputed tables, so that the first proof runs at full speed.
@@ -314,7 +328,7 @@ export interface Prover extends AsyncDisposable {
    * The `webgpu` backend also loads the key on the GPU and measures its speed, with `precompute: false` in the background.
    */
   warm(circuit: CircuitArtifacts, options?: WarmOptions & { readonly precompute?: boolean }): Promise<void>;
-  /** Prepares the idle threads to verify with this key, so that their first verification is not delayed. */
+  /** @internal Prepares the idle threads to verify with this key, so that their first verification is not delayed. */
   warmVerifier(verificationKey: VerificationKey): Promise<void>;
   /**
    * Creates a proof for any circom circuit and verifies the proof before returning. Rejects with `invalid_input` for a
@@ -365,8 +379,8 @@ export interface Prover extends AsyncDisposable {
     options?: VerifyOptions,
   ): Promise<boolean>;
   /**
-   * Returns the invalid items in index order, or an empty array if all are valid. The `wasm` backend verifies up to
-   * `BATCH_SLICE` proofs together, which is faster than calling `verify` for each. Rejects an invalid key as `verify`
+   * Returns the invalid items in index order, or an empty array if all are valid. The `wasm` backend verifies many
+   * proofs together, which is faster than calling `verify` for each. Rejects an invalid key as `verify`
    * does.
    */
   verifyBatch(

@@ -5,7 +5,7 @@ import type { ClientBase } from 'pg';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import { DEFAULT_SETTINGS } from '../config/index.ts';
-import type { ArtifactStore } from '../prover/index.ts';
+import type { ArtifactStore } from '../prover/internal.ts';
 import { ApiKeyStore, storeFirstKey } from './admin/api-keys.ts';
 import { MonitoringStore } from './admin/monitoring.ts';
 import { OwnerStore } from './admin/owners.ts';

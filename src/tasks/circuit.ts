@@ -30,7 +30,7 @@ import {
   signalNameHash,
   type Witness,
   witnessValue,
-} from '../prover/index.ts';
+} from '../prover/internal.ts';
 import type { CircuitInput, ProveOptions } from '../prover/types.ts';
 import type { Fault } from './faults.ts';
 import { type GivenSignal, locateInputs, signalError } from './input-signals.ts';

@@ -1,5 +1,5 @@
 /** The classes of fault that can end a proving attempt, and the record of a task's failed attempts. */
-import type { TemplateLine } from '../prover/index.ts';
+import type { TemplateLine } from '../prover/internal.ts';
 
 export const FAULTS = ['input', 'circuit', 'worker', 'infrastructure'] as const;
 export type Fault = (typeof FAULTS)[number];

@@ -1,7 +1,7 @@
 /** Checks the names and lengths of a task's input signals against the inputs that a circuit's manifest records. */
 import { plural, ZkraftError } from '../common/index.ts';
 import type { CircuitManifest } from '../prover/artifacts/types.ts';
-import { publicInputsOf, signalNameHash } from '../prover/index.ts';
+import { publicInputsOf, signalNameHash } from '../prover/internal.ts';
 import type { InputSignal } from '../prover/types.ts';
 
 /** A signal of a task's input, with the number of its values. */

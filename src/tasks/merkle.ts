@@ -5,7 +5,7 @@
  * leaf level up. The length of the input therefore reveals only the tree depth.
  */
 import { ELEMENT_BYTES, fromBytesBE, packElements, R, unpackElements, ZkraftError } from '../common/index.ts';
-import { merkleCircuitDepth } from '../prover/index.ts';
+import { merkleCircuitDepth } from '../prover/internal.ts';
 import type { MerklePath, PathStatement } from '../prover/types.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
 

@@ -3,7 +3,7 @@
  * encoding of a `circuit` task in which every public signal is bound.
  */
 import { toBytesBE } from '../common/index.ts';
-import { linkPublicSignals, type PlannedLink } from '../prover/index.ts';
+import { linkPublicSignals, type PlannedLink } from '../prover/internal.ts';
 import { type Binding, bindingOperations, boundTask, encodeSignals } from './circuit.ts';
 import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
 

@@ -26,7 +26,7 @@ import {
   parseManifest,
   provingFiles,
   verifyBlob,
-} from '../prover/index.ts';
+} from '../prover/internal.ts';
 import type { CircuitArtifacts } from '../prover/types.ts';
 import type { CircuitName } from './assignment.ts';
 import type { Clock } from './clock.ts';

@@ -6,7 +6,7 @@
  */
 import { type Logger, toHex, untilAborted, ZkraftError } from '../common/index.ts';
 import type { CircuitRef } from '../common/rpc/index.ts';
-import { builtInCircuit, estimateCost, merkleCircuitDepth, witnessBytesMax } from '../prover/index.ts';
+import { builtInCircuit, estimateCost, merkleCircuitDepth, witnessBytesMax } from '../prover/internal.ts';
 import type { Prover } from '../prover/types.ts';
 import type { Circuits } from './circuits.ts';
 import type { Connection } from './connection.ts';

@@ -2,7 +2,7 @@
 
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../common/index.ts';
-import { builtInCircuit } from '../prover/index.ts';
+import { builtInCircuit } from '../prover/internal.ts';
 import type { ProveResult, Prover } from '../prover/types.ts';
 import { kindOf } from '../tasks/index.ts';
 import type { Connection } from './connection.ts';

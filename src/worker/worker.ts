@@ -14,7 +14,7 @@ import {
 } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry, registerMetrics } from '../common/metrics/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
-import { loadCircuit } from '../prover/index.ts';
+import { loadCircuit } from '../prover/internal.ts';
 import { provingMemoryBytes, readBudget } from './budget.ts';
 import { Circuits } from './circuits.ts';
 import { type Clock, sleep, systemClock } from './clock.ts';

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { PACKAGE_ROOT, sha256Hex, toHex } from '../../src/common/index.ts';
 import { openZkey, readContainer, writeContainer } from '../../src/prover/formats/index.ts';
-import { contributeToKey, hermezFileFor, initCeremony, verifyCeremony } from '../../src/prover/index.ts';
+import { contributeToKey, hermezFileFor, initCeremony, verifyCeremony } from '../../src/prover/internal.ts';
 import { describeSetup } from '../../src/prover/validation/key-origin.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { MAIN, start, zkraft } from '../support/cli.ts';

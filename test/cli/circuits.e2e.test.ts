@@ -14,7 +14,7 @@ import { ProofCollector } from '../../src/cli/proof-collector.ts';
 import { Terminal } from '../../src/cli/terminal.ts';
 import { type Client, createClient, exportCircuit, proveRows, readExport, rowRef } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, R, sha256Hex } from '../../src/common/index.ts';
-import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prover/index.ts';
+import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prover/internal.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
 import { circom1Circuit } from '../support/circom1.ts';

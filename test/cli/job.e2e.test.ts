@@ -13,7 +13,7 @@ import {
   type Template,
   toCalldata,
 } from '../../src/client/node.ts';
-import { singlePartySetup } from '../../src/prover/index.ts';
+import { singlePartySetup } from '../../src/prover/internal.ts';
 import { type DevProcess, startDev, zkraft, zkraftThroughProxy } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { scaled } from '../support/scale.ts';

@@ -4,7 +4,7 @@ import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSyn
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { brotliCompressSync, gzipSync } from 'node:zlib';
-import { type ProofClaim, type VerificationKey, verifyGroth16Reference } from '../../src/prover/index.ts';
+import { type ProofClaim, type VerificationKey, verifyGroth16Reference } from '../../src/prover/internal.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';

@@ -6,7 +6,7 @@ import { it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { createClient } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, sha256Hex, toHex } from '../../src/common/index.ts';
-import { contributeToKey, foldKey, initCeremony, parseZkey } from '../../src/prover/index.ts';
+import { contributeToKey, foldKey, initCeremony, parseZkey } from '../../src/prover/internal.ts';
 import { startDev, zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, merkleSource, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';

@@ -5,7 +5,7 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { pathFromJson, treeShape } from '../../src/prover/index.ts';
+import { pathFromJson, treeShape } from '../../src/prover/internal.ts';
 import { zkraft } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE } from '../support/scale.ts';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import { type Client, createClient, type TaskError } from '../../src/client/node.ts';
 import { WITNESS_WIRES_MAX } from '../../src/common/index.ts';
-import { contributeToKey, initCeremony } from '../../src/prover/index.ts';
+import { contributeToKey, initCeremony } from '../../src/prover/internal.ts';
 import { until } from '../scenarios/probes.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';

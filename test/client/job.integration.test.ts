@@ -13,9 +13,9 @@ import {
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
+import { JobDirectory } from '../../src/client/job-files.ts';
 import {
   createClient,
-  JobDirectory,
   type JobOptions,
   proveItems,
   proveRows,

@@ -8,7 +8,7 @@ import { after, afterEach, test } from 'node:test';
 import { brotliCompressSync, constants, gzipSync } from 'node:zlib';
 import { checkFormat, PACKAGE_ROOT, type PackedKind, unpackFile } from '../../src/common/index.ts';
 import { readContainer, writeContainer, ZKEY_FORMAT } from '../../src/prover/formats/index.ts';
-import { circuitFromFiles, contributeToKey } from '../../src/prover/index.ts';
+import { circuitFromFiles, contributeToKey } from '../../src/prover/internal.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { writeChunks } from '../support/packed-keys.ts';

@@ -7,7 +7,7 @@
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { ZkraftError } from '../../src/common/index.ts';
-import { type ArtifactStore, estimateCost } from '../../src/prover/index.ts';
+import { type ArtifactStore, estimateCost } from '../../src/prover/internal.ts';
 import type {
   CancelRequest,
   ClusterRow,

@@ -13,7 +13,7 @@ import {
   createProver,
   type Prover,
   proofToBytes,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import type { ScheduledVersion } from '../../src/store/index.ts';
 import type { MerklePayload } from '../../src/tasks/index.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';

@@ -8,7 +8,7 @@ import type { RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
 import { RESULT_BYTES_MAX } from '../../src/coordinator/scheduler/index.ts';
 import { describeClaim, evaluateClaim } from '../../src/coordinator/service/faults.ts';
 import { EXCUSED_ATTEMPTS_MAX } from '../../src/coordinator/state/index.ts';
-import type { CircuitCost } from '../../src/prover/index.ts';
+import type { CircuitCost } from '../../src/prover/internal.ts';
 import type { ScheduledVersion } from '../../src/store/index.ts';
 import type { Fault } from '../../src/tasks/index.ts';
 import type { FakeRow } from './fake-store.ts';

@@ -19,7 +19,7 @@ import {
   publishCircuit,
   TreeHasher,
   type VerificationKey,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { grpcTransport, openRaftNode, type RaftNode } from '../../src/raft/index.ts';
 import { openStore } from '../../src/store/index.ts';
 import { startWorker } from '../../src/worker/index.ts';

@@ -9,7 +9,7 @@ import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
 import { VerificationQueue } from '../../src/coordinator/service/verification-queue.ts';
-import { BATCH_SLICE, type BadProof, type ProofClaim, type VerificationKey } from '../../src/prover/index.ts';
+import { BATCH_SLICE, type BadProof, type ProofClaim, type VerificationKey } from '../../src/prover/internal.ts';
 
 const WAIT_MS = 30;
 /**

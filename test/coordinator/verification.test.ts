@@ -6,7 +6,7 @@ import { createMetrics } from '../../src/coordinator/metrics.ts';
 import { ProofValidator } from '../../src/coordinator/service/verification.ts';
 import type { TaskSpec } from '../../src/coordinator/state/index.ts';
 import { G1, G2, g1ToJson, g2ToJson } from '../../src/prover/bn254/index.ts';
-import { createProver, type Groth16Proof, type Prover, proofToBytes } from '../../src/prover/index.ts';
+import { createProver, type Groth16Proof, type Prover, proofToBytes } from '../../src/prover/internal.ts';
 import { finite } from '../support/mutated-proofs.ts';
 import { twistPointOutsideG2 } from '../support/twist-point.ts';
 

@@ -11,7 +11,7 @@ import { parseJoinToken, sha256Hex } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { launchGateway } from '../../src/launch/gateway.ts';
-import { type CircuitManifest, encodeManifest, openDirectoryArtifacts } from '../../src/prover/index.ts';
+import { type CircuitManifest, encodeManifest, openDirectoryArtifacts } from '../../src/prover/internal.ts';
 import {
   DEFAULT_SCOPES,
   newApiKey,

@@ -13,7 +13,7 @@ import {
   type Submission,
   type SubmissionsQuery,
 } from '../../src/client/index.ts';
-import { publishCircuit } from '../../src/prover/index.ts';
+import { publishCircuit } from '../../src/prover/internal.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
 import { openTestStore } from '../store/support.ts';

@@ -5,7 +5,7 @@ import { after, before, beforeEach, describe, test } from 'node:test';
 import { type Client, createClient, ref } from '../../src/client/index.ts';
 import { R, sha256Hex, toHex } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
-import { signalNameHash, type TreeShape } from '../../src/prover/index.ts';
+import { signalNameHash, type TreeShape } from '../../src/prover/internal.ts';
 import type { CircuitInput } from '../../src/prover/types.ts';
 import { DataKey } from '../../src/store/encryption.ts';
 import { type CircuitVersion, newApiKey, readyFromStart, type Scope, type Store } from '../../src/store/index.ts';

@@ -19,7 +19,7 @@ import {
   estimateCost,
   openDirectoryArtifacts,
   validateCircuit,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
 import { HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';

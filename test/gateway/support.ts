@@ -8,7 +8,7 @@ import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type Gateway, type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
 import type { CircuitManifest } from '../../src/prover/artifacts/types.ts';
-import { estimateCost, TreeHasher } from '../../src/prover/index.ts';
+import { estimateCost, TreeHasher } from '../../src/prover/internal.ts';
 import type { MerklePath } from '../../src/prover/types.ts';
 import type {
   CircuitStore,

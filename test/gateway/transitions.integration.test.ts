@@ -15,7 +15,7 @@ import { type Batch, type BatchResult, type Client, createClient, type NewTree }
 import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { encodeManifest } from '../../src/prover/artifacts/index.ts';
-import { builtInCircuit, linkPublicSignals } from '../../src/prover/index.ts';
+import { builtInCircuit, linkPublicSignals } from '../../src/prover/internal.ts';
 import { Database, type Run } from '../../src/store/database.ts';
 import type { Store } from '../../src/store/index.ts';
 import { kindOf } from '../../src/tasks/index.ts';

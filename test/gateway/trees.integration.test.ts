@@ -8,7 +8,7 @@ import { after, before, beforeEach, describe, type TestContext, test } from 'nod
 import { Client } from 'pg';
 import { R } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
-import { TreeHasher, type TreeShape, zeroValueOf } from '../../src/prover/index.ts';
+import { TreeHasher, type TreeShape, zeroValueOf } from '../../src/prover/internal.ts';
 import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { fc } from '../support/fast-check.ts';

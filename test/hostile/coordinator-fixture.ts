@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { toBytesBE } from '../../src/common/index.ts';
 import type { Lease, RemoteError } from '../../src/common/rpc/index.ts';
-import { createProver, MerkleTree, proofToBytes } from '../../src/prover/index.ts';
+import { createProver, MerkleTree, proofToBytes } from '../../src/prover/internal.ts';
 import { openStore, type Store, type SubmittedTask, type TaskRow } from '../../src/store/index.ts';
 import { merkleTask } from '../../src/tasks/index.ts';
 import { FakeWorker } from '../coordinator/fake-worker.ts';

@@ -26,7 +26,7 @@ import {
   proofToBytes,
   TreeHasher,
   validateCircuit,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { openStore, type Store } from '../../src/store/index.ts';
 import { startWorker } from '../../src/worker/index.ts';
 import { FakeWorker } from '../coordinator/fake-worker.ts';

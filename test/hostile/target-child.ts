@@ -7,7 +7,7 @@ import { serve } from '../../bench/harness/child.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type CoordinatorOptions, startCoordinator } from '../../src/coordinator/index.ts';
 import { type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
-import { createProver, openDirectoryArtifacts, publishCircuit, TreeHasher } from '../../src/prover/index.ts';
+import { createProver, openDirectoryArtifacts, publishCircuit, TreeHasher } from '../../src/prover/internal.ts';
 import { openStore } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { diskLog } from '../support/single-node-log.ts';

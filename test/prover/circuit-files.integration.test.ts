@@ -6,7 +6,7 @@ import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 import { viewOf, writeInteger } from '../../src/prover/formats/index.ts';
-import { circuitFromFiles, createProver, type FileSource, type ProveResult } from '../../src/prover/index.ts';
+import { circuitFromFiles, createProver, type FileSource, type ProveResult } from '../../src/prover/internal.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { BLS12_381_R, closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';

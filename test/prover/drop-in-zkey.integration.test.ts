@@ -5,7 +5,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { zKey } from '../../src/prover/drop-in/index.ts';
-import { foldKey } from '../../src/prover/index.ts';
+import { foldKey } from '../../src/prover/internal.ts';
 import { chainCircuit, writeR1cs } from '../support/chain-circuit.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';
 import { BLS12_381_R, closeSnarkjs, inMemory, loadSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';

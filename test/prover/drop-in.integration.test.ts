@@ -7,7 +7,7 @@ import { after, it } from 'node:test';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { cachedCircuit } from '../../src/prover/drop-in/circuit-cache.ts';
 import dropIn, { groth16, type ZKArtifact } from '../../src/prover/drop-in/index.ts';
-import { singlePartySetup, type VerificationKey } from '../../src/prover/index.ts';
+import { singlePartySetup, type VerificationKey } from '../../src/prover/internal.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../../src/prover/types.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { builtInCircuit } from '../../bench/circuits/fixtures.ts';
-import { validateCircuit } from '../../src/prover/index.ts';
+import { validateCircuit } from '../../src/prover/internal.ts';
 import { zkraft } from '../support/cli.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { R } from '../../src/common/index.ts';
-import { LeafFile, type LeafFileOptions, MerkleTree, TREE_LEAVES_MAX, treeShape } from '../../src/prover/index.ts';
+import { LeafFile, type LeafFileOptions, MerkleTree, TREE_LEAVES_MAX, treeShape } from '../../src/prover/internal.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { SeededRandom } from '../support/seeded-random.ts';

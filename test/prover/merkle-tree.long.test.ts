@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MerkleTree, TreeHasher, treeShape } from '../../src/prover/index.ts';
+import { MerkleTree, TreeHasher, treeShape } from '../../src/prover/internal.ts';
 import { createFakeGpuHost } from './backends/webgpu/fake-gpu-host.ts';
 import { checkHistory } from './trees/tree-history.ts';
 

@@ -13,7 +13,7 @@ import {
   type Prover,
   type ProveStage,
   verifyGroth16Reference,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import {

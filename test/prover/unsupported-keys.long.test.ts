@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { R } from '../../src/common/index.ts';
-import { circuitFromFiles, parseVerificationKey } from '../../src/prover/index.ts';
+import { circuitFromFiles, parseVerificationKey } from '../../src/prover/internal.ts';
 import { type Row, writeR1cs } from '../support/chain-circuit.ts';
 import { zkraft } from '../support/cli.ts';
 import { isCodedError } from '../support/coded-errors.ts';

@@ -32,7 +32,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
 const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
   'src/prover/': [
     ['drop-in'],
-    ['index.ts', 'verifier'],
+    ['index.ts', 'internal.ts', 'verifier'],
     ['validation'],
     ['prover.ts', 'setup'],
     ['proving-thread.ts', 'merkle-tree.ts', 'sparse-tree.ts', 'artifacts'],
@@ -60,6 +60,7 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
 /** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
 const ENTRY_POINTS = new Set([
   'src/client/node.ts',
+  'src/client/job-files.ts',
   'src/common/logging/index.ts',
   'src/common/rpc/index.ts',
   'src/common/http/index.ts',
@@ -78,8 +79,11 @@ const ENTRY_POINTS = new Set([
 
 /** Returns the subsystem of a path: `prover` for `src/prover/x.ts`, `bench` for `bench/x.ts`. */
 const subsystemOf = (path: string): string => path.split('/')[path.startsWith('src/') ? 1 : 0] ?? '';
-const entryPointOf = (path: string): string =>
-  path.startsWith('src/') ? `src/${subsystemOf(path)}/index.ts` : 'bench/index.ts';
+function entryPointOf(path: string): string {
+  // The prover's index.ts is for applications.
+  if (path.startsWith('src/prover/')) return 'src/prover/internal.ts';
+  return path.startsWith('src/') ? `src/${subsystemOf(path)}/index.ts` : 'bench/index.ts';
+}
 const isShipped = (path: string | undefined): path is string => path !== undefined && /^(src|bench)\//.test(path);
 const files = sourceFiles();
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Problem } from '../../src/client/index.ts';
 import { createCa, issueCertificate } from '../../src/common/x509/index.ts';
-import { merkleCircuitId } from '../../src/prover/index.ts';
+import { merkleCircuitId } from '../../src/prover/internal.ts';
 import { openStore } from '../../src/store/index.ts';
 import { startService, zkraft } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';

@@ -17,7 +17,7 @@ import { sha256Hex, toBytesBE, type ZkraftError } from '../../src/common/index.t
 import { type AssignmentItem, channelSockets, type Lease } from '../../src/common/rpc/index.ts';
 import { ensureCertificates } from '../../src/dev/cluster/certificates.ts';
 import { certificatesDir } from '../../src/dev/cluster/plan.ts';
-import { compileCircuit, singlePartySetup } from '../../src/prover/index.ts';
+import { compileCircuit, singlePartySetup } from '../../src/prover/internal.ts';
 import { TASK_KINDS, type TaskPayload } from '../../src/tasks/index.ts';
 import { FakeWorker, leasesOf } from '../coordinator/fake-worker.ts';
 import { BAD_PROOFS } from '../hostile/bad-proofs.ts';

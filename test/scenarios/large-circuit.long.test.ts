@@ -13,7 +13,7 @@ import { denseSource, element } from '../../bench/circuits/fixtures.ts';
 import { childrenOf, usageOf } from '../../bench/cluster/usage.ts';
 import { createClient } from '../../src/client/index.ts';
 import { openFile, openZkey } from '../../src/prover/formats/index.ts';
-import { compileCircuit } from '../../src/prover/index.ts';
+import { compileCircuit } from '../../src/prover/internal.ts';
 import { BENCH_CACHE } from '../support/bench-circuits.ts';
 import { start, startDev } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';

@@ -10,7 +10,7 @@ import { pino } from 'pino';
 import { createClient } from '../../src/client/index.ts';
 import { startCoordinator } from '../../src/coordinator/index.ts';
 import type { Gateway } from '../../src/gateway/index.ts';
-import { publishCircuit } from '../../src/prover/index.ts';
+import { publishCircuit } from '../../src/prover/internal.ts';
 import { newApiKey, openStore, SCOPES, type SchedulingStore, type Store } from '../../src/store/index.ts';
 import { TASK_STATUSES } from '../../src/store/tasks/rows.ts';
 import { FakeWorker } from '../coordinator/fake-worker.ts';

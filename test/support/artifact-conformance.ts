@@ -3,7 +3,12 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { describe, test } from 'node:test';
 import { sha256Hex } from '../../src/common/index.ts';
-import { type ArtifactStore, type CircuitManifest, encodeManifest, type ManifestFile } from '../../src/prover/index.ts';
+import {
+  type ArtifactStore,
+  type CircuitManifest,
+  encodeManifest,
+  type ManifestFile,
+} from '../../src/prover/internal.ts';
 
 const CHUNK_BYTES = 256 * 1024;
 

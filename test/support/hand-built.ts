@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { wireNamesOf } from '../../src/prover/circuits/wire-names.ts';
 import { parseR1cs, visitTerms, type Witness, witnessValue } from '../../src/prover/formats/index.ts';
-import { builtInSource, requireBuiltInCircuit } from '../../src/prover/index.ts';
+import { builtInSource, requireBuiltInCircuit } from '../../src/prover/internal.ts';
 import { cachedCompile } from './compiled-circuits.ts';
 
 /** Values by signal name, without `main.`. */

@@ -1,6 +1,6 @@
 /** Merkle circuits with cached keys, and a naive tree over circomlibjs's Poseidon as a test oracle. */
 import { rm } from 'node:fs/promises';
-import { type ArtifactStore, type CircuitArtifacts, loadCircuit, merkleCircuitId } from '../../src/prover/index.ts';
+import { type ArtifactStore, type CircuitArtifacts, loadCircuit, merkleCircuitId } from '../../src/prover/internal.ts';
 import { cachedFixture } from './fixture-cache.ts';
 import { putMerkleKeys } from './shared-keys.ts';
 import { temporaryDirectory } from './temporary-directory.ts';

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { IMT } from '@zk-kit/imt';
 import { LeanIMT } from '@zk-kit/lean-imt';
 import { MerkleTree as FixedMerkleTree } from 'fixed-merkle-tree';
-import type { LeafUpdate, TreePath, TreeShape } from '../../src/prover/index.ts';
+import type { LeafUpdate, TreePath, TreeShape } from '../../src/prover/internal.ts';
 import { oraclePoseidon } from './merkle-circuits.ts';
 
 type Hash = (left: bigint, right: bigint) => bigint;

@@ -7,7 +7,7 @@ import {
   type PinnedCircuit,
   publishCircuit,
   setUpCircuit,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { fixtureDirectory } from './fixture-cache.ts';
 
 /** Fills the artifact directory `dir` as `zkraft setup` would for these depths. */

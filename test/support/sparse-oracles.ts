@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { InMemoryDB, Merkletree } from '@iden3/js-merkletree';
-import type { EntryChanges, SparseEntry, SparsePath } from '../../src/prover/index.ts';
+import type { EntryChanges, SparseEntry, SparsePath } from '../../src/prover/internal.ts';
 
 /** A proof of js-merkletree marks its non-empty siblings in 30 bytes, and loses the deeper ones. */
 const IDEN3_PROOF_LEVELS = 240;

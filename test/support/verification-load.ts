@@ -9,7 +9,7 @@ import { createMetrics } from '../../src/coordinator/metrics.ts';
 import { ProofValidator } from '../../src/coordinator/service/verification.ts';
 import type { TaskSpec } from '../../src/coordinator/state/index.ts';
 import { Fr } from '../../src/prover/bn254/index.ts';
-import { createProver, type Prover, proofToBytes } from '../../src/prover/index.ts';
+import { createProver, type Prover, proofToBytes } from '../../src/prover/internal.ts';
 import { measureLoopDelay } from './loop-delay.ts';
 import { SeededRandom } from './seeded-random.ts';
 import { simulatedKey } from './simulated-proofs.ts';

@@ -11,7 +11,7 @@ import type {
   PinnedCircuit,
 } from '../../src/prover/artifacts/types.ts';
 import { proveSequentially } from '../../src/prover/backends/backend.ts';
-import { collectChunks, encodeManifest, MERKLE_PUBLIC_SIGNALS } from '../../src/prover/index.ts';
+import { collectChunks, encodeManifest, MERKLE_PUBLIC_SIGNALS } from '../../src/prover/internal.ts';
 import type { PathStatement, ProveOptions, ProveResult, Prover } from '../../src/prover/types.ts';
 import { merkleTask } from '../../src/tasks/index.ts';
 import { startWorker, type Worker, type WorkerOptions } from '../../src/worker/index.ts';

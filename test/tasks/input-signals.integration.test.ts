@@ -9,7 +9,7 @@ import {
   parseManifest,
   parseR1cs,
   signalNameHash,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import type { CircuitInput, InputSignal } from '../../src/prover/types.ts';
 import { deriveBinding, type SignalNames } from '../../src/prover/validation/binding.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';

@@ -17,7 +17,7 @@ import {
   loadCircuit,
   openDirectoryArtifacts,
   parseManifest,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { Circuits } from '../../src/worker/circuits.ts';
 import { systemClock } from '../../src/worker/clock.ts';
 import { BENIGN_INPUT, hostileCircuit, PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';

@@ -12,7 +12,7 @@ import {
   MerkleTree,
   openDirectoryArtifacts,
   proofFromBytes,
-} from '../../src/prover/index.ts';
+} from '../../src/prover/internal.ts';
 import { circuitTask, encodeSignals } from '../../src/tasks/index.ts';
 import { systemClock } from '../../src/worker/clock.ts';
 import { startWorker } from '../../src/worker/index.ts';

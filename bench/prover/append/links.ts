@@ -1,6 +1,6 @@
 /** The links that both sides of `bench append` prove. */
 import { R, sha256Hex } from '../../../src/common/index.ts';
-import { MerkleTree, type PlannedLink } from '../../../src/prover/index.ts';
+import { MerkleTree, type PlannedLink } from '../../../src/prover/internal.ts';
 import type { ContenderSpec } from '../contender.ts';
 
 let plans = 0;

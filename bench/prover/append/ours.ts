@@ -1,6 +1,6 @@
 /** The zkraft side of `bench append`. One operation is one appended leaf. */
 import { ZkraftError } from '../../../src/common/index.ts';
-import { createProver, proveTransition } from '../../../src/prover/index.ts';
+import { createProver, proveTransition } from '../../../src/prover/internal.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { describeOurs } from '../ours.ts';

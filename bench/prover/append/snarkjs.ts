@@ -1,5 +1,5 @@
 /** The baseline of `bench append`. Each sample is the proof of one link. */
-import type { PlannedLink } from '../../../src/prover/index.ts';
+import type { PlannedLink } from '../../../src/prover/internal.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { makeSnarkjs } from '../prove/snarkjs.ts';
 import { planAppends } from './links.ts';

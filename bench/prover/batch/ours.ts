@@ -1,6 +1,6 @@
 /** The zkraft side of the batch benchmark. Each timed sample proves one whole batch. */
 import { ZkraftError } from '../../../src/common/index.ts';
-import { createProver } from '../../../src/prover/index.ts';
+import { createProver } from '../../../src/prover/internal.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { describeOurs } from '../ours.ts';

@@ -1,5 +1,5 @@
 /** The baseline of the batch benchmarks. snarkjs has no batch mode, so each sample is a single proof. */
-import { type CircuitInput, MerkleTree } from '../../../src/prover/index.ts';
+import { type CircuitInput, MerkleTree } from '../../../src/prover/internal.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { makeSnarkjs } from '../prove/snarkjs.ts';
 import { batchOf, externalHashOf, neighbours } from './leaves.ts';

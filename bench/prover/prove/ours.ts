@@ -1,5 +1,5 @@
 /** The zkraft side of `bench prove`, with the backend that `auto` selects. */
-import { createProver } from '../../../src/prover/index.ts';
+import { createProver } from '../../../src/prover/internal.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { describeOurs } from '../ours.ts';

@@ -1,7 +1,7 @@
 /** The baseline of `bench prove`: snarkjs, using its own thread pool. The circuit files are preloaded into memory. */
 import { ZkraftError } from '../../../src/common/index.ts';
 import { readRange } from '../../../src/prover/formats/index.ts';
-import type { CircuitInput } from '../../../src/prover/index.ts';
+import type { CircuitInput } from '../../../src/prover/internal.ts';
 import { readCircuitFiles } from '../circuit-files.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { loadSnarkjs } from '../snarkjs-curve.ts';

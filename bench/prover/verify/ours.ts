@@ -1,6 +1,6 @@
 /** The zkraft side of `bench verify`, which calls the public `Prover.verify` and `Prover.verifyBatch`. */
 import { ZkraftError } from '../../../src/common/index.ts';
-import { createProver, type ProofClaim } from '../../../src/prover/index.ts';
+import { createProver, type ProofClaim } from '../../../src/prover/internal.ts';
 import { readProofs } from '../circuit-files.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { describeOurs } from '../ours.ts';

@@ -3,7 +3,7 @@
  * timed. With `--threads 1`, snarkjs starts no worker threads, which can make verification faster.
  */
 import { ZkraftError } from '../../../src/common/index.ts';
-import type { ProofClaim } from '../../../src/prover/index.ts';
+import type { ProofClaim } from '../../../src/prover/internal.ts';
 import { readProofs } from '../circuit-files.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { loadSnarkjs } from '../snarkjs-curve.ts';

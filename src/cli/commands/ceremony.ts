@@ -11,7 +11,7 @@ import {
   UNRECOGNIZED_PTAU,
   ZkraftError,
 } from '../../common/index.ts';
-import type { CeremonyOptions, Contribution, ContributionResult, Transcript } from '../../prover/index.ts';
+import type { CeremonyOptions, Contribution, ContributionResult, Transcript } from '../../prover/internal.ts';
 import { warnOfPtau } from '../circom-build.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseThreads } from '../inputs.ts';
@@ -20,7 +20,7 @@ import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from 
 import type { CommandContext } from '../run.ts';
 import type { Progress } from '../terminal.ts';
 
-const loadProver = () => import('../../prover/index.ts');
+const loadProver = () => import('../../prover/internal.ts');
 
 const COMMON_OPTIONS = { threads: THREADS_OPTION, json: JSON_OPTION } as const;
 const OUT_OPTION = requiredOption('New .zkey file; it must not exist');

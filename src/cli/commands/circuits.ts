@@ -163,7 +163,7 @@ async function addSource(
       .getCircuit(id, version, { signal })
       .catch((error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)));
   // Report an unusable ID or an unreachable gateway before the slow steps.
-  const { checkCircuitId, parseR1cs, reservingFamily } = await import('../../prover/index.ts');
+  const { checkCircuitId, parseR1cs, reservingFamily } = await import('../../prover/internal.ts');
   checkCircuitId(id);
   if (reservingFamily(id) !== undefined) {
     throw new ZkraftError(

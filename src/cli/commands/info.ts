@@ -18,7 +18,7 @@ export const info = defineCommand(
       .example('$0 info --json', 'Collect details for a bug report')
       .example('$0 info --gpu-test --zkp-gpu-adapter nvidia', 'Check a GPU after a driver update'),
   async (argv, context) => {
-    const { describeBackends } = await import('../../prover/index.ts');
+    const { describeBackends } = await import('../../prover/internal.ts');
     const { describePostgresBinaries } = await import('../../dev/postgres/index.ts');
     const config = settingsOf(argv);
     const dataDir = resolve(config.get('data.dir'));

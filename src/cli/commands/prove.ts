@@ -28,7 +28,7 @@ import type {
   Prover,
   ProveTimings,
   SparsePath,
-} from '../../prover/index.ts';
+} from '../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../command.ts';
 import { parseIndex, parseRanges, type Range, readJson, readKey, writeJson, writeOut } from '../inputs.ts';
 import { RESTART_OPTION, reportJob } from '../job-report.ts';
@@ -126,7 +126,7 @@ export const prove = defineCommand(
     if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
     const hasInput = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
     const timeoutMs = timeoutOf(argv);
-    const { createProver } = await import('../../prover/index.ts');
+    const { createProver } = await import('../../prover/internal.ts');
     // Create the prover first, so that its threads start while the main thread opens the circuit.
     await using prover = await createProver(proverConfig(argv, context.terminal));
     const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
@@ -192,7 +192,7 @@ interface PreparedProof {
 }
 
 async function merkleProof(argv: Args, context: CommandContext): Promise<PreparedProof> {
-  const { checkProvableLeaf, merkleCircuitId, sparseCircuitId, sparseInput } = await import('../../prover/index.ts');
+  const { checkProvableLeaf, merkleCircuitId, sparseCircuitId, sparseInput } = await import('../../prover/internal.ts');
   const externalHash = externalHashOf(argv);
   // Validate the input before the slow key generation.
   const path = await pathOf(argv, context);
@@ -211,7 +211,7 @@ const externalHashOf = (argv: Args): bigint =>
 /** Reads the Merkle path from the `--path` file, or computes it from the `--leaves` or `--entries` file. */
 async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath | SparsePath> {
   if (argv.path !== undefined) {
-    const { pathFromJson, sparsePathFromJson } = await import('../../prover/index.ts');
+    const { pathFromJson, sparsePathFromJson } = await import('../../prover/internal.ts');
     const json = await readJson(argv.path, 'path');
     return sparsePathFromJson(json) ?? pathFromJson(json);
   }
@@ -234,7 +234,7 @@ async function loadBuiltIn(
   circuitId: string,
   { terminal, signal }: CommandContext,
 ): Promise<CircuitArtifacts & PinnedCircuit> {
-  const { loadCircuit, setUpCircuit } = await import('../../prover/index.ts');
+  const { loadCircuit, setUpCircuit } = await import('../../prover/internal.ts');
   const artifacts = await localArtifacts(argv);
   const progress = terminal.progress(`Keys for ${circuitId}`);
   const onProgress = (stage: string, fraction: number) => progress.update(fraction, stage);
@@ -246,7 +246,7 @@ async function loadBuiltIn(
 async function circuitProof(argv: Args, context: CommandContext): Promise<PreparedProof> {
   const { circuit: circuitId, wtns } = argv;
   if (circuitId !== undefined) {
-    const { requireBuiltInCircuit } = await import('../../prover/index.ts');
+    const { requireBuiltInCircuit } = await import('../../prover/internal.ts');
     // Validate the arguments before the slow key generation.
     requireBuiltInCircuit(circuitId, 'circuit');
     const input = await readInput(argv.input as string);
@@ -257,7 +257,7 @@ async function circuitProof(argv: Args, context: CommandContext): Promise<Prepar
   if (wtns !== undefined) return { circuit, start: (prover, options) => prover.proveWitness(circuit, wtns, options) };
   const input = await readInput(argv.input as string);
   if (argv.debug) {
-    const { readCircuitLog } = await import('../../prover/index.ts');
+    const { readCircuitLog } = await import('../../prover/internal.ts');
     await readCircuitLog(circuit.wasm as Uint8Array, input, {
       onLine: (line) => process.stderr.write(`${line}\n`),
       signal: context.signal,
@@ -275,7 +275,7 @@ async function openCustomCircuit(argv: Args, context: CommandContext): Promise<C
     throw usageError(message, flag);
   }
   if (allowInsecureKey) context.terminal.warn(INSECURE_KEY_WARNING);
-  const { circuitFromFiles } = await import('../../prover/index.ts');
+  const { circuitFromFiles } = await import('../../prover/internal.ts');
   return await circuitFromFiles({
     wasm: wasm && (await plainPath(wasm, 'wasm', context)),
     zkey: await plainPath(zkey as string, 'zkey', context),
@@ -284,7 +284,7 @@ async function openCustomCircuit(argv: Args, context: CommandContext): Promise<C
 }
 
 async function readInput(file: string): Promise<CircuitInput> {
-  const { merkleInput, pathFromJson, sparseInput, sparsePathFromJson } = await import('../../prover/index.ts');
+  const { merkleInput, pathFromJson, sparseInput, sparsePathFromJson } = await import('../../prover/internal.ts');
   const input = await readJson(file, 'input');
   if (input === null || typeof input !== 'object' || Array.isArray(input)) {
     throw new ZkraftError('invalid_input', '--input must contain a JSON object that maps signal names to values', {
@@ -327,8 +327,9 @@ const rounded = (timings: ProveTimings): Record<string, number> =>
  */
 async function proveItems(argv: Args, file: string, context: CommandContext): Promise<number> {
   const { terminal, signal } = context;
-  const { checkLeafIndex, checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/index.ts');
-  const { JobDirectory, readItems } = await import('../../client/node.ts');
+  const { checkLeafIndex, checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/internal.ts');
+  const { JobDirectory } = await import('../../client/job-files.ts');
+  const { readItems } = await import('../../client/node.ts');
   const { items, digest } = await readItems(file);
   const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
   items.forEach(({ leaf_index: leafIndex }, position) => {
@@ -393,7 +394,7 @@ interface Counts {
  */
 async function proveIndices(argv: Args, selection: string, context: CommandContext): Promise<number> {
   const { terminal, signal } = context;
-  const { checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/index.ts');
+  const { checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/internal.ts');
   const externalHash = externalHashOf(argv);
   const ranges = selection === 'all' ? undefined : parseRanges(selection, 'indices');
   const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);

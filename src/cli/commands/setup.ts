@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { makeDirectory, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
-import type { ArtifactStore } from '../../prover/index.ts';
+import type { ArtifactStore } from '../../prover/internal.ts';
 import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../circom-build.ts';
 import { defineCommand } from '../command.ts';
 import { foldFile } from '../folding.ts';
@@ -90,7 +90,7 @@ export const setup = defineCommand(
     if (file !== undefined) return await setUpSource(file, argv, { terminal, signal });
     if ((argv.depth ?? argv.circuit) === undefined || argv.out !== undefined) throw wrongFlags();
     const depths = argv.depth === undefined ? [] : parseDepths(argv.depth, 'depth');
-    const { merkleCircuitId, requireBuiltInCircuit } = await import('../../prover/index.ts');
+    const { merkleCircuitId, requireBuiltInCircuit } = await import('../../prover/internal.ts');
     const named = argv.circuit?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuit').circuitId) ?? [];
     const circuitIds = new Set([...depths.map(merkleCircuitId), ...named]);
     const [dir, local] = [artifactsDir(argv), await localArtifacts(argv)];
@@ -119,7 +119,7 @@ async function setUpBuiltIns(
   { circuitIds, ptau, dir, local, network }: BuiltInRequest,
   { terminal, signal }: CommandContext,
 ): Promise<number> {
-  const { setUpCircuit } = await import('../../prover/index.ts');
+  const { setUpCircuit } = await import('../../prover/internal.ts');
   const progress = terminal.progress('Keys');
   const circuits = [];
   for (const circuitId of circuitIds) {

@@ -183,7 +183,7 @@ async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource
 
 /** Submits the saved path of a leaf or a key, and returns the exit code. */
 async function submitPath(file: string, argv: Args, { client, signal }: GatewayContext, collector: ProofCollector) {
-  const { pathFromJson, sparseCircuitId, sparseInput, sparsePathFromJson } = await import('../../prover/index.ts');
+  const { pathFromJson, sparseCircuitId, sparseInput, sparsePathFromJson } = await import('../../prover/internal.ts');
   const json = await readJson(file, 'path');
   const common = { ...sharedFields(argv), fresh: argv.fresh };
   const lookup = sparsePathFromJson(json);

@@ -1,5 +1,5 @@
 /** `zkraft verify`: verifies a proof and reports the result through the command's output and exit code. */
-import type { IntegerLike, ProofLike, VerificationKeyLike } from '../../prover/index.ts';
+import type { IntegerLike, ProofLike, VerificationKeyLike } from '../../prover/internal.ts';
 import { defineCommand } from '../command.ts';
 import { readJson } from '../inputs.ts';
 import { ALLOW_INSECURE_KEY_OPTION, INSECURE_KEY_WARNING, JSON_OPTION, requiredOption } from '../options.ts';

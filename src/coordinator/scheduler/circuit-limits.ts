@@ -1,5 +1,5 @@
 /** Derives the deadlines and witness calculator limits of an assignment from its circuit's cost and its worker's speed. */
-import { type WitnessLimits, witnessBytesMax } from '../../prover/index.ts';
+import { type WitnessLimits, witnessBytesMax } from '../../prover/internal.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 
 export interface Deadlines {

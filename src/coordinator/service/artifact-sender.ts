@@ -9,7 +9,7 @@ import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { FairCache, type Grant, SharedResource, toHex, ZkraftError } from '../../common/index.ts';
 import type { FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
-import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/index.ts';
+import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/internal.ts';
 import { type CoordinatorState, identityOf, isLive, tasksOf } from '../state/index.ts';
 import { checkCount, checkDigest } from './requests.ts';
 

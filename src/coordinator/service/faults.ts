@@ -5,7 +5,7 @@
  * requires a second identity to confirm the fault, if another eligible identity exists.
  */
 import { ERROR_TABLE, type ErrorCode, FairCache, type Logger } from '../../common/index.ts';
-import { describeCallers, signalLabel, TEMPLATE_NAME } from '../../prover/index.ts';
+import { describeCallers, signalLabel, TEMPLATE_NAME } from '../../prover/internal.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 import type { Failure, FaultLocation } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';

@@ -25,7 +25,7 @@
 import { LRUCache } from 'lru-cache';
 import type { VerificationKey } from '../../common/index.ts';
 import { SharedResource, ZkraftError } from '../../common/index.ts';
-import { BATCH_SLICE, type BadProof, type ProofClaim, type Prover } from '../../prover/index.ts';
+import { BATCH_SLICE, type BadProof, type ProofClaim, type Prover } from '../../prover/internal.ts';
 
 export interface QueuedProof {
   readonly owner: string;

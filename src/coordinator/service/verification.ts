@@ -9,7 +9,7 @@
  * proofs are never verified.
  */
 import { ELEMENT_BYTES, fromBytesBE, R } from '../../common/index.ts';
-import { decodeProofUnchecked } from '../../prover/index.ts';
+import { decodeProofUnchecked } from '../../prover/internal.ts';
 import type { Prover } from '../../prover/types.ts';
 import { kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';

@@ -7,7 +7,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FairCache, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { merkleCircuitId, reservingFamily, sparseCircuitId } from '../../prover/index.ts';
+import { merkleCircuitId, reservingFamily, sparseCircuitId } from '../../prover/internal.ts';
 import {
   ANONYMOUS_OWNER,
   type CircuitVersion,

@@ -5,7 +5,7 @@ import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
-import type { PinnedCircuit } from '../../prover/index.ts';
+import type { PinnedCircuit } from '../../prover/internal.ts';
 import type { BatchStore, TaskStore } from '../../store/index.ts';
 import { resultOf } from '../tasks/response.ts';
 import type { Circuits } from './cache.ts';

@@ -10,7 +10,7 @@ import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { messageOf, ZkraftError } from '../../common/index.ts';
-import { type CircuitManifest, MANIFEST_BYTES_MAX, parseManifest } from '../../prover/index.ts';
+import { type CircuitManifest, MANIFEST_BYTES_MAX, parseManifest } from '../../prover/internal.ts';
 import type { UploadStore } from '../../store/index.ts';
 import { actorOf, type CircuitRouteDependencies, circuitResponse } from './routes.ts';
 

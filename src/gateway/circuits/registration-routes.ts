@@ -5,7 +5,7 @@ import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
-import { reservingFamily } from '../../prover/index.ts';
+import { reservingFamily } from '../../prover/internal.ts';
 import type { NewRegistration, Registration, UploadStore } from '../../store/index.ts';
 import type { CircuitLimits } from '../options.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';

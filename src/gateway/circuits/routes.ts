@@ -7,7 +7,7 @@ import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, setupStatusOf, ZkraftError } from '../../common/index.ts';
-import { domainSizeOf, hermezFileFor, publicInputPositions } from '../../prover/index.ts';
+import { domainSizeOf, hermezFileFor, publicInputPositions } from '../../prover/internal.ts';
 import type { AuditContext, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
 import { listInputs } from '../../tasks/index.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ErrorCode, invariant, type Logger, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
-import { encodeManifest, saveBlob, validateCircuit } from '../../prover/index.ts';
+import { encodeManifest, saveBlob, validateCircuit } from '../../prover/internal.ts';
 import type { NetworkArtifacts, RegistrationLease, UploadStore } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { CircuitLimits } from '../options.ts';

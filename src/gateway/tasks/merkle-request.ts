@@ -27,7 +27,7 @@ import {
   type SparsePath,
   sparseInput,
   type TreeHasher,
-} from '../../prover/index.ts';
+} from '../../prover/internal.ts';
 import type { MerklePath } from '../../prover/types.ts';
 import type { NewBatchItem, TreeReference, TreeStore } from '../../store/index.ts';
 import { circuitTask, encodeSignals, merkleTask } from '../../tasks/index.ts';

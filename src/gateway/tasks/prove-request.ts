@@ -15,7 +15,7 @@ import {
 } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
-import { merkleCircuitDepth, parseWtns, transitionCircuit, type Witness } from '../../prover/index.ts';
+import { merkleCircuitDepth, parseWtns, transitionCircuit, type Witness } from '../../prover/internal.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import {
   circuitTask,

@@ -9,7 +9,7 @@ import { randomInt } from 'node:crypto';
 import type { NamedPaths, PathSelector } from '../../api/submissions.ts';
 import type { UsedTree } from '../../api/tasks.ts';
 import { type ErrorCode, fromBytesBE, parseElement, sha256, ZkraftError } from '../../common/index.ts';
-import { type SparsePath, type TreeHasher, type TreePath, type TreeShape, zeroValueOf } from '../../prover/index.ts';
+import { type SparsePath, type TreeHasher, type TreePath, type TreeShape, zeroValueOf } from '../../prover/internal.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import {
   BATCH_SIZE_MAX,

@@ -3,7 +3,7 @@
 import type { TaskResponse } from '../../api/tasks.ts';
 import { invariant, setupStatusOf, unpackElements } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
-import { builtInCircuit, decodeProofUnchecked, transitionCalldata } from '../../prover/index.ts';
+import { builtInCircuit, decodeProofUnchecked, transitionCalldata } from '../../prover/internal.ts';
 import type { BatchRow, TaskRow, TaskSummary } from '../../store/index.ts';
 import { kindOf } from '../../tasks/index.ts';
 import { verificationKeyUrl } from '../circuits/cache.ts';

@@ -13,7 +13,7 @@ import {
   splitTransition,
   transitionCircuit,
   transitionCircuitId,
-} from '../../prover/index.ts';
+} from '../../prover/internal.ts';
 import {
   CHAIN_LINKS_MAX,
   type ChainPlanner,

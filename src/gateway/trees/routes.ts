@@ -23,7 +23,7 @@ import {
   type TreeShape,
   treeShape,
   zeroValueOf,
-} from '../../prover/index.ts';
+} from '../../prover/internal.ts';
 import {
   APPEND_LEAVES_MAX,
   type ChangeOptions,

@@ -29,8 +29,8 @@ export interface LoadOptions {
 
 /**
  * Loads and validates a circuit. `circuitRef` is a pinned circuit, a circuit ID or a manifest digest. The r1cs file is
- * not required. Rejects with `circuit_not_found`, `artifact_not_found`, `artifact_corrupt` or an error of
- * `checkCircuitFiles`.
+ * not required. Rejects with `circuit_not_found`, `artifact_not_found`, `artifact_corrupt`, `zkey_invalid`,
+ * `key_refused`, `circuit_wasm_invalid` or `vkey_invalid`.
  *
  * The key of an inclusion circuit is small and is read into memory. Any other key in a local store stays on disk. The
  * witness calculator of a custom circuit, which may be untrusted, does not run until a prover uses the circuit.

@@ -74,7 +74,7 @@ export interface CircuitManifest {
   readonly ptauFile?: string;
   /** The public inputs of a registered circuit. All other public signals are outputs. */
   readonly publicInputs?: readonly InputSignal[];
-  /** All other inputs of a registered circuit. Absent if they are unknown or more than `PRIVATE_INPUTS_MAX`. */
+  /** All other inputs of a registered circuit. Absent if they are unknown or more than 2,048. */
   readonly privateInputs?: readonly InputSignal[];
   /** Names of the public signals, in order. If the name of signal i is unknown, the entry is `public[i]`. */
   readonly publicSignals: readonly string[];
@@ -132,6 +132,7 @@ export interface CircuitRegistry {
   /**
    * Permanently maps (pins) the circuit ID to a manifest digest, unless the ID already has a mapping. Returns the
    * circuit to which the ID now refers.
+   * @internal
    */
   pin(circuitId: string, digest: string): Promise<PinnedCircuit>;
   find(circuitId: string): Promise<PinnedCircuit | undefined>;
@@ -139,11 +140,13 @@ export interface CircuitRegistry {
 }
 
 export interface ArtifactStore {
+  /** @internal */
   readonly blobs: BlobStore;
   readonly circuits: CircuitRegistry;
 }
 
 export interface LocalArtifactStore extends ArtifactStore {
+  /** @internal */
   readonly blobs: LocalBlobStore;
 }
 

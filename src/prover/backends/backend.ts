@@ -71,6 +71,7 @@ export interface ProverSettings {
   /**
    * Whether one more proof than `threads` may run, so that a short proof need not wait for long ones. It shares their CPUs.
    * Default: false.
+   * @internal
    */
   readonly hasSpareThread?: boolean;
   /**

@@ -12,7 +12,7 @@ import {
   type VerificationKey,
 } from '../formats/index.ts';
 import { checkVerificationKey } from '../formats/verification-key.ts';
-import { createProver } from '../index.ts';
+import { createProver } from '../prover.ts';
 import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKeyLike } from '../types.ts';
 import { createVerifier } from '../verifier/node.ts';
 import { cloneableInput } from '../witness/input.ts';

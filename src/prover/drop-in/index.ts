@@ -16,15 +16,19 @@ export { groth16 };
 export type CircuitSignals = Record<string, SignalValue>;
 export type NumericString = string;
 export type SignalValueType = NumericString | number | bigint | SignalValueType[];
-type Untyped = Awaited<ReturnType<Forwarded>>;
-
-export type { Untyped as FflonkProof, Untyped as PlonkProof, Untyped as R1CSInfoType };
+export type FflonkProof = Awaited<ReturnType<Forwarded>>;
+export type PlonkProof = Awaited<ReturnType<Forwarded>>;
+export type R1CSInfoType = Awaited<ReturnType<Forwarded>>;
 
 const PROOF_SYSTEM = ['setup', 'fullProve', 'prove', 'verify', 'exportSolidityCallData'] as const;
 
+/** The functions of the original snarkjs. */
 export const curves = forward('curves', ['getCurveFromName', 'getCurveFromQ', 'getCurveFromR']);
+/** The functions of the original snarkjs. */
 export const fflonk = forward('fflonk', [...PROOF_SYSTEM, 'exportSolidityVerifier']);
+/** The functions of the original snarkjs. */
 export const plonk = forward('plonk', [...PROOF_SYSTEM]);
+/** The functions of the original snarkjs. */
 export const powersOfTau = forward('powersOfTau', [
   'beacon',
   'challengeContribute',
@@ -38,8 +42,14 @@ export const powersOfTau = forward('powersOfTau', [
   'truncate',
   'verify',
 ]);
+/** The functions of the original snarkjs. */
 export const r1cs = forward('r1cs', ['exportJson', 'info', 'print']);
+/** The functions of the original snarkjs. */
 export const wtns = forward('wtns', ['calculate', 'check', 'debug', 'exportJson']);
+/**
+ * zkraft implements `newZKey`, `contribute`, `beacon`, `verifyFromInit` and `verifyFromR1cs`, with the arguments and
+ * results of snarkjs. The other functions are those of the original.
+ */
 export const zKey = {
   ...forward('zKey', [
     'bellmanContribute',

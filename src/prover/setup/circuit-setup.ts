@@ -78,8 +78,8 @@ const STAGE_STARTS: Readonly<Record<SetUpStage, number>> = { compile: 0, key: 0.
  *
  * Rejects with `invalid_request` if the circuit ID is malformed, is built in although `source` is given, or is not
  * built in although `source` is omitted. Also rejects with `invalid_input` for an invalid `threads`,
- * `artifact_not_found` if a pinned circuit's file is missing, or `cancelled`. Errors from `compileCircuit`, key
- * generation, `checkCircuitFiles` and the artifact store are passed on.
+ * `artifact_not_found` if a pinned circuit's file is missing, `compile_failed` or `cancelled`. Errors from key
+ * generation, the check of the new files and the artifact store are passed on.
  */
 export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> {
   const { artifacts, circuitId, signal } = options;

@@ -24,7 +24,10 @@ export interface GpuOptions {
    * `auto` (the default), the CPU hashes everything.
    */
   readonly backend?: 'auto' | 'wasm' | 'webgpu';
-  /** The GPU process for `webgpu`, which the caller must close. By default, each build or append starts its own. */
+  /**
+   * The GPU process for `webgpu`, which the caller must close. By default, each build or append starts its own.
+   * @internal
+   */
   readonly gpu?: GpuHost;
   /** Called when hashing falls back to the CPU because the GPU failed or returned a wrong result. */
   readonly onFallback?: (reason: ZkraftError) => void;

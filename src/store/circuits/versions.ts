@@ -13,7 +13,7 @@ import {
   estimateCost,
   type PinnedCircuit,
   parseManifest,
-} from '../../prover/index.ts';
+} from '../../prover/internal.ts';
 import { type AuditContext, writeAudit } from '../audit.ts';
 import { ago } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';

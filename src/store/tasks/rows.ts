@@ -3,7 +3,7 @@
  * `Uint8Array`s, and bigint columns become numbers.
  */
 import { toHex } from '../../common/index.ts';
-import type { TransitionLink } from '../../prover/index.ts';
+import type { TransitionLink } from '../../prover/internal.ts';
 import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 import type { Row } from '../database.ts';
 import type { Metadata } from './metadata.ts';

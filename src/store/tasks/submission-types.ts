@@ -1,5 +1,5 @@
 /** New tasks and batches, as both the task store and the tree store accept them. */
-import type { TransitionLink } from '../../prover/index.ts';
+import type { TransitionLink } from '../../prover/internal.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
 import type { Metadata } from './metadata.ts';
 

@@ -2,7 +2,7 @@
  * Explains why a pending task waits. The reason is derived on each read from the task's row, the circuit version and
  * what the leader publishes, so a waiting backlog causes no writes.
  */
-import { estimateCost } from '../../prover/index.ts';
+import { estimateCost } from '../../prover/internal.ts';
 import type { Row } from '../database.ts';
 
 /** Returns an SQL condition: the owner in the column `owner` has dedicated workers. */

@@ -35,7 +35,7 @@ import {
   truncateLeaves,
   updateLeaves,
   zeroValueOf,
-} from '../../prover/index.ts';
+} from '../../prover/internal.ts';
 import { writeAudit } from '../audit.ts';
 import type { Database, PoolLimits, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';

@@ -9,7 +9,7 @@
 import { type Cipher, createCipheriv } from 'node:crypto';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { ELEMENT_BYTES, packElements, toBytesBE, ZkraftError } from '../../common/index.ts';
-import { PAGE_LEAVES, type PageReader, readLeaves, type TreeChange, zeroValueOf } from '../../prover/index.ts';
+import { PAGE_LEAVES, type PageReader, readLeaves, type TreeChange, zeroValueOf } from '../../prover/internal.ts';
 import type { DataKey } from '../encryption.ts';
 import { checkPageFormat, IS_RETAINED, newestRow, PAGE_FORMAT, type VersionPages } from './pages.ts';
 import type { StoredTree } from './types.ts';

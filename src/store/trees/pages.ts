@@ -4,7 +4,7 @@
  * row starts with a format byte, which covers the layout of the page or of the index.
  */
 import { ZkraftError } from '../../common/index.ts';
-import type { PageId, PageReader } from '../../prover/index.ts';
+import type { PageId, PageReader } from '../../prover/internal.ts';
 import type { Row, Run } from '../database.ts';
 import { checkFormat, type DataKey } from '../encryption.ts';
 

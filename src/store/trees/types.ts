@@ -8,7 +8,7 @@ import type {
   TreePath,
   TreeShape,
   TreeState,
-} from '../../prover/index.ts';
+} from '../../prover/internal.ts';
 import type { NewBatch } from '../tasks/submission-types.ts';
 
 /** Maximum number of leaves in one append. */

@@ -9,7 +9,7 @@ import {
   encodeManifest,
   openDirectoryArtifacts,
   parseManifest,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 

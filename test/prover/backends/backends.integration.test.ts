@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { type Backend, proveSequentially } from '../../../src/prover/backends/backend.ts';
 import type { ProofInput } from '../../../src/prover/backends/proof-steps.ts';
 import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
-import { createProver, type ProveResult, type Prover, selectKernels } from '../../../src/prover/index.ts';
+import { createProver, type ProveResult, type Prover, selectKernels } from '../../../src/prover/internal.ts';
 import { PooledProver, startThreads } from '../../../src/prover/prover.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 

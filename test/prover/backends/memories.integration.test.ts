@@ -12,7 +12,7 @@ import {
   createProver,
   type ProveResult,
   selectKernels,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 import { createKernelMemory } from '../../../src/prover/kernels/index.ts';
 import { startThreads } from '../../../src/prover/prover.ts';
 import { CALCULATOR_CACHE_BYTES, isLargeCalculator } from '../../../src/prover/witness/limits.ts';

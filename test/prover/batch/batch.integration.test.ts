@@ -21,7 +21,7 @@ import {
   type MerkleItem,
   MerkleTree,
   type Prover,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { type MerkleKeys, makeMerkleKeys } from '../../support/merkle-circuits.ts';
 import { SmallMerkleTree } from '../../support/small-tree.ts';

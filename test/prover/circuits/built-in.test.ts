@@ -7,7 +7,7 @@ import {
   reservingFamily,
   signalNameHash,
   transitionCircuit,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 
 describe('built-in circuit IDs', () => {
   it('builtInCircuit accepts only canonical IDs with supported depths and sizes', () => {

@@ -10,7 +10,7 @@ import {
   parseR1cs,
   type SparsePath,
   sparseInput,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { cachedCompile } from '../../support/compiled-circuits.ts';

@@ -9,6 +9,6 @@ session.on('Debugger.scriptParsed', ({ params }) => {
   if (name !== undefined) packages.add(name);
 });
 session.post('Debugger.enable');
-await import('../../../src/prover/index.ts');
+await import('../../../src/prover/internal.ts');
 session.disconnect();
 process.stdout.write(JSON.stringify([...packages]));

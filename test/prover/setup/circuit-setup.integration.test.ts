@@ -17,7 +17,7 @@ import {
   type PinnedCircuit,
   publishCircuit,
   setUpCircuit,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import { cachedFixture } from '../../support/fixture-cache.ts';

@@ -12,7 +12,7 @@ import {
   TreeHasher,
   treeShape,
   updateLeaves,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 import { LaneHasher } from '../../../src/prover/kernels/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { oraclePoseidon } from '../../support/merkle-circuits.ts';

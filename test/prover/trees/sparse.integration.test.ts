@@ -11,7 +11,7 @@ import {
   type TreeChange,
   TreeHasher,
   treeShape,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 import { fc } from '../../support/fast-check.ts';
 import { FULL_SIZE } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';

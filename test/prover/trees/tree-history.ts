@@ -14,7 +14,7 @@ import {
   type TreeShape,
   updateLeaves,
   zeroValueOf,
-} from '../../../src/prover/index.ts';
+} from '../../../src/prover/internal.ts';
 import { ReferenceTree } from '../../support/reference-trees.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 

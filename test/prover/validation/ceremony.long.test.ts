@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
 import { PTAU_SECRETS } from '../../../bench/ceremony/ptau.ts';
 import { sha256Hex } from '../../../src/common/index.ts';
-import { validateCircuit } from '../../../src/prover/index.ts';
+import { validateCircuit } from '../../../src/prover/internal.ts';
 import { ours, snarkjs, withPtau } from '../../support/ceremonies.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';

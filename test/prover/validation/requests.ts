@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { sha256Hex } from '../../../src/common/index.ts';
-import type { ValidateOptions } from '../../../src/prover/index.ts';
+import type { ValidateOptions } from '../../../src/prover/internal.ts';
 import { runValidation } from '../../../src/prover/validation/checks.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 

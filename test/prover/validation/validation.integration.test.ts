@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { parseR1cs, parseZkey, writeZkey } from '../../../src/prover/formats/index.ts';
-import { validateCircuit } from '../../../src/prover/index.ts';
+import { validateCircuit } from '../../../src/prover/internal.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import {

@@ -5,7 +5,7 @@ import { ZkraftError } from '../../../src/common/index.ts';
 import type { Backend, ProvingThreads } from '../../../src/prover/backends/backend.ts';
 import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
-import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../../src/prover/index.ts';
+import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../../src/prover/internal.ts';
 import { RECHECKS_MAX } from '../../../src/prover/pairing/verifier.ts';
 import { PooledProver } from '../../../src/prover/prover.ts';
 import type { CallOptions } from '../../../src/prover/threads/index.ts';

@@ -14,7 +14,7 @@ import { freePortBlock } from '../../../src/common/index.ts';
 import { ensureCertificates } from '../../../src/dev/cluster/certificates.ts';
 import { type ClusterPorts, type PlannedProcess, planCluster } from '../../../src/dev/cluster/plan.ts';
 import { waitForVoters } from '../../../src/dev/cluster/up.ts';
-import { merkleCircuitId } from '../../../src/prover/index.ts';
+import { merkleCircuitId } from '../../../src/prover/internal.ts';
 import { migrate, openStore } from '../../../src/store/index.ts';
 import { start } from '../cli.ts';
 import { encryptionKeys } from '../encryption.ts';

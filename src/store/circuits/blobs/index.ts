@@ -8,7 +8,7 @@ import {
   type ManifestFile,
   uniformChunks,
   verifyChunks,
-} from '../../../prover/index.ts';
+} from '../../../prover/internal.ts';
 import type { Database } from '../../database.ts';
 import type { Objects, StoredObject } from './objects.ts';
 

@@ -5,7 +5,7 @@
  * blob without being copied, and deleting an object cannot affect a later upload of the same content.
  */
 import { ZkraftError } from '../../../common/index.ts';
-import { type ByteChunks, CHUNK_BYTES, uniformChunks } from '../../../prover/index.ts';
+import { type ByteChunks, CHUNK_BYTES, uniformChunks } from '../../../prover/internal.ts';
 import type { Database, Row } from '../../database.ts';
 import { IS_UNUSED_OBJECT } from '../../storage.ts';
 import type { S3Bucket } from './s3.ts';

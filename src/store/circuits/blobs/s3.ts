@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http';
 import { Readable } from 'node:stream';
 import type * as Sdk from '@aws-sdk/client-s3';
 import { systemCodeOf, ZkraftError } from '../../../common/index.ts';
-import type { ByteChunks } from '../../../prover/index.ts';
+import type { ByteChunks } from '../../../prover/internal.ts';
 
 export interface S3Options {
   readonly bucket: string;

@@ -5,7 +5,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
-import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/index.ts';
+import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/internal.ts';
 import { ago } from '../../clock.ts';
 import type { Database, Run } from '../../database.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';

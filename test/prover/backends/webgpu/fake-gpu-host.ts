@@ -4,7 +4,7 @@ import { ZkraftError } from '../../../../src/common/index.ts';
 import type { GpuHost } from '../../../../src/prover/backends/webgpu/host/index.ts';
 import { levelAt, readNodes, writeNodes } from '../../../../src/prover/backends/webgpu/tree/exchange-file.ts';
 import type { HashBlocksArgs } from '../../../../src/prover/backends/webgpu/tree/tree-hasher.ts';
-import { selectKernels } from '../../../../src/prover/index.ts';
+import { selectKernels } from '../../../../src/prover/internal.ts';
 import { LaneHasher } from '../../../../src/prover/kernels/index.ts';
 
 export interface FakeGpuHost {

@@ -10,7 +10,7 @@ import {
   openDirectoryArtifacts,
   transitionCircuit as parseId,
   selectKernels,
-} from '../../../../src/prover/index.ts';
+} from '../../../../src/prover/internal.ts';
 import type { CircuitInput } from '../../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../../src/prover/witness/index.ts';
 import { putBuiltInKeys } from '../../../support/shared-keys.ts';

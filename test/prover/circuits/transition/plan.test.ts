@@ -13,7 +13,7 @@ import {
   type TreeEdit,
   TreeHasher,
   treeShape,
-} from '../../../../src/prover/index.ts';
+} from '../../../../src/prover/internal.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
 
 const DEPTH = 10;

@@ -13,7 +13,7 @@ import {
   requireBuiltInCircuit,
   type TreeEdit,
   verifyTransition,
-} from '../../../../src/prover/index.ts';
+} from '../../../../src/prover/internal.ts';
 import { Anvil } from '../../../support/anvil.ts';
 import { ReferenceTree } from '../../../support/reference-trees.ts';
 import { transitionCircuit } from './fixture.ts';

@@ -1,0 +1,170 @@
+/**
+ * What zkraft's services and commands use of the prover. Applications cannot import this module; see index.ts.
+ *
+ * Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
+ */
+
+export {
+  type Entry,
+  type EntrySource,
+  hashLeaf,
+  type PackedKind,
+  SPARSE_ENTRIES_MAX,
+  type UnpackedFile,
+  type UnpackOptions,
+  unpackFile,
+} from '../common/index.ts';
+export * from './artifacts/index.ts';
+export { type ProverSettings, proveSequentially } from './backends/backend.ts';
+export { signalLabel, signalMismatch } from './backends/proof-steps.ts';
+export {
+  type BackendChoice,
+  type BackendDescription,
+  type BackendName,
+  describeBackends,
+} from './backends/registry.ts';
+export { checkGpu, type GpuSurvey, surveyGpus } from './backends/webgpu/host/index.ts';
+export { type Hash2, verifyGroth16Reference } from './bn254/index.ts';
+export {
+  type BuiltInCircuit,
+  builtInCircuit,
+  requireBuiltInCircuit,
+  reservingFamily,
+} from './circuits/built-in.ts';
+export {
+  checkLeafIndex,
+  depthFor,
+  indexBits,
+  MERKLE_DEPTH_MAX,
+  MERKLE_LEAVES_MAX,
+  MERKLE_PUBLIC_SIGNALS,
+  merkleCircuitDepth,
+  merkleCircuitId,
+  merkleInput,
+  STANDARD_DEPTHS,
+} from './circuits/merkle/index.ts';
+export { checkProvableLeaf } from './circuits/merkle/statements.ts';
+export { sparseCircuitId, sparseInput, sparsePathFromJson } from './circuits/sparse.ts';
+export * from './circuits/transition/index.ts';
+export { BATCH_SLICE } from './claims.ts';
+export {
+  decodeProofUnchecked,
+  encodeWtns,
+  type Groth16Proof,
+  openFile,
+  openZkey,
+  parseProof,
+  parsePublicSignals,
+  parseR1cs,
+  parseVerificationKey,
+  parseWtns,
+  parseZkey,
+  proofFromBytes,
+  proofToBytes,
+  signalsFromBytes,
+  signalsToBytes,
+  type VerificationKey,
+  verificationKeyFromZkey,
+  type Witness,
+  witnessValue,
+} from './formats/index.ts';
+export { KERNEL_CHOICES, type KernelChoice, selectKernels } from './kernels/index.ts';
+export {
+  type BuildOptions,
+  type GrowOptions,
+  MerkleTree,
+  type TreeEdit,
+  type TreeProgress,
+} from './merkle-tree.ts';
+export type { MsmShape } from './msm/index.ts';
+export { createProver, type ProverConfig } from './prover.ts';
+export {
+  applyBeacon,
+  builtInSource,
+  type CeremonyOptions,
+  type CircomSource,
+  type CircuitSource,
+  type CompiledCircuit,
+  type CompileOptions,
+  type Contribution,
+  type ContributionRequest,
+  type ContributionResult,
+  checkProvingKey,
+  checkVerificationKey,
+  compileCircuit,
+  contributeToKey,
+  domainSizeOf,
+  estimateFolding,
+  type FoldingEstimate,
+  foldKey,
+  type HermezFile,
+  hermezFileFor,
+  initCeremony,
+  type KeyOutput,
+  recognizePtau,
+  type SetUpOptions,
+  type SetUpResult,
+  type SetUpStage,
+  setUpCircuit,
+  singlePartySetup,
+  type Transcript,
+  type VerificationRequest,
+  verifyCeremony,
+} from './setup/index.ts';
+export { type SetOptions, type SparseBuildOptions, SparseMerkleTree } from './sparse-tree.ts';
+export { allowedThreads } from './threads/thread-count.ts';
+export {
+  createLeafHash,
+  EntryFile,
+  type EntryFileOptions,
+  type Leaf,
+  LeafFile,
+  type LeafFileOptions,
+  type Leaves,
+} from './trees/leaves.ts';
+export {
+  appendLeaves,
+  emptyTree,
+  type LeafUpdate,
+  type PageReader,
+  readLeaves,
+  readPaths,
+  type TreeChange,
+  truncateLeaves,
+  updateLeaves,
+} from './trees/paged-tree.ts';
+export { PAGE_LEAVES, type PageId } from './trees/pages.ts';
+export {
+  type PathJson,
+  pathFromJson,
+  pathToJson,
+  type SparsePath,
+  sparsePathToJson,
+  type TreePath,
+} from './trees/path.ts';
+export {
+  capacityOf,
+  checkProvableShape,
+  depthOf,
+  SPARSE_DEPTHS,
+  TREE_LEAVES_MAX,
+  type TreeShapeOptions,
+  type TreeState,
+  treeShape,
+  zeroValueOf,
+} from './trees/shape.ts';
+export {
+  changeEntries,
+  type EntryChanges,
+  lookupKeys,
+  readEntries,
+  type SparseEntry,
+} from './trees/sparse.ts';
+export type { MemoryMeter } from './trees/sparse-pages.ts';
+export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
+export * from './types.ts';
+export { type CircuitLogOptions, readCircuitLog } from './validation/circuit-log.ts';
+export * from './validation/index.ts';
+export { describeCallers, parseChain, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
+export { flattenSignals, signalNameHash } from './witness/input.ts';
+export { requireDeadlines } from './witness/limits.ts';
