@@ -131,6 +131,9 @@ async function runAll(): Promise<FileResult[]> {
     : await ensurePostgres()
         .then(() => (files.length > 1 ? startDedicatedPostgres() : undefined))
         .catch((error: Error) => void console.error(error.message));
+  const server = isEmbedded ? undefined : await describePostgresBinaries();
+  const database = server ? `PostgreSQL ${server.version} from ${server.source}` : 'no PostgreSQL server';
+  console.log(`Node ${process.version} on ${process.platform}-${process.arch}, ${database}`);
   const run = {
     root: process.cwd(),
     timeoutMs: isLong ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS,

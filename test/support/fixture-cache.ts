@@ -1,8 +1,8 @@
 /**
  * An on-disk cache of compiled circuits and keys, shared by all test files and kept between runs.
  *
- * The directory is named after a digest of package-lock.json and the code in circuits/ and src/prover/, so a change to
- * any of them invalidates the cache. It is safe to delete `.cache/fixtures` between test runs.
+ * The directory is named after a digest of Node's version, package-lock.json and the code in circuits/ and src/prover/,
+ * so a change to any of them invalidates the cache. It is safe to delete `.cache/fixtures` between test runs.
  */
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -18,7 +18,9 @@ let directory: string | undefined;
 /** Returns the cache directory for the current sources, and creates it if necessary. */
 export function fixtureDirectory(): string {
   if (directory !== undefined) return directory;
-  const hash = createHash('sha256').update(readFileSync(join(PACKAGE_ROOT, 'package-lock.json')));
+  const hash = createHash('sha256')
+    .update(process.version)
+    .update(readFileSync(join(PACKAGE_ROOT, 'package-lock.json')));
   for (const input of ['circuits', 'src/prover']) {
     for (const path of readdirSync(join(PACKAGE_ROOT, input), { recursive: true, encoding: 'utf8' }).sort()) {
       if (/\.(circom|ts|wasm)$/.test(path)) hash.update(path).update(readFileSync(join(PACKAGE_ROOT, input, path)));
