@@ -78,7 +78,7 @@ const sampling = (runs: number) => ({
 });
 
 const merkle = { depth: option('Depth of the Merkle circuit, 1 to 32', 20, treeDepth), threads };
-const proving = { ...merkle, kernel: option('WebAssembly kernel: auto, fma2, fma4 or int2', 'auto', text) };
+const proving = { ...merkle, kernel: option('WebAssembly kernel: auto, fma2 or int2', 'auto', text) };
 
 const cacheDir = optional('Directory for the built-in circuits [default: bench in the data directory]', text);
 

@@ -5,7 +5,7 @@ import { columnsOf, type Findings } from './report.ts';
 const TERMS: readonly (readonly [RegExp, string])[] = [
   [
     /\((fma|int)\d/,
-    'fma2, fma4, int2: the WebAssembly arithmetic that zkraft used: fused multiply-add on two or four numbers at once, or portable integers. A suffix names a variant.',
+    'fma2, int2: the WebAssembly arithmetic that zkraft used: fused multiply-add, or portable integers. A suffix names a variant.',
   ],
   [/rewritten\)/, "rewritten: zkraft replaced the witness calculator's field routines with faster ones."],
   [/^original calculator$/, 'original calculator: the .wasm file as circom compiled it.'],

@@ -16,9 +16,8 @@ export type Size = 'reduced' | 'stored' | 'wide';
 export interface Arithmetic<E> {
   load(pointer: string, size: Size, offset?: number): E;
   /**
-   * Stores `element` at `offset` bytes past the address in the kernel parameter named `pointer`. The offset is given as
-   * if the module had two lanes (see `Representation.pairBytes`). Throws InexactError if the element can exceed the
-   * bounds of `size`.
+   * Stores `element` at `offset` bytes past the address in the kernel parameter named `pointer`. Throws
+   * InexactError if the element can exceed the bounds of `size`.
    */
   store(pointer: string, element: E, size: Size, offset?: number): void;
   /** Returns `value` as a constant in Montgomery form. */
@@ -35,7 +34,7 @@ export interface Arithmetic<E> {
   sumOfProducts(pairs: readonly (readonly [E, E])[]): E;
   /**
    * Returns an element made of the two lanes listed in `lanes`: indices 0 and 1 are the lanes of `a`, and indices 2 and
-   * 3 are the lanes of `b`. The module must have two lanes.
+   * 3 are the lanes of `b`.
    */
   shuffle(lanes: readonly [number, number], a: E, b: E): E;
   /** Returns k * a for a small integer k. The result can be unreduced and can have unpropagated carries. */
@@ -72,8 +71,8 @@ export interface Arithmetic<E> {
  * per SIMD lane) and cells (single elements).
  */
 export interface Representation<E> {
-  /** Size in bytes of a two-lane pack (16 bytes per limb). Kernels express all offsets in this two-lane layout. */
-  readonly pairBytes: number;
+  /** Size in bytes of a pack (16 bytes per limb). */
+  readonly packBytes: number;
   readonly cellBytes: number;
   /** The Montgomery radix R. */
   readonly montgomeryR: bigint;

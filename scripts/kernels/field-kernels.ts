@@ -2,9 +2,9 @@
  * Generates the basic arithmetic kernels for the BN254 fields Fq, Fr and Fq2.
  *
  * Each kernel takes the addresses of packs (one element per SIMD lane, interleaved by limb), and z is the address of
- * its result. The result may alias an operand, because all loads precede the first store. Four-lane Fq2 products are
- * the exception. Kernels are small and pass values through memory: a single long function per point addition was no
- * faster on Node 24 and 26, and slower on Node 20.
+ * its result. The result may alias an operand, because all loads precede the first store. Kernels are small and
+ * pass values through memory: a single long function per point addition was no faster on Node 24 and 26, and slower on
+ * Node 20.
  */
 import type { Arithmetic, Representation, Size } from './arithmetic.ts';
 import { type ConstantPool, kernelFunction, type Target } from './wat.ts';
@@ -69,10 +69,10 @@ export function primeFieldKernels<E>(options: FieldOptions<E>): string[] {
 
 /**
  * Returns the expression for a lane's address, base + lane * stride, where `base` and `stride` are kernel parameters.
- * `side` selects the first or second lane of the 128-bit vector being emitted.
+ * `side` is the lane.
  */
 const stridedAddress = (base: string, side: 0 | 1): string =>
-  `(i32.add (local.get $${base}) (i32.mul (local.get $stride) (i32.const {lane+${side}})))`;
+  `(i32.add (local.get $${base}) (i32.mul (local.get $stride) (i32.const ${side})))`;
 
 /**
  * Generates two kernels that convert between packs and 32-byte little-endian values.
@@ -110,10 +110,6 @@ function wordKernels<E>({ name, modulus, representation, target, pool }: FieldOp
 /**
  * Generates the kernels of Fq2 = Fq[u] / (u^2 + 1). An element is two packs, real part first. Each part of a product is
  * a sum of two Fq products with one Montgomery reduction. Every result is reduced.
- *
- * In four-lane modules, separate functions compute the real and imaginary parts, so the result of a multiplication must
- * not overlap its operands. The split is needed because V8 13.6 (Node 24) miscompiles a function with two reductions
- * when merging 128-bit vector operations into 256-bit ones.
  */
 export function quadraticFieldKernels<E>(options: FieldOptions<E>): string[] {
   const { name, modulus, representation, target, pool } = options;
@@ -121,34 +117,14 @@ export function quadraticFieldKernels<E>(options: FieldOptions<E>): string[] {
   type Field = Arithmetic<E>;
 
   type Body = (F: Field, at: (pointer: string) => Pair) => Pair;
-  /**
-   * Generates a kernel that stores only the components listed in `parts` (0 is real, 1 is imaginary). Dead-code
-   * elimination removes the computation of an unlisted component.
-   */
-  const partialKernel = (
-    parts: readonly (0 | 1)[],
-    suffix: string,
-    parameters: readonly string[],
-    body: Body,
-  ): string =>
+  const kernel = (suffix: string, parameters: readonly string[], body: Body): string =>
     kernelFunction(`${name}_${suffix}`, ['z', ...parameters], target, pool, (ir) => {
       const F = representation.arithmetic(ir, modulus);
-      const load = (x: string): Pair => [F.load(x, 'reduced'), F.load(x, 'reduced', representation.pairBytes)];
+      const load = (x: string): Pair => [F.load(x, 'reduced'), F.load(x, 'reduced', representation.packBytes)];
       const loaded = new Map(parameters.map((x) => [x, load(x)]));
       const output = body(F, (pointer) => loaded.get(pointer) as Pair);
-      for (const i of parts) F.store('z', output[i], 'reduced', i * representation.pairBytes);
+      for (const i of [0, 1] as const) F.store('z', output[i], 'reduced', i * representation.packBytes);
     });
-  const kernel = (suffix: string, parameters: readonly string[], body: Body): string => {
-    if (target.lanes === 2) return partialKernel([0, 1], suffix, parameters, body);
-    const all = ['z', ...parameters];
-    const operands = all.map((pointer) => `(local.get $${pointer})`).join(' ');
-    const signature = all.map((pointer) => `(param $${pointer} i32)`).join(' ');
-    const each = [0, 1] as const;
-    return [
-      ...each.map((i) => partialKernel([i], `${suffix}_${i}`, parameters, body)),
-      `(func $${name}_${suffix} ${signature} ${each.map((i) => `(call $${name}_${suffix}_${i} ${operands})`).join(' ')})`,
-    ].join('\n');
-  };
 
   const reduce = (F: Field, [a, b]: Pair): Pair => [F.reduce(a), F.reduce(b)];
   const sub = (F: Field, x: Pair, y: Pair): Pair => [F.lazySub(x[0], y[0]), F.lazySub(x[1], y[1])];

@@ -435,7 +435,7 @@ export class FmaArithmetic implements Arithmetic<Element> {
 
 export function fmaRepresentation(): Representation<Element> {
   return {
-    pairBytes: 16 * LIMBS,
+    packBytes: 16 * LIMBS,
     cellBytes: CELL_BYTES,
     montgomeryR: MONTGOMERY_R,
     twiddleRows: 'powers',
@@ -444,7 +444,7 @@ export function fmaRepresentation(): Representation<Element> {
 
     /** Generates the gather, scatter and spread kernels. A cell is five f64 limbs, so negation only flips sign bits. */
     cellKernels(name, _modulus, target, pool) {
-      const reference = (side: 0 | 1): string => `(i32.load (i32.add (local.get $list) (i32.const {lane+${side}*4})))`;
+      const reference = (side: 0 | 1): string => `(i32.load (i32.add (local.get $list) (i32.const ${side * 4})))`;
       const address = (side: 0 | 1): string =>
         `(i32.add (i32.shl ${reference(side)} (i32.const 4)) (local.get $offset))`;
       const sign = (side: 0 | 1): string =>
@@ -473,7 +473,7 @@ export function fmaRepresentation(): Representation<Element> {
           for (let i = 0; i < LIMBS; i++) {
             const limb = ir.loadWord('x', 16 * i);
             for (const side of [0, 1] as const) {
-              const cell = `(i32.add (local.get $z) (i32.const {lane+${side}*${FIELD_CELL_STRIDE}}))`;
+              const cell = `(i32.add (local.get $z) (i32.const ${side * FIELD_CELL_STRIDE}))`;
               ir.effect(`(v128.store64_lane offset=${8 * i} ${side} ${cell} {0})`, limb);
             }
           }

@@ -32,7 +32,7 @@ const PRODUCTS_MAX = 6;
 const COUNTS = Array.from({ length: PRODUCTS_MAX }, (_, i) => i + 1);
 
 export function hashKernels<E>({ modulus, representation, target, pool, sizes }: HashOptions<E>): string[] {
-  const { pairBytes } = representation;
+  const { packBytes } = representation;
   const kernel = (name: string, parameters: readonly string[], body: (F: Arithmetic<E>) => void) =>
     kernelFunction(name, parameters, target, pool, (ir) => body(representation.arithmetic(ir, modulus)));
   const fifth = (F: Arithmetic<E>, x: E): E => F.mul(F.square(F.square(x)), x);
@@ -49,7 +49,7 @@ export function hashKernels<E>({ modulus, representation, target, pool, sizes }:
       kernel(`${ROW}${count}`, ['z', 'a', 'x', 'm', 'k'], (F) => {
         const products = Array.from(
           { length: count },
-          (_, i) => [F.load('x', 'stored', i * pairBytes), F.load('m', 'reduced', i * pairBytes)] as const,
+          (_, i) => [F.load('x', 'stored', i * packBytes), F.load('m', 'reduced', i * packBytes)] as const,
         );
         const sum = F.sumOfProducts(products);
         F.store('z', F.reduce(F.lazyAdd(F.lazyAdd(F.load('a', 'stored'), sum), F.load('k', 'reduced'))), 'reduced');

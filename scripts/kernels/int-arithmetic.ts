@@ -319,7 +319,7 @@ class IntArithmetic implements Arithmetic<IntElement> {
 
 /** The integer representation. A cell (a single element) is nine limbs in 32-bit words, plus 4 bytes of padding. */
 export const intRepresentation: Representation<IntElement> = {
-  pairBytes: 16 * LIMBS,
+  packBytes: 16 * LIMBS,
   cellBytes: 40,
   montgomeryR: R,
   twiddleRows: 'value',
@@ -327,7 +327,7 @@ export const intRepresentation: Representation<IntElement> = {
   pattern: (value, modulus) => limbsOf(modulo(value, modulus)),
 
   cellKernels(name, modulus, target, pool) {
-    const reference = (side: 0 | 1): string => `(i32.load (i32.add (local.get $list) (i32.const {lane+${side}*4})))`;
+    const reference = (side: 0 | 1): string => `(i32.load (i32.add (local.get $list) (i32.const ${side * 4})))`;
     const address = (side: 0 | 1): string => `(i32.add (i32.shl ${reference(side)} (i32.const 4)) (local.get $offset))`;
     const gather = (ir: IrBuilder, i: number): Bits =>
       ir.word(`(v128.load32_lane offset=${4 * i} 2 ${address(1)} (v128.load32_zero offset=${4 * i} ${address(0)}))`);
@@ -360,7 +360,7 @@ export const intRepresentation: Representation<IntElement> = {
         for (let i = 0; i < LIMBS; i++) {
           const limb = ir.loadWord('x', 16 * i);
           for (const side of [0, 1] as const) {
-            const cell = `(i32.add (local.get $z) (i32.const {lane+${side}*${FIELD_CELL_STRIDE}}))`;
+            const cell = `(i32.add (local.get $z) (i32.const ${side * FIELD_CELL_STRIDE}))`;
             ir.effect(`(v128.store32_lane offset=${4 * i} ${2 * side} ${cell} {0})`, limb);
           }
         }

@@ -164,58 +164,35 @@ export function wordInversion(name: string, p: bigint): string {
   (i32.const 0))`;
 }
 
-export interface LaneSizes {
-  readonly packBytes: number;
-  readonly lanes: number;
-}
-
 /**
  * Generates `NAME_inverse_all(z, x, work)`, which inverts every lane of a pack by using one inversion of the lanes'
  * product. The kernel returns 0 on success, or 1 without writing z if a lane is zero. All parameters are addresses:
  * - `z`: the result pack.
  * - `x`: the input pack.
- * - `work`: 6 scratch packs.
+ * - `work`: 3 scratch packs.
  *
  * The generator's argument `plain` is the address of the factor with which `NAME_read` converts a plain value to
  * Montgomery form.
  */
-export function inverseOfAllLanes(name: string, plain: number, { packBytes, lanes }: LaneSizes): string {
+export function inverseOfAllLanes(name: string, plain: number, packBytes: number): string {
   const pack = (i: number): string => `(i32.add ${get('work')} (i32.const ${i * packBytes}))`;
-  const levels = Math.log2(lanes);
-  const lines: string[] = [];
-  // Multiply all lanes together. At each level, scratch pack 2 * level receives `product` with its lanes swapped, and
-  // the next pack receives `product` times that swapped copy.
-  let product = get('x');
-  for (let level = 0; level < levels; level++) {
-    lines.push(`(call $${name}_swap${level} ${pack(2 * level)} ${product})`);
-    lines.push(`(call $${name}_mul ${pack(2 * level + 1)} ${product} ${pack(2 * level)})`);
-    product = pack(2 * level + 1);
-  }
-  const words = pack(2 * levels);
-  lines.push(`(call $${name}_write ${words} (i32.const 0) ${product})`);
-  lines.push(`(if (call $${name}_invert_words ${words}) (then (return (i32.const 1))))`);
-  lines.push(`(call $${name}_read ${product} ${words} (i32.const 0) (i32.const ${plain}))`);
-  for (let level = levels - 1; level >= 0; level--) {
-    const into = level === 0 ? get('z') : pack(2 * level - 1);
-    lines.push(`(call $${name}_mul ${into} ${pack(2 * level + 1)} ${pack(2 * level)})`);
-  }
+  const [swapped, product, words] = [pack(0), pack(1), pack(2)];
   return `(func $${name}_inverse_all (export "${name}_inverse_all") (param $z i32) (param $x i32) (param $work i32) (result i32)
-  ${lines.join('\n  ')}
+  (call $${name}_swap0 ${swapped} ${get('x')})
+  (call $${name}_mul ${product} ${get('x')} ${swapped})
+  (call $${name}_write ${words} (i32.const 0) ${product})
+  (if (call $${name}_invert_words ${words}) (then (return (i32.const 1))))
+  (call $${name}_read ${product} ${words} (i32.const 0) (i32.const ${plain}))
+  (call $${name}_mul ${get('z')} ${product} ${swapped})
   (i32.const 0))`;
 }
 
-/**
- * Generates `NAME_swap0(z, x)`, which copies the pack at address x to address z with adjacent lanes swapped. For four
- * lanes, this function also generates `NAME_swap1(z, x)`, which swaps lanes 0 and 1 with lanes 2 and 3.
- */
-export function laneSwaps(name: string, { packBytes, lanes }: LaneSizes): string {
-  const load = (offset: number): string => `(v128.load offset=${offset} ${get('x')})`;
-  const store = (offset: number, value: string): string => `(v128.store offset=${offset} ${get('z')} ${value})`;
-  const offsets = Array.from({ length: packBytes / 16 }, (_, i) => 16 * i);
-  const swap = (level: number, line: (offset: number) => string): string =>
-    `(func $${name}_swap${level} (param $z i32) (param $x i32) ${offsets.map(line).join('\n  ')})`;
-  const neighbours = 'i8x16.shuffle 8 9 10 11 12 13 14 15 0 1 2 3 4 5 6 7';
-  const functions = [swap(0, (o) => store(o, `(${neighbours} ${load(o)} ${load(o)})`))];
-  if (lanes === 4) functions.push(swap(1, (o) => store(o, load(o ^ 16))));
-  return functions.join('\n');
+/** Generates `NAME_swap0(z, x)`, which copies the pack at address x to address z with its lanes swapped. */
+export function laneSwap(name: string, packBytes: number): string {
+  const limbs = Array.from({ length: packBytes / 16 }, (_, i) => {
+    const limb = `(v128.load offset=${16 * i} ${get('x')})`;
+    const swapped = `(i8x16.shuffle 8 9 10 11 12 13 14 15 0 1 2 3 4 5 6 7 ${limb} ${limb})`;
+    return `(v128.store offset=${16 * i} ${get('z')} ${swapped})`;
+  });
+  return `(func $${name}_swap0 (param $z i32) (param $x i32) ${limbs.join('\n  ')})`;
 }

@@ -60,7 +60,7 @@ export interface Narrow extends Value {
   readonly max: bigint;
 }
 
-/** A vector instruction. wat.ts emits it once for two lanes (one v128) and twice for four lanes. */
+/** An instruction on vectors of two 64-bit lanes. */
 export type Instruction =
   | { readonly op: 'constant'; readonly bits: bigint }
   | { readonly op: 'load'; readonly pointer: string; readonly offset: number }
@@ -72,10 +72,7 @@ export type Instruction =
       readonly args: readonly number[];
     }
   | { readonly op: 'apply'; readonly code: string; readonly args: readonly number[] }
-  /**
-   * A WebAssembly text template. `{0}` and `{1}` expand to `args`, and `{lane}` to the index of the first lane of the
-   * 128-bit vector being emitted.
-   */
+  /** A WebAssembly text template. `{0}` and `{1}` expand to `args`. */
   | { readonly op: 'text'; readonly text: string; readonly args: readonly number[]; readonly effect: boolean };
 
 const abs = (x: bigint): bigint => (x < 0n ? -x : x);
@@ -155,7 +152,7 @@ export class IrBuilder {
    * `max`.
    */
   loadStrided(pointer: string, offset: number, stride: number, max: bigint): Float {
-    const address = (side: 0 | 1): string => `(i32.add (local.get $${pointer}) (i32.const {lane+${side}*${stride}}))`;
+    const address = (side: 0 | 1): string => `(i32.add (local.get $${pointer}) (i32.const ${side * stride}))`;
     const first = `(v128.load64_zero offset=${offset} ${address(0)})`;
     const text = `(v128.load64_lane offset=${offset} 1 ${address(1)} ${first})`;
     return this.#float(this.#push({ op: 'text', text, args: [], effect: false }), max, 1n);
@@ -417,7 +414,7 @@ export class IrBuilder {
 
   /** Loads lane i with the 32-bit value at address pointer + offset + i * stride. Each value must be at most `max`. */
   narrowStrided(pointer: string, offset: number, stride: number, max: bigint): Narrow {
-    const address = (side: 0 | 1): string => `(i32.add (local.get $${pointer}) (i32.const {lane+${side}*${stride}}))`;
+    const address = (side: 0 | 1): string => `(i32.add (local.get $${pointer}) (i32.const ${side * stride}))`;
     const first = `(v128.load32_zero offset=${offset} ${address(0)})`;
     const text = `(v128.load32_lane offset=${offset} 1 ${address(1)} ${first})`;
     return { kind: 'narrow', node: this.#push({ op: 'text', text, args: [], effect: false }), max };

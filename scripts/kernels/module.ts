@@ -22,7 +22,7 @@ import { type FieldOptions, primeFieldKernels, quadraticFieldKernels } from './f
 import { fmaRepresentation } from './fma-arithmetic.ts';
 import { hashKernels } from './hash-kernels.ts';
 import { intRepresentation } from './int-arithmetic.ts';
-import { inverseOfAllLanes, laneSwaps, wordInversion } from './inversion.ts';
+import { inverseOfAllLanes, laneSwap, wordInversion } from './inversion.ts';
 import { nttKernels } from './ntt-kernels.ts';
 import { pairingFunctions } from './pairing-control.ts';
 import { pointFunctions } from './point-batches.ts';
@@ -43,14 +43,11 @@ const escaped = (bytes: Uint8Array): string =>
 
 export function generateModule(options: ModuleOptions): { readonly text: string; readonly binary: Uint8Array } {
   if (options.arithmetic === 'int') return assemble(options, intRepresentation, []);
-  // Four-lane modules rely on V8 to merge pairs of 128-bit instructions, which requires contiguous loads. The fused
-  // point kernels load from scattered addresses, so only two-lane modules use them.
-  const fused = options.lanes === 2;
   const steps = (pool: ConstantPool): string[] =>
     (['g1', 'g2'] as const).flatMap((curve, i) =>
       fusedPointKernels({ curve, parts: i === 0 ? 1 : 2, modulus: Q, target: options, pool }),
     );
-  return assemble(options, fmaRepresentation(), fused ? [steps] : []);
+  return assemble(options, fmaRepresentation(), [steps]);
 }
 
 /** Builds and validates a module. `steps` generates the fused point-addition kernels, if the module has them. */
@@ -59,13 +56,8 @@ function assemble<E>(
   representation: Representation<E>,
   steps: readonly ((pool: ConstantPool) => string[])[],
 ): { readonly text: string; readonly binary: Uint8Array } {
-  const { lanes } = target;
-  const pool = new ConstantPool(lanes);
-  const sizes: Sizes = {
-    packBytes: (representation.pairBytes * lanes) / 2,
-    cellBytes: representation.cellBytes,
-    lanes,
-  };
+  const pool = new ConstantPool();
+  const sizes: Sizes = { packBytes: representation.packBytes, cellBytes: representation.cellBytes, lanes: 2 };
   const field = (name: string, modulus: bigint): FieldOptions<E> => ({ name, modulus, representation, target, pool });
   const one = (name: ElementName): number => elementAddress(name, sizes.packBytes);
   const functions = [
@@ -84,15 +76,14 @@ function assemble<E>(
     quadraticCells('fq2', 'fq', sizes),
     quadraticInverse('fq2', 'fq', sizes),
     wordInversion('fq', Q),
-    laneSwaps('fq', sizes),
-    inverseOfAllLanes('fq', one('fq_plain'), sizes),
+    laneSwap('fq', sizes.packBytes),
+    inverseOfAllLanes('fq', one('fq_plain'), sizes.packBytes),
     ...steps.flatMap((make) => make(pool)),
     pointFunctions({ name: 'g1', field: 'fq', parts: 1, one: one('fq_one'), sizes, fused: steps.length > 0 }),
     pointFunctions({ name: 'g2', field: 'fq2', parts: 2, one: one('fq2_one'), sizes, fused: steps.length > 0 }),
     ...nttKernels({ ...field('fr', R), sizes }),
     ...qapKernels({ target, pool, sizes }),
-    // Only two-lane modules include the pairing kernels, which store the two components of an Fq2 element in one pack.
-    ...(lanes === 2 ? pairingFunctions(field('fq', Q)) : []),
+    ...pairingFunctions(field('fq', Q)),
   ];
   const exported = functions
     .flatMap((text) => [...text.matchAll(/\(func \$(\w+)(?! \(export)/g)].map((match) => match[1] as string))

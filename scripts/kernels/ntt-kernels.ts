@@ -11,9 +11,9 @@
  * Sums only need reducing at every other stage, so each butterfly has two forms: `loose` maps reduced elements to wide
  * ones, and `tight` maps wide elements to reduced ones. A wide element is an unreduced sum or difference.
  *
- * The data is split into rows of M elements, and adjacent lanes of a pack hold elements whose indices differ by M /
- * lanes. In log2(lanes) of the stages, x and y are lanes of the same pack; these stages transpose tiles of `lanes`
- * packs and use one twiddle factor per lane. All other stages use one twiddle factor for all lanes.
+ * The data is split into rows of M elements, and the two lanes of a pack hold elements whose indices differ by M / 2.
+ * In one stage, x and y are therefore lanes of the same pack; that stage transposes tiles of two packs and uses one
+ * twiddle factor per lane. All other stages use one twiddle factor for both lanes.
  */
 import { TWIDDLE_BYTES } from '../../src/prover/kernels/layout-constants.ts';
 import type { Arithmetic, Size } from './arithmetic.ts';
@@ -81,7 +81,7 @@ function butterflies<E>({ modulus, representation, target, pool }: NttOptions<E>
 }
 
 const stridedAddress = (side: 0 | 1): string =>
-  `(i32.add (local.get $at) (i32.mul (local.get $stride) (i32.const {lane+${side}})))`;
+  `(i32.add (local.get $at) (i32.mul (local.get $stride) (i32.const ${side})))`;
 
 function tables<E>({ modulus, representation, target, pool }: NttOptions<E>): string[] {
   const arithmetic = (ir: IrBuilder): Arithmetic<E> => representation.arithmetic(ir, modulus);
@@ -154,33 +154,16 @@ function loops({ packBytes, lanes }: Sizes): string[] {
   };
   /**
    * Generates a loop that applies the butterfly `kernel` across lanes. The loop processes n tiles at address x, where a
-   * tile is `lanes` consecutive packs. Each entry [a, b, w] of `pairs` is one butterfly: a and b are pack indices in
-   * the transposed tile, and w names the parameter that points to the twiddle factors.
+   * tile is two consecutive packs.
    */
-  const acrossLanes = (kernel: string, pairs: readonly (readonly [number, number, string])[]): string =>
+  const acrossLanes = (kernel: string): string =>
     repeat('next', 'n', [
       transpose('work', 'x'),
-      ...pairs.map(([a, b, w]) =>
-        call(kernel, plus(get('work'), a * packBytes), plus(get('work'), b * packBytes), get(w)),
-      ),
+      call(kernel, get('work'), plus(get('work'), packBytes), get('w')),
       transpose('x', 'work'),
       step('x', lanes * packBytes),
       ...['w', 'wb', 'v'].map((w) => step(w, lanes * TWIDDLE_BYTES)),
     ]);
-  const wide: readonly (readonly [number, number, string])[] =
-    lanes === 2
-      ? [[0, 1, 'w']]
-      : [
-          [0, 2, 'w'],
-          [1, 3, 'wb'],
-        ];
-  const narrow: readonly (readonly [number, number, string])[] =
-    lanes === 2
-      ? []
-      : [
-          [0, 1, 'v'],
-          [2, 3, 'v'],
-        ];
 
   const perForm = FORMS.flatMap((form) => [
     exported(`dif_row_${form}`, ['x', 'y', 'w', 'n'], [], run(`dif_${form}`, true)),
@@ -216,10 +199,9 @@ function loops({ packBytes, lanes }: Sizes): string[] {
   const crossing = ['x', 'w', 'wb', 'v', 'n', 'work'];
   return [
     ...perForm,
-    // The stages whose butterflies combine different lanes. These stages have only the `tight` form, which reduces its
-    // outputs.
-    exported('dif_cross', crossing, [], acrossLanes('dif_per_lane', [...wide, ...narrow])),
-    exported('dit_cross', crossing, [], acrossLanes('dit_per_lane', [...narrow, ...wide])),
+    // The stage whose butterflies combine the two lanes has only the `tight` form, which reduces its outputs.
+    exported('dif_cross', crossing, [], acrossLanes('dif_per_lane')),
+    exported('dit_cross', crossing, [], acrossLanes('dit_per_lane')),
     exported(
       'scale_row',
       ['x', 't', 'r', 'n'],

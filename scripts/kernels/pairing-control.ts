@@ -2,7 +2,7 @@
  * Generates Fq12 arithmetic, Miller loop steps and Jacobian G1 arithmetic as calls into pairing-kernels.ts.
  * Each exported function performs one such operation. All its parameters are memory addresses.
  *
- * These kernels need two SIMD lanes. A pack holds one Fq element per lane. Except in a Jacobian point, the two lanes
+ * A pack holds one Fq element in each of its two SIMD lanes. Except in a Jacobian point, the two lanes
  * form one Fq2 element. The constant xi is the Fq2 element 9 + u, where u^2 = -1. The layouts are:
  * - Fq12 element (6 packs): the coefficients of w^0 .. w^5 in Fq2[w] / (w^6 - xi). The coefficients of the even powers
  *   form one Fq6 element, and those of the odd powers form another.
@@ -264,9 +264,9 @@ function jacobianFunctions(sequence: Sequence): string[] {
 
 const EXPORTED = ['mul', 'sqr', 'add', 'sub', 'neg', 'double', 'conjugate', 'xi', 'scale', 'norm'] as const;
 
-/** Generates all pairing kernels of a two-lane module. */
+/** Generates all pairing kernels. */
 export function pairingFunctions<E>(options: FieldOptions<E>): string[] {
-  const sequence = sequences(options.representation.pairBytes);
+  const sequence = sequences(options.representation.packBytes);
   return [
     ...laneQuadraticKernels({ ...options, name: 'f2' }),
     ...jacobianKernels({ ...options, name: 'j1' }),

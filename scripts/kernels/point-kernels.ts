@@ -1,6 +1,5 @@
 /**
- * Generates fused two-lane kernels for batched affine addition, which load the points and compute in one function.
- * Four-lane modules load the points in separate kernels, because V8 merges only contiguous loads into 256-bit ones.
+ * Generates fused kernels for batched affine addition, which load the points and compute in one function.
  *
  * The G1 kernels are the steps of adding an optionally negated point (x2, y2) to a target point (x1, y1). Below, x is
  * the kernel's input pack (one field element per SIMD lane), not a coordinate, and z is its output pack. `finish` takes
@@ -23,7 +22,7 @@ import { CELL_BYTES, type Element, FmaArithmetic, LIMBS } from './fma-arithmetic
 import type { IrBuilder } from './ir.ts';
 import { type ConstantPool, kernelFunction, type Target } from './wat.ts';
 
-/** Size in bytes of one Fq component in a two-lane pack. */
+/** Size in bytes of one Fq component in a pack. */
 const PART_BYTES = 16 * LIMBS;
 
 /** An element of Fq (one component) or Fq2 (two components). */

@@ -32,13 +32,13 @@ import { kernelFunction } from './wat.ts';
 
 export function poseidonKernels<E>(options: FieldOptions<E>): string[] {
   const { name, modulus, representation, target, pool } = options;
-  const { pairBytes } = representation;
+  const { packBytes } = representation;
   const dot = (count: number): string =>
     kernelFunction(`${name}_dot${count}`, ['z', 'x', 'm'], target, pool, (ir) => {
       const F = representation.arithmetic(ir, modulus);
       const pairs = Array.from(
         { length: count },
-        (_, i) => [F.load('x', 'stored', i * pairBytes), F.load('m', 'reduced', i * pairBytes)] as const,
+        (_, i) => [F.load('x', 'stored', i * packBytes), F.load('m', 'reduced', i * packBytes)] as const,
       );
       F.store('z', F.reduce(F.sumOfProducts(pairs)), 'reduced');
     });
@@ -54,15 +54,15 @@ export function poseidonKernels<E>(options: FieldOptions<E>): string[] {
       const fourth = F.square(square);
       F.store('z', F.mul(fourth, sum), 'stored');
       F.store('t', sum, 'reduced');
-      F.store('t', square, 'stored', pairBytes);
-      F.store('t', fourth, 'stored', 2 * pairBytes);
+      F.store('t', square, 'stored', packBytes);
+      F.store('t', fourth, 'stored', 2 * packBytes);
     }),
     kernelFunction(`${name}_muladd`, ['z', 'x', 'w', 'y'], target, pool, (ir) => {
       const F = representation.arithmetic(ir, modulus);
       const product = F.mul(F.load('x', 'stored'), F.load('w', 'reduced'));
       F.store('z', F.reduce(F.lazyAdd(product, F.load('y', 'reduced'))), 'reduced');
     }),
-    tracedHash(name, (pairBytes * target.lanes) / 2),
+    tracedHash(name, packBytes),
   ];
 }
 

@@ -50,7 +50,7 @@ export function qapKernels({ target, pool, sizes }: QapOptions): string[] {
       for (let i = 0; i < packBytes / (8 * lanes); i++) {
         const limb = ir.loadWord('x', 16 * i);
         for (const side of [0, 1] as const) {
-          const reference = `(i32.load (i32.add (local.get $list) (i32.const {lane+${side}*4})))`;
+          const reference = `(i32.load (i32.add (local.get $list) (i32.const ${side * 4})))`;
           const address = `(i32.add (i32.shl ${reference} (i32.const 3)) (local.get $base))`;
           ir.effect(`(v128.store64_lane offset=${8 * lanes * i} ${side} ${address} {0})`, limb);
         }

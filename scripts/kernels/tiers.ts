@@ -2,12 +2,10 @@
 import { generateModule, type ModuleOptions } from './module.ts';
 
 export const MODULES: Readonly<Record<string, ModuleOptions>> = {
-  fma2: { arithmetic: 'fma', lanes: 2, isOrdered: true },
-  // Four lanes, emitted as pairs of 128-bit instructions that V8's revectorizer combines into 256-bit instructions.
-  fma4: { arithmetic: 'fma', lanes: 4 },
+  fma2: { arithmetic: 'fma', isOrdered: true },
   // The fallback for engines without relaxed SIMD and processors without fused multiply-add. A fixed instruction
   // order does not make this module faster.
-  int2: { arithmetic: 'int', lanes: 2 },
+  int2: { arithmetic: 'int' },
 };
 
 export function generate(name: string): Uint8Array {

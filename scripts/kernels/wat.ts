@@ -1,9 +1,6 @@
 /**
  * Emits recorded IR instructions as WebAssembly text.
  *
- * Two lanes are one v128, and four lanes are two adjacent v128 values. For four lanes each instruction is emitted twice
- * in a row, the pattern that V8's revectorizer combines into one 256-bit instruction.
- *
  * Two optimizations reduce an fma2 multiplication from about 740 to 430 x64 instructions on Node 20:
  * - Constants are loaded from memory, because V8 needs three instructions to build a v128.const.
  * - Each result is made to depend on the previous result; see `after`.
@@ -11,34 +8,29 @@
 import type { Instruction } from './ir.ts';
 import { IrBuilder } from './ir.ts';
 
-export type Lanes = 2 | 4;
-
 export interface Target {
-  readonly lanes: Lanes;
-  /** Whether to enforce the instruction order and keep frequently used constants in registers. Requires two lanes. */
+  /** Whether to enforce the instruction order and keep frequently used constants in registers. */
   readonly isOrdered?: boolean;
 }
 
-/** Vector constants in linear memory, starting at address 0. Each constant takes 8 bytes per lane. */
+const VECTOR_BYTES = 16;
+
+/** Vector constants in linear memory, starting at address 0. Each constant has the same value in both lanes. */
 export class ConstantPool {
   readonly #addresses = new Map<bigint, number>();
-  readonly #bytes: number;
-  constructor(lanes: Lanes) {
-    this.#bytes = 8 * lanes;
-  }
   address(bits: bigint): number {
     const known = this.#addresses.get(bits);
     if (known !== undefined) return known;
-    const address = this.#addresses.size * this.#bytes;
+    const address = this.#addresses.size * VECTOR_BYTES;
     this.#addresses.set(bits, address);
     return address;
   }
   /** Returns the 64-bit pattern of the constant at `address`. */
   bitsAt(address: number): bigint | undefined {
-    return [...this.#addresses.keys()][address / this.#bytes];
+    return [...this.#addresses.keys()][address / VECTOR_BYTES];
   }
   get size(): number {
-    return this.#addresses.size * this.#bytes;
+    return this.#addresses.size * VECTOR_BYTES;
   }
   /** The contents of the data segment as an escaped string. */
   get data(): string {
@@ -46,7 +38,7 @@ export class ConstantPool {
     for (const bits of this.#addresses.keys()) {
       let word = '';
       for (let i = 0n; i < 8n; i++) word += `\\${((bits >> (8n * i)) & 0xffn).toString(16).padStart(2, '0')}`;
-      text += word.repeat(this.#bytes / 8);
+      text += word.repeat(VECTOR_BYTES / 8);
     }
     return text;
   }
@@ -88,11 +80,10 @@ function render(
   target: Target,
   pool: ConstantPool,
 ): string {
-  const halves = target.lanes / 2;
   const live = liveness(instructions);
   const locals = new Set<string>();
   const lines: string[] = [];
-  const local = (node: number, half: number): string => `$v${node}${half === 0 ? '' : 'b'}`;
+  const local = (node: number): string => `$v${node}`;
   const assign = (variable: string, text: string): void => {
     locals.add(`(local ${variable} v128)`);
     lines.push(`(local.set ${variable} ${text})`);
@@ -102,46 +93,42 @@ function render(
   let emitted = 0;
   let previous: number | undefined;
 
-  const value = (node: number, half: number): string => {
+  const value = (node: number): string => {
     const instruction = instructions[node];
     if (instruction?.op === 'constant') {
-      const load = `(v128.load offset=${pool.address(instruction.bits) + 16 * half} (i32.const 0))`;
+      const load = `(v128.load offset=${pool.address(instruction.bits)} (i32.const 0))`;
       if (!target.isOrdered) return load;
-      if (emitted - (lastUse.get(node) ?? Number.NEGATIVE_INFINITY) > RELOAD_DISTANCE) assign(local(node, 0), load);
+      if (emitted - (lastUse.get(node) ?? Number.NEGATIVE_INFINITY) > RELOAD_DISTANCE) assign(local(node), load);
       lastUse.set(node, emitted);
     }
-    return `(local.get ${local(node, half)})`;
+    return `(local.get ${local(node)})`;
   };
 
   instructions.forEach((instruction, node) => {
     if (!live.has(node) || instruction.op === 'constant') return;
     emitted += 1;
-    for (let half = 0; half < halves; half++) {
-      let text = expression(instruction, (arg) => value(arg, half), half, halves);
-      if (instruction.op === 'store' || (instruction.op === 'text' && instruction.effect)) {
-        lines.push(text);
-        continue;
-      }
-      if (target.isOrdered && instruction.op !== 'load') {
-        if (previous !== undefined && !instruction.args.includes(previous)) text = after(value(previous, 0), text);
-        previous = node;
-      }
-      assign(local(node, half), text);
+    let text = expression(instruction, value);
+    if (instruction.op === 'store' || (instruction.op === 'text' && instruction.effect)) {
+      lines.push(text);
+      return;
     }
+    if (target.isOrdered && instruction.op !== 'load') {
+      if (previous !== undefined && !instruction.args.includes(previous)) text = after(value(previous), text);
+      previous = node;
+    }
+    assign(local(node), text);
   });
 
   const signature = parameters.map((parameter) => `(param $${parameter} i32)`).join(' ');
   return [`(func $${name} ${signature}`, ...locals, ...lines, ')'].join('\n  ');
 }
 
-function expression(instruction: Instruction, value: (node: number) => string, half: number, halves: number): string {
-  // IR offsets assume two lanes (16 bytes per limb), so the offsets double for four lanes.
-  const byteOffset = (offset: number): number => offset * halves + 16 * half;
+function expression(instruction: Instruction, value: (node: number) => string): string {
   switch (instruction.op) {
     case 'load':
-      return `(v128.load offset=${byteOffset(instruction.offset)} (local.get $${instruction.pointer}))`;
+      return `(v128.load offset=${instruction.offset} (local.get $${instruction.pointer}))`;
     case 'store':
-      return `(v128.store offset=${byteOffset(instruction.offset)} (local.get $${instruction.pointer}) ${value(
+      return `(v128.store offset=${instruction.offset} (local.get $${instruction.pointer}) ${value(
         instruction.args[0] as number,
       )})`;
     case 'shift':
@@ -149,12 +136,7 @@ function expression(instruction: Instruction, value: (node: number) => string, h
     case 'apply':
       return `(${instruction.code} ${instruction.args.map(value).join(' ')})`;
     case 'text':
-      return instruction.text
-        .replace(/\{lane(?:\+(\d))?\*(\d+)\}/g, (_, plus: string | undefined, times: string) =>
-          String((2 * half + Number(plus ?? 0)) * Number(times)),
-        )
-        .replace(/\{lane(?:\+(\d))?\}/g, (_, plus: string | undefined) => String(2 * half + Number(plus ?? 0)))
-        .replace(/\{(\d)\}/g, (_, i: string) => value(instruction.args[Number(i)] as number));
+      return instruction.text.replace(/\{(\d)\}/g, (_, i: string) => value(instruction.args[Number(i)] as number));
     case 'constant':
       throw new Error('a constant must be emitted as an operand, not as an instruction');
   }

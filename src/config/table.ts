@@ -459,9 +459,9 @@ export const SETTINGS = {
     'The GPU to use. One or two digits are an index in the list of zkraft info --gpu-test; any other value, such as 4090, is part of a name. If empty, zkraft requests the high-performance WebGPU adapter.',
   ),
   'zkp.kernel': setting(
-    oneOf('auto', 'fma2', 'fma4', 'int2'),
+    oneOf('auto', 'fma2', 'int2'),
     'auto',
-    'Implementation of field arithmetic in WebAssembly: fma2 (fused multiply-add), int2 (portable integer fallback) or fma4 (four SIMD lanes; experimental). The value auto selects fma2 if it works on this machine, and int2 otherwise.',
+    'Implementation of field arithmetic in WebAssembly: fma2 (fused multiply-add) or int2 (portable integer fallback). The value auto selects fma2 if it works on this machine, and int2 otherwise.',
   ),
   'zkp.rewrite_calculators': setting(
     flag,

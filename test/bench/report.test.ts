@@ -80,7 +80,7 @@ it('a report explains the terms that it uses, shows its warnings, and says if it
   }));
   const results = [{ title: '', params: {}, rows }];
   for (const text of rendered({ ...report, results, date: undefined, warnings: ['Busy.'] })) {
-    assert.match(text, /date not recorded.*fma2, fma4, int2: .*rewritten: .*without tables: /s);
+    assert.match(text, /date not recorded.*fma2, int2: .*rewritten: .*without tables: /s);
     assert.match(text, /Warning: Busy/);
     assert.doesNotMatch(text, /Peak memory/);
   }

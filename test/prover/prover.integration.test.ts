@@ -433,7 +433,7 @@ describe('Prover', () => {
       isCodedError('backend_unavailable', /webgpu cannot run here: no GPU has "nonexistent"/),
     );
     await assert.rejects(createProver({ backend: 'gpu' as 'wasm' }), isCodedError('backend_unavailable'));
-    await assert.rejects(createProver({ kernel: 'fma8' as 'fma4' }), { code: 'config_invalid', field: 'kernel' });
+    await assert.rejects(createProver({ kernel: 'fma8' as 'fma2' }), { code: 'config_invalid', field: 'kernel' });
     for (const threads of [-1, 257, 1.5])
       await assert.rejects(createProver({ threads }), isCodedError('config_invalid'));
     for (const field of ['queueMax', 'tableBytesMax', 'memoryBytesMax'])

@@ -3,7 +3,6 @@ import { readInteger, writeInteger } from '../../src/prover/formats/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
-  KERNEL_MODULES,
   type KernelChoice,
   type Kernels,
   type KernelTier,
@@ -25,12 +24,8 @@ const { reasons } = await selectKernels('auto');
  */
 export const IS_FUSED = reasons.includes('multiply-add: fused');
 
-/**
- * The kernel modules to test: all of them if multiply-add is fused, otherwise only int2. The fma4 module is included
- * even if V8 cannot combine 128-bit SIMD operations into 256-bit operations, because that optimization affects only
- * speed.
- */
-export const KERNEL_NAMES = (Object.keys(KERNEL_MODULES) as KernelTier[]).filter((name) => IS_FUSED || name === 'int2');
+/** The kernel modules that this engine can run. */
+export const KERNEL_NAMES: readonly KernelTier[] = IS_FUSED ? ['fma2', 'int2'] : ['int2'];
 export type KernelName = KernelTier;
 
 /** Instantiates a module with a new memory of at least `bytes` bytes. */
@@ -80,10 +75,7 @@ export class TestMemory {
 /** The first address after the kernel constants. */
 export const FREE_AT = 65_536;
 
-/**
- * Instantiates the kernel module selected for `choice` with `pages` 64 KiB pages of new memory. The default choice
- * gives a two-lane module.
- */
+/** Instantiates the kernel module selected for `choice` with `pages` 64 KiB pages of new memory. */
 export async function laneKernels(pages: number, choice: KernelChoice = 'auto'): Promise<Kernels> {
   const { kernel } = await selectKernels(choice);
   return instantiateKernels(kernel, createKernelMemory(pages));

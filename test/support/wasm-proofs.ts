@@ -36,7 +36,7 @@ import { keyRequest } from './key-request.ts';
 import { allParts } from './msm-parts.ts';
 import type { Blinding } from './reference-prover.ts';
 
-const curve = await Verifier.create((await selectKernels('auto')).verifying);
+const curve = await Verifier.create((await selectKernels('auto')).kernel);
 
 /** Returns a context whose random source yields the blinding factor r, then s, and throws on any further call. */
 export function fixedBlinding({ r, s }: Blinding): BlindingContext {
@@ -75,9 +75,8 @@ export class ProofHarness {
     // Selecting kernels enables relaxed SIMD, which the fma modules need in order to compile.
     await selectKernels('auto');
     const kernel = await loadKernelModule(name);
-    const verifying = kernel.lanes === 2 ? kernel : await loadKernelModule('fma2');
     const host = await WasmHost.create({
-      selected: { kernel, verifying, reasons: [] },
+      selected: { kernel, reasons: [] },
       circuitsMax: 1,
       tableBytesMax: tables === 'streamed' ? 0 : undefined,
     });

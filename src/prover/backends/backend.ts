@@ -83,7 +83,7 @@ export interface ProverSettings {
   readonly circuitsMax?: number;
   /**
    * Kernel module of the `wasm` backend. The default, `auto`, selects `fma2` if it is supported and passes its
-   * self-test, and otherwise `int2`. `auto` never selects `fma4`.
+   * self-test, and otherwise `int2`.
    */
   readonly kernel?: KernelChoice;
   /** Whether to replace the field routines of recognized witness calculators with faster ones. Default: true. */

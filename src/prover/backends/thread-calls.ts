@@ -23,12 +23,8 @@ const callsWithoutKernels = (witnesses: WitnessProvider) => ({
   ...snarkjsCalls(witnesses),
 });
 
-async function callsWithKernels(
-  { kernel, verifying }: WasmThreadData,
-  witnesses: WitnessProvider,
-  shared: SharedValues,
-) {
-  const finisher = new ProofFinisher(await Verifier.create(verifying));
+async function callsWithKernels({ kernel }: WasmThreadData, witnesses: WitnessProvider, shared: SharedValues) {
+  const finisher = new ProofFinisher(await Verifier.create(kernel));
   const instances = new WeakMap<WebAssembly.Memory, WasmThread>();
   const inMemory = (id: number): WasmThread => {
     const memory = shared.get(id) as WebAssembly.Memory | undefined;

@@ -12,7 +12,7 @@
 import { ZkraftError } from '../../common/core.ts';
 import { type ElementName, elementAddress } from './layout-constants.ts';
 
-export type KernelTier = 'fma2' | 'fma4' | 'int2';
+export type KernelTier = 'fma2' | 'int2';
 
 /** A kernel that applies a binary operation to the elements at addresses x and y and writes the result to address z. */
 type Binary = (z: number, x: number, y: number) => void;
@@ -25,7 +25,7 @@ type Butterflies = (x: number, y: number, w: number, n: number) => void;
  */
 type Stage = (x: number, w: number, half: number, blocks: number) => void;
 
-export interface KernelExports {
+export interface KernelExports extends PairingExports {
   readonly fq_mul: Binary;
   readonly fq_sqr: Unary;
   readonly fq_add: Binary;
@@ -135,11 +135,8 @@ export interface KernelExports {
   readonly fr_ntt_dit_stage_loose: Stage;
   readonly fr_ntt_dit_stage_tight: Stage;
   /**
-   * Runs the NTT stages that combine different lanes, in place on the n * lanes packs at address `x`. The arguments
-   * `w`, `wb` and `v` each point to n * lanes twiddle factors, and `work` points to one scratch pack per lane.
-   *
-   * Two-lane modules have one such stage and read only `w`. Four-lane modules have two: `w` and `wb` are for the stage
-   * that combines lanes two apart, and `v` is for the stage that combines adjacent lanes.
+   * Runs the NTT stage that combines the two lanes, in place on the 2 * n packs at address `x`. `w` points to 2 * n
+   * twiddle factors, and `work` to two scratch packs. `wb` and `v` are ignored.
    */
   readonly fr_ntt_dif_cross: (x: number, w: number, wb: number, v: number, n: number, work: number) => void;
   readonly fr_ntt_dit_cross: (x: number, w: number, wb: number, v: number, n: number, work: number) => void;
@@ -240,7 +237,7 @@ export interface KernelExports {
 export interface KernelModule {
   /** The tier, which is also the file name without the `.wasm` extension. */
   readonly name: KernelTier;
-  readonly lanes: 2 | 4;
+  readonly lanes: 2;
   readonly packBytes: number;
   readonly cellBytes: number;
   readonly module: WebAssembly.Module;
@@ -283,17 +280,8 @@ export function createKernelMemory(pages = 16): WebAssembly.Memory {
   }
 }
 
-interface Shape {
-  readonly lanes: 2 | 4;
-  /** Size in bytes of a two-lane pack. */
-  readonly pairBytes: number;
-}
-
-export const KERNEL_MODULES = {
-  fma2: { lanes: 2, pairBytes: 80 },
-  fma4: { lanes: 4, pairBytes: 80 },
-  int2: { lanes: 2, pairBytes: 144 },
-} as const satisfies Readonly<Record<KernelTier, Shape>>;
+/** Size in bytes of a pack in each tier. */
+const PACK_BYTES: Readonly<Record<KernelTier, number>> = { fma2: 80, int2: 144 };
 
 /** Size in bytes of a single field element: five f64 limbs or, in the `int2` tier, nine 32-bit words and padding. */
 const CELL_BYTES = 40;
@@ -307,16 +295,15 @@ export async function compileKernelModule(
 }
 
 export function kernelModuleOf(name: KernelTier, module: WebAssembly.Module): KernelModule {
-  const { lanes, pairBytes }: Shape = KERNEL_MODULES[name];
-  return { name, lanes, packBytes: (pairBytes * lanes) / 2, cellBytes: CELL_BYTES, module };
+  return { name, lanes: 2, packBytes: PACK_BYTES[name], cellBytes: CELL_BYTES, module };
 }
 
 /**
- * The pairing kernels of a two-lane module. Every argument is a memory address. An Fq2 element is one pack with the
+ * The pairing kernels. Every argument is a memory address. An Fq2 element is one pack with the
  * real part in lane 0. An Fq12 element is a polynomial of degree at most 5 over Fq2, stored as six packs with the
  * constant term first. scripts/kernels/pairing-control.ts describes all layouts.
  */
-export interface PairingExports {
+interface PairingExports {
   readonly f2_mul: Binary;
   readonly f2_sqr: Unary;
   readonly f2_add: Binary;
@@ -386,11 +373,4 @@ export interface PairingExports {
   readonly j1_swap: Unary;
   /** Multiplies the Fq packs at addresses x and y lane by lane, and writes the reduced product to address z. */
   readonly j1_redmul: Binary;
-}
-
-/** Returns the exports including the pairing kernels. Throws a RangeError for a four-lane module, which has none. */
-export function pairingExports(kernels: Kernels): KernelExports & PairingExports {
-  if (!('f12_mul' in kernels.exports))
-    throw new RangeError(`kernel module ${kernels.name} has no pairing kernels; use a module with two lanes`);
-  return kernels.exports as unknown as KernelExports & PairingExports;
 }

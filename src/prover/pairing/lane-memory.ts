@@ -6,7 +6,7 @@
  */
 
 import type { Fq2Element, Fq12Element } from '../bn254/core.ts';
-import { type KernelExports, type Kernels, type PairingExports, pairingExports } from '../kernels/core.ts';
+import type { KernelExports, Kernels } from '../kernels/core.ts';
 
 export const WORDS_BYTES = 32;
 const WORD = 0xffffffffffffffffn;
@@ -34,7 +34,7 @@ export class BumpAllocator {
 }
 
 export class LaneMemory {
-  readonly exports: KernelExports & PairingExports;
+  readonly exports: KernelExports;
   readonly packBytes: number;
   readonly cellBytes: number;
   readonly one: number;
@@ -47,7 +47,7 @@ export class LaneMemory {
 
   /** Wraps a kernel instance. `words` is the address of 64 bytes of scratch space. */
   constructor(kernels: Kernels, words: number) {
-    this.exports = pairingExports(kernels);
+    this.exports = kernels.exports;
     this.packBytes = kernels.packBytes;
     this.cellBytes = kernels.cellBytes;
     this.one = kernels.element('fq_one');

@@ -1,9 +1,8 @@
 /**
  * A single-threaded Groth16 verifier with a cache of prepared keys, and the BigInt recheck of rejected proofs.
  *
- * The verifier has its own memory and its own two-lane kernel instance, so it shares no state with the prover whose
- * output it checks. The verifier also provides the prover's variable-base G1 multiplication, which needs the two-lane
- * kernels.
+ * The verifier has its own memory and its own kernel instance, so it shares no state with the prover whose output it
+ * checks. The verifier also provides the prover's variable-base G1 multiplication.
  */
 import { ZkraftError } from '../../common/core.ts';
 import { type G1Point, type G2Point, verifyGroth16Reference } from '../bn254/core.ts';

@@ -325,7 +325,7 @@ export function forwardColumns(kernels: Kernels, domain: Domain, at: number, pac
 }
 
 /**
- * Runs the NTT stages that combine elements from different SIMD lanes, in place on one row.
+ * Runs the NTT stage that combines elements from different SIMD lanes, in place on one row.
  *
  * - `cross`: the kernel to call.
  * - `table`: the address of the twiddle factors.
@@ -339,8 +339,7 @@ function crossLanes(
   at: number,
   work: number,
 ): void {
-  const [wide, narrow] = [rowSize / 2, rowSize / 4];
-  cross(at, twiddle(table, wide), twiddle(table, wide, narrow), twiddle(table, narrow), rowPacks / lanes, work);
+  cross(at, twiddle(table, rowSize / 2), 0, 0, rowPacks / lanes, work);
 }
 
 /**

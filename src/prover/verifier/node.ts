@@ -17,6 +17,6 @@ export * from './index.ts';
  */
 export async function createVerifier(options: VerifierOptions = {}): Promise<ProofVerifier> {
   if (options.kernelUrl !== undefined || options.load !== undefined) return await createPageVerifier(options);
-  const { verifying, reasons } = await selectKernels(readKernelChoice(options));
-  return new ThreadlessVerifier(await Verifier.create(verifying), verifying.name === 'int2' ? 'int2' : 'fma2', reasons);
+  const { kernel, reasons } = await selectKernels(readKernelChoice(options));
+  return new ThreadlessVerifier(await Verifier.create(kernel), kernel.name, reasons);
 }

@@ -137,7 +137,7 @@ describe('selectKernels', () => {
   });
 
   it('selectKernels rejects an unknown tier instead of selecting another', async () => {
-    await assert.rejects(selectKernels('fma8' as 'fma4'), { code: 'config_invalid', field: 'kernel' });
+    await assert.rejects(selectKernels('fma8' as 'fma2'), { code: 'config_invalid', field: 'kernel' });
   });
 
   it('the int2 tier can be selected explicitly', async () => {

@@ -5,7 +5,6 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import v8 from 'node:v8';
 import { KERNEL_NAMES, testKernels } from '../../support/kernels.ts';
 import { fuzzKernels } from './harness.ts';
 
@@ -13,14 +12,11 @@ const SEED = Number(process.env.FUZZ_SEED ?? 1);
 const CASES = Number(process.env.FUZZ_CASES ?? 1_000_000);
 /** Elements per fuzzing round. Each round has its own seed, so a failure can be replayed without the earlier rounds. */
 const SLICE = 20_000;
-const HAS_REVECTORIZER = process.arch === 'x64' && Number(process.versions.v8.split('.')[0]) >= 13;
 
 describe(`field kernel fuzzing (FUZZ_SEED=${SEED})`, () => {
   for (const name of KERNEL_NAMES) {
     it(`every ${name} field kernel matches BigInt on ${CASES} operands with extreme limbs`, async () => {
       assert.ok(Number.isInteger(SEED) && CASES >= 1, 'FUZZ_SEED must be an integer and FUZZ_CASES at least 1');
-      // Enable V8's revectorizer for the four-lane module, as the prover does.
-      if (name === 'fma4' && HAS_REVECTORIZER) v8.setFlagsFromString('--experimental-wasm-revectorize');
       const kernels = await testKernels(name, 1 << 20);
       for (let done = 0; done < CASES; done += SLICE) {
         const { failures } = fuzzKernels(kernels, Math.min(SLICE, CASES - done), SEED + done);

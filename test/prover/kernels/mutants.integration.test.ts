@@ -19,7 +19,7 @@ const CASES = 2_000;
 const ZERO = '(v128.const i64x2 0x0 0x0)';
 /** The bit pattern of 2^-51, the factor that moves an f64 carry into the next limb. */
 const DIGITS = '0x3cc0000000000000';
-const TARGET: Target = { lanes: 2, isOrdered: true };
+const TARGET: Target = { isOrdered: true };
 
 const REPRESENTATIONS: Partial<Record<KernelName, (pool: ConstantPool) => string[]>> = {
   fma2: (pool) =>
@@ -100,7 +100,7 @@ for (const [module, generate] of Object.entries(REPRESENTATIONS) as [KernelName,
       kernels = await testKernels(module, 1 << 20);
       // Inline the constants, because the constant pool in memory belongs to the complete module, not to these
       // functions.
-      const pool = new ConstantPool(2);
+      const pool = new ConstantPool();
       functions = generate(pool).map((text) =>
         text.replace(/\(v128\.load offset=(\d+) \(i32\.const 0\)\)/g, (_, address: string) => {
           const bits = `0x${pool.bitsAt(Number(address))?.toString(16)}`;

@@ -72,7 +72,7 @@ const shifted = G2.add(G2.generator, ofOrder10069);
 const cancelling = [shifted, G2.add(G2.generator, G2.neg(ofOrder10069))];
 
 /** The multiplication that key loading uses. */
-const verifier = await Verifier.create((await selectKernels()).verifying);
+const verifier = await Verifier.create((await selectKernels()).kernel);
 const multiply: typeof G2.multiply = (point, scalar) => verifier.combineG2([point, scalar], [null, 0n]);
 
 it('multiplication by r confirms that the fixtures for isTableInG2 are outside G2', () => {

@@ -217,7 +217,7 @@ describe('computeKeyScalars', () => {
       const file = writeR1cs({ wires, outputs: i % 3, publicInputs: i % 2, privateInputs: 1, rows });
       for (const kernels of modules) assert.deepEqual(await onKernels(kernels, file), inBigInt(file), kernels.name);
     }
-    // This circuit's domain has two points, fewer than the four SIMD lanes of the widest kernels.
+    // This circuit's domain has two points, too few for an NTT that uses both SIMD lanes.
     const row: Row = [[[1, 3n]], [[2, 5n]], [[3, 1n]]];
     const small = writeR1cs({ wires: 4, outputs: 0, publicInputs: 0, privateInputs: 1, rows: [row] });
     for (const kernels of modules) assert.deepEqual(await onKernels(kernels, small), inBigInt(small), kernels.name);

@@ -201,9 +201,9 @@ describe('kernel loading in the browser entry point', () => {
   });
 
   it('createVerifier fails with config_invalid for an unsupported kernel tier or an invalid kernelUrl', async () => {
-    const fma4 = { kernel: 'fma4' as 'fma2' };
+    const unknown = { kernel: 'fma8' as 'fma2' };
     for (const create of [createVerifier, createNodeVerifier]) {
-      await assert.rejects(create(fma4), isCodedError('config_invalid', /kernel is "fma4"/));
+      await assert.rejects(create(unknown), isCodedError('config_invalid', /kernel is "fma8"/));
       await assert.rejects(create({ kernelUrl: 'kernels' }), isCodedError('config_invalid', /kernelUrl/));
     }
   });

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Q, R } from '../../../src/common/index.ts';
 import { G1, type G1Point, G2 } from '../../../src/prover/bn254/index.ts';
-import { KERNEL_MODULES } from '../../../src/prover/kernels/index.ts';
 import { combineG2, multiplyPoint, multiplyPointBytes } from '../../../src/prover/pairing/multiply-point.ts';
 import { KERNEL_NAMES, TestMemory, testKernels } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
@@ -12,7 +11,7 @@ const random = new SeededRandom(97);
 const EDGES = [0n, 1n, 2n, 3n, 15n, 16n, 17n, 31n, 32n, (R - 1n) / 2n, (R + 1n) / 2n, R - 16n, R - 2n, R - 1n];
 const SCALARS = [...EDGES, ...Array.from({ length: 20 }, () => random.bigintBelow(R))];
 
-for (const name of KERNEL_NAMES.filter((module) => KERNEL_MODULES[module].lanes === 2)) {
+for (const name of KERNEL_NAMES) {
   describe(`scalar multiplication with ${name} kernels`, () => {
     it('multiplyPoint matches the reference for edge and random scalars', async () => {
       const kernels = await testKernels(name, 1 << 17);

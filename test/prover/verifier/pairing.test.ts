@@ -18,12 +18,6 @@ import {
   pairingValueToJson,
 } from '../../../src/prover/bn254/index.ts';
 import { verificationKeyFromZkey } from '../../../src/prover/formats/index.ts';
-import {
-  createKernelMemory,
-  instantiateKernels,
-  loadKernelModule,
-  pairingExports,
-} from '../../../src/prover/kernels/index.ts';
 import { LaneMemory } from '../../../src/prover/pairing/lane-memory.ts';
 import {
   FIXED_LINE_PACKS,
@@ -130,7 +124,7 @@ function fixedPairing(p: G1Point, point: G2Point): Fq12Element {
 }
 
 describe('two-lane Fq2 kernels', () => {
-  const k = pairingExports(kernels);
+  const k = kernels.exports;
   const cases: readonly (readonly [
     string,
     (z: number, x: number, y: number) => void,
@@ -167,11 +161,6 @@ describe('two-lane Fq2 kernels', () => {
       }
     });
   }
-
-  it('pairingExports rejects a four-lane module', async () => {
-    const four = await instantiateKernels(await loadKernelModule('fma4'), createKernelMemory());
-    assert.throws(() => pairingExports(four), /two lanes/);
-  });
 });
 
 describe('Fq12 kernels', () => {

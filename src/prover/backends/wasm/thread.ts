@@ -23,8 +23,6 @@ import type { PrepareRunner } from './loaded-key.ts';
 /** The data that each thread receives at startup. */
 export interface WasmThreadData {
   readonly kernel: KernelModule;
-  /** The kernel module used for verification. This module must have exactly two SIMD lanes. */
-  readonly verifying: KernelModule;
 }
 
 /** A circuit whose proving key has been loaded into the shared memory. */
@@ -68,7 +66,7 @@ export class WasmThread extends ProofFinisher {
 
   static async create(data: WasmThreadData & Pick<Kernels, 'memory'>): Promise<WasmThread> {
     const kernels = await instantiateKernels(data.kernel, data.memory);
-    return new WasmThread(kernels, await Verifier.create(data.verifying));
+    return new WasmThread(kernels, await Verifier.create(data.kernel));
   }
 
   constructor(kernels: Kernels, verifier: Verifier) {
