@@ -1,8 +1,8 @@
 /**
- * Adds, promotes, replaces and removes members (safety rules 6 and 8 in ../README.md).
+ * Adds, promotes and removes members (safety rules 6 and 8 in ../README.md).
  *
  * Changes run one at a time, and only after the leader has committed an entry of its term; until then the leader's
- * configuration may be stale. A new member starts as a learner. Unless forced, a change that removes or replaces a
+ * configuration may be stale. A new member starts as a learner. Unless forced, a change that removes a
  * voter is rejected if the change would leave no quorum of working voters. A node with a full disk may respond to
  * heartbeats but store nothing, so the leader first replicates an empty entry and counts as working only the members
  * whose logs advance.
@@ -37,8 +37,8 @@ const PROBE_TIMEOUT_MS = 2_000;
 const PROBE_POLL_MS = 5;
 
 /**
- * One operation on one node within a membership change. `member` is set if the node's name, addresses or version must
- * be recorded.
+ * A membership change. It affects one node, so it needs no joint configuration. `member` is set if the node's name,
+ * addresses or version must be recorded.
  */
 type Step = ConfChangeStep & { readonly member?: Member };
 
@@ -77,7 +77,7 @@ export class MembershipChanges<Result> {
         );
       }
       const isKnown = roleOf(state.confState, member.nodeId) !== undefined;
-      return [{ kind: isKnown ? 'update' : 'add-learner', nodeId: member.nodeId, member }];
+      return { kind: isKnown ? 'update' : 'add-learner', nodeId: member.nodeId, member };
     });
     return member;
   }
@@ -97,31 +97,7 @@ export class MembershipChanges<Result> {
       this.#requireCommitInTerm(status);
       const { nodeId } = memberNamed(state.members, name);
       if (!force) this.#requireReady(name, nodeId, status);
-      return [{ kind: 'add-voter', nodeId }];
-    }, !force);
-  }
-
-  /** Atomically removes `voter` and promotes `learner`, using a joint configuration (Raft thesis, section 4.3). */
-  async replace(voter: string, learner: string, force = false): Promise<void> {
-    const { state } = this.#options;
-    await this.#change((status) => {
-      this.#requireCommitInTerm(status);
-      const outgoing = memberNamed(state.members, voter).nodeId;
-      const incoming = memberNamed(state.members, learner).nodeId;
-      if (roleOf(state.confState, outgoing) !== 'voter')
-        throw membershipRefused(`"${voter}" is not a voter; remove it without a replacement`);
-      if (roleOf(state.confState, incoming) !== 'learner')
-        throw membershipRefused(`"${learner}" is already a voter; only a learner can replace a voter`);
-      if (outgoing === status.id && !force) {
-        throw membershipRefused(`"${voter}" is the leader; transfer leadership first, or force the change`);
-      }
-      if (!force) this.#requireReady(learner, incoming, status);
-      const voters = [...state.confState.voters.filter((id) => id !== outgoing), incoming];
-      this.#requireActiveQuorum(voters, status.id, `with "${learner}" replacing "${voter}"`, force);
-      return [
-        { kind: 'add-voter', nodeId: incoming },
-        { kind: 'remove', nodeId: outgoing },
-      ];
+      return { kind: 'add-voter', nodeId };
     }, !force);
   }
 
@@ -138,14 +114,10 @@ export class MembershipChanges<Result> {
             `"${name}" is the leader; transfer leadership first (zkraft admin raft transfer-leadership), or use --force`,
           );
         }
-        this.#requireActiveQuorum(
-          voters.filter((id) => id !== nodeId),
-          status.id,
-          `without "${name}"`,
-          force,
-        );
+        const remaining = voters.filter((id) => id !== nodeId);
+        if (!force) this.#requireActiveQuorum(remaining, status.id, name);
       }
-      return [{ kind: 'remove', nodeId }];
+      return { kind: 'remove', nodeId };
     }, !force);
   }
 
@@ -155,16 +127,16 @@ export class MembershipChanges<Result> {
     if (known !== undefined && sameMember(known, self)) return false;
     await this.#change((status) => {
       this.#requireCommitInTerm(status);
-      return [{ kind: 'update', nodeId: self.nodeId, member: self }];
+      return { kind: 'update', nodeId: self.nodeId, member: self };
     });
     return true;
   }
 
   /**
-   * Runs one membership change. `plan` validates the change and returns its steps. With `needsProbe`, `plan` is called
+   * Runs one membership change. `plan` validates the change and returns it. With `needsProbe`, `plan` is called
    * twice: before `probeReplication`, to fail early, and again after the probe.
    */
-  async #change(plan: (status: CoreStatus) => readonly Step[], needsProbe = false): Promise<void> {
+  async #change(plan: (status: CoreStatus) => Step, needsProbe = false): Promise<void> {
     const { driver } = this.#options;
     if (!driver.isLeader) throw driver.notLeader();
     if (this.#isChanging) throw busy('another membership change is in progress');
@@ -174,12 +146,12 @@ export class MembershipChanges<Result> {
         plan(await driver.coreStatus());
         this.#storing = await this.probeReplication();
       }
-      const steps = await this.#propose(plan);
+      const kind = await this.#propose(plan);
       await this.#propagateCommit().catch((error: unknown) => {
         // The change itself is committed, so a failure to notify the followers is ignored unless a voter was added. In
         // that case the caller must know, because followers that are unaware of the commit would not count the new
         // voter in an election.
-        if (steps.some(({ kind }) => kind === 'add-voter')) throw error;
+        if (kind === 'add-voter') throw error;
       });
     } finally {
       this.#isChanging = false;
@@ -214,36 +186,24 @@ export class MembershipChanges<Result> {
   /**
    * Commits an empty entry, so that a quorum learns that the preceding membership change is committed. A follower
    * switches configuration only after learning of that commit; if the leader failed before then, the followers could
-   * wait forever for a quorum of the old configuration. If the configuration is joint, one more entry is committed
-   * after the joint configuration ends.
+   * wait forever for a quorum of the old configuration.
    */
   async #propagateCommit(): Promise<void> {
-    const { driver, state } = this.#options;
-    let wasJoint: boolean;
-    do {
-      wasJoint = state.confState.votersOutgoing.length > 0;
-      await driver.proposeDirect((core) => this.#appended(core.propose(EMPTY_ENTRY)));
-    } while (wasJoint);
+    await this.#options.driver.proposeDirect((core) => this.#appended(core.propose(EMPTY_ENTRY)));
   }
 
-  async #propose(plan: (status: CoreStatus) => readonly Step[]): Promise<readonly Step[]> {
-    let steps: readonly Step[] = [];
+  async #propose(plan: (status: CoreStatus) => Step): Promise<Step['kind'] | undefined> {
+    let step: Step | undefined;
     await this.#options.driver.proposeDirect((core) => {
-      steps = plan(core.status());
-      return this.#append(core, steps);
+      step = plan(core.status());
+      return this.#append(core, step);
     });
-    return steps;
+    return step?.kind;
   }
 
-  #append(core: RawNode, steps: readonly Step[]): { index: number; term: number } {
-    const context = encodeMembers(steps.flatMap(({ member }) => member ?? []));
-    const changes = steps.map(({ kind, nodeId }): ConfChangeStep => ({ kind, nodeId }));
-    const [only] = changes;
-    const outcome = core.proposeConfChange(
-      changes.length === 1 && only !== undefined
-        ? { version: 1, change: only, context }
-        : { version: 2, transition: 'auto', changes, context },
-    );
+  #append(core: RawNode, { kind, nodeId, member }: Step): { index: number; term: number } {
+    const context = encodeMembers(member === undefined ? [] : [member]);
+    const outcome = core.proposeConfChange({ version: 1, change: { kind, nodeId }, context });
     const appended = this.#appended(outcome);
     // When the core rejects a change, it appends an empty entry instead and still reports the status `appended`.
     if (appended.changeRejection !== undefined) throw busy(appended.changeRejection);
@@ -289,16 +249,16 @@ export class MembershipChanges<Result> {
     }
   }
 
-  #requireActiveQuorum(voters: readonly NodeId[], self: NodeId, when: string, force: boolean): void {
+  #requireActiveQuorum(voters: readonly NodeId[], self: NodeId, removed: string): void {
     const { driver, runtime } = this.#options;
     const nowMs = runtime.now();
     const active = voters.filter(
       (id) => id === self || (driver.activity.isActive(id, nowMs) && this.#storing?.has(id) !== false),
     );
     const needed = Math.floor(voters.length / 2) + 1;
-    if (active.length >= needed || force) return;
+    if (active.length >= needed) return;
     throw membershipRefused(
-      `${when}, only ${active.length} of ${voters.length} voters would be active and storing entries, but a quorum is ${needed}. ` +
+      `without "${removed}", only ${active.length} of ${voters.length} voters would be active and storing entries, but a quorum is ${needed}. ` +
         'Restart or repair the unavailable voters first, or use --force',
     );
   }

@@ -52,9 +52,8 @@ export class AutoPromoter<Result> {
   }
 
   #canPromote(): boolean {
-    const { driver, membership, state } = this.#options;
-    const isJoint = state.confState.votersOutgoing.length > 0;
-    return driver.isLeader && !driver.isTransferring && !membership.isChanging && !isJoint;
+    const { driver, membership } = this.#options;
+    return driver.isLeader && !driver.isTransferring && !membership.isChanging;
   }
 
   #activeLearners(): readonly Member[] {

@@ -83,10 +83,7 @@ export class RaftNode<Result> implements ReplicatedLog<Result> {
     };
   }
 
-  /**
-   * The cluster configuration at this node's applied index. While a voter is being replaced, the cluster has a joint
-   * configuration, which holds both the old and the new set of voters.
-   */
+  /** The cluster configuration at this node's applied index. */
   get confState(): ConfState | undefined {
     return this.#running?.state.confState;
   }
@@ -185,11 +182,6 @@ export class RaftNode<Result> implements ReplicatedLog<Result> {
 
   removePeer(name: string, force = false): Promise<void> {
     return this.#withRunning(({ membership }) => membership.remove(name, force));
-  }
-
-  /** Promotes `learner` and removes `voter` in one joint-consensus change, so that the voter count never drops. */
-  replacePeer(voter: string, learner: string, force = false): Promise<void> {
-    return this.#withRunning(({ membership }) => membership.replace(voter, learner, force));
   }
 
   /**

@@ -64,34 +64,6 @@ describe('cluster membership', () => {
     await retried(() => a.node.promote('b'));
   });
 
-  it('replacePeer removes a voter and promotes a learner through a joint configuration (Raft safety rule 6)', async () => {
-    const [a] = await fixture.cluster(['a', 'b', 'c'], { autoPromote: false });
-    assert.ok(a);
-    const leader = await fixture.leader();
-    const [out] = ['a', 'b', 'c'].filter((name) => name !== leader.name);
-    assert.ok(out !== undefined);
-    await fixture.start('d', { autoPromote: false });
-    await assertRejected(() => leader.node.replacePeer(out, 'd'), /no member is named "d"/);
-    await retried(() => leader.node.addPeer('d'));
-    await assertRejected(() => leader.node.replacePeer('d', out), /"d" is not a voter/);
-    await assertRejected(() => leader.node.replacePeer(leader.name, 'd'), /is the leader; transfer leadership first/);
-    let isJoint = false;
-    fixture.network.filter = () => {
-      isJoint ||= (leader.node.confState?.votersOutgoing.length ?? 0) > 0;
-      return true;
-    };
-    await retried(() => leader.node.replacePeer(out, 'd'));
-    await eventually(() => leader.node.confState?.votersOutgoing.length === 0);
-    assert.equal(isJoint, true, 'the change went through a joint configuration');
-    const voters = ['a', 'b', 'c', 'd'].filter((name) => name !== out);
-    assert.deepEqual(
-      await roles(leader),
-      voters.map((name) => `${name} voter`),
-    );
-    await leader.node.propose(text('after'));
-    await eventually(() => appliedTexts(fixture.nodes.get('d') as ClusterNode).includes('after'));
-  });
-
   it('the leader accepts only one of two concurrent addPeer calls (Raft safety rule 6)', async () => {
     const [a] = await fixture.cluster(['a', 'b']);
     assert.ok(a);

@@ -117,14 +117,13 @@ describe('AutoPromoter', () => {
       isLeader: true,
       isTransferring: false,
       isChanging: false,
-      outgoing: [] as number[],
       match: new Map(LEARNERS.map((id) => [id, 1_000])),
       activeMs: new Map(LEARNERS.map((id) => [id, 10_000])),
       error: undefined as ZkraftError | undefined,
       autoPromote: true,
     };
     const promoted: string[] = [];
-    const confState = () => ({ ...EMPTY_CONF_STATE, voters: [1], votersOutgoing: now.outgoing, learners: LEARNERS });
+    const confState = () => ({ ...EMPTY_CONF_STATE, voters: [1], learners: LEARNERS });
     const members = Members.NONE.changed(new TextEncoder().encode(JSON.stringify(LEARNERS.map(learner))), confState());
     const options = {
       driver: {
@@ -186,7 +185,6 @@ describe('AutoPromoter', () => {
     ['this node is not the leader', { isLeader: false }],
     ['a leadership transfer is in progress', { isTransferring: true }],
     ['another membership change is in progress', { isChanging: true }],
-    ['the configuration is joint', { outgoing: [1] }],
     ['autoPromote is off', { autoPromote: false }],
   ] as const) {
     it(`AutoPromoter promotes no learner while ${what}`, async () => {

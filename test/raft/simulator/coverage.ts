@@ -11,7 +11,6 @@ export const COVERED = [
   'logsReplaced',
   'compactions',
   'memberChanges',
-  'jointChanges',
   'peersRefused',
   'transfers',
   'crashes',

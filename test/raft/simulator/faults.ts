@@ -112,9 +112,9 @@ export class Faults {
     const status = leader?.node?.status();
     const members = leader?.node?.confState;
     if (leader === undefined || status === undefined || members === undefined || leader === host) return;
-    const { voters, votersOutgoing } = members;
+    const { voters } = members;
     const livingVoters = hosts.filter(({ nodeId }) => voters.includes(nodeId));
-    const areAllHealthy = livingVoters.length === voters.length && votersOutgoing.length === 0 && voters.length >= 3;
+    const areAllHealthy = livingVoters.length === voters.length && voters.length >= 3;
     const isBehind = livingVoters.some(({ node }) => (node?.briefStatus().commitIndex ?? 0) < status.commitIndex);
     // Require that no membership change is in progress, because a pending removal of another member may rely on this
     // host for the remaining quorum.

@@ -1,4 +1,4 @@
-/** Simulated operators that add, promote, replace and remove members and transfer leadership at random times. */
+/** Simulated operators that add, promote and remove members and transfer leadership at random times. */
 import type { RaftNode } from '../../../src/raft/node/index.ts';
 import type { Host } from './host.ts';
 import type { World } from './world.ts';
@@ -48,10 +48,6 @@ export class Operator {
     }
     if (draw < 0.5) {
       const learner = random.pick(learners);
-      const voter = random.pick(voters.filter(({ isSelf }) => !isSelf));
-      if (learner !== undefined && voter !== undefined && voters.length > VOTERS_MIN && random.happens(0.6)) {
-        return await this.#change(leader, () => node.replacePeer(voter.name, learner.name));
-      }
       if (learner !== undefined) return await this.#change(leader, () => node.promote(learner.name));
     }
     if (draw < 0.7 && voters.length > VOTERS_MIN) {

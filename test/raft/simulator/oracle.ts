@@ -148,9 +148,6 @@ export class Oracle {
     if (view.appliedIndex > view.commitIndex) {
       this.violated('monotone', `node ${view.nodeId} applied ${view.appliedIndex}, but committed ${view.commitIndex}`);
     }
-    if (view.confState !== undefined && view.confState.votersOutgoing.length > 0) {
-      if (before?.confState !== view.confState) this.#coverage.add('jointChanges');
-    }
     if (view.commitIndex > this.commits.last) this.#checkCommit(view, before);
   }
 
@@ -324,11 +321,9 @@ export class Oracle {
     );
   }
 
-  #isOnQuorum({ voters, votersOutgoing }: ConfState, index: LogIndex, term: Term): boolean {
-    return [voters, votersOutgoing].every((half) => {
-      const holders = half.filter((id) => this.#nodes.get(id)?.durable.has(index, term) === true);
-      return half.length === 0 || holders.length > half.length / 2;
-    });
+  #isOnQuorum({ voters }: ConfState, index: LogIndex, term: Term): boolean {
+    const holders = voters.filter((id) => this.#nodes.get(id)?.durable.has(index, term) === true);
+    return voters.length === 0 || holders.length > voters.length / 2;
   }
 
   /** Returns the least compacted log among the voters that store the entry. */
