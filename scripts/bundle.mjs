@@ -42,7 +42,7 @@ const DECLARED_SUBSYSTEMS = ['client', 'common', 'prover'];
 /** What an installed bundle does inside an application's bundle. The drop-in must work wherever snarkjs does. */
 const IF_BUNDLED = {
   snarkjs: `process.emitWarning(message + ' Until then, the slower original snarkjs runs.', { code: 'ZKRAFT_BUNDLED' });
-  module.exports = require('snarkjs-original');
+  module.exports = require('snarkjs');
   return;`,
   others: "throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });",
 };

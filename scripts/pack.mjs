@@ -3,7 +3,17 @@
  * Each package is a subset of an up-to-date `dist/`, plus its files in `packages/`. See docs/design/build.md.
  */
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 import { build } from 'esbuild';
@@ -13,6 +23,9 @@ import { licenceNotices } from './bundle.mjs';
 const readManifest = (directory) => JSON.parse(readFileSync(join(ROOT, directory, 'package.json'), 'utf8'));
 const zkraft = readManifest('.');
 const dependencies = (...names) => Object.fromEntries(names.map((name) => [name, zkraft.dependencies[name]]));
+
+/** The name of the original snarkjs in `@zkraft/snarkjs`, which an override of `snarkjs` would otherwise replace too. */
+const SNARKJS_ALIAS = 'snarkjs-original';
 
 /**
  * - `subpaths` maps each export to the export of zkraft that it equals.
@@ -42,19 +55,20 @@ const PACKAGES = {
     // Deno resolves package.json from the location of package.js only if that directory exists.
     modules: ['dist/bundles/proving-thread.cjs', 'dist/bundles/setup-thread.cjs', 'dist/src/common/package.js'],
     copies: Object.fromEntries(
-      ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs-original/${path}`]),
+      ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
     ),
     manifest: {
       description: 'A replacement for snarkjs with a faster Groth16 prover. Forwards everything else to snarkjs.',
       license: 'MIT AND GPL-3.0',
       bin: { snarkjs: 'build/cli.cjs' },
-      dependencies: dependencies('piscina', 'snarkjs-original'),
-      bundleDependencies: ['snarkjs-original'],
+      dependencies: { ...dependencies('piscina'), [SNARKJS_ALIAS]: `npm:snarkjs@${zkraft.dependencies.snarkjs}` },
+      bundleDependencies: [SNARKJS_ALIAS],
     },
   },
 };
 
 const RELATIVE_IMPORT = /\b(?:from|import) ?\(?['"](\.[^'"?]+)['"]/g;
+const SNARKJS_SPECIFIER = /(?<=\b(?:from |(?:import|require|resolve)\())['"]snarkjs['"]/g;
 
 const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.values(entry).flatMap(targetsOf));
 
@@ -76,6 +90,7 @@ function copyModules(paths, stage, redirects) {
     }
     // src/common/package.ts resolves this specifier from its own location, also when it is in a bundle.
     text = text.replaceAll('zkraft/package.json', '../../../package.json');
+    text = text.replace(SNARKJS_SPECIFIER, `'${SNARKJS_ALIAS}'`);
     mkdirSync(join(stage, dirname(path)), { recursive: true });
     writeFileSync(join(stage, path), text);
   }
@@ -121,7 +136,10 @@ async function assemble(name, stage) {
   }
   if (included.length > 0) writeFileSync(join(stage, 'licences.txt'), `${licenceNotices(ROOT, included)}\n`);
   copyModules([...targetsOf(exports).filter((path) => !path.includes('*')), ...modules], stage, redirects);
-  for (const dependency of manifest.bundleDependencies ?? []) copyInstalled(dependency, stage);
+  if (manifest.bundleDependencies !== undefined) {
+    copyInstalled('snarkjs', stage);
+    renameSync(join(stage, 'node_modules/snarkjs'), join(stage, 'node_modules', SNARKJS_ALIAS));
+  }
   const binaries = readdirSync(join(ROOT, 'dist/src'), { recursive: true }).filter((path) => path.endsWith('.wasm'));
   for (const path of ['LICENSE', 'dist/bundles/types/package.json', ...binaries.map((path) => `dist/src/${path}`)]) {
     cpSync(join(ROOT, path), join(stage, path));

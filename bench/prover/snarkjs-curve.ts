@@ -10,6 +10,7 @@ import { writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import os from 'node:os';
 import { dirname, join } from 'node:path';
+import { findSnarkjs } from '../../src/prover/backends/snarkjs/locate.ts';
 
 export interface SnarkjsCurve {
   terminate(): Promise<void>;
@@ -44,16 +45,14 @@ export interface LoadedSnarkjs {
 export async function loadSnarkjs(threads: number): Promise<LoadedSnarkjs> {
   const cpus = os.cpus();
   os.cpus = () => Array.from({ length: threads }, (_, i) => cpus[i % cpus.length] as os.CpuInfo);
-  const snarkjs = (await import('snarkjs')) as unknown as SnarkjsModule;
+  const snarkjs = createRequire(import.meta.url)(snarkjsFile()) as SnarkjsModule;
   const curve = await snarkjs.curves.getCurveFromName('bn128', { singleThread: threads === 1 });
   Object.assign(globalThis, { curve_bn128: curve });
   return { snarkjs, curve, name: `snarkjs ${versionOf(snarkjsFile())}` };
 }
 
 /** Returns the path of snarkjs's entry module, for resolving its dependencies. */
-export function snarkjsFile(): string {
-  return createRequire(import.meta.url).resolve('snarkjs');
-}
+export const snarkjsFile = (): string => findSnarkjs().file;
 
 /** Returns the version in the nearest package.json above `file`. */
 export function versionOf(file: string): string {

@@ -1,6 +1,15 @@
 /** An application in a temporary directory that depends on tarballs of this checkout's packages. */
 import { execFile } from 'node:child_process';
-import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -47,10 +56,11 @@ export class Application {
       const {
         dependencies,
         optionalDependencies,
+        bundleDependencies = [],
         bin = {},
       } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
       for (const dependency of Object.keys({ ...dependencies, ...optionalDependencies }))
-        if (!(dependency in this.#own)) names.add(dependency);
+        if (!(dependency in this.#own || bundleDependencies.includes(dependency))) names.add(dependency);
       for (const [program, file] of Object.entries<string>(bin)) {
         chmodSync(join(target, file), 0o755);
         symlinkSync(join(target, file), this.path(`node_modules/.bin/${program}`));
@@ -61,6 +71,14 @@ export class Application {
       mkdirSync(dirname(link), { recursive: true });
       symlinkSync(join(PACKAGE_ROOT, 'node_modules', name), link);
     }
+  }
+
+  /** Returns the directories of the installed copies of the original snarkjs, under any name. */
+  snarkjsCopies(): string[] {
+    return readdirSync(this.path('node_modules'), { recursive: true, encoding: 'utf8' })
+      .filter((path) => /^(.*node_modules\/)?[^/]+\/package\.json$/.test(path))
+      .filter((path) => JSON.parse(readFileSync(this.path(`node_modules/${path}`), 'utf8')).name === 'snarkjs')
+      .map(dirname);
   }
 
   path(name: string): string {

@@ -63,6 +63,20 @@ describe('an application that overrides snarkjs, and also installs zkraft', () =
   });
   after(() => app.remove());
 
+  it('the only copy of the original snarkjs is the one in the override', () => {
+    assert.deepEqual(app.snarkjsCopies(), ['snarkjs/node_modules/snarkjs-original']);
+  });
+
+  it('zkraft/snarkjs forwards through the override', async () => {
+    const result = await run(`
+      const { groth16, zKey } = require('zkraft/snarkjs');
+      await groth16.fullProve({ a: 6 }, 'square.wasm', 'square.zkey');
+      const results = [usedOriginal(), (await zKey.exportVerificationKey('square.zkey')).nPublic, usedOriginal()];
+      await globalThis.curve_bn128.terminate();
+      return results;`);
+    assert.deepEqual(result, [false, 1, true]);
+  });
+
   it("Semaphore's generateProof and verifyProof run on zkraft, and the original snarkjs accepts the proof", async () => {
     const result = await run(`
       const { Group } = require('@semaphore-protocol/group');

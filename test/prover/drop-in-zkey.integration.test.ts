@@ -53,7 +53,7 @@ it('a ceremony runs on paths and file objects, replaces its output, and does not
   await zKey.beacon(key, { type: 'file', fileName }, undefined, 'ab', 10);
   assert.equal(await zKey.verifyFromR1cs(r1cs, ptau, fileName), true);
   assert.equal(await zKey.verifyFromInit(initial, ptau, fileName), true);
-  assert.ok(!Object.keys(createRequire(import.meta.url).cache).some((path) => path.includes('snarkjs-original')));
+  assert.ok(!Object.keys(createRequire(import.meta.url).cache).some((path) => path.includes('node_modules/snarkjs/')));
 });
 
 it('newZKey and beacon give the bytes, results and messages of snarkjs, which truncates a long name', async () => {

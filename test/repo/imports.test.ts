@@ -71,6 +71,7 @@ const ENTRY_POINTS = new Set([
   'src/common/proxy.ts',
   'src/prover/types.ts',
   'src/prover/backends/registry.ts',
+  'src/prover/backends/snarkjs/locate.ts',
   'src/prover/verifier/index.ts',
   'src/prover/verifier/node.ts',
   'src/prover/artifacts/types.ts',

@@ -4,7 +4,6 @@ import { packageOf, read, sourceFiles } from './source-tree.ts';
 
 const GPL = [
   'snarkjs',
-  'snarkjs-original',
   'circomlibjs',
   'circomlib',
   'circom2',
@@ -18,12 +17,10 @@ const GPL = [
 
 /** Pairs the path pattern of each adapter module with the GPL packages that the module may import. */
 const ADAPTERS: readonly (readonly [RegExp, readonly string[]])[] = [
-  [/^src\/prover\/backends\/snarkjs\//, ['snarkjs-original']],
-  [/^src\/prover\/drop-in\/(browser\.ts|require-original\.cjs)$/, ['snarkjs-original']],
+  [/^src\/prover\/backends\/snarkjs\//, ['snarkjs']],
+  [/^src\/prover\/drop-in\/(browser\.ts|require-original\.cjs)$/, ['snarkjs']],
   [/^src\/prover\/setup\/(compile|circom2\.d)\.ts$/, ['circom2', 'circomlib']],
-  [/^src\/prover\/setup\/phase2[^/]*\.ts$/, ['snarkjs-original']],
   // The benchmarks compare zkraft's performance with that of the following packages.
-  [/^bench\/prover\/snarkjs-curve\.ts$/, ['snarkjs']],
   [/^bench\/prover\/circomlibjs\.ts$/, ['circomlibjs']],
   [/^bench\/trees\/library-process\.ts$/, ['@iden3/js-merkletree']],
   [/^bench\/prover\/field\/wasmcurves\.ts$/, ['ffjavascript', 'wasmcurves', 'wasmbuilder']],
@@ -44,7 +41,7 @@ describe('GPL packages', () => {
       [],
     );
     assert.ok(
-      gplImports.some((i) => packageOf(i.specifier) === 'snarkjs-original'),
+      gplImports.some((i) => packageOf(i.specifier) === 'snarkjs'),
       'the scan must find the import of snarkjs',
     );
   });

@@ -18,6 +18,7 @@ import {
   ZkraftError,
 } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
+import { findSnarkjs } from '../../prover/backends/snarkjs/locate.ts';
 
 /**
  * The most public signals with which the contract fits the 24,576 bytes of EIP-170, with or without solc's optimizer.
@@ -31,7 +32,7 @@ let template: Template | undefined;
 
 async function loadTemplate(): Promise<Template> {
   // snarkjs exports only its main module, build/main.cjs, so locate the template relative to that file.
-  const main = createRequire(import.meta.url).resolve('snarkjs-original');
+  const main = findSnarkjs().file;
   const ejs = createRequire(main)('ejs') as { compile(text: string): Template };
   return ejs.compile(await readFile(join(main, '..', '..', 'templates', 'verifier_groth16.sol.ejs'), 'utf8'));
 }

@@ -1,6 +1,6 @@
 /**
- * The original snarkjs, which is GPL-3.0 and loaded on first use. It is installed under the alias `snarkjs-original`,
- * because an application's override replaces every dependency that is named `snarkjs`.
+ * The original snarkjs, which is GPL-3.0 and loaded on first use. If the application overrides `snarkjs`, `zkraft/snarkjs`
+ * gets `@zkraft/snarkjs` here, which forwards the same calls to the original.
  */
 import requireOriginal from './require-original.cjs';
 

@@ -14,7 +14,7 @@ interface Snarkjs {
 }
 
 it("the difference of the bytes after a ptau file's powers and a point equals that of snarkjs's arithmetic", async () => {
-  const { curves } = (await import('snarkjs-original')) as unknown as Snarkjs;
+  const { curves } = (await import('snarkjs')) as unknown as Snarkjs;
   const curve = (await curves.getCurveFromName('bn128', { singleThread: true })).G1;
   let point = G1.generator;
   for (let i = 0; i < 1400; i++) {

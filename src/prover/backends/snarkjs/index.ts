@@ -8,6 +8,7 @@
  */
 
 import { createRequire } from 'node:module';
+import { pathToFileURL } from 'node:url';
 import { LRUCache } from 'lru-cache';
 import { allocationError, messageOf, ZkraftError } from '../../../common/index.ts';
 import {
@@ -24,13 +25,18 @@ import type { BadProof, ProofClaim, UncheckedClaim } from '../../types.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type OnStage, type ProofRequest, type ThreadVerifier, withWitness } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
+import { findSnarkjs } from './locate.ts';
 
-type Snarkjs = typeof import('snarkjs-original');
+type Snarkjs = typeof import('snarkjs');
 
 let loading: Promise<{ snarkjs: Snarkjs; curve: object }> | undefined;
 
 async function load(): Promise<{ snarkjs: Snarkjs; curve: object }> {
-  const snarkjs = await loadInThread(() => import('snarkjs-original'));
+  const { file, isOverridden } = findSnarkjs();
+  // File tracers find only the literal specifier.
+  const snarkjs = await loadInThread<Snarkjs>(() =>
+    isOverridden ? import(pathToFileURL(file).href) : import('snarkjs'),
+  );
   return { snarkjs, curve: await snarkjs.curves.getCurveFromName('bn128', { singleThread: true }) };
 }
 

@@ -1,5 +1,5 @@
 /** Types for the parts of snarkjs and circomlibjs that zkraft uses. Neither package has type declarations. */
-declare module 'snarkjs-original' {
+declare module 'snarkjs' {
   export const groth16: {
     prove(zkey: Uint8Array, wtns: Uint8Array): Promise<{ proof: unknown; publicSignals: unknown }>;
     verify(verificationKey: unknown, publicSignals: readonly string[], proof: unknown): Promise<boolean>;
@@ -7,10 +7,6 @@ declare module 'snarkjs-original' {
   export const curves: {
     getCurveFromName(name: string, options: { singleThread: boolean }): Promise<object>;
   };
-}
-
-declare module 'snarkjs' {
-  export * from 'snarkjs-original';
 }
 
 declare module 'circomlibjs' {
