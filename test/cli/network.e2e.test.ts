@@ -9,11 +9,11 @@ import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { findGateway } from '../../src/cli/network.ts';
 import { saveLogin } from '../../src/cli/saved-login.ts';
-import { freePortBlock } from '../../src/common/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { choosePorts } from '../../src/dev/network.ts';
 import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { startDev, startService, zkraft } from '../support/cli.ts';
+import { freePorts } from '../support/free-port.ts';
 import { initRepository, skipWithoutGit } from '../support/git.ts';
 import { scaled } from '../support/scale.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
@@ -47,7 +47,7 @@ const NETWORKS = {
   dev: { dir: '.zkraft', start: (dir: string) => startDev(dir, [], [4]) },
   cluster: {
     dir: '.zkraft-cluster',
-    firstPort: await freePortBlock(20_000, 25_000, 80),
+    firstPort: await freePorts(80),
     async start(dir: string) {
       await putMerkleKeys(join(dir, 'artifacts'), [4]);
       const size = `--workers 1 --depths 4 --first-port ${this.firstPort}`;

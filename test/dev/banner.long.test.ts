@@ -4,9 +4,9 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
-import { freePortBlock } from '../../src/common/index.ts';
 import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { FREE_PORTS, MAIN, start } from '../support/cli.ts';
+import { freePorts } from '../support/free-port.ts';
 import { until } from '../support/polling.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -29,7 +29,7 @@ async function runExample(t: TestContext, dir: string, args: readonly string[]):
 
 it('the example of zkraft cluster up --depths 4 gives a proof', async (t) => {
   const dir = join(cwd, 'cluster');
-  const size = `--coordinators 1 --workers 1 --first-port ${await freePortBlock(20_000, 25_000, 80)}`;
+  const size = `--coordinators 1 --workers 1 --first-port ${await freePorts(80)}`;
   assert.match(await runExample(t, dir, ['cluster', 'up', '--dir', dir, ...size.split(' ')]), /"completed"/);
 });
 

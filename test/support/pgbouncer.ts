@@ -2,8 +2,8 @@
 import { chmodSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { freePortBlock } from '../../src/common/index.ts';
 import type { Pair } from './certificates.ts';
+import { freePort } from './free-port.ts';
 import { TestProcess } from './network/process.ts';
 import { until } from './polling.ts';
 import { temporaryDirectory } from './temporary-directory.ts';
@@ -28,7 +28,7 @@ export async function startPgBouncer(
 ): Promise<number> {
   const { pathname, searchParams } = new URL(connectionString.replace('@/', '@localhost/'));
   const socketDir = searchParams.get('host') ?? '';
-  const port = (await freePortBlock(20_000, 26_000, 1)) as number;
+  const port = await freePort();
   const dir = temporaryDirectory('pgbouncer');
   chmodSync(dir, 0o755);
   const file = (name: string, content: string | Buffer): string => {

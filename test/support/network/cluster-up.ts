@@ -2,9 +2,9 @@
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePortBlock } from '../../../src/common/index.ts';
 import { removePrivatePostgres } from '../../../src/dev/postgres/index.ts';
 import { startService, zkraft } from '../cli.ts';
+import { freePorts } from '../free-port.ts';
 import { memoryDirectory } from '../memory-directory.ts';
 import { putMerkleKeys } from '../shared-keys.ts';
 import { HANG_TIMEOUT_MS, type TestProcess } from './process.ts';
@@ -37,10 +37,7 @@ export class ClusterUnderTest {
   }
 
   static async start(depth: number, ...flags: readonly string[]): Promise<ClusterUnderTest> {
-    // Stay below the ephemeral port range, so that the kernel does not assign these ports to outgoing connections.
-    // The range used here does not overlap the ranges of `freePort` and the fault scenarios.
-    const first = await freePortBlock(20_000, 25_000, PORTS);
-    if (first === undefined) throw new Error(`cannot find ${PORTS} consecutive free ports`);
+    const first = await freePorts(PORTS);
     const cluster = new ClusterUnderTest(first);
     await putMerkleKeys(join(cluster.dir, 'artifacts'), [depth]);
     await cluster.up('--depths', String(depth), ...flags);

@@ -10,7 +10,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client as PgClient } from 'pg';
 import { stringify } from 'yaml';
-import { freePortBlock } from '../../../src/common/index.ts';
 import { ensureCertificates } from '../../../src/dev/cluster/certificates.ts';
 import { type ClusterPorts, type PlannedProcess, planCluster } from '../../../src/dev/cluster/plan.ts';
 import { waitForVoters } from '../../../src/dev/cluster/up.ts';
@@ -18,6 +17,7 @@ import { merkleCircuitId } from '../../../src/prover/internal.ts';
 import { migrate, openStore } from '../../../src/store/index.ts';
 import { start } from '../cli.ts';
 import { encryptionKeys } from '../encryption.ts';
+import { freePorts } from '../free-port.ts';
 import { putBuiltInKeys } from '../shared-keys.ts';
 import { closeSnarkjs } from '../snarkjs-oracle.ts';
 import {
@@ -162,9 +162,7 @@ export class Network {
 
   /** Allocates the directory and ports without starting any process. The network is killed when this process exits. */
   static async prepare(options: NetworkOptions): Promise<Network> {
-    // Stay below the ephemeral range, so that the kernel does not assign a stopped component's port to another socket.
-    const first = await freePortBlock(26_000, 32_000, PORTS);
-    if (first === undefined) throw new Error(`cannot find ${PORTS} consecutive free ports between 26000 and 32000`);
+    const first = await freePorts(PORTS);
     const dir = mkdtempSync(join(tmpdir(), 'zkraft-scenario-'));
     // Make the directory accessible to all users, because PostgreSQL runs as another user when the tests run as root.
     chmodSync(dir, 0o755);
