@@ -1,12 +1,12 @@
 /**
- * `npm run test:mutants`: each test with a mutant tag in its title must pass on the unmodified code and fail when that
- * mutant is applied.
+ * Each test with a mutant tag in its title must pass on the unmodified code and fail when that mutant is applied.
+ * `npm run test:mutants` (main.ts) selects the mutants that a change affects.
  */
 import assert from 'node:assert/strict';
-import { it } from 'node:test';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { runFile } from '../runner/run-file.ts';
-import { MutantCheckout, testFileOf } from './checkout.ts';
+import { availableParallelism } from 'node:os';
+import { describe, it } from 'node:test';
+import { exitOnSignals, runFile } from '../runner/run-file.ts';
+import { type Mutant, MutantCheckout, testFileOf } from './checkout.ts';
 import { MUTANTS } from './mutants.ts';
 
 const TIMEOUT_MS = 300_000;
@@ -16,29 +16,42 @@ const TIMEOUT_MS = 300_000;
  */
 const DETECTIONS = ['testCodeFailure', 'uncaughtException', 'unhandledRejection'];
 
-const checkout = new MutantCheckout();
+/** A test file mostly runs on one thread, and the tests are written to share the cores. */
+const CONCURRENCY = Math.min(availableParallelism(), 4);
 
-for (const mutant of MUTANTS) {
-  it(`${mutant.id}: ${mutant.description}`, async (t) => {
-    const run = (root: string, env: NodeJS.ProcessEnv = {}) =>
-      runFile(testFileOf(mutant), {
-        root,
-        timeoutMs: TIMEOUT_MS,
-        titlePattern: `\\[mutant:${mutant.id}\\]`,
-        env: { ZKRAFT_FULL: undefined, ...env },
-      });
-    const original = await run(PACKAGE_ROOT);
-    assert.ok(
-      original.tests.length > 0 && original.tests.every(({ status }) => status === 'passed'),
-      `the test does not pass on the unmodified code: ${JSON.stringify(original, null, 2)}`,
-    );
-    checkout.apply(mutant);
-    // The shared server's databases have the unmodified schema, so a test of another schema starts its own server.
-    const changesSchema = mutant.edits.some(({ file }) => file.endsWith('.sql'));
-    const mutated = await run(checkout.root, changesSchema ? { ZKRAFT_TEST_POSTGRES: undefined } : {});
-    const failure = mutated.tests.find(({ failureType = '' }) => DETECTIONS.includes(failureType));
-    assert.ok(failure?.detail, `the mutant survived: ${JSON.stringify(mutated, null, 2)}`);
-    assert.doesNotMatch(failure.detail, /ReferenceError|SyntaxError|is not a function/, 'the edit is not valid code');
-    t.diagnostic(`caught ${mutant.id}: ${failure.detail.replaceAll(/\s+/g, ' ').slice(0, 160)}`);
-  });
+exitOnSignals();
+const idleCheckouts: MutantCheckout[] = [];
+
+/** Returns the failure with which the mutant's test detects it. */
+async function detect(mutant: Mutant, checkout: MutantCheckout): Promise<string> {
+  // The shared server's databases have the unmodified schema, so a test of another schema starts its own server.
+  const changesSchema = mutant.edits.some(({ file }) => file.endsWith('.sql'));
+  const run = () =>
+    runFile(testFileOf(mutant), {
+      root: checkout.root,
+      timeoutMs: TIMEOUT_MS,
+      titlePattern: `\\[mutant:${mutant.id}\\]`,
+      env: { ZKRAFT_FULL: undefined, ...(changesSchema && { ZKRAFT_TEST_POSTGRES: undefined }) },
+    });
+  // The two runs differ only in the mutant. A control run of several tests would hide that one cannot pass alone.
+  const original = await run();
+  assert.ok(
+    original.tests.length > 0 && original.tests.every(({ status }) => status === 'passed'),
+    `the test does not pass on the unmodified code: ${JSON.stringify(original, null, 2)}`,
+  );
+  const mutated = await checkout.withMutant(mutant, run);
+  const failure = mutated.tests.find(({ failureType = '' }) => DETECTIONS.includes(failureType));
+  assert.ok(failure?.detail, `the mutant survived: ${JSON.stringify(mutated, null, 2)}`);
+  assert.doesNotMatch(failure.detail, /ReferenceError|SyntaxError|is not a function/, 'the edit is not valid code');
+  return failure.detail;
 }
+
+describe('mutants', { concurrency: CONCURRENCY }, () => {
+  for (const mutant of MUTANTS) {
+    it(`${mutant.id}: ${mutant.description}`, async (t) => {
+      const checkout = idleCheckouts.pop() ?? new MutantCheckout();
+      const failure = await detect(mutant, checkout).finally(() => idleCheckouts.push(checkout));
+      t.diagnostic(`caught ${mutant.id}: ${failure.replaceAll(/\s+/g, ' ').slice(0, 160)}`);
+    });
+  }
+});
