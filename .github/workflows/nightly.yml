@@ -4,24 +4,34 @@ on:
   schedule:
     - cron: '17 2 * * *'
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
 
 jobs:
   long:
+    name: ${{ matrix.group }}
     runs-on: ubuntu-latest
-    timeout-minutes: 350
+    timeout-minutes: 75
+    strategy:
+      fail-fast: false
+      matrix:
+        # The group "containers" needs root on a host with cgroup v1, which hosted runners lack. See test/README.md.
+        group: [circuits, commands, coordinator, database, faults, gpu, mutants, package, prover, raft, setup, trees]
     container:
       image: node:20-bookworm
       # The default profiles forbid the namespaces that test/package/hosts.long.test.ts creates.
       options: --init --shm-size 2g --security-opt seccomp=unconfined --security-opt apparmor=unconfined
-    env:
-      ZKRAFT_GPU_ADAPTERS_REQUIRED: '1'
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup
-      - run: apt-get install -y -qq --no-install-recommends iproute2 nftables systemd
-      - run: npm run gpu:adapters
-      - run: npm run test:traces
-      - run: npm run test:long
+      - if: matrix.group == 'package'
+        run: apt-get install -y -qq --no-install-recommends iproute2 nftables systemd
+      - if: matrix.group == 'gpu'
+        run: npm run gpu:adapters
+      - if: matrix.group == 'raft'
+        run: npm run test:traces
+      - run: npm run test:long -- --group ${{ matrix.group }}
+        env:
+          ZKRAFT_GPU_ADAPTERS_REQUIRED: '1'

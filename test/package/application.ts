@@ -2,10 +2,13 @@
 import { execFile } from 'node:child_process';
 import {
   chmodSync,
+  copyFileSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
@@ -113,13 +116,33 @@ export class Application {
   /** Writes the tarballs, and a package.json that depends on them. */
   async #pack(): Promise<void> {
     const own = Object.values(this.#own);
-    if (own.includes('zkraft')) await this.run('npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']);
-    if (own.some((name) => name !== 'zkraft')) await this.node(join(PACKAGE_ROOT, 'scripts/pack.mjs'));
+    if (own.includes('zkraft'))
+      await this.#packOnce(['zkraft'], 'npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']);
+    if (own.some((name) => name !== 'zkraft'))
+      await this.#packOnce(['@zkraft/client', '@zkraft/snarkjs'], process.execPath, [
+        join(PACKAGE_ROOT, 'scripts/pack.mjs'),
+      ]);
     const dependencies = Object.fromEntries(
       Object.entries(this.#own).map(([name, own]) => [name, `file:${this.path(tarballOf(own))}`]),
     );
     const overrides = 'snarkjs' in dependencies ? { snarkjs: '$snarkjs' } : {};
     this.write('package.json', JSON.stringify({ dependencies, overrides }));
+  }
+
+  /** Runs the command that packs `names`, unless an earlier test of this run has left their tarballs. */
+  async #packOnce(names: readonly PackageName[], command: string, args: readonly string[]): Promise<void> {
+    const runDir = process.env.ZKRAFT_TEST_RUN_DIR;
+    if (runDir === undefined) return void (await this.run(command, args));
+    const files = names.map((name) => ({ own: this.path(tarballOf(name)), shared: join(runDir, tarballOf(name)) }));
+    if (files.every(({ shared }) => existsSync(shared))) {
+      for (const { own, shared } of files) copyFileSync(shared, own);
+      return;
+    }
+    await this.run(command, args);
+    for (const { own, shared } of files) {
+      copyFileSync(own, `${shared}.${process.pid}`);
+      renameSync(`${shared}.${process.pid}`, shared);
+    }
   }
 
   #execute(command: string, args: readonly string[]) {

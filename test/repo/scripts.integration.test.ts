@@ -25,6 +25,8 @@ describe('test runner', () => {
     'syntax.e2e': 'not JavaScript',
     'tool.long': "it('a', () => {}); it('b', { skip: 'no buildah' }, () => {});",
     'platform.long': "it('a', () => {}); it('b', { skip: 1 > 0 }, () => {});",
+    'raft/passing.long': "it('a', () => {});",
+    'raft/traced.long': "it('a', () => {}); it('b', { skip: 'no strace' }, () => {});",
     'hanging.long': 'setInterval(() => {}, 1000);',
   })) {
     write(join(root, `test/${name}.test.ts`), '');
@@ -32,7 +34,7 @@ describe('test runner', () => {
   }
   write(join(root, 'test/runner/long-durations.json'), '{ "test/hanging.long.test.ts": 100 }');
   const run = (...args: string[]) =>
-    spawnSync(process.execPath, [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), ...args], {
+    spawnSync(process.execPath, [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), '--database=embedded', ...args], {
       cwd: root,
       encoding: 'utf8',
     });
@@ -69,8 +71,16 @@ describe('test runner', () => {
     run('--tier', 'long', 'tool', 'platform', '--record');
     assert.match(
       run('--tier', 'long', '--list').stdout,
-      /^ +100 s +test.hanging.*\n +\d+ s +test.platform.*\nunknown +test.tool.*\n3 files, about \d+ min\n$/,
+      /^commands\n +100 s +test.hanging.*\n +\d+ s +test.platform.*\n +unknown +test.tool.*\n\nraft: 2 files.*\ncommands: 3 files, about \d+ min; needs/m,
     );
+  });
+
+  it('a group runs only its own files, fails if a tool is missing, and keeps the durations of the other groups', () => {
+    const { status, stdout } = run('--tier', 'long', '--group', 'raft', '--record');
+    assert.equal(status, 1);
+    assert.match(stdout, /cannot run: no strace.*\n2 passed, 1 failed, 0 skipped\n$/s);
+    const recorded = JSON.parse(readFileSync(join(root, 'test/runner/long-durations.json'), 'utf8'));
+    assert.ok('test/raft/passing.long.test.ts' in recorded && 'test/hanging.long.test.ts' in recorded);
   });
 
   it('the test runner kills the process of a test file that exceeds its timeout, and reports a failure', async () => {

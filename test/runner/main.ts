@@ -1,12 +1,13 @@
 /** The test runner behind `npm test`, `npm run test:integration` and `npm run test:long`. See test/README.md. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import yargs from 'yargs';
 import { ensurePostgres } from '../../scripts/setup/postgres.ts';
 import { describePostgresBinaries } from '../../src/dev/postgres/index.ts';
 import { startDedicatedPostgres } from '../support/postgres.ts';
-import { NO_REASON } from './reporter.ts';
+import { DURATIONS_FILE, GROUPS, groupOf, listLongFiles, minutesOf, readDurations } from './groups.ts';
+import { NO_REASON, type TestResult } from './reporter.ts';
 import { exitOnSignals, type FileResult, listTestFiles, runFile } from './run-file.ts';
 
 /** The test tiers, slowest first. Test files are queued in this order, so that the slowest ones start early. */
@@ -14,8 +15,6 @@ const TIERS = ['long', 'e2e', 'integration', 'fast'];
 const FILE_TIMEOUT_MS = 10 * 60_000;
 const LONG_FILE_TIMEOUT_MS = 120 * 60_000;
 const SLOWEST_FILES_SHOWN = 10;
-/** The seconds that each file of the long tier took when it last passed with `--record`. */
-const DURATIONS_FILE = 'test/runner/long-durations.json';
 
 const options = await yargs(process.argv.slice(2))
   .scriptName('npm test --')
@@ -24,6 +23,11 @@ const options = await yargs(process.argv.slice(2))
     type: 'string',
     describe: `Comma-separated tiers: ${TIERS.join(', ')}`,
     defaultDescription: 'fast; with a WORD, all except long',
+  })
+  .option('group', {
+    type: 'string',
+    choices: GROUPS.map(({ name }) => name),
+    describe: 'Run only this group of the long tier',
   })
   .option('grep', { type: 'string', describe: 'Run only the tests whose title matches this regular expression' })
   .option('database', {
@@ -34,13 +38,13 @@ const options = await yargs(process.argv.slice(2))
   .option('jobs', { type: 'number', describe: 'Number of files to run concurrently' })
   .option('list', {
     type: 'boolean',
-    describe: 'List the selected files without running them; long ones with durations',
+    describe: 'List the selected files without running them; long ones by group, with durations',
   })
   .option('record', { type: 'boolean', describe: 'Save the durations of the long files that pass, for --list' })
   .option('skip', {
     type: 'boolean',
     describe: 'Skip a test whose tool is missing. With --no-skip, such a test fails',
-    defaultDescription: 'true, except for long tests that a WORD selects',
+    defaultDescription: 'true, except for long tests that a WORD or --group selects',
   })
   .option('verbose', { type: 'boolean', describe: 'Print every test with its duration, and all output' })
   .parserConfiguration({ 'duplicate-arguments-array': false })
@@ -51,32 +55,37 @@ const options = await yargs(process.argv.slice(2))
 const words = options._.map(String);
 const tiers = (options.tier ?? (words.length > 0 ? 'fast,integration,e2e' : 'fast')).split(',');
 const isLong = tiers.includes('long');
+const group = GROUPS.find(({ name }) => name === options.group);
 // By default, the number of concurrent files is the number of cores plus one, up to 8, because many tests spend time
-// waiting. Long tests default to one file at a time, because a single file can use every core.
-const jobs = options.jobs ?? (isLong ? 1 : Math.min(availableParallelism() + 1, 8));
-const maySkip = options.skip ?? !(isLong && words.length > 0);
+// waiting. Most long tests run one file at a time, because a single file can use every core.
+const jobs = options.jobs ?? (isLong ? (group?.jobs ?? 1) : Math.min(availableParallelism() + 1, 8));
+const maySkip = options.skip ?? !(isLong && (words.length > 0 || group !== undefined));
 if (!tiers.every((tier) => TIERS.includes(tier))) usageError(`--tier must be a list of ${TIERS.join(', ')}.`);
+if (group !== undefined && !isLong)
+  usageError('Groups belong to the long tier. Use npm run test:long -- --group NAME.');
 if (options.record && (!isLong || options.grep)) usageError('--record requires whole files of the long tier.');
 if (!Number.isInteger(jobs) || jobs < 1) usageError('--jobs must be a positive integer.');
 
 const tierOf = (path: string): string => TIERS.find((tier) => path.endsWith(`.${tier}.test.ts`)) ?? 'fast';
-const hasFullSize = (path: string): boolean =>
-  /^import .*\/(scale|fast-check)\.ts';$/m.test(readFileSync(path, 'utf8'));
 const mayDownload = (path: string): boolean => isLong || readFileSync(path, 'utf8').includes('/support/foreign-');
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(6)} s`;
 const indent = (text: string): string => text.trimEnd().replaceAll(/^/gm, '    ');
 
+const longFiles = isLong ? listLongFiles() : [];
 const files = listTestFiles('.')
   .filter((path) => words.length === 0 || words.some((word) => path.includes(word)))
-  .filter((path) => tiers.includes(tierOf(path)) || (isLong && hasFullSize(path)))
-  .sort((a, b) => TIERS.indexOf(tierOf(a)) - TIERS.indexOf(tierOf(b)));
+  .filter((path) => tiers.includes(tierOf(path)) || longFiles.includes(path))
+  .filter((path) => group === undefined || groupOf(path) === group);
 const unmatched = words.filter((word) => !files.some((path) => path.includes(word)));
 if (files.length === 0 || unmatched.length > 0) {
   usageError(
-    `No test file matches "${unmatched.join(' ')}" in these tiers: ${tiers.join(', ')}. For long tests, use npm run test:long.`,
+    `No test file matches "${unmatched.join(' ')}" in ${group ? `the group ${group.name}` : `these tiers: ${tiers.join(', ')}. For long tests, use npm run test:long`}.`,
   );
 }
-if (options.list) console.log((isLong ? withDurations(files) : files).join('\n'));
+/** Whether each test is printed as it ends, so that an interrupted file has still shown its results. */
+const isLive = options.verbose && Math.min(jobs, files.length) === 1;
+const reported = new Set<TestResult>();
+if (options.list) console.log((isLong ? listGroups() : files).join('\n'));
 else summarize(await runAll());
 
 function usageError(message: string): never {
@@ -84,24 +93,39 @@ function usageError(message: string): never {
   process.exit(2);
 }
 
-function readDurations(): Record<string, number> {
-  return JSON.parse(readFileSync(DURATIONS_FILE, 'utf8'));
+function listGroups(): string[] {
+  const durations = readDurations();
+  const lines: string[] = [];
+  const headings: string[] = [];
+  for (const each of GROUPS) {
+    const paths = files.filter((path) => groupOf(path) === each);
+    if (paths.length === 0) continue;
+    const needs = each.needs.length > 0 ? `; needs ${each.needs.join(', ')}` : '';
+    headings.push(`${each.name}: ${paths.length} files, about ${minutesOf(paths, each.jobs)} min${needs}`);
+    lines.push(
+      each.name,
+      ...paths.map((path) => `${(path in durations ? `${durations[path]} s` : 'unknown').padStart(9)}  ${path}`),
+    );
+  }
+  return [...lines, '', ...headings];
 }
 
-function withDurations(paths: readonly string[]): string[] {
-  const durations = readDurations();
-  const total = paths.reduce((sum, path) => sum + (durations[path] ?? 0), 0);
-  return [
-    ...paths.map((path) => `${(path in durations ? `${durations[path]} s` : 'unknown').padStart(7)}  ${path}`),
-    `${paths.length} files, about ${Math.ceil(total / 60)} min`,
-  ];
+/** Orders the files so that a run does not end with one slow file. Size stands in for an unrecorded duration. */
+function slowestFirst(): string[] {
+  if (isLong) {
+    const durations = readDurations();
+    return files.toSorted((a, b) => (durations[b] ?? 1e9) - (durations[a] ?? 1e9));
+  }
+  return files.toSorted(
+    (a, b) => TIERS.indexOf(tierOf(a)) - TIERS.indexOf(tierOf(b)) || statSync(b).size - statSync(a).size,
+  );
 }
 
 /** Saves the duration of a file that passed in full, and forgets the files that no longer exist. */
 function recordDuration({ path, durationMs, tests }: FileResult): void {
   if (tests.some(({ status, detail }) => status === 'failed' || (status === 'skipped' && detail !== NO_REASON))) return;
   const durations = { ...readDurations(), [path]: Math.ceil(durationMs / 1000) };
-  const entries = listTestFiles('.').flatMap((file) => (file in durations ? [[file, durations[file]]] : []));
+  const entries = longFiles.flatMap((file) => (file in durations ? [[file, durations[file]]] : []));
   writeFileSync(DURATIONS_FILE, `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`);
 }
 
@@ -119,11 +143,11 @@ async function runAll(): Promise<FileResult[]> {
   exitOnSignals();
   const prefersServer = files.some((path) => isLong || tierOf(path) !== 'fast') || (await describePostgresBinaries());
   const isEmbedded = options.database === undefined ? !prefersServer : options.database === 'embedded';
-  const embeddedDir = isEmbedded ? mkdtempSync(join(tmpdir(), 'zkraft-test-')) : undefined;
-  if (embeddedDir !== undefined) {
+  if (isEmbedded)
     console.log('Using the embedded database. The summary lists the tests that need a PostgreSQL server.');
-    process.on('exit', () => rmSync(embeddedDir, { recursive: true, force: true, maxRetries: 3 }));
-  }
+  // Holds the embedded databases, and the tarballs that the files of this run share.
+  const runDir = mkdtempSync(join(tmpdir(), 'zkraft-test-'));
+  process.on('exit', () => rmSync(runDir, { recursive: true, force: true, maxRetries: 3 }));
   // Start one PostgreSQL server for all files to share. If only one file is selected, that file starts its own server
   // on demand. If PostgreSQL is unavailable, only the tests that need a database fail.
   const postgres = isEmbedded
@@ -139,21 +163,23 @@ async function runAll(): Promise<FileResult[]> {
     timeoutMs: isLong ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS,
     titlePattern: options.grep,
     env: {
-      ZKRAFT_TEST_EMBEDDED: embeddedDir,
+      ZKRAFT_TEST_RUN_DIR: runDir,
+      ZKRAFT_TEST_EMBEDDED: isEmbedded ? runDir : undefined,
       ZKRAFT_TEST_POSTGRES: postgres?.connectionString(),
       ZKRAFT_FULL: isLong ? '1' : undefined,
     },
   };
-  const queue = [...files];
+  const queue = slowestFirst();
   const results: FileResult[] = [];
   const runQueue = async (job: number): Promise<void> => {
     while (queue.length > 0) {
-      // Odd-numbered jobs take files from the fast end of the queue, so that fewer slow tests run at the same time.
-      // Many slow tests start multi-process clusters.
-      const path = (job % 2 === 0 ? queue.shift() : queue.pop()) as string;
+      // Odd-numbered jobs prefer the fastest tier, so that fewer multi-process clusters run at the same time.
+      const lastTier = tierOf(queue.at(-1) as string);
+      const next = job % 2 === 0 || isLong ? 0 : queue.findIndex((path) => tierOf(path) === lastTier);
+      const [path] = queue.splice(next, 1) as [string];
       // Node parses the extra CA certificates whenever a process starts, and the tests start hundreds of processes.
       const env = mayDownload(path) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
-      const outcome = await runFile(path, { ...run, env });
+      const outcome = await runFile(path, { ...run, env, onTest: isLive ? reportTest : undefined });
       const result = maySkip ? outcome : failSkipped(outcome);
       if (options.record) recordDuration(result);
       results.push(result);
@@ -168,14 +194,18 @@ async function runAll(): Promise<FileResult[]> {
   return results;
 }
 
+function reportTest(test: TestResult): void {
+  reported.add(test);
+  console.log(`  ${test.status} ${seconds(test.durationMs)}  ${test.title}`);
+  if (test.status === 'failed') console.log(indent(test.detail ?? ''));
+}
+
 function report({ path, durationMs, tests, output }: FileResult, finished: number): void {
   const hasFailed = tests.some(({ status }) => status === 'failed');
   const progress = `${finished}/${files.length}`.padStart(7);
   console.log(`${progress} ${hasFailed ? 'FAIL' : 'ok  '} ${seconds(durationMs)}  ${path}`);
   for (const test of tests) {
-    if (options.verbose || test.status === 'failed')
-      console.log(`  ${test.status} ${seconds(test.durationMs)}  ${test.title}`);
-    if (test.status === 'failed') console.log(indent(test.detail ?? ''));
+    if (!reported.has(test) && (options.verbose || test.status === 'failed')) reportTest(test);
   }
   if (output !== '' && (hasFailed || isLong || options.verbose)) console.log(indent(output));
 }

@@ -19,6 +19,8 @@ export interface RunOptions {
   /** A regular expression. Tests whose title does not match are not run or reported. */
   readonly titlePattern?: string;
   readonly env?: NodeJS.ProcessEnv;
+  /** Receives each result as soon as the test has ended. */
+  readonly onTest?: (test: TestResult) => void;
 }
 
 export interface FileResult {
@@ -50,7 +52,8 @@ export function listTestFiles(root: string): string[] {
     .sort();
 }
 
-export async function runFile(path: string, { root, timeoutMs, titlePattern, env }: RunOptions): Promise<FileResult> {
+export async function runFile(path: string, options: RunOptions): Promise<FileResult> {
+  const { root, timeoutMs, titlePattern, env, onTest } = options;
   const startedMs = performance.now();
   const filter = titlePattern === undefined ? [] : [`--test-name-pattern=${titlePattern}`];
   const compiled = join(root, 'dist', path.replace(/\.ts$/, '.js'));
@@ -68,7 +71,9 @@ export async function runFile(path: string, { root, timeoutMs, titlePattern, env
       if (text) output = `${output}${text}\n`.slice(-OUTPUT_CHARS_MAX);
       if (!json?.endsWith('}')) return;
       const test = JSON.parse(json) as TestResult;
-      if (test.detail !== 'test name does not match pattern') tests.push(test);
+      if (test.detail === 'test name does not match pattern') return;
+      tests.push(test);
+      onTest?.(test);
     });
   }
 

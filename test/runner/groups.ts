@@ -1,0 +1,79 @@
+/** The groups of the long tier, and the recorded durations of its files. See test/README.md. */
+import { readFileSync } from 'node:fs';
+import { listTestFiles } from './run-file.ts';
+
+export interface Group {
+  readonly name: string;
+  /** Matches paths below `test/`. A file belongs to the first group that matches. */
+  readonly paths: RegExp;
+  /** The optional dependencies that its tests use, besides PostgreSQL. */
+  readonly needs: readonly string[];
+  /** Files that run at the same time. Only tests that mostly compute on one thread and have no deadlines share cores. */
+  readonly jobs?: number;
+  /** Why GitHub's hosted runners cannot run the group. */
+  readonly notHosted?: string;
+}
+
+export const GROUP_MINUTES_MAX = 30;
+
+export const GROUPS: readonly Group[] = [
+  { name: 'mutants', paths: /^mutation\//, needs: [] },
+  {
+    name: 'containers',
+    paths: /^docker\//,
+    needs: ['Podman', 'Compose', 'Kubernetes', 'Helm'],
+    notHosted: 'needs root on a host with cgroup v1',
+  },
+  { name: 'package', paths: /^(package|readme)\//, needs: ['browser', 'network namespaces', 'npm registry'] },
+  { name: 'gpu', paths: /gpu/, needs: ['GPU', 'C compiler'] },
+  { name: 'raft', paths: /^raft\//, needs: ['openssl', 'strace'] },
+  {
+    name: 'setup',
+    paths: /^prover\/(circuits|setup|validation|witness)\/|^cli\/(ceremony|circom|witnesses)/,
+    needs: ['npm registry'],
+    jobs: 2,
+  },
+  { name: 'prover', paths: /^(prover|endurance)\//, needs: ['npm registry'], jobs: 2 },
+  {
+    name: 'trees',
+    paths: /^client\/|^(cli|gateway|scenarios)\/.*(tree|transition|follow|key-proofs)/,
+    needs: ['npm registry'],
+  },
+  {
+    name: 'circuits',
+    paths: /^(hostile|scenarios)\/.*(circuit|semaphore|mappings)/,
+    needs: ['S3 server', 'npm registry'],
+  },
+  {
+    name: 'database',
+    paths: /^(backup|gateway|store)\/|database|postgres|^scenarios\/clock/,
+    needs: ['browser', 'PgBouncer', 'libfaketime', 'S3 server', 'micromamba', 'root'],
+  },
+  { name: 'faults', paths: /^scenarios\//, needs: [] },
+  { name: 'coordinator', paths: /^(coordinator|hostile|soak|worker)\//, needs: [] },
+  { name: 'commands', paths: /^/, needs: ['browser', 'openssl'] },
+];
+
+/** The seconds that each file of the long tier took when it last passed with `--record`. */
+export const DURATIONS_FILE = 'test/runner/long-durations.json';
+
+export function readDurations(): Record<string, number> {
+  return JSON.parse(readFileSync(DURATIONS_FILE, 'utf8'));
+}
+
+/** Returns the files of the long tier: the long tests, and the other tests that have a full size. */
+export function listLongFiles(): string[] {
+  const hasFullSize = (path: string) => /^import .*\/(scale|fast-check)\.ts';$/m.test(readFileSync(path, 'utf8'));
+  return listTestFiles('.').filter((path) => path.endsWith('.long.test.ts') || hasFullSize(path));
+}
+
+export function groupOf(path: string): Group {
+  return GROUPS.find(({ paths }) => paths.test(path.slice('test/'.length))) as Group;
+}
+
+/** Estimates how long the files take, `jobs` at a time. A file without a recorded duration counts as 0. */
+export function minutesOf(paths: readonly string[], jobs = 1): number {
+  const durations = readDurations();
+  const seconds = paths.map((path) => durations[path] ?? 0);
+  return Math.ceil(Math.max(seconds.reduce((sum, each) => sum + each, 0) / jobs, ...seconds) / 60);
+}
