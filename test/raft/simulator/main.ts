@@ -16,6 +16,7 @@ import { hideBin } from 'yargs/helpers';
 import { PACKAGE_ROOT } from '../../../src/common/index.ts';
 import { MutantCheckout } from '../../mutation/checkout.ts';
 import { MUTANTS } from '../../mutation/mutants.ts';
+import { exitOnSignals } from '../../runner/run-file.ts';
 import { COVERED, PROFILES, type ProfileName, type SearchResult, search, simulate } from './index.ts';
 
 const FAILING_SEEDS_FILE = join(PACKAGE_ROOT, 'test/raft/simulator/failing-seeds.json');
@@ -48,10 +49,12 @@ const printLine = (line: string): void => void process.stdout.write(`${line}\n`)
 const mutant = MUTANTS.find(({ id }) => id === options.mutant);
 if (mutant !== undefined) {
   const name = mutant.id;
+  exitOnSignals();
   const checkout = new MutantCheckout();
-  checkout.apply(mutant);
   const workerPath = join(checkout.root, 'dist/test/raft/simulator/seed-process.js');
-  const found = await find(seedsOf(options.seeds), { workerPath, stopAtFirstViolation: true });
+  const found = await checkout.withMutant(mutant, () =>
+    find(seedsOf(options.seeds), { workerPath, stopAtFirstViolation: true }),
+  );
   summarize(found);
   const [first] = found.violations;
   printLine(
