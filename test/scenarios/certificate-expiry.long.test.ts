@@ -27,7 +27,9 @@ test('zkraft status names expiring and expired certificates', async (t) => {
   const caFile = join(dir, 'ca.crt');
   writeFileSync(caFile, ca.cert);
   async function start(command: string, flags: string, issuedAt = new Date()) {
-    const { cert, key } = await issueCertificate(ca, command, ['127.0.0.1'], { now: issuedAt, days: 10 });
+    const [name, hosts] = command === 'worker' ? ['worker-1', []] : [command, ['127.0.0.1']];
+    const role = command === 'coordinator' ? command : undefined;
+    const { cert, key } = await issueCertificate(ca, name, hosts, { role, now: issuedAt, days: 10 });
     const path = join(dir, command);
     writeFileSync(`${path}.crt`, cert);
     writeFileSync(`${path}.key`, key);

@@ -77,7 +77,7 @@ INSERT INTO owners (owner, weight, daily_proofs_max) SELECT DISTINCT name, 2, 1e
 INSERT INTO owner_storage (owner, task_bytes, log_bytes) SELECT owner, 1e6, 1e6 FROM owners;
 INSERT INTO owner_usage SELECT owner, current_date - n, 1, 1, 1, 1 FROM ${series(366)}, owners ORDER BY n DESC`;
 
-/** The leader keeps statistics for 25 hours. Those of the network go back a month, as after a long outage. */
+/** Gateways keep statistics for 25 hours. Those of the network go back a month, as after a long outage. */
 const STATISTICS = `
 CREATE TEMP TABLE buckets AS
 SELECT owner, seconds, to_timestamp((floor(extract(epoch FROM now()) / seconds) - age) * seconds) AS bucket

@@ -316,6 +316,7 @@ for (const isAnalyzed of [false, true]) {
       await gateway.close();
       const rounds = t.mock.method(store.notifications.webhooks, 'prune');
       const expired = `SELECT EXISTS (SELECT FROM batches WHERE ended_at < now() - interval '720.5 hours')
+        OR (SELECT min(bucket) FROM task_statistics) < now() - interval '26 hours'
         OR EXISTS (SELECT FROM task_inputs WHERE ended_at < now() - interval '25 hours')
         OR EXISTS (SELECT FROM webhook_deliveries WHERE finished_at < now() - interval '169 hours')
         OR EXISTS (SELECT FROM webhook_deliveries WHERE webhook_id NOT IN (SELECT id FROM webhooks))

@@ -87,7 +87,6 @@ async function startCleanup(t: TestContext, time = store.time) {
   const gateway = await gatewayOn(store, {
     artifacts: store.artifacts,
     health: { ...store, time },
-    'server.task_retention': DAY_MS,
     'trees.version_retention': DAY_MS,
     treeLimits: { versionsKept: 1 },
     maintenanceIntervalMs: 5,
@@ -107,7 +106,13 @@ test('the first run after an outage deletes what has expired in calendar time, a
     await cleanup.round();
     return await tablesWithRows();
   };
-  const afterADay = ['api_keys', 'webhook_deliveries'];
+  const afterADay = [
+    'tasks WHERE batch_id IS NULL',
+    'batches',
+    `audit WHERE action = 'task.submit'`,
+    'api_keys',
+    'webhook_deliveries',
+  ];
   assert.deepEqual(
     await afterOutage(23 * HOUR_MS),
     TABLES.filter((table) => !table.endsWith('has_files')),
