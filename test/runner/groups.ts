@@ -46,8 +46,8 @@ export const GROUPS: readonly Group[] = [
   },
   {
     name: 'database',
-    paths: /^(backup|gateway|store)\/|database|postgres|^scenarios\/clock/,
-    needs: ['browser', 'PgBouncer', 'libfaketime', 'S3 server', 'micromamba', 'root'],
+    paths: /^(backup|gateway|store)\/|database|postgres|^scenarios\/certificate-expiry/,
+    needs: ['browser', 'PgBouncer', 'S3 server', 'micromamba', 'root'],
   },
   { name: 'faults', paths: /^scenarios\//, needs: [] },
   { name: 'coordinator', paths: /^(coordinator|hostile|soak|worker)\//, needs: [] },
