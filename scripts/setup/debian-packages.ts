@@ -15,12 +15,22 @@ interface PackageSelection {
   readonly only?: readonly string[];
   /** Package sources in deb822 format. Defaults to the system's sources. */
   readonly sources?: string;
+  /** Debian's name of another architecture for the packages, such as `arm64`. Extracts every dependency and the C library. */
+  readonly architecture?: string;
 }
+
+/** Returns the `sources` for suites of Debian's main archive, such as `bookworm`. */
+export const debianSources = (...suites: string[]): string => `Types: deb
+URIs: http://deb.debian.org/debian
+Suites: ${suites.join(' ')}
+Components: main
+Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
+`;
 
 /** Downloads packages, extracts them into `scratch/root` and returns that path. */
 export function unpackPackages(
   scratch: string,
-  { install, includeInstalled = false, only = [], sources }: PackageSelection,
+  { install, includeInstalled = false, only = [], sources, architecture }: PackageSelection,
 ): string {
   const directories = {
     sources: join(scratch, 'sources'),
@@ -38,7 +48,13 @@ export function unpackPackages(
           ['APT::Update::Error-Mode', 'any'],
         ]
       : []),
-    ...(includeInstalled ? [['Dir::State::status', '/dev/null']] : []),
+    ...(includeInstalled || architecture ? [['Dir::State::status', '/dev/null']] : []),
+    ...(architecture
+      ? [
+          ['APT::Architecture', architecture],
+          ['APT::Architectures', architecture],
+        ]
+      : []),
     ['Dir::State::Lists', directories.lists],
     ['Dir::Cache', scratch],
     ['Dir::Cache::Archives', directories.debs],
@@ -52,10 +68,10 @@ export function unpackPackages(
   ].map(([name, value]) => `-o${name}=${value}`);
   const apt = (...args: string[]): void => run('apt-get', ['-qq', ...options, ...args], directories.debs);
   apt('update');
-  apt('install', '--yes', '--download-only', '--no-install-recommends', ...install);
+  if (install.length > 0) apt('install', '--yes', '--download-only', '--no-install-recommends', ...install);
   if (only.length > 0) apt('download', ...only);
   for (const name of readdirSync(directories.debs)) {
-    if (/^(?!libc6_).*\.deb$/.test(name))
+    if (name.endsWith('.deb') && (architecture || !name.startsWith('libc6_')))
       run('dpkg-deb', ['--extract', join(directories.debs, name), directories.root], scratch);
   }
   return directories.root;

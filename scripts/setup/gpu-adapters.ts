@@ -11,7 +11,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, w
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { unpackPackages } from './debian-packages.ts';
+import { debianSources, unpackPackages } from './debian-packages.ts';
 
 interface Adapter {
   readonly name: string;
@@ -26,12 +26,7 @@ const digestOf = (path: string): string => createHash('sha256').update(readFileS
  */
 const RECIPE = digestOf(fileURLToPath(import.meta.url));
 
-const SOURCES = `Types: deb
-URIs: http://deb.debian.org/debian
-Suites: bookworm bookworm-backports
-Components: main
-Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
-`;
+const SOURCES = debianSources('bookworm', 'bookworm-backports');
 /** Packages that provide lavapipe and the Vulkan loader. Their dependencies are also downloaded. */
 const MESA = ['libvulkan1/bookworm', 'mesa-vulkan-drivers/bookworm-backports', 'libdrm2/bookworm-backports'];
 /** The package that contains the SwiftShader library. The package's dependencies are not needed. */
