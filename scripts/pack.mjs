@@ -158,9 +158,10 @@ async function assemble(name, stage) {
     ...subpathTypes
   } = Object.fromEntries(legacyTypes);
   const bundle = targetsOf(exports['.']).find((path) => path.endsWith('.cjs'));
-  const { version, keywords, license, type, sideEffects, engines } = zkraft;
+  const { version, keywords, license, repository, type, sideEffects, engines } = zkraft;
   const contents = {
     ...{ name: `@zkraft/${name}`, version, keywords, license, type, sideEffects, engines, main: bundle, types },
+    repository,
     exports: { ...exports, './package.json': './package.json' },
     typesVersions: { '*': subpathTypes },
     ...manifest,
