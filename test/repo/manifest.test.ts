@@ -15,6 +15,7 @@ const PINNED = {
   pg: "a client's connection, host and process ID, in store/connection.ts",
   'pg-pool': "a running pool's options, in store/database.ts",
   piscina: "a running pool's options and the order of its events, in thread-pool.ts",
+  snarkjs: 'its templates and the layout of its files, in solidity-verifier.ts and scripts/pack.mjs',
   yargs: 'the cache of the help text, in cli/parser.ts',
 };
 
