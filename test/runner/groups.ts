@@ -33,7 +33,7 @@ export const GROUPS: readonly Group[] = [
     needs: ['npm registry'],
     jobs: 2,
   },
-  { name: 'prover', paths: /^(prover|endurance)\//, needs: ['npm registry'], jobs: 2 },
+  { name: 'prover', paths: /^(prover|endurance)\//, needs: ['npm registry', 'Debian archive'], jobs: 2 },
   {
     name: 'trees',
     paths: /^client\/|^(cli|gateway|scenarios)\/.*(tree|transition|follow|key-proofs)/,
