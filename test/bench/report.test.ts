@@ -102,6 +102,25 @@ it('the README neither links to a simulated report nor quotes its headline', () 
     assert.ok(!readme.includes(file) && !readme.includes(readSaved(file).headline.figure), file);
 });
 
+it("the README's comparisons with snarkjs and rapidsnark agree with the run that its chart shows", () => {
+  const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8').replaceAll('\n', ' ');
+  const { results } = readSaved('circuits.json');
+  /** Returns a figure of `prover` divided by zkraft's, for each circuit from the smallest to the largest. */
+  const ratios = (prover: string, figure: string) =>
+    results.flatMap(({ rows }) =>
+      rows
+        .filter(({ name }) => name.startsWith(prover))
+        .map(({ figures }) => Number(figures[figure]) / Number(rows[0]?.figures[figure])),
+    );
+  const speedups = ratios('snarkjs', 'wall_ms').map(Math.round);
+  const range = `${Math.min(...speedups)} to ${Math.max(...speedups)}`;
+  assert.equal(/(\d+ to \d+) times as fast as snarkjs/.exec(readme)?.[1], range);
+  const [small = 1, medium = 1] = ratios('rapidsnark', 'wall_ms');
+  assert.ok(small < 1 && medium < 1, 'the README says that rapidsnark is faster on the two smaller circuits');
+  const memory = ratios('rapidsnark', 'peak_rss_mb').slice(0, 2);
+  assert.ok(Math.max(...memory) < 1, 'the README says that rapidsnark needs less memory for them');
+});
+
 it('duration() selects a unit from nanoseconds to seconds', () => {
   assert.deepEqual([0, 0.0000743219, 0.0123, 1, 951.2, 12_345].map(duration), [
     '0 ms',

@@ -17,7 +17,7 @@ import { blocksOf } from './blocks.ts';
 
 const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8');
 const blocks = blocksOf(readme, 'sh');
-const [, preparation = '', dev = '', example = '', http = '', batch = '', cluster = '', worker = '', bench = ''] =
+const [installation = '', , dev = '', batch = '', http = '', example = '', cluster = '', worker = '', bench = ''] =
   blocks;
 
 describe('the README', () => {
@@ -41,26 +41,26 @@ describe('the README', () => {
   before(async () => {
     assert.equal(blocks.length, 9, 'every shell block needs a test');
     await (FULL_SIZE ? app.install([]) : app.link([]));
-    await shell(preparation.replace(/ && npm install \S+\.tgz$/m, ''));
+    await shell(installation.replace(/ && npm install \S+\.tgz$/m, ''));
     // PostgreSQL runs as another user when the tests run as root.
     chmodSync(app.directory, 0o755);
-    if (!FULL_SIZE) await putMerkleKeys(app.path('.zkraft/artifacts'), [16]);
+    if (!FULL_SIZE) await putMerkleKeys(app.path('.zkraft/artifacts'), [8]);
     if (!FULL_SIZE) await putEmbeddedDatabase(app.path('.zkraft/postgres'));
-    network = await start(dev, `--database embedded ${FREE_PORTS.join(' ')} ${FULL_SIZE ? '' : '--depths 16'}`);
+    network = await start(dev, `--database embedded ${FREE_PORTS.join(' ')} ${FULL_SIZE ? '' : '--depths 8'}`);
   });
   after(async () => {
     for (const child of started) await child.stop();
     app.remove();
   });
 
-  it("the preparation copies no program, which would lack the tutorials' modules", () => {
-    assert.deepEqual(
-      readdirSync(app.directory).filter((name) => name.endsWith('.ts')),
-      [],
-    );
+  it('the commands in the table of uses are lines of the blocks that this test runs', () => {
+    const commands = readme.match(/(?<=^\|.*`)zkraft [^`]+(?=`)/gm) ?? [];
+    const lines = blocks.flatMap((block) => block.split('\n'));
+    assert.equal(commands.length, 6);
+    for (const command of commands) assert.ok(lines.includes(command), command);
   });
 
-  it('the first example writes calldata for every row, and a verifier', async () => {
+  it('the allocation example writes calldata for every row, and a verifier', async () => {
     await shell(example);
     const [, ...rows] = text('allocation.csv').trim().split('\n');
     const results = text('claims/results.jsonl').trim().split('\n');
@@ -69,13 +69,18 @@ describe('the README', () => {
       rows.map((row) => BigInt(row.split(',')[1] ?? '')).sort(),
     );
     assert.match(text('Verifier.sol'), /contract Groth16Verifier/);
+    // A copied program would lack the tutorials' modules.
+    assert.deepEqual(
+      readdirSync(app.directory).filter((name) => name.endsWith('.ts')),
+      [],
+    );
   });
 
   it('curl, the command line and the program prove members of the stored tree', async () => {
+    await shell(batch);
     const { status, public_signals: signals } = JSON.parse(await shell(http));
     assert.equal(status, 'completed');
-    await shell(batch);
-    assert.equal(await shell(`grep -l ${signals[0]} proofs/*/*/public.json | wc -l`), '5');
+    assert.equal(await shell(`grep -rl --include public.json ${signals[0]} proofs | wc -l`), '6');
     app.write('prove.mjs', localize(blocksOf(readme, 'js').join('')));
     assert.match(await app.node('prove.mjs'), new RegExp(`^groth16 \\[\\s+'${signals[0]}'`));
   });
