@@ -64,6 +64,13 @@ describe('SDK reference', () => {
   });
 });
 
+describe('guides', () => {
+  it('the guides have at most 30,000 words in total', () => {
+    const words = filesUnder('docs/guides', '.md').flatMap((path) => read(path).trim().split(/\s+/)).length;
+    assert.ok(words <= 30_000, `${words} words: remove rare cases, and link to the reference for options and errors`);
+  });
+});
+
 describe('documentation links', () => {
   it('every relative Markdown link points to an existing file and, if it has an anchor, to an existing heading', () => {
     const broken = markdown.flatMap((path) =>
