@@ -20,8 +20,6 @@ export interface Arithmetic<E> {
    * InexactError if the element can exceed the bounds of `size`.
    */
   store(pointer: string, element: E, size: Size, offset?: number): void;
-  /** Returns `value` as a constant in Montgomery form. */
-  constant(value: bigint): E;
   lazyAdd(a: E, b: E): E;
   lazySub(a: E, b: E): E;
   neg(a: E): E;

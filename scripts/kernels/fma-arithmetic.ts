@@ -133,10 +133,6 @@ export class FmaArithmetic implements Arithmetic<Element> {
     return element;
   }
 
-  constant(value: bigint): Element {
-    return balancedLimbs(centered(value * MONTGOMERY_R, this.modulus)).map((limb) => this.#ir.constant(limb));
-  }
-
   /** Returns a + b, added limb by limb without carrying. The sum may exceed the `stored` bounds. */
   lazyAdd(a: Element, b: Element): Element {
     return a.map((limb, i) => this.#ir.add(limb, entry(b, i)));

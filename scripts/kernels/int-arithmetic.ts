@@ -71,11 +71,6 @@ class IntArithmetic implements Arithmetic<IntElement> {
     });
   }
 
-  constant(value: bigint): IntElement {
-    const x = modulo(value * R, this.#p);
-    return { limbs: limbsOf(x).map((limb) => this.#ir.constantBits(limb)), max: x };
-  }
-
   lazyAdd(a: IntElement, b: IntElement): IntElement {
     return { limbs: a.limbs.map((limb, i) => this.#ir.addBits(limb, entry(b.limbs, i))), max: a.max + b.max };
   }

@@ -59,12 +59,8 @@ export {
   parseVerificationKey,
   parseWtns,
   parseZkey,
-  proofFromBytes,
   proofToBytes,
-  signalsFromBytes,
-  signalsToBytes,
   type VerificationKey,
-  verificationKeyFromZkey,
   type Witness,
   witnessValue,
 } from './formats/index.ts';

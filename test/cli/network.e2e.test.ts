@@ -1,5 +1,6 @@
 /** Tests the rule by which commands find a network, and the administration of local networks without any settings. */
 
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { chmodSync, chownSync, copyFileSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -11,7 +12,6 @@ import { findGateway } from '../../src/cli/network.ts';
 import { saveLogin } from '../../src/cli/saved-login.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { choosePorts } from '../../src/dev/network.ts';
-import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { startDev, startService, zkraft } from '../support/cli.ts';
 import { freePorts } from '../support/free-port.ts';
 import { initRepository, skipWithoutGit } from '../support/git.ts';

@@ -1,10 +1,10 @@
 /** Runs the examples that `zkraft dev` and `zkraft cluster up` print, on networks without keys of the default depth. */
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
-import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { FREE_PORTS, MAIN, start } from '../support/cli.ts';
 import { freePorts } from '../support/free-port.ts';
 import { until } from '../support/polling.ts';

@@ -1,3 +1,4 @@
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import {
@@ -17,12 +18,7 @@ import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import {
-  describePostgresBinaries,
-  type PrivatePostgresOptions,
-  removePrivatePostgres,
-  startPrivatePostgres,
-} from '../../src/dev/postgres/index.ts';
+import { describePostgresBinaries, type PrivatePostgresOptions, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { listeningSockets } from '../support/open-ports.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';

@@ -2,9 +2,9 @@
  * Checks that the package is ready to publish. ZKRAFT_TEST_NODES lists further Node.js executables, separated by
  * commas, with which to run the installed package.
  */
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { TestProcess } from '../support/network/process.ts';
 import { Application } from './application.ts';
 

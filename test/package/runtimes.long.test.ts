@@ -2,13 +2,13 @@
  * Runs the installed packages in each runtime, test runner and framework that docs/guides/prove-locally.md lists. Every
  * row makes the calls of runtime-checks.cjs, against a real network. Needs Linux on x64 and the npm registry.
  */
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { cpSync, createReadStream, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { dirname } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { buildSync } from 'esbuild';
-import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { groth16 } from '../../src/prover/drop-in/index.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';

@@ -1,11 +1,12 @@
 /** Restarts PostgreSQL with another cluster's data, and later with the original data. */
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { removePrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { migrate, openStore } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { COORDINATORS, copyData } from '../support/network/components.ts';

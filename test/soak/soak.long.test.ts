@@ -1,4 +1,5 @@
 /** Runs many tasks through the network of `zkraft bench cluster`. See README.md for the measurements and thresholds. */
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -10,7 +11,6 @@ import { type BenchCluster, withCluster } from '../../bench/cluster/launch.ts';
 import { Load } from '../../bench/cluster/load.ts';
 import { DEPTH } from '../../bench/cluster/tree-shape.ts';
 import { settingsFile } from '../../src/dev/local-network.ts';
-import { removePrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { MAIN } from '../support/cli.ts';
 import { COORDINATORS } from '../support/network/components.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';

@@ -2,6 +2,7 @@
  * Tests docs/guides/storage.md with real processes: missing and wrong keys, rotation, the absence of leaves from all
  * stored data, and restore. The tests run in order on one network.
  */
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash, randomBytes, randomUUID } from 'node:crypto';
@@ -10,7 +11,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { listFiles } from '../../src/backup/manifest.ts';
 import { findPgTool } from '../../src/backup/pg-tools.ts';
-import { type PrivatePostgres, removePrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { type PrivatePostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { MerkleTree, pathToJson } from '../../src/prover/index.ts';
 import { generateMasterKey, migrate } from '../../src/store/index.ts';
 import { startService, zkraft } from '../support/cli.ts';

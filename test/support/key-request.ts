@@ -1,7 +1,7 @@
 /** Builds the requests with which tests load a proving key into a `WasmHost`. */
 
 import type { KeyRequest } from '../../src/prover/backends/wasm/index.ts';
-import { type BinaryFile, openZkey, verificationKeyFromZkey } from '../../src/prover/formats/index.ts';
+import { verificationKeyOf, readRange, openZkey, type VerificationKey, type BinaryFile } from '../../src/prover/formats/index.ts';
 
 const verificationKeys = new WeakMap<BinaryFile, KeyRequest['verificationKey']>();
 
@@ -13,4 +13,13 @@ export function keyRequest(digest: string, zkey: BinaryFile): KeyRequest {
   const verificationKey = verificationKeys.get(zkey) ?? verificationKeyFromZkey(zkey);
   verificationKeys.set(zkey, verificationKey);
   return { digest, key: openZkey(zkey), verificationKey };
+}
+
+/**
+ * Extracts the verification key from a .zkey file, like `snarkjs zkey export verificationkey`. Throws `zkey_invalid` if
+ * the file is malformed or a point of the verification key is invalid.
+ */
+export function verificationKeyFromZkey(file: BinaryFile): VerificationKey {
+  const { header, ranges } = openZkey(file);
+  return verificationKeyOf({ header, sections: { ic: readRange(file, ranges.ic) } });
 }

@@ -2,6 +2,7 @@
  * PostgreSQL for tests: new databases on the test runner's shared server, or a dedicated server that a test may kill.
  * Without a server, each new database is an embedded one.
  */
+import { removePrivatePostgres } from './remove-postgres.ts';
 import { randomBytes } from 'node:crypto';
 import { chmodSync, cpSync, existsSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { rename } from 'node:fs/promises';
@@ -10,7 +11,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { installServer } from '../../src/deploy/postgres-programs.ts';
-import { removePrivatePostgres, startEmbeddedPostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { startEmbeddedPostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { migrate } from '../../src/store/migrations/index.ts';
 import { fixtureDirectory } from './fixture-cache.ts';
 

@@ -11,7 +11,7 @@ import {
   loadCircuit,
   MerkleTree,
   openDirectoryArtifacts,
-  proofFromBytes,
+  decodeProofUnchecked,
 } from '../../src/prover/internal.ts';
 import { circuitTask, encodeSignals } from '../../src/tasks/index.ts';
 import { systemClock } from '../../src/worker/clock.ts';
@@ -68,7 +68,7 @@ it('a worker downloads the keys and proves a chunk, reporting wrong_path only fo
     const signals = completion?.publicSignals.map((signal) => BigInt(`0x${Buffer.from(signal).toString('hex')}`));
     assert.deepEqual(signals, [root, 99n]);
     const { verificationKey } = await loadCircuit(source, pinned);
-    const proof = proofFromBytes(completion?.proof ?? new Uint8Array(0));
+    const proof = decodeProofUnchecked(completion?.proof ?? new Uint8Array(0));
     assert.equal(await prover.verify(verificationKey, proof, [String(root), '99']), true);
     assert.equal(await prover.verify(verificationKey, proof, [String(root), '98']), false);
 

@@ -150,26 +150,6 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
   }
 }
 
-/**
- * Deletes the private database of `dir`, even if the database files are outside `dir`. Rejects with `already_running`
- * if another caller holds the lock on `dir`.
- */
-export async function removePrivatePostgres(dir: string): Promise<void> {
-  const directory = openDir(dir);
-  const lock = await lockDir(directory, LOCK);
-  try {
-    const record = readLayoutRecord(directory);
-    if (!record) return;
-    const layout = chooseLayout(directory, chooseAccount(record.uid), record);
-    await stopOrphanedServer(layout.data);
-    if (record.socket_dir !== undefined) closeSocketDir(record.socket_dir);
-    rmSync(layout.serverDir, { recursive: true, force: true });
-    for (const file of ['postgres.json', 'postgres.log', 'postgres.log.1'])
-      rmSync(join(directory, file), { force: true });
-  } finally {
-    lock.release();
-  }
-}
 
 export interface PostgresBinaries {
   /** Full version, such as 18.6. */

@@ -1,5 +1,5 @@
 /**
- * The fixed-size binary encoding of Groth16 proofs and public signals, used between workers and coordinators.
+ * The fixed-size binary encoding of Groth16 proofs, used between workers and coordinators.
  *
  * A proof has 256 bytes: A.x, A.y, B.x.c0, B.x.c1, B.y.c0, B.y.c1, C.x and C.y, each 32 bytes big-endian. EIP-197 uses
  * the opposite order of c0 and c1.
@@ -31,14 +31,9 @@ function readDecimalCoordinate(text: string, index: number): bigint {
   return value;
 }
 
-/** Decodes a 256-byte proof and validates it like `parseProof`. Throws `proof_malformed`. */
-export function proofFromBytes(bytes: Uint8Array): Groth16Proof {
-  return parseProof(decodeProofUnchecked(bytes));
-}
 
 /**
- * Decodes a proof without validating its points. Throws `proof_malformed` unless `bytes` has length 256. Use this
- * function to avoid the slow subgroup check if the proof has already been verified or will be verified later.
+ * Decodes a proof without validating its points. Throws `proof_malformed` unless `bytes` has length 256.
  */
 export function decodeProofUnchecked(bytes: Uint8Array): Groth16Proof {
   if (bytes.length !== PROOF_BYTES) {
@@ -60,18 +55,4 @@ export function decodeProofUnchecked(bytes: Uint8Array): Groth16Proof {
   };
 }
 
-/** Encodes each decimal signal as 32 bytes, big-endian. Throws `public_signals_malformed`. */
-export function signalsToBytes(signals: readonly string[]): Uint8Array[] {
-  return parsePublicSignals(signals).map((signal) => toBytesBE(BigInt(signal)));
-}
 
-/** Decodes 32-byte big-endian signals to decimal strings and validates them like `parsePublicSignals`. */
-export function signalsFromBytes(list: readonly Uint8Array[], count?: number): string[] {
-  return parsePublicSignals(
-    list.map((bytes, i) => {
-      if (bytes.length === ELEMENT_BYTES) return fromBytesBE(bytes).toString();
-      return rejectField('public_signals_malformed', `public signals[${i}]`, `has ${bytes.length} bytes, not 32`);
-    }),
-    count,
-  );
-}

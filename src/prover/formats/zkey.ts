@@ -493,14 +493,6 @@ function startsWithDelta(folded: Uint8Array, { delta1 }: ZkeyHeader): boolean {
   return !!first && first.x === delta1?.x && first.y === delta1.y;
 }
 
-/**
- * Extracts the verification key from a .zkey file, like `snarkjs zkey export verificationkey`. Throws `zkey_invalid` if
- * the file is malformed or a point of the verification key is invalid.
- */
-export function verificationKeyFromZkey(file: BinaryFile): VerificationKey {
-  const { header, ranges } = openZkey(file);
-  return verificationKeyOf({ header, sections: { ic: readRange(file, ranges.ic) } });
-}
 
 /**
  * Extracts the verification key from the header and IC section of a parsed zkey. Throws `headerCode` if a point of the

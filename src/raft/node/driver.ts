@@ -19,7 +19,7 @@ import { NO_NODE, type NodeId, type SnapshotMetadata } from '../types.ts';
 import { AppliedWaiters, ApplyQueue } from './apply.ts';
 import { CommitNotifier, ProposalBatcher } from './batching.ts';
 import { type CoreSettings, createCore, ELECTION_TICKS, READS_MAX, ReadAhead, snapshotsInFlight } from './core-view.ts';
-import { type NotLeaderError, notLeader, outcomeUnknown, shuttingDown } from './errors.ts';
+import { notLeader, outcomeUnknown, shuttingDown } from './errors.ts';
 import { DiskHealth, type DiskHealthOptions, LeaderExitDetector, PeerActivity } from './health.ts';
 import type { NodeObserver, PeerEvents, PeerTransport, Runtime } from './ports.ts';
 import { type Proposal, type ProposalLimits, ProposalTable } from './proposals.ts';
@@ -497,7 +497,7 @@ export class Driver<Result> implements PeerEvents {
 
   // Errors and shutdown.
 
-  notLeader(): NotLeaderError {
+  notLeader(): ZkraftError {
     const { id, state } = this.#options;
     return notLeader(this.#soft.lead, this.#soft.lead === id ? undefined : state.members.get(this.#soft.lead));
   }

@@ -8,7 +8,7 @@ import { transferLeadership } from '../membership/transfer.ts';
 import type { Applied, ProposalOptions, RaftState, ReplicatedLog, StateMachine } from '../replicated-log.ts';
 import { type ConfState, NO_NODE } from '../types.ts';
 import type { Driver } from './driver.ts';
-import { NotLeaderError, shuttingDown } from './errors.ts';
+import { shuttingDown } from './errors.ts';
 import type { RunningNode } from './lifecycle.ts';
 import { NodeLifecycle, type RaftNodeOptions } from './lifecycle.ts';
 import type { Refusal, TransportHost } from './ports.ts';
@@ -259,7 +259,7 @@ export class RaftNode<Result> implements ReplicatedLog<Result> {
   #requireRunning(): RunningNode<Result> {
     if (this.#lifecycle.isClosing && this.#running?.driver.isLeader !== true) throw shuttingDown();
     if (this.#running !== undefined) return this.#running;
-    throw new NotLeaderError('this node is waiting to join a cluster; send the request to a member', undefined);
+    throw new ZkraftError('not_leader', 'this node is waiting to join a cluster; send the request to a member');
   }
 
   async #withRunning<T>(work: (running: RunningNode<Result>) => Promise<T>): Promise<T> {

@@ -1,18 +1,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { Fq, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../src/prover/bn254/index.ts';
-import {
-  type Groth16Proof,
-  PROOF_BYTES,
-  parseProof,
-  parsePublicSignals,
-  parseVerificationKey,
-  proofFromBytes,
-  proofToBytes,
-  signalsFromBytes,
-  signalsToBytes,
-  type VerificationKey,
-} from '../../../src/prover/formats/index.ts';
+import { decodeProofUnchecked, type Groth16Proof, PROOF_BYTES, parseProof, parsePublicSignals, parseVerificationKey, proofToBytes, type VerificationKey } from '../../../src/prover/formats/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
@@ -116,44 +105,37 @@ describe('parseProof', () => {
 });
 
 describe('the binary proof encoding', () => {
-  it('proofToBytes writes the points A, B and C as 256 bytes of big-endian coordinates, and proofFromBytes restores the proof', () => {
+  it('proofToBytes writes the points A, B and C as 256 bytes of big-endian coordinates, and decodeProofUnchecked restores the proof', () => {
     const bytes = proofToBytes(proof);
     assert.equal(bytes.length, PROOF_BYTES);
     const words = [ax, ay, ...bx, ...by, proof.pi_c[0], proof.pi_c[1]].map((v) =>
       BigInt(v).toString(16).padStart(64, '0'),
     );
     assert.equal(Buffer.from(bytes).toString('hex'), words.join(''));
-    assert.deepEqual(proofFromBytes(bytes), proof);
+    assert.deepEqual(decodeProofUnchecked(bytes), proof);
   });
 
-  it('proofFromBytes rejects input that has the wrong length or contains an invalid point', () => {
+  it('the encoding rejects the wrong length and a malformed number', () => {
     const bytes = proofToBytes(proof);
     for (const bad of [
       bytes.subarray(1),
       Buffer.concat([bytes, Buffer.alloc(1)]),
       new Uint8Array(),
-      new Uint8Array(256),
     ]) {
-      assert.throws(() => proofFromBytes(bad), isCodedError('proof_malformed'));
-    }
-    for (let i = 0; i < 256; i += 5) {
-      const bad = Uint8Array.from(bytes);
-      bad[i] = (bad[i] ?? 0) ^ 1;
-      assert.throws(() => proofFromBytes(bad), isCodedError('proof_malformed'), `byte ${i}`);
+      assert.throws(() => decodeProofUnchecked(bad), isCodedError('proof_malformed'));
     }
     assert.throws(() => proofToBytes({ ...proof, pi_a: ['x', ay, '1'] }), isCodedError('proof_malformed', /A\.x/));
   });
 });
 
 describe('public signals', () => {
-  it('public signals round-trip through the JSON and binary encodings', () => {
+  it('parsePublicSignals accepts every scalar, and an empty list', () => {
     const signals = ['0', '1', (Fr.modulus - 1n).toString()];
     assert.deepEqual(parsePublicSignals(signals, 3), signals);
-    assert.deepEqual(signalsFromBytes(signalsToBytes(signals), 3), signals);
     assert.deepEqual(parsePublicSignals([]), []);
   });
 
-  it('the public signal parsers reject malformed or out-of-range values and a wrong number of signals [mutant:signal-range-unchecked]', () => {
+  it('parsePublicSignals rejects malformed or out-of-range values and a wrong number of signals [mutant:signal-range-unchecked]', () => {
     const cases: readonly (readonly [unknown, number | undefined, RegExp])[] = [
       [['1'], 2, /length 1, but the key requires exactly 2/],
       [['1', '0'], 1, /length 2/],
@@ -172,8 +154,6 @@ describe('public signals', () => {
     for (const [json, count, message] of cases) {
       assert.throws(() => parsePublicSignals(json, count), isCodedError('public_signals_malformed', message));
     }
-    assert.throws(() => signalsFromBytes([new Uint8Array(31)]), isCodedError('public_signals_malformed', /31 bytes/));
-    assert.throws(() => signalsFromBytes([new Uint8Array(32).fill(255)]), isCodedError('public_signals_malformed'));
   });
 });
 

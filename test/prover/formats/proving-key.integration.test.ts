@@ -1,16 +1,8 @@
+import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Fq, G1, G2, g2ToJson, verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
-import {
-  type Groth16Proof,
-  parseProof,
-  parseZkey,
-  type VerificationKey,
-  verificationKeyFromZkey,
-  writeZkey,
-  type Zkey,
-  type ZkeyHeader,
-} from '../../../src/prover/formats/index.ts';
+import { type Groth16Proof, parseProof, parseZkey, type VerificationKey, writeZkey, type Zkey, type ZkeyHeader } from '../../../src/prover/formats/index.ts';
 import { checkProvingKey, checkVerificationKey } from '../../../src/prover/setup/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';

@@ -1,8 +1,9 @@
 /** Adds folded points to finished keys, and checks that the keys then give the same proofs. */
+import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
-import { openZkey, verificationKeyFromZkey } from '../../../src/prover/formats/index.ts';
+import { openZkey } from '../../../src/prover/formats/index.ts';
 import { checkFoldedPoints, verifyCeremony } from '../../../src/prover/setup/index.ts';
 import { assertSameBytes, ours, snarkjs, withPtau, zkraftWith } from '../../support/ceremonies.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';

@@ -1,3 +1,4 @@
+import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import {
@@ -17,7 +18,6 @@ import {
   pairing,
   pairingValueToJson,
 } from '../../../src/prover/bn254/index.ts';
-import { verificationKeyFromZkey } from '../../../src/prover/formats/index.ts';
 import { LaneMemory } from '../../../src/prover/pairing/lane-memory.ts';
 import {
   FIXED_LINE_PACKS,

@@ -69,7 +69,7 @@ describe('a Raft cluster', () => {
     const [, b] = await fixture.cluster(['a', 'b']);
     assert.ok(b);
     await eventually(() => b.node.status().leaderId === 'a');
-    await assert.rejects(b.node.propose(text('x')), { code: 'not_leader', leaderId: 'a', leaderAddress: 'a:clients' });
+    await assert.rejects(b.node.propose(text('x')), { code: 'not_leader', message: /the leader is a$/ });
     await assert.rejects(b.node.readIndex(), { code: 'not_leader' });
   });
 

@@ -1,8 +1,8 @@
 /** Runs `zkraft cluster up` as a child process, with three coordinators, a gateway and two workers. */
 
+import { removePrivatePostgres } from '../remove-postgres.ts';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { removePrivatePostgres } from '../../../src/dev/postgres/index.ts';
 import { startService, zkraft } from '../cli.ts';
 import { freePorts } from '../free-port.ts';
 import { memoryDirectory } from '../memory-directory.ts';

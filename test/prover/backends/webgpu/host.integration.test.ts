@@ -40,7 +40,7 @@ describe('GpuHost calls', () => {
   it('byte arrays and bigints are unchanged after a round trip to the GPU process', async () => {
     const bytes = Uint8Array.from({ length: 100_000 }, (_, i) => i);
     assert.deepEqual(await host.run('echo', { bytes, count: 3n }), { bytes, count: 3n });
-    assert.deepEqual(host.report, { device: 'fake' });
+    assert.equal(host.device, 'fake');
   });
 
   it('a failing or unserializable call rejects without restarting the GPU process', async () => {

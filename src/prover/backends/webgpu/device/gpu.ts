@@ -69,7 +69,7 @@ export class Gpu {
   }
 
   /** Compiles a shader entry point, or returns the cached kernel. */
-  kernel(shader: Shader, entryPoint = 'main'): Promise<Kernel> {
+  kernel(shader: Shader): Promise<Kernel> {
     const name = `${entryPoint}\n${shader.source}`;
     let kernel = this.#kernels.get(name);
     if (kernel === undefined) {
@@ -201,7 +201,7 @@ export class Kernel {
     });
     const pipeline = await device.createComputePipelineAsync({
       layout: device.createPipelineLayout({ bindGroupLayouts: [layout] }),
-      compute: { module, entryPoint },
+      compute: { module, entryPoint: 'main' },
     });
     return new Kernel(device, pipeline, layout, workgroupSizeOf(shader, entryPoint));
   }

@@ -101,11 +101,6 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     return this.#incarnation;
   }
 
-  /** Description of the most recently opened adapter, or undefined if none has been opened. */
-  get report(): AdapterReport | undefined {
-    return this.#report;
-  }
-
   /** Human-readable name of the most recently opened adapter. */
   get device(): string | undefined {
     if (this.#report === undefined) return undefined;
