@@ -6,9 +6,9 @@
  * file has the layout of a real one, but only the points that the keys of one domain size need. The others are zero.
  */
 import { open } from 'node:fs/promises';
-import { Q } from '../../src/common/index.ts';
+import { Q, viewOf, writeInteger } from '../../src/common/index.ts';
 import { batchInverse, Fr, rootOfUnity } from '../../src/prover/bn254/index.ts';
-import { G1_BYTES, G2_BYTES, SCALAR_BYTES, viewOf, writeInteger } from '../../src/prover/formats/index.ts';
+import { G1_BYTES, G2_BYTES, SCALAR_BYTES } from '../../src/prover/formats/index.ts';
 import { createKernelMemory, instantiateKernels, selectKernels } from '../../src/prover/kernels/index.ts';
 import {
   buildFixedBase,

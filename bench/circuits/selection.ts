@@ -1,13 +1,8 @@
 /** Prepares the circuits that `--circuits`, `--zkey`, `--wasm` and `--input` select. */
+
 import { basename, join } from 'node:path';
-import {
-  COEFFICIENT_BYTES,
-  openFile,
-  openZkey,
-  readRange,
-  viewOf,
-  type ZkeyFile,
-} from '../../src/prover/formats/index.ts';
+import { viewOf } from '../../src/common/index.ts';
+import { COEFFICIENT_BYTES, openFile, openZkey, readRange, type ZkeyFile } from '../../src/prover/formats/index.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { readIntoPageCache } from '../harness/external-process.ts';
 import { type Options, ownCircuitOf } from '../options.ts';

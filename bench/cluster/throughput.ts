@@ -13,7 +13,9 @@
  *
  * The report also counts the elections and the lost workers of each step.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
+import { plural } from '../../src/common/index.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { asSimulated, type Findings, formatNumber, type Result, type Row } from '../harness/report.ts';
 import { quantile, significant } from '../harness/statistics.ts';
@@ -72,7 +74,7 @@ class Throughput {
     let best = 0;
     await this.#endStep('starting the cluster');
     for (const count of workers) {
-      const fleet = `${formatNumber(count)} ${count === 1 ? 'worker' : 'workers'}`;
+      const fleet = plural(count, 'worker');
       const name = `maximum rate, ${fleet}`;
       this.#step(`starting ${fleet}`);
       await this.#load.addWorkers(count);

@@ -71,7 +71,7 @@ export function primeFieldKernels<E>(options: FieldOptions<E>): string[] {
  * Returns the expression for a lane's address, base + lane * stride, where `base` and `stride` are kernel parameters.
  * `side` is the lane.
  */
-const stridedAddress = (base: string, side: 0 | 1): string =>
+export const stridedAddress = (base: string, side: 0 | 1): string =>
   `(i32.add (local.get $${base}) (i32.mul (local.get $stride) (i32.const ${side})))`;
 
 /**

@@ -10,13 +10,14 @@
  *
  * An inversion takes 2 to 3 microseconds, compared with about 15 microseconds for computing x^(p - 2).
  */
+
 import { inverseModulo } from './arithmetic.ts';
+import { get } from './control.ts';
 
 const LIMB_BITS = 30;
 const LIMBS = 9;
 const MASK = (1n << BigInt(LIMB_BITS)) - 1n;
 
-const get = (name: string): string => `(local.get $${name})`;
 const set = (name: string, value: string): string => `(local.set $${name} ${value})`;
 const i64 = (value: bigint | number): string => `(i64.const ${value})`;
 const add = (...terms: readonly string[]): string => terms.reduce((a, b) => `(i64.add ${a} ${b})`);

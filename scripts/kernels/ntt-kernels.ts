@@ -15,10 +15,12 @@
  * In one stage, x and y are therefore lanes of the same pack; that stage transposes tiles of two packs and uses one
  * twiddle factor per lane. All other stages use one twiddle factor for both lanes.
  */
+
 import { TWIDDLE_BYTES } from '../../src/prover/kernels/layout-constants.ts';
 import type { Arithmetic, Size } from './arithmetic.ts';
 import { get, plus, type Sizes, step } from './control.ts';
 import type { FieldOptions } from './field-kernels.ts';
+import { stridedAddress } from './field-kernels.ts';
 import type { IrBuilder } from './ir.ts';
 import { kernelFunction } from './wat.ts';
 
@@ -80,9 +82,6 @@ function butterflies<E>({ modulus, representation, target, pool }: NttOptions<E>
   ]);
 }
 
-const stridedAddress = (side: 0 | 1): string =>
-  `(i32.add (local.get $at) (i32.mul (local.get $stride) (i32.const ${side})))`;
-
 function tables<E>({ modulus, representation, target, pool }: NttOptions<E>): string[] {
   const arithmetic = (ir: IrBuilder): Arithmetic<E> => representation.arithmetic(ir, modulus);
   return [
@@ -92,7 +91,7 @@ function tables<E>({ modulus, representation, target, pool }: NttOptions<E>): st
       const F = arithmetic(ir);
       const x = F.load('x', 'stored');
       const row = representation.twiddleRows === 'powers' ? F.mul(x, F.load('k', 'reduced')) : x;
-      F.storeTwiddleRow(F.reduce(row), stridedAddress);
+      F.storeTwiddleRow(F.reduce(row), (side) => stridedAddress('at', side));
     }),
     // Computes (a * b - c * scale) * k, the scalars that multiply the proving key's H points. The parameters are:
     // - at, stride: lane i of the result is written as a 32-byte integer to address `at + i * stride`.
@@ -107,7 +106,7 @@ function tables<E>({ modulus, representation, target, pool }: NttOptions<E>): st
       ]);
       F.productToWords(F.mul(difference, load('k'))).forEach((bits, word) => {
         for (const side of [0, 1] as const) {
-          ir.effect(`(v128.store64_lane offset=${8 * word} ${side} ${stridedAddress(side)} {0})`, bits);
+          ir.effect(`(v128.store64_lane offset=${8 * word} ${side} ${stridedAddress('at', side)} {0})`, bits);
         }
       });
     }),

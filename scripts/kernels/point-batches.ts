@@ -21,15 +21,13 @@
  * kernels store and invert the Fq norm of each denominator d, and then use 1 / d = conjugate(d) / norm(d). That takes
  * seven Fq products instead of nine (490 ns instead of 582 ns per addition on Node 20).
  */
+
 import { POINT_SCRATCH_PACKS } from '../../src/prover/kernels/layout-constants.ts';
 import type { Sizes } from './control.ts';
+import { get, plus, step } from './control.ts';
 import { ADDRESSES } from './point-kernels.ts';
 
 const CACHE_LINE_BYTES = 64;
-
-const get = (name: string): string => `(local.get $${name})`;
-const plus = (x: string, n: number): string => (n === 0 ? x : `(i32.add ${x} (i32.const ${n}))`);
-const step = (name: string, n: number): string => `(local.set $${name} ${plus(get(name), n)})`;
 
 export interface CurveOptions {
   /** Prefix of the curve kernels: g1 or g2. */

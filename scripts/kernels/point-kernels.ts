@@ -17,7 +17,9 @@
  * `fq_mul` for two of its three Fq products instead of inlining them, so that the code of a point addition fits in the
  * L1 cache and does not run out of registers. On Node 20, this reduced the time per addition from 880 ns to 700 ns.
  */
+
 import type { Size } from './arithmetic.ts';
+import { get } from './control.ts';
 import { CELL_BYTES, type Element, FmaArithmetic, LIMBS } from './fma-arithmetic.ts';
 import type { IrBuilder } from './ir.ts';
 import { type ConstantPool, kernelFunction, type Target } from './wat.ts';
@@ -27,8 +29,6 @@ const PART_BYTES = 16 * LIMBS;
 
 /** An element of Fq (one component) or Fq2 (two components). */
 type Parts = readonly Element[];
-
-const get = (name: string): string => `(local.get $${name})`;
 
 /** Names of the address parameters: `t0` and `t1` for the two targets, `o0` and `o1` for the two operands. */
 export const ADDRESSES = ['t0', 't1', 'o0', 'o1'] as const;

@@ -10,6 +10,7 @@ import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import {
   diskFailure,
+  formatBytes,
   GIT_IGNORE,
   hideFromGit,
   makeDirectory,
@@ -166,7 +167,10 @@ async function dumpInto(dir: string, database: DatabaseOptions, options: BackupO
     binDir,
     signal,
     onProgress: (written, totalBytes) =>
-      onProgress?.(0.6 * Math.min(1, written / Math.max(1, totalBytes)), `dumping the database: ${megabytes(written)}`),
+      onProgress?.(
+        0.6 * Math.min(1, written / Math.max(1, totalBytes)),
+        `dumping the database: ${formatBytes(written)}`,
+      ),
   });
 }
 
@@ -178,7 +182,7 @@ async function copyInto(dir: string, locked: LockedDirectory, { signal, onProgre
     onProgress: (copied) =>
       onProgress?.(
         0.6 + 0.2 * Math.min(1, copied / Math.max(1, locked.bytes)),
-        `copying the Raft directory: ${megabytes(copied)}`,
+        `copying the Raft directory: ${formatBytes(copied)}`,
       ),
   });
   onProgress?.(0.8, 'verifying the copy of the Raft directory');
@@ -242,5 +246,3 @@ const raftPart = ({
   snapshot_index: Math.max(0, ...snapshots.map(({ index }) => index)),
   members: peers.map(({ name, nodeId }) => name || String(nodeId)),
 });
-
-const megabytes = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB`;

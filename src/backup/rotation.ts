@@ -1,7 +1,7 @@
 /** Keeps a series of backups in one directory, within a number and within the space of its volume. */
-import { readdir, rm, statfs } from 'node:fs/promises';
+import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ZkraftError } from '../common/index.ts';
+import { freeDiskBytes, ZkraftError } from '../common/index.ts';
 import type { Backup } from './create.ts';
 import { MANIFEST_FILE } from './manifest.ts';
 
@@ -57,13 +57,8 @@ export async function rotateBackups({ dir, keep, now, create, onRemove }: Rotati
     }
     while (complete.length >= keep) await remove(complete.shift() as string, 'number');
     // Make room for the next backup now. Otherwise every run on a full volume would dump the database twice.
-    while (complete.length > 1 && (await freeBytes(dir)) < 1.1 * backup.bytes)
+    while (complete.length > 1 && (await freeDiskBytes(dir)) < 1.1 * backup.bytes)
       await remove(complete.shift() as string, 'space');
     return backup;
   }
-}
-
-async function freeBytes(dir: string): Promise<number> {
-  const { bavail, bsize } = await statfs(dir);
-  return bavail * bsize;
 }

@@ -27,6 +27,7 @@ const FILE_AT_FAULT: Partial<Record<ErrorCode, keyof KeyFiles>> = {
   r1cs_invalid: 'r1cs',
   circuit_too_large: 'r1cs',
   ptau_invalid: 'ptau',
+  ptau_unsuitable: 'ptau',
 };
 
 /** Returns the path of a file's plain form. A packed file is unpacked into a copy that lasts until the command exits. */

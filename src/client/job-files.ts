@@ -9,6 +9,7 @@
  * A restart moves these files to `previous.partial`, and renames that directory to `previous-N`. The next run completes
  * a move that a crash interrupted, so the files of two jobs never mix.
  */
+
 import { createHash } from 'node:crypto';
 import { appendFileSync, closeSync, createReadStream, fsyncSync, openSync } from 'node:fs';
 import { readdir, readFile, rename, rm, stat, truncate } from 'node:fs/promises';
@@ -17,7 +18,6 @@ import {
   type DirLock,
   diskFailure,
   type Groth16Proof,
-  isRecord,
   lockDir,
   makeDirectory,
   replaceFile,
@@ -25,6 +25,7 @@ import {
   toCalldata,
   ZkraftError,
 } from '../common/index.ts';
+import { parseObject } from './transport.ts';
 
 /** A line has each public signal three times, so 4,096 signals with the longest names take 1.5 MB. */
 const RESULT_LINE_CHARS_MAX = 2 * 1024 * 1024;
@@ -313,15 +314,6 @@ async function scanResults(path: string, rows: readonly number[]) {
     await truncate(path, bytes);
   }
   return { proved: count - failed.length, failed, failures, failuresDigest: hash.digest('hex').slice(0, 16) };
-}
-
-function parseObject<T>(text: string): T | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return isRecord(value) ? (value as T) : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 /** Yields the lines of `path`, with the lines at the `retried` rows replaced by the lines of `retryPath`. */

@@ -483,12 +483,10 @@ function notRepeated({ error, isGatewayFault }: Failure): ZkraftError {
   return new ZkraftError(error.code, message, { cause: error.cause });
 }
 
-export function parseObject(text: string): Record<string, unknown> | undefined {
+export function parseObject<T = Record<string, unknown>>(text: string): T | undefined {
   try {
     const value: unknown = JSON.parse(text);
-    return typeof value === 'object' && value !== null && !Array.isArray(value)
-      ? (value as Record<string, unknown>)
-      : undefined;
+    return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as T) : undefined;
   } catch {
     return undefined;
   }

@@ -3,6 +3,7 @@
  * modules.
  */
 export * from './backoff.ts';
+export * from './byte-views.ts';
 export * from './calldata.ts';
 export * from './durations.ts';
 export * from './error-table.ts';

@@ -565,7 +565,10 @@ export const ERROR_TABLE = {
     'The file is not a valid BN254 R1CS file, or its circuit is too large for key generation without a powers-of-tau file.',
   ),
   ptau_invalid: badInput(
-    'The powers-of-tau file is malformed, is too small for this circuit or has not been prepared for phase 2.',
+    'The powers-of-tau file is malformed, damaged or has no contribution. Download a public file again.',
+  ),
+  ptau_unsuitable: badInput(
+    'The powers-of-tau file uses another curve, is too small for this circuit or has not been prepared for phase 2. The message names a suitable file.',
   ),
   wtns_invalid: badInput(
     'The witness does not satisfy the constraints of the proving key, or is not a usable .wtns file. To find a violated constraint, run snarkjs wtns check with the r1cs file of that key.',

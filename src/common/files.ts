@@ -2,7 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs';
-import { type FileHandle, mkdir, open, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { type FileHandle, mkdir, open, rename, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { ErrorCode } from './error-table.ts';
 import { messageOf, systemCodeOf, ZkraftError } from './errors.ts';
@@ -113,6 +113,12 @@ export function tryReadFile(path: string): string | undefined {
 export function processStatFields(pid: number | 'self'): string[] | undefined {
   const text = tryReadFile(`/proc/${pid}/stat`);
   return text?.slice(text.lastIndexOf(')') + 2).split(' ');
+}
+
+/** Returns the space that an unprivileged user can still use on the file system of `path`. */
+export async function freeDiskBytes(path: string): Promise<number> {
+  const { bavail, bsize } = await statfs(path);
+  return bavail * bsize;
 }
 
 const CHUNK_BYTES = 1024 * 1024;

@@ -4,9 +4,8 @@ import { fieldInstance, outputDigest } from '../../bench/prover/field/instance.t
 import { makeWasmcurves } from '../../bench/prover/field/wasmcurves.ts';
 import { makeBaseline as makeHash } from '../../bench/prover/hash/baseline.ts';
 import { hashesText, PAIRS, pairBytes } from '../../bench/prover/hash/instance.ts';
-import { Q } from '../../src/common/index.ts';
+import { Q, readInteger, viewOf, writeInteger } from '../../src/common/index.ts';
 import { G1, poseidon2Reference } from '../../src/prover/bn254/index.ts';
-import { readInteger, viewOf, writeInteger } from '../../src/prover/formats/index.ts';
 
 const numbers = (bytes: Uint8Array): bigint[] =>
   Array.from({ length: bytes.length / 32 }, (_, i) => readInteger(viewOf(bytes), i * 32));

@@ -1,6 +1,5 @@
 /** Tests the rule by which commands find a network, and the administration of local networks without any settings. */
 
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { chmodSync, chownSync, copyFileSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -15,6 +14,7 @@ import { choosePorts } from '../../src/dev/network.ts';
 import { startDev, startService, zkraft } from '../support/cli.ts';
 import { freePorts } from '../support/free-port.ts';
 import { initRepository, skipWithoutGit } from '../support/git.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { scaled } from '../support/scale.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';

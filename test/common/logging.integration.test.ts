@@ -9,7 +9,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 it('the logger redacts leaves, witnesses, tokens and passwords', () => {
   for (const format of ['json', 'console'] as const) {
     const file = join(temporaryDirectory('log'), 'log');
-    const log = createLogger({ level: 'info', format, output: file }, { service: 'test' });
+    const log = createLogger({ level: 'info', format, output: file }).child({ service: 'test' });
     log.info(
       {
         leaves: ['hunter1'],
@@ -76,7 +76,7 @@ it('the logger spends only a limited time waiting if the reader of its output pi
 
 it('the console format writes a record and its fields on one line, and an error with its stack trace', () => {
   const file = join(temporaryDirectory('log'), 'log');
-  const log = createLogger({ level: 'info', format: 'console', output: file }, { service: 'worker' });
+  const log = createLogger({ level: 'info', format: 'console', output: file }).child({ service: 'worker' });
   log.info({ coordinators: ['a:9090'], slots: 2, host: 'a\nb' }, 'worker started');
   log.warn({ err: new Error('refused') }, 'no connection');
   const [first, second, ...rest] = readFileSync(file, 'utf8')

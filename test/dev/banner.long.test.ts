@@ -1,5 +1,5 @@
 /** Runs the examples that `zkraft dev` and `zkraft cluster up` print, on networks without keys of the default depth. */
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
+
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import { FREE_PORTS, MAIN, start } from '../support/cli.ts';
 import { freePorts } from '../support/free-port.ts';
 import { until } from '../support/polling.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 

@@ -1,5 +1,5 @@
 /** Checks that `npm run postgres` installs working binaries from each of its sources. */
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
+
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, readdirSync, realpathSync, rmSync } from 'node:fs';
@@ -9,6 +9,7 @@ import { after, describe, it } from 'node:test';
 import { Client } from 'pg';
 import { fetchPostgres } from '../../scripts/setup/postgres.ts';
 import { startPrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 
 const lacks = (command: string): string | false =>
   spawnSync(command, ['--version']).status !== 0 && `${command} is not installed`;

@@ -1,4 +1,3 @@
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import {
@@ -18,9 +17,14 @@ import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { describePostgresBinaries, type PrivatePostgresOptions, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
+import {
+  describePostgresBinaries,
+  type PrivatePostgresOptions,
+  startPrivatePostgres,
+} from '../../src/dev/postgres/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { listeningSockets } from '../support/open-ports.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 

@@ -28,7 +28,7 @@ import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { upload } from '../support/uploads.ts';
-import { gatewayOn, type JsonResponse } from './support.ts';
+import { assertError, gatewayOn, type JsonResponse } from './support.ts';
 
 const fileOf = (bytes: Uint8Array) => ({ digest: sha256Hex(bytes), bytes: bytes.length });
 const COMMON = { version: 1, proofSystem: 'groth16', curve: 'bn254', constraints: 3, wires: 4 } as const;
@@ -75,11 +75,6 @@ async function pinMerkle({ blobs, circuits }: ArtifactStore, depth: number): Pro
     files: { r1cs: file, wasm: file, zkey: file, vkey: file },
   });
   return (await circuits.pin(circuitId, await blobs.put(manifest))).digest;
-}
-
-function assertError({ status, json }: JsonResponse, expectedStatus: number, code: string, message = /./): void {
-  assert.deepEqual([status, json.code], [expectedStatus, code], json.error);
-  assert.match(json.error, message);
 }
 
 let postgres: TestPostgres;

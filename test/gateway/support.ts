@@ -2,6 +2,7 @@
  * Gateway test fixtures: a gateway with a database, reference Merkle paths, a fake clock, and HTTP and raw socket
  * clients.
  */
+import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { after, type TestContext } from 'node:test';
 import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
@@ -269,4 +270,9 @@ export function parseRaw(text: string): JsonResponse {
   for (const line of lines) headers.append(line.slice(0, line.indexOf(':')), line.slice(line.indexOf(':') + 1).trim());
   const body = rest.join('\r\n\r\n');
   return { status: Number(first.split(' ')[1]), headers, json: body === '' ? undefined : JSON.parse(body) };
+}
+
+export function assertError({ status, json }: JsonResponse, expectedStatus: number, code: string, message = /./): void {
+  assert.deepEqual([status, json.code], [expectedStatus, code], json.error);
+  assert.match(json.error, message);
 }

@@ -17,7 +17,7 @@ import { ReferenceTree } from '../support/reference-trees.ts';
 import { scaled } from '../support/scale.ts';
 import { SparseOracle } from '../support/sparse-oracles.ts';
 import { sampleTask } from '../support/store-samples.ts';
-import { gatewayOn, type JsonResponse, parseRaw } from './support.ts';
+import { assertError, gatewayOn, type JsonResponse, parseRaw } from './support.ts';
 
 interface CallOptions {
   readonly via?: Gateway;
@@ -27,11 +27,6 @@ interface CallOptions {
 
 const range = (count: number, first = 1): number[] => Array.from({ length: count }, (_, i) => first + i);
 const lines = (leaves: readonly (number | bigint)[]): string => leaves.map((leaf) => `${leaf}\n`).join('');
-
-function assertError({ status, json }: JsonResponse, expectedStatus: number, code: string, message = /./): void {
-  assert.deepEqual([status, json.code], [expectedStatus, code], json.error);
-  assert.match(json.error, message);
-}
 
 describe('stored trees', () => {
   let postgres: TestPostgres;

@@ -2,10 +2,11 @@
  * Checks that the package is ready to publish. ZKRAFT_TEST_NODES lists further Node.js executables, separated by
  * commas, with which to run the installed package.
  */
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
+
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { TestProcess } from '../support/network/process.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { Application } from './application.ts';
 
 const MAIN = 'node_modules/.bin/zkraft';

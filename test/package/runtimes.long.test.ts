@@ -2,7 +2,7 @@
  * Runs the installed packages in each runtime, test runner and framework that docs/guides/prove-locally.md lists. Every
  * row makes the calls of runtime-checks.cjs, against a real network. Needs Linux on x64 and the npm registry.
  */
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
+
 import assert from 'node:assert/strict';
 import { cpSync, createReadStream, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -16,6 +16,7 @@ import { freePort } from '../support/free-port.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
 import { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { snarkjsWtns } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { Application } from './application.ts';

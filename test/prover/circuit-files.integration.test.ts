@@ -1,11 +1,12 @@
 /** Tests `circuitFromFiles` and `proveWitness` with files that snarkjs generated. */
+
 import assert from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
-import { viewOf, writeInteger } from '../../src/prover/formats/index.ts';
+import { viewOf, writeInteger } from '../../src/common/index.ts';
 import { circuitFromFiles, createProver, type FileSource, type ProveResult } from '../../src/prover/internal.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { isCodedError } from '../support/coded-errors.ts';

@@ -1,5 +1,5 @@
 /** Restarts PostgreSQL with another cluster's data, and later with the original data. */
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
+
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { renameSync } from 'node:fs';
@@ -12,6 +12,7 @@ import { encryptionKeys } from '../support/encryption.ts';
 import { COORDINATORS, copyData } from '../support/network/components.ts';
 import type { Health, Network } from '../support/network/network.ts';
 import { DEPTH, withNetwork } from '../support/network/network.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { assigned, sampleTask } from '../support/store-samples.ts';
 import { auditScenario } from './audit.ts';

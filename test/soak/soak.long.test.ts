@@ -1,5 +1,5 @@
 /** Runs many tasks through the network of `zkraft bench cluster`. See README.md for the measurements and thresholds. */
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
+
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -13,6 +13,7 @@ import { DEPTH } from '../../bench/cluster/tree-shape.ts';
 import { settingsFile } from '../../src/dev/local-network.ts';
 import { MAIN } from '../support/cli.ts';
 import { COORDINATORS } from '../support/network/components.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { countStatements, DatabaseCosts } from './database-costs.ts';
 import type { Reading } from './probe.ts';

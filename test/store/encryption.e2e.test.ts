@@ -2,7 +2,7 @@
  * Tests docs/guides/storage.md with real processes: missing and wrong keys, rotation, the absence of leaves from all
  * stored data, and restore. The tests run in order on one network.
  */
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash, randomBytes, randomUUID } from 'node:crypto';
@@ -17,6 +17,7 @@ import { generateMasterKey, migrate } from '../../src/store/index.ts';
 import { startService, zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
 import type { TestProcess } from '../support/network/process.ts';
+import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually } from './support.ts';

@@ -9,14 +9,9 @@
  * One further wire is unconstrained, like an unused circom input, so its points in the proving key are at infinity.
  */
 
+import { viewOf, writeInteger } from '../../src/common/index.ts';
 import { Fr } from '../../src/prover/bn254/index.ts';
-import {
-  type ContainerFormat,
-  R1CS_FORMAT,
-  viewOf,
-  writeContainer,
-  writeInteger,
-} from '../../src/prover/formats/index.ts';
+import { type ContainerFormat, R1CS_FORMAT, writeContainer } from '../../src/prover/formats/index.ts';
 
 export type Terms = readonly (readonly [wire: number, coefficient: bigint])[];
 export type Row = readonly [a: Terms, b: Terms, c: Terms];

@@ -1,5 +1,5 @@
 /** Test instances of every WebAssembly kernel module that the running JavaScript engine supports. */
-import { readInteger, writeInteger } from '../../src/prover/formats/index.ts';
+import { readInteger, writeInteger } from '../../src/common/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,

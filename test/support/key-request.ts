@@ -1,7 +1,13 @@
 /** Builds the requests with which tests load a proving key into a `WasmHost`. */
 
 import type { KeyRequest } from '../../src/prover/backends/wasm/index.ts';
-import { verificationKeyOf, readRange, openZkey, type VerificationKey, type BinaryFile } from '../../src/prover/formats/index.ts';
+import {
+  type BinaryFile,
+  openZkey,
+  readRange,
+  type VerificationKey,
+  verificationKeyOf,
+} from '../../src/prover/formats/index.ts';
 
 const verificationKeys = new WeakMap<BinaryFile, KeyRequest['verificationKey']>();
 

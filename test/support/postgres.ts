@@ -2,7 +2,7 @@
  * PostgreSQL for tests: new databases on the test runner's shared server, or a dedicated server that a test may kill.
  * Without a server, each new database is an embedded one.
  */
-import { removePrivatePostgres } from './remove-postgres.ts';
+
 import { randomBytes } from 'node:crypto';
 import { chmodSync, cpSync, existsSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { rename } from 'node:fs/promises';
@@ -14,6 +14,7 @@ import { installServer } from '../../src/deploy/postgres-programs.ts';
 import { startEmbeddedPostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { migrate } from '../../src/store/migrations/index.ts';
 import { fixtureDirectory } from './fixture-cache.ts';
+import { removePrivatePostgres } from './remove-postgres.ts';
 
 export interface TestPostgres {
   /** Creates a database, migrated by default, and returns its connection string. */

@@ -20,11 +20,10 @@
  */
 
 import type { Groth16Proof } from '../../src/common/index.ts';
-import { invariant, ZkraftError } from '../../src/common/index.ts';
+import { invariant, readInteger, viewOf, ZkraftError } from '../../src/common/index.ts';
 import { G1, type G1Point, G2, type G2Point, rootOfUnity } from '../../src/prover/bn254/bn254.ts';
 import { g1ToJson, g2ToJson } from '../../src/prover/bn254/decimal-points.ts';
 import { Fr } from '../../src/prover/bn254/prime-field.ts';
-import { viewOf } from '../../src/prover/formats/container.ts';
 import {
   COEFFICIENT_BYTES,
   coefficientToStored,
@@ -32,7 +31,6 @@ import {
   G2_BYTES,
   readG1Montgomery,
   readG2Montgomery,
-  readInteger,
   SCALAR_BYTES,
 } from '../../src/prover/formats/field-bytes.ts';
 import type { Witness } from '../../src/prover/formats/wtns.ts';

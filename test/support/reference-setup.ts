@@ -1,13 +1,22 @@
 /** Key generation in BigInt, as the oracle for the single-party setup on the kernels. */
 
-import { verificationKeyFromZkey } from './key-request.ts';
+import { readInteger, viewOf } from '../../src/common/index.ts';
 import { Fr, G1, G2, TWO_ADICITY } from '../../src/prover/bn254/index.ts';
-import { g1ToMontgomery, g2ToMontgomery, parseR1cs, type R1cs, readInteger, SCALAR_BYTES, usedRows, viewOf, visitTerms } from '../../src/prover/formats/index.ts';
+import {
+  g1ToMontgomery,
+  g2ToMontgomery,
+  parseR1cs,
+  type R1cs,
+  SCALAR_BYTES,
+  usedRows,
+  visitTerms,
+} from '../../src/prover/formats/index.ts';
 import { keyCounts, TRAPDOOR_FIELDS } from '../../src/prover/setup/math/index.ts';
 import { coefficientSection, domainSizeOf } from '../../src/prover/setup/qap.ts';
 import { assembleKey, type SetupResult } from '../../src/prover/setup/single-party.ts';
 import { drawTrapdoor, type RandomBytes, TRAPDOOR_BYTES } from '../../src/prover/setup/trapdoor.ts';
 import { createFixedBase, windowBitsFor } from './fixed-base.ts';
+import { verificationKeyFromZkey } from './key-request.ts';
 import { lagrangeAt } from './lagrange.ts';
 
 export type Trapdoor = Readonly<Record<(typeof TRAPDOOR_FIELDS)[number], bigint>>;

@@ -14,17 +14,9 @@
 import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
-import { Q } from '../../src/common/index.ts';
+import { Q, readInteger, viewOf, writeInteger } from '../../src/common/index.ts';
 import { Fr } from '../../src/prover/bn254/index.ts';
-import {
-  COEFFICIENT_BYTES,
-  G1_BYTES,
-  G2_BYTES,
-  readInteger,
-  SCALAR_BYTES,
-  viewOf,
-  writeInteger,
-} from '../../src/prover/formats/index.ts';
+import { COEFFICIENT_BYTES, G1_BYTES, G2_BYTES, SCALAR_BYTES } from '../../src/prover/formats/index.ts';
 
 export interface Tiling {
   /** Factor by which the evaluation domain grows. The factor must be a power of two. */

@@ -1,5 +1,7 @@
 /** A harness that computes complete proofs on the test thread, with one kernel module and given blinding factors. */
+
 import assert from 'node:assert/strict';
+import { viewOf, writeInteger } from '../../src/common/index.ts';
 import {
   type BlindingContext,
   blindMsms,
@@ -21,14 +23,7 @@ import {
   WasmThread,
   writeWitness,
 } from '../../src/prover/backends/wasm/index.ts';
-import {
-  type BinaryFile,
-  type Groth16Proof,
-  parseWtns,
-  viewOf,
-  type Witness,
-  writeInteger,
-} from '../../src/prover/formats/index.ts';
+import { type BinaryFile, type Groth16Proof, parseWtns, type Witness } from '../../src/prover/formats/index.ts';
 import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
 import { Verifier } from '../../src/prover/pairing/verifier.ts';
 import type { KernelName } from './kernels.ts';

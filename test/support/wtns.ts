@@ -1,5 +1,6 @@
 /** Writes witness files for tests. */
-import { encodeWtns, SCALAR_BYTES, viewOf, writeInteger } from '../../src/prover/formats/index.ts';
+import { viewOf, writeInteger } from '../../src/common/index.ts';
+import { encodeWtns, SCALAR_BYTES } from '../../src/prover/formats/index.ts';
 
 /** Encodes a list of wire values as a .wtns file, without validating them. */
 export function writeWtns(values: readonly bigint[]): Uint8Array {

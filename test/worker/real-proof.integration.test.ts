@@ -8,10 +8,10 @@ import type { SendHeartbeatRequest } from '../../src/common/rpc/index.ts';
 import {
   circuitFromFiles,
   createProver,
+  decodeProofUnchecked,
   loadCircuit,
   MerkleTree,
   openDirectoryArtifacts,
-  decodeProofUnchecked,
 } from '../../src/prover/internal.ts';
 import { circuitTask, encodeSignals } from '../../src/tasks/index.ts';
 import { systemClock } from '../../src/worker/clock.ts';

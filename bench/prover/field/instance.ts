@@ -2,9 +2,9 @@
  * Inputs of `bench field`, which computes z_i = x_i * y_i in Fq or z_i = x_i + y_i in G1. Inputs and outputs are in
  * standard (non-Montgomery) form.
  */
-import { sha256Hex } from '../../../src/common/index.ts';
+import { sha256Hex, viewOf, writeInteger } from '../../../src/common/index.ts';
 import { type Affine, G1 } from '../../../src/prover/bn254/index.ts';
-import { SCALAR_BYTES, viewOf, writeInteger } from '../../../src/prover/formats/index.ts';
+import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { scalarBytes } from '../scalars.ts';
 
 /**

@@ -1,7 +1,8 @@
 /** Measures MSMs over proving key points on the GPU. Each sample is a batch whose size depends on the GPU's speed. */
 
+import { viewOf } from '../../../src/common/index.ts';
 import { GpuMsm } from '../../../src/prover/backends/webgpu/index.ts';
-import { readG1Montgomery, readG2Montgomery, SCALAR_BYTES, viewOf } from '../../../src/prover/formats/index.ts';
+import { readG1Montgomery, readG2Montgomery, SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import type { Contender, ContenderSpec } from '../contender.ts';
 import { countFor, openDevice } from './device.ts';
 import { pointText, readInstance } from './msm-instance.ts';

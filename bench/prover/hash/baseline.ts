@@ -1,5 +1,6 @@
 /** The baseline of `bench hash`: circomlibjs's Poseidon, one pair per call. */
-import { readInteger, SCALAR_BYTES, viewOf, writeInteger } from '../../../src/prover/formats/index.ts';
+import { readInteger, viewOf, writeInteger } from '../../../src/common/index.ts';
+import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { type CircomlibElement, loadCircomlibjs } from '../circomlibjs.ts';
 import type { Contender } from '../contender.ts';
 import { hashesText, PAIRS, pairBytes } from './instance.ts';

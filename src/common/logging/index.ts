@@ -84,10 +84,10 @@ function messageWithFields({
   return [msg, ...Object.entries(fields).map(([name, value]) => `${name}=${text(value)}`)].join(' ');
 }
 
-export function createLogger(options: LoggingOptions, bindings: Record<string, unknown> = {}): Logger {
+export function createLogger(options: LoggingOptions): Logger {
   const config: LoggerOptions = {
     level: options.level,
-    base: bindings,
+    base: {},
     timestamp: pino.stdTimeFunctions.isoTime,
     redact: { paths: [...SECRET_KEYS, 'req.headers.authorization'], censor: CENSOR },
     formatters: { level: (label) => ({ level: label }), log: redactNested },

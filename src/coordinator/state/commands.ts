@@ -8,6 +8,7 @@
  * A node stops on a committed entry that `decodeCommand` rejects, so `Replica` decodes every entry before proposing it.
  */
 
+import { isRecord } from '../../common/index.ts';
 import { FAULTS, type FailureHistory, type Fault, isTaskPayload } from '../../tasks/index.ts';
 import type { Invitation, LeaseRef, RetryRule, TaskSpec, Worker, WorkerLimits } from './model.ts';
 
@@ -157,8 +158,6 @@ export function decodeCommand(data: Uint8Array): Command | undefined {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-const isRecord = (value: unknown): value is Fields =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 const isString = (value: unknown): value is string => typeof value === 'string';
 const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0;
 const isStringArray = (value: unknown): boolean => Array.isArray(value) && value.every(isString);

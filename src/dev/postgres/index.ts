@@ -1,7 +1,3 @@
-/**
- * Runs a PostgreSQL server that is private to one zkraft data directory and needs no setup by the user. See README.md.
- */
-import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type DirLock, type Logger, lockDir, ZkraftError } from '../../common/index.ts';
 import { silentLogger } from '../../common/logging/index.ts';
@@ -149,7 +145,6 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
     });
   }
 }
-
 
 export interface PostgresBinaries {
   /** Full version, such as 18.6. */

@@ -2,16 +2,8 @@
  * The ceremony functions of `zKey`, with the signatures and results of snarkjs 0.7. Calls that zkraft's ceremonies do not
  * support go to the original snarkjs. See docs/guides/prove-locally.md.
  */
-import { formatHashRows, fromHex, R, toHex, ZkraftError } from '../../common/index.ts';
-import {
-  locateSections,
-  NAME_CHARS_MAX,
-  openFile,
-  prefixReader,
-  R1CS_FORMAT,
-  readInteger,
-  viewOf,
-} from '../formats/index.ts';
+import { formatHashRows, fromHex, R, readInteger, toHex, viewOf, ZkraftError } from '../../common/index.ts';
+import { locateSections, NAME_CHARS_MAX, openFile, prefixReader, R1CS_FORMAT } from '../formats/index.ts';
 import {
   applyBeacon,
   type CeremonyOptions,
@@ -29,9 +21,6 @@ import { defineCurve, type Forwarded, forward } from './original.ts';
 import { threadSetting } from './thread-setting.ts';
 
 const original = forward('zKey', ['beacon', 'contribute', 'newZKey', 'verifyFromInit', 'verifyFromR1cs']);
-
-/** The faults of a ptau file for which snarkjs returns -1. Any other fault rejects, because callers often ignore the -1. */
-const UNSUITABLE = /does not use the BN254 curve|but this circuit needs|is not prepared/;
 
 /** The result of an operation that only the original snarkjs supports. */
 const UNSUPPORTED = Symbol();
@@ -100,8 +89,8 @@ export const newZKey = withFallback(
       logHash(logger, 'Circuit hash: ', circuitHash);
       return new Uint8Array(circuitHash);
     } catch (error) {
-      if (!(error instanceof ZkraftError && error.code === 'ptau_invalid' && UNSUITABLE.test(error.message)))
-        throw error;
+      // Any other fault rejects, because callers often ignore the -1.
+      if (!(error instanceof ZkraftError && error.code === 'ptau_unsuitable')) throw error;
       logger?.error?.(error.message);
       return -1;
     }

@@ -10,7 +10,7 @@
  * The reader checks every length against the input and returns views without copying. Unlike snarkjs, the reader
  * rejects duplicate sections, unknown sections and trailing bytes, which different tools could interpret differently.
  */
-import { describeFormat, type ErrorCode, FILE_HEAD_BYTES, ZkraftError } from '../../common/index.ts';
+import { describeFormat, type ErrorCode, FILE_HEAD_BYTES, viewOf, ZkraftError } from '../../common/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 
 export interface ContainerFormat {
@@ -31,8 +31,6 @@ const COPY_AGAIN = 'download or generate it again';
 function fail(format: ContainerFormat, reason: string): never {
   throw new ZkraftError(format.code, `the .${format.magic} file ${reason}`, { field: format.magic });
 }
-
-export const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 /** Returns the section payloads by ID, as views of `bytes`. */
 export function readContainer(bytes: Uint8Array, format: ContainerFormat): ReadonlyMap<number, Uint8Array> {

@@ -10,10 +10,9 @@
  * infinity is stored as all zeros, which is unambiguous because (0, 0) is in neither G1 nor G2.
  */
 
-import { Q, R } from '../../common/index.ts';
+import { Q, R, readInteger, viewOf, writeInteger } from '../../common/index.ts';
 import type { G1Point, G2Point } from '../bn254/bn254.ts';
 import { Fq, Fr } from '../bn254/prime-field.ts';
-import { viewOf } from './container.ts';
 
 export const SCALAR_BYTES = 32;
 export const G1_BYTES = 64;
@@ -25,17 +24,6 @@ const MONTGOMERY = 1n << 256n;
 const Q_FACTOR = MONTGOMERY % Q;
 const Q_FACTOR_INVERSE = Fq.inverse(Q_FACTOR);
 const R_FACTOR_SQUARED = (MONTGOMERY * MONTGOMERY) % R;
-const WORD = 0xffffffffffffffffn;
-
-/** Reads a 256-bit little-endian integer at byte offset `at`. */
-export function readInteger(view: DataView, at: number): bigint {
-  return (
-    (view.getBigUint64(at + 24, true) << 192n) |
-    (view.getBigUint64(at + 16, true) << 128n) |
-    (view.getBigUint64(at + 8, true) << 64n) |
-    view.getBigUint64(at, true)
-  );
-}
 
 /** Splits a non-negative integer below 2^256 into eight 32-bit words, least significant first. */
 export const toWords = (value: bigint): Uint32Array =>
@@ -51,13 +39,6 @@ export function isBelow(view: DataView, at: number, bound: Uint32Array): boolean
     if (word !== bound[i]) return word < (bound[i] as number);
   }
   return false;
-}
-
-export function writeInteger(view: DataView, at: number, value: bigint): void {
-  view.setBigUint64(at, value & WORD, true);
-  view.setBigUint64(at + 8, (value >> 64n) & WORD, true);
-  view.setBigUint64(at + 16, (value >> 128n) & WORD, true);
-  view.setBigUint64(at + 24, value >> 192n, true);
 }
 
 /** Converts a coefficient to its zkey representation, value * 2^512 mod r. */

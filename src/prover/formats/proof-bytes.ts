@@ -6,9 +6,8 @@
  */
 
 import type { Groth16Proof } from '../../common/index.ts';
-import { ELEMENT_BYTES, fromBytesBE, packElements, toBytesBE, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, packElements, ZkraftError } from '../../common/index.ts';
 import { rejectField } from '../bn254/index.ts';
-import { parseProof, parsePublicSignals } from './groth16-json.ts';
 
 export const PROOF_BYTES = 8 * ELEMENT_BYTES;
 
@@ -30,7 +29,6 @@ function readDecimalCoordinate(text: string, index: number): bigint {
     return rejectField('proof_malformed', name, 'must be a decimal integer below 2^256');
   return value;
 }
-
 
 /**
  * Decodes a proof without validating its points. Throws `proof_malformed` unless `bytes` has length 256.
@@ -54,5 +52,3 @@ export function decodeProofUnchecked(bytes: Uint8Array): Groth16Proof {
     curve: 'bn128',
   };
 }
-
-

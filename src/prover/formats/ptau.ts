@@ -5,11 +5,11 @@
  * beta * tau^k. Preparation for phase 2 adds the same arrays in the Lagrange basis of every domain size, from 1 upwards.
  * The basis of size n therefore starts at point n - 1.
  */
-import { Q, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, Q, readInteger, viewOf, ZkraftError } from '../../common/index.ts';
 import { G1, type G1Point, type G2Point, isInG2 } from '../bn254/index.ts';
 import { type BinaryFile, readRange } from './binary-file.ts';
-import { type ContainerFormat, locateSections, prefixReader, requireSection, viewOf } from './container.ts';
-import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, readInteger, SCALAR_BYTES } from './field-bytes.ts';
+import { type ContainerFormat, locateSections, prefixReader, requireSection } from './container.ts';
+import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, SCALAR_BYTES } from './field-bytes.ts';
 
 /** The arrays that a setup reads, each with its section ID and the number of bytes that a domain of n points needs. */
 const ARRAYS = {
@@ -44,29 +44,30 @@ export interface PtauFile {
   readonly beta2: G2Point;
 }
 
-/** Throws `ptau_invalid`. `reason` completes the sentence "the .ptau file ...". */
-export function rejectPtau(reason: string): never {
-  throw new ZkraftError('ptau_invalid', `the .ptau file ${reason}`, { field: 'ptau' });
+/** Throws `code`. `reason` completes the sentence "the .ptau file ...". */
+export function rejectPtau(reason: string, code: ErrorCode = 'ptau_invalid'): never {
+  throw new ZkraftError(code, `the .ptau file ${reason}`, { field: 'ptau' });
 }
 
 /**
  * Checks that a .ptau file is complete, uses BN254, has a contribution, is prepared for phase 2 and is large enough for
- * a domain of `domainSize` points. Throws `ptau_invalid`, whose message may recommend the file `suitable`.
+ * a domain of `domainSize` points. Throws `ptau_invalid` or `ptau_unsuitable`, which may recommend `suitable`.
  *
  * Files reach 288 GB, so this function reads only the headers and four points. It does not verify phase 1.
  */
 export function openPtau(file: BinaryFile, domainSize: number, suitable: string): PtauFile {
+  const unsuitable = (reason: string): never => rejectPtau(reason, 'ptau_unsuitable');
   const sections = locateSections(file, PTAU_FORMAT);
   const header = prefixReader(file, sections, 1, PTAU_FORMAT);
   if (header.u32() !== SCALAR_BYTES || readInteger(viewOf(header.take(SCALAR_BYTES)), 0) !== Q) {
-    rejectPtau(`does not use the BN254 curve (bn128 in snarkjs); use a file such as ${suitable}`);
+    unsuitable(`does not use the BN254 curve (bn128 in snarkjs); use a file such as ${suitable}`);
   }
   const [power, needed] = [header.u32(), Math.log2(domainSize)];
   if (power < needed) {
-    rejectPtau(`has 2^${power} powers, but this circuit needs 2^${needed}; use a larger file, such as ${suitable}`);
+    unsuitable(`has 2^${power} powers, but this circuit needs 2^${needed}; use a larger file, such as ${suitable}`);
   }
   if (!sections.has(ARRAYS.lagrangeG1[0])) {
-    rejectPtau(`is not prepared for phase 2; run snarkjs powersoftau prepare phase2, or use ${suitable}`);
+    unsuitable(`is not prepared for phase 2; run snarkjs powersoftau prepare phase2, or use ${suitable}`);
   }
   const offsets = Object.fromEntries(
     Object.entries(ARRAYS).map(([name, [id, bytesFor]]) => {

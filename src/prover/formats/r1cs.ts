@@ -5,7 +5,7 @@
  * public inputs, private inputs and internal wires. The parser validates all rows but leaves them encoded, because
  * large circuits have millions of rows. `visitTerms` iterates over the encoded terms.
  */
-import { R } from '../../common/index.ts';
+import { R, readInteger, viewOf } from '../../common/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 import {
   type ContainerFormat,
@@ -14,9 +14,8 @@ import {
   rejectUnknownSections,
   requireSection,
   type SectionReader,
-  viewOf,
 } from './container.ts';
-import { isBelow, R_WORDS, readInteger, SCALAR_BYTES } from './field-bytes.ts';
+import { isBelow, R_WORDS, SCALAR_BYTES } from './field-bytes.ts';
 
 export const R1CS_FORMAT: ContainerFormat = {
   magic: 'r1cs',

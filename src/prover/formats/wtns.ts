@@ -3,9 +3,9 @@
  *
  * A witness is private, so error messages contain wire indices but never values.
  */
-import { R } from '../../common/index.ts';
-import { type ContainerFormat, readContainer, SectionReader, viewOf, writeContainer } from './container.ts';
-import { isBelow, R_WORDS, readInteger, SCALAR_BYTES, writeInteger } from './field-bytes.ts';
+import { R, readInteger, viewOf, writeInteger } from '../../common/index.ts';
+import { type ContainerFormat, readContainer, SectionReader, writeContainer } from './container.ts';
+import { isBelow, R_WORDS, SCALAR_BYTES } from './field-bytes.ts';
 
 export const WTNS_FORMAT: ContainerFormat = {
   magic: 'wtns',

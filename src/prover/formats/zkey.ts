@@ -16,7 +16,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { G1Json, VerificationKey } from '../../common/index.ts';
-import { type ErrorCode, Q, R, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, Q, R, readInteger, viewOf, writeInteger, ZkraftError } from '../../common/index.ts';
 import {
   areAllInG2,
   G1,
@@ -38,7 +38,6 @@ import {
   prefixReader,
   rejectUnknownSections,
   type SectionReader,
-  viewOf,
   writeContainer,
 } from './container.ts';
 import {
@@ -51,9 +50,7 @@ import {
   R_WORDS,
   readG1Montgomery,
   readG2Montgomery,
-  readInteger,
   SCALAR_BYTES,
-  writeInteger,
 } from './field-bytes.ts';
 import { normalizeVerificationKey } from './groth16-json.ts';
 
@@ -492,7 +489,6 @@ function startsWithDelta(folded: Uint8Array, { delta1 }: ZkeyHeader): boolean {
   const first = readG1Montgomery(viewOf(folded), 0);
   return !!first && first.x === delta1?.x && first.y === delta1.y;
 }
-
 
 /**
  * Extracts the verification key from the header and IC section of a parsed zkey. Throws `headerCode` if a point of the

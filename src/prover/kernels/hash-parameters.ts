@@ -17,10 +17,9 @@
  * coefficient of the value's row is 1. The exceptions are the rows of x_(-2) to x_(-n), whose first coefficient is
  * zero, and the final row, which yields the hash.
  */
-import { invariant } from '../../common/index.ts';
+import { invariant, writeInteger } from '../../common/index.ts';
 import { applyMatrix, Fr, POSEIDON_FULL_ROUNDS, poseidonParameters } from '../bn254/index.ts';
 import type { Kernels } from './kernels.ts';
-import { writeWords } from './known-answers.ts';
 
 /**
  * Scratch space that `poseidon_words` needs, in packs (one field element per SIMD lane): two states of up to 17
@@ -132,7 +131,7 @@ export function writePacks(kernels: Kernels, at: number, values: readonly bigint
   values.forEach((value, i) => {
     // Convert in place: a pack is larger than 32 bytes, and fr_read loads all of its input before it stores.
     const pack = at + i * kernels.packBytes;
-    writeWords(view, pack, value);
+    writeInteger(view, pack, value);
     kernels.exports.fr_read(pack, pack, 0, kernels.element('fr_plain'));
   });
 }

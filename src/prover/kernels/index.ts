@@ -6,7 +6,7 @@ export {
   writePacks,
 } from './hash-parameters.ts';
 export * from './kernels.ts';
-export { findFailingKernel, readWords, writeWords } from './known-answers.ts';
+export { findFailingKernel } from './known-answers.ts';
 export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
 export { FIELD_CELL_STRIDE, POINT_SCRATCH_PACKS, RESERVED_BYTES, TWIDDLE_BYTES } from './layout-constants.ts';
 export { MemoryRegions, wipeMemory } from './memory-regions.ts';

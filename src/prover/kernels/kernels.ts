@@ -233,11 +233,14 @@ export interface KernelExports extends PairingExports {
   readonly g2_copy: (targets: number, operands: number, n: number, work: number) => void;
 }
 
+/** Number of SIMD lanes, and so of field elements in a pack. */
+export const LANES = 2;
+
 /** A compiled kernel module. Worker threads to which the module is posted share its optimized code. */
 export interface KernelModule {
   /** The tier, which is also the file name without the `.wasm` extension. */
   readonly name: KernelTier;
-  readonly lanes: 2;
+  readonly lanes: typeof LANES;
   readonly packBytes: number;
   readonly cellBytes: number;
   readonly module: WebAssembly.Module;
@@ -295,7 +298,7 @@ export async function compileKernelModule(
 }
 
 export function kernelModuleOf(name: KernelTier, module: WebAssembly.Module): KernelModule {
-  return { name, lanes: 2, packBytes: PACK_BYTES[name], cellBytes: CELL_BYTES, module };
+  return { name, lanes: LANES, packBytes: PACK_BYTES[name], cellBytes: CELL_BYTES, module };
 }
 
 /**

@@ -5,7 +5,7 @@
  * additions with BigInt on edge cases and fixed pseudorandom values. The tests take a few milliseconds, and a module
  * that fails a test is not used.
  */
-import { Q, R, ZkraftError } from '../../common/core.ts';
+import { Q, R, readInteger, writeInteger, ZkraftError } from '../../common/core.ts';
 import { Fq, Fr, G1, type PrimeField } from '../bn254/core.ts';
 import type { Kernels } from './kernels.ts';
 import { POINT_SCRATCH_PACKS, RESERVED_BYTES } from './layout-constants.ts';
@@ -58,14 +58,14 @@ function checkPrimeField(kernels: Kernels, name: 'fq' | 'fr', F: PrimeField, mod
   const loadNext = (at: number): bigint[] => {
     const loaded = Array.from({ length: lanes }, () => values.next().value);
     loaded.forEach((value, lane) => {
-      writeWords(view, RESERVED_BYTES + 32 * lane, value);
+      writeInteger(view, RESERVED_BYTES + 32 * lane, value);
     });
     exports[`${name}_read`](at, RESERVED_BYTES, 32, kernels.element(`${name}_plain`));
     return loaded;
   };
   const differs = (expected: readonly bigint[]): boolean => {
     exports[`${name}_write`](RESERVED_BYTES, 32, z);
-    return expected.some((value, lane) => readWords(view, RESERVED_BYTES + 32 * lane) !== value);
+    return expected.some((value, lane) => readInteger(view, RESERVED_BYTES + 32 * lane) !== value);
   };
   for (let round = 0; round < ROUNDS; round++) {
     const a = loadNext(x);
@@ -95,14 +95,14 @@ function checkFq2(kernels: Kernels): string | undefined {
   const loadNext = (at: number): bigint[] => {
     const loaded = Array.from({ length: lanes }, () => values.next().value);
     loaded.forEach((value, lane) => {
-      writeWords(view, RESERVED_BYTES + 32 * lane, value);
+      writeInteger(view, RESERVED_BYTES + 32 * lane, value);
     });
     exports.fq_read(at, RESERVED_BYTES, 32, kernels.element('fq_plain'));
     return loaded;
   };
   const read = (at: number): bigint[] => {
     exports.fq_write(RESERVED_BYTES, 32, at);
-    return Array.from({ length: lanes }, (_, lane) => readWords(view, RESERVED_BYTES + 32 * lane));
+    return Array.from({ length: lanes }, (_, lane) => readInteger(view, RESERVED_BYTES + 32 * lane));
   };
   for (let round = 0; round < ROUNDS; round++) {
     const [a, b, c, d] = [loadNext(x), loadNext(x + packBytes), loadNext(y), loadNext(y + packBytes)];
@@ -133,7 +133,7 @@ function checkPointAddition(kernels: Kernels): string | undefined {
     multiple = G1.add(multiple, G1.generator);
     if (multiple === null) return multiple;
     [multiple.x, multiple.y].forEach((coordinate, c) => {
-      for (let lane = 0; lane < lanes; lane++) writeWords(view, RESERVED_BYTES + 32 * lane, coordinate);
+      for (let lane = 0; lane < lanes; lane++) writeInteger(view, RESERVED_BYTES + 32 * lane, coordinate);
       exports.fq_read(pack, RESERVED_BYTES, 32, kernels.element('fq_plain'));
       for (let lane = 0; lane < lanes; lane++) view.setUint32(targets + 4 * lane, (points + i * pointBytes) / 16, true);
       exports.fq_scatter(targets, c * cellBytes, pack);
@@ -152,20 +152,10 @@ function checkPointAddition(kernels: Kernels): string | undefined {
     for (const [c, coordinate] of [expected?.x, expected?.y].entries()) {
       exports.fq_gather(pack, targets, c * cellBytes);
       exports.fq_write(RESERVED_BYTES, 32, pack);
-      if (readWords(view, RESERVED_BYTES + 32 * lane) !== coordinate) return 'g1_accumulate';
+      if (readInteger(view, RESERVED_BYTES + 32 * lane) !== coordinate) return 'g1_accumulate';
     }
   }
   return undefined;
-}
-
-export function writeWords(view: DataView, at: number, value: bigint): void {
-  for (let i = 0, rest = value; i < 4; i++, rest >>= 64n) view.setBigUint64(at + 8 * i, rest, true);
-}
-
-export function readWords(view: DataView, at: number): bigint {
-  let value = 0n;
-  for (let i = 3; i >= 0; i--) value = (value << 64n) | view.getBigUint64(at + 8 * i, true);
-  return value;
 }
 
 /** A WebAssembly module whose export f(a, b, c) computes a * b + c with `f64x2.relaxed_madd`. */

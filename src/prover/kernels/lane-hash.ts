@@ -4,11 +4,18 @@
  * `hashWords` works on byte arrays and is the fastest interface. Pass many groups per call where possible, because a
  * single hash costs as much as one hash in every lane.
  */
-import { invariant, POSEIDON_INPUTS_MAX, poseidon, R, ZkraftError } from '../../common/index.ts';
+import {
+  invariant,
+  POSEIDON_INPUTS_MAX,
+  poseidon,
+  R,
+  readInteger,
+  writeInteger,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { Hash2 } from '../bn254/index.ts';
 import { HASH_WORK_PACKS, hashParameterList, partialRounds, writePacks } from './hash-parameters.ts';
 import { createKernelMemory, instantiateKernels, type KernelModule, type Kernels } from './kernels.ts';
-import { readWords, writeWords } from './known-answers.ts';
 import { RESERVED_BYTES } from './layout-constants.ts';
 
 /** Size in bytes of a canonical little-endian field element. */
@@ -19,7 +26,7 @@ const PAGE_BYTES = 65_536;
 /** Addresses of the page that holds the inputs and then the hashes, and of the page of scratch space. */
 const [WORDS_AT, WORK_AT] = [RESERVED_BYTES, RESERVED_BYTES + PAGE_BYTES];
 
-/** The known-answer test repeats these inputs to fill four groups, one for each SIMD lane of the widest kernels. */
+/** The known-answer test repeats these inputs to fill four groups, two for each SIMD lane. */
 const KNOWN_INPUTS = [0n, 0n, 1n, R - 1n, R - 1n, 1n << 253n, (1n << 51n) - 1n, 1n << 50n, 2n];
 const knownGroups = (arity: number): bigint[][] =>
   [0, 1, 2, 3].map((lane) =>
@@ -91,9 +98,9 @@ export class LaneHasher {
     invariant(elements.length % arity === 0, 'the number of elements must be a multiple of the arity');
     const words = new Uint8Array(elements.length * WORDS_BYTES);
     const view = new DataView(words.buffer);
-    for (const [i, element] of elements.entries()) writeWords(view, i * WORDS_BYTES, element);
+    for (const [i, element] of elements.entries()) writeInteger(view, i * WORDS_BYTES, element);
     this.hashWords(words.subarray(0, words.length / arity), words, arity);
-    return Array.from({ length: elements.length / arity }, (_, i) => readWords(view, i * WORDS_BYTES));
+    return Array.from({ length: elements.length / arity }, (_, i) => readInteger(view, i * WORDS_BYTES));
   }
 }
 

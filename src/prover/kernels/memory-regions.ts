@@ -7,7 +7,7 @@
 import { allocationError, ZkraftError } from '../../common/core.ts';
 
 const PAGE_BYTES = 65_536;
-/** Alignment of regions in bytes, a multiple of both the cache line size and the size of the widest SIMD vector. */
+/** Alignment of regions in bytes, a multiple of both the cache line size and the size of a SIMD vector. */
 const ALIGNMENT = 128;
 
 export interface Region {

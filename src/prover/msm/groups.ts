@@ -64,4 +64,4 @@ export const referenceTo = (address: number): number => address >>> 4;
 /** The sign bit of a point reference. If this bit is set, the kernel uses the negation of the point. */
 export const NEGATIVE = 0x8000_0000;
 
-export const align = (bytes: number, to = 64): number => Math.ceil(bytes / to) * to;
+export const align = (bytes: number): number => Math.ceil(bytes / 64) * 64;

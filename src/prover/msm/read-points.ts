@@ -2,6 +2,7 @@
  * Reads the points of a zkey section into a plain MSM table (one without precomputed multiples), and validates the
  * points on the kernels.
  */
+
 import type { Hash } from 'node:crypto';
 import { G1, G2, isInG2 } from '../bn254/index.ts';
 import {
@@ -17,6 +18,7 @@ import {
   toWords,
 } from '../formats/index.ts';
 import type { Kernels } from '../kernels/index.ts';
+import { LANES } from '../kernels/index.ts';
 import { BucketMsm } from './bucket-msm.ts';
 import { align, GROUPS, type GroupName, g2Of, pointBytes, referenceTo } from './groups.ts';
 import { type MsmShape, msmWorkBytes } from './plan.ts';
@@ -39,7 +41,7 @@ export interface PointSource {
 
 /** Number of bytes per read from the file. A chunk of this size stays in the CPU's cache during conversion. */
 const CHUNK_BYTES = 256 * 1024;
-const LANES_MAX = 4;
+const LIST_BYTES = align(4 * LANES);
 /** Number of packs for the coordinates x and y of a G2 point and two temporary Fq2 values. */
 const WORK_PACKS = 8;
 /** The constant b of each curve equation y^2 = x^3 + b, as the words of its Fq components. */
@@ -68,7 +70,7 @@ export function countFinitePoints({ file, offset, from, to, group }: PointSource
 
 /** Returns the size in bytes of the scratch space that `readPoints` needs. */
 export const readWorkBytes = ({ packBytes }: Kernels): number =>
-  align(CHUNK_BYTES + LANES_MAX * (4 + SCALAR_BYTES) + WORK_PACKS * packBytes);
+  align(CHUNK_BYTES + LIST_BYTES + LANES * SCALAR_BYTES + WORK_PACKS * packBytes);
 
 /**
  * Fills the plain table `table` with the finite points of `source`, and records each point's position in the source
@@ -156,10 +158,10 @@ function convertChunk(
     group === 'g1' ? [k.fq_sqr, k.fq_mul, k.fq_sub] : [k.fq2_sqr, k.fq2_mul, k.fq2_sub];
   const { parts, fileBytes } = GROUPS[group];
   const listAt = workAt + CHUNK_BYTES;
-  const resultAt = listAt + 4 * LANES_MAX;
-  const list = new Uint32Array(memory.buffer, listAt, LANES_MAX);
-  const result = new Uint32Array(memory.buffer, resultAt, 8 * LANES_MAX);
-  const x = resultAt + SCALAR_BYTES * LANES_MAX;
+  const resultAt = listAt + LIST_BYTES;
+  const list = new Uint32Array(memory.buffer, listAt, LANES);
+  const result = new Uint32Array(memory.buffer, resultAt, 8 * LANES);
+  const x = resultAt + SCALAR_BYTES * LANES;
   const [y, left, right] = [x + parts * packBytes, x + 4 * packBytes, x + 6 * packBytes];
   const factor = kernels.element('fq_snarkjs');
   const step = pointBytes(GROUPS[group], cellBytes) / 16;

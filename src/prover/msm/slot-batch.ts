@@ -9,7 +9,7 @@
  * number of the pending batch. Callers must check `stamps` to avoid adding to a slot twice in one batch.
  */
 import { ZkraftError } from '../../common/index.ts';
-import { type Kernels, POINT_SCRATCH_PACKS } from '../kernels/index.ts';
+import { type Kernels, LANES, POINT_SCRATCH_PACKS } from '../kernels/index.ts';
 import { align, type BatchFunctions, batchFunctions, type Group, pointBytes, referenceTo } from './groups.ts';
 
 /**
@@ -17,12 +17,11 @@ import { align, type BatchFunctions, batchFunctions, type Group, pointBytes, ref
  * longer fits in the fast CPU caches.
  */
 export const BATCH = 1024;
-const LANES_MAX = 4;
-const LIST_BYTES = align(4 * (BATCH + LANES_MAX));
+const LIST_BYTES = align(4 * (BATCH + LANES));
 const LISTS = 5;
 
-export function kernelWorkBytes({ lanes, packBytes }: Kernels, group: Group, n = BATCH): number {
-  return align((POINT_SCRATCH_PACKS + group.parts * (Math.ceil(n / lanes) + 1)) * packBytes);
+export function kernelWorkBytes({ lanes, packBytes }: Kernels, group: Group): number {
+  return align((POINT_SCRATCH_PACKS + group.parts * (Math.ceil(BATCH / lanes) + 1)) * packBytes);
 }
 
 export function slotBatchBytes(kernels: Kernels, group: Group, slots: number): number {
@@ -60,7 +59,7 @@ export class SlotBatch {
   readonly #workWords: Uint32Array;
   readonly #padding: Float64Array;
   readonly #initialPadding: Float64Array;
-  readonly #equal = new Uint8Array(2 * LANES_MAX);
+  readonly #equal = new Uint8Array(2 * LANES);
 
   /**
    * Lays out storage for `slots` points at the 16-byte-aligned address `at`. `slotBatchBytes` gives the required size.
@@ -77,7 +76,7 @@ export class SlotBatch {
       next += align(bytes);
       return address;
     };
-    const list = (): Uint32Array => new Uint32Array(buffer, allocate(LIST_BYTES), BATCH + LANES_MAX);
+    const list = (): Uint32Array => new Uint32Array(buffer, allocate(LIST_BYTES), BATCH + LANES);
     this.targets = list();
     this.operands = list();
     this.#copyTargets = list();
@@ -181,7 +180,7 @@ export class SlotBatch {
   /** Writes the canonical x and y of the point in slot `slot` to address `target`, 32 bytes per Fq component. */
   write(slot: number, target: number): void {
     const { fq_gather, fq_write } = this.#kernels.exports;
-    this.#doubled.fill(this.reference(slot), 0, LANES_MAX);
+    this.#doubled.fill(this.reference(slot), 0, LANES);
     for (let part = 0; part < 2 * this.#group.parts; part++) {
       fq_gather(this.#work, this.#doubled.byteOffset, part * this.#kernels.cellBytes);
       fq_write(target + 32 * part, 0, this.#work);
@@ -231,13 +230,13 @@ export class SlotBatch {
     let doubled = 0;
     for (let i = 0; i < n; i += lanes) {
       this.#compare(i, 'x', 0);
-      this.#compare(i, 'y', LANES_MAX);
+      this.#compare(i, 'y', LANES);
       for (let lane = 0; lane < lanes && i + lane < n; lane++) {
         const target = targets[i + lane] as number;
         if (equal[lane] === 0) {
           targets[kept] = target;
           operands[kept++] = operands[i + lane] as number;
-        } else if (equal[LANES_MAX + lane] !== 0) {
+        } else if (equal[LANES + lane] !== 0) {
           this.#doubled[doubled++] = target;
         } else {
           this.stamps[this.slotOf(target)] = 0;

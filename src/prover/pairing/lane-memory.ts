@@ -5,11 +5,11 @@
  * means a fully reduced field element stored as 32 little-endian bytes.
  */
 
+import { readInteger, writeInteger } from '../../common/core.ts';
 import type { Fq2Element, Fq12Element } from '../bn254/core.ts';
 import type { KernelExports, Kernels } from '../kernels/core.ts';
 
 export const WORDS_BYTES = 32;
-const WORD = 0xffffffffffffffffn;
 
 /** An allocator that assigns consecutive 16-byte-aligned addresses and never frees them. */
 export class BumpAllocator {
@@ -84,17 +84,11 @@ export class LaneMemory {
   }
 
   putWords(at: number, x: bigint): void {
-    const view = this.#view;
-    view.setBigUint64(at, x & WORD, true);
-    view.setBigUint64(at + 8, (x >> 64n) & WORD, true);
-    view.setBigUint64(at + 16, (x >> 128n) & WORD, true);
-    view.setBigUint64(at + 24, x >> 192n, true);
+    writeInteger(this.#view, at, x);
   }
 
   getWords(at: number): bigint {
-    let x = 0n;
-    for (let i = 24; i >= 0; i -= 8) x = (x << 64n) | this.#view.getBigUint64(at + i, true);
-    return x;
+    return readInteger(this.#view, at);
   }
 
   /**

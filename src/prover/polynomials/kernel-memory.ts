@@ -1,5 +1,6 @@
 /** Helpers for laying out kernel memory and writing Fr values to it. */
 
+import { writeInteger } from '../../common/index.ts';
 import { Fr } from '../bn254/index.ts';
 import type { KernelModule, Kernels } from '../kernels/index.ts';
 
@@ -29,8 +30,7 @@ export class AddressCounter {
 }
 
 export function writeWords(memory: WebAssembly.Memory, at: number, value: bigint): void {
-  const view = new DataView(memory.buffer, at, WORDS_BYTES);
-  for (let i = 0; i < 4; i++) view.setBigUint64(8 * i, (value >> BigInt(64 * i)) & 0xffff_ffff_ffff_ffffn, true);
+  writeInteger(new DataView(memory.buffer), at, value);
 }
 
 /**

@@ -7,6 +7,7 @@
  * public signals. See ../formats/zkey.ts for the key's sections.
  */
 
+import { viewOf, writeInteger } from '../../common/index.ts';
 import {
   COEFFICIENT_BYTES,
   coefficientToStored,
@@ -14,9 +15,7 @@ import {
   type RowBlock,
   TERM_BYTES,
   usedRows,
-  viewOf,
   visitTerms,
-  writeInteger,
 } from '../formats/index.ts';
 
 /** Returns the QAP domain size: the result of `usedRows` rounded up to a power of two, and at least 2. */

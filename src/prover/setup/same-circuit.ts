@@ -1,15 +1,6 @@
 /** Checks which constraint system a proving key belongs to, without curve arithmetic. */
-import { R, ZkraftError } from '../../common/index.ts';
-import {
-  COEFFICIENT_BYTES,
-  type R1csFile,
-  readChunks,
-  readInteger,
-  usedRows,
-  viewOf,
-  visitTerms,
-  type ZkeyFile,
-} from '../formats/index.ts';
+import { R, readInteger, viewOf, ZkraftError } from '../../common/index.ts';
+import { COEFFICIENT_BYTES, type R1csFile, readChunks, usedRows, visitTerms, type ZkeyFile } from '../formats/index.ts';
 import { publicRows } from './qap.ts';
 
 const otherCircuit = (reason: string): ZkraftError =>

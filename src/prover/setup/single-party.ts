@@ -6,14 +6,13 @@
  * `snarkjs zkey verify` cannot check the key, because there is no ptau file.
  */
 import { createHash, randomBytes as systemRandomBytes } from 'node:crypto';
-import { invariant } from '../../common/index.ts';
+import { invariant, viewOf } from '../../common/index.ts';
 import {
   G1_BYTES,
   G2_BYTES,
   readG1Montgomery,
   readG2Montgomery,
   type VerificationKey,
-  viewOf,
   writeZkey,
 } from '../formats/index.ts';
 import { type KernelModule, selectKernels } from '../kernels/index.ts';

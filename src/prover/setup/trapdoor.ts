@@ -8,8 +8,8 @@
  * applies. Keys from snarkjs have gamma = 1. Verifiers read the point for gamma from the key, so they accept both kinds
  * of key.
  */
-import { invariant, R } from '../../common/index.ts';
-import { SCALAR_BYTES, viewOf, writeInteger } from '../formats/index.ts';
+import { invariant, R, viewOf, writeInteger } from '../../common/index.ts';
+import { SCALAR_BYTES } from '../formats/index.ts';
 import { TRAPDOOR_FIELDS } from './math/index.ts';
 
 /** A source of random bytes. It must return a new buffer each time, because the setup zeroes the buffer after use. */

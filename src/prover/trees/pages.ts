@@ -7,7 +7,7 @@
  *
  * A block, the unit of bulk hashing, is a complete subtree of height 12. A block consists of 65 full pages and a root.
  */
-import { ELEMENT_BYTES, invariant } from '../../common/index.ts';
+import { ELEMENT_BYTES, invariant, viewOf } from '../../common/index.ts';
 import { TREE_LEAVES_MAX, type TreeShape } from './shape.ts';
 
 /** A non-negative 32-bit integer: the page's tier times 2^24, plus its position in the tier. */
@@ -83,8 +83,6 @@ export function nodeAt(pages: Pages, height: number, index: number): Uint8Array 
 /** Returns a view of one element in a sequence of 32-byte elements. */
 export const elementAt = (elements: Uint8Array, index: number): Uint8Array =>
   elements.subarray(index * ELEMENT_BYTES, (index + 1) * ELEMENT_BYTES);
-
-export const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 
 function copyReversed(target: DataView, to: number, source: DataView, from: number): void {
   for (let at = 0; at < ELEMENT_BYTES; at += 4) target.setInt32(to + at, source.getInt32(from + 28 - at, true));

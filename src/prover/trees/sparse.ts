@@ -7,11 +7,17 @@
  * `data_corrupt` if a page is missing, and with the errors of `TreeHasher.run` if hashing fails.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { checkEntryCount, ELEMENT_BYTES, invariant, ZkraftError } from '../../common/index.ts';
-import { readWords, writeWords } from '../kernels/index.ts';
+import {
+  checkEntryCount,
+  ELEMENT_BYTES,
+  invariant,
+  readInteger,
+  viewOf,
+  writeInteger,
+  ZkraftError,
+} from '../../common/index.ts';
 import { unlessAborted } from './block-hasher.ts';
 import type { PageReader, TreeChange } from './paged-tree.ts';
-import { viewOf } from './pages.ts';
 import type { SparsePath } from './path.ts';
 import { depthOf, ELEMENT_RANGE, isElement, type TreeState } from './shape.ts';
 import {
@@ -280,13 +286,13 @@ function newEntries(entries: readonly SparseEntry[], keyField: (i: number) => st
     }
     const at = i * ENTRY_BYTES;
     bytes[at] = ENTRY_LEVEL;
-    writeWords(view, at + KEY_AT, key);
-    writeWords(view, at + VALUE_AT, value);
+    writeInteger(view, at + KEY_AT, key);
+    writeInteger(view, at + VALUE_AT, value);
     return new SparseNode(bytes, at);
   });
 }
 
-const toBigInt = (element: Uint8Array): bigint => readWords(viewOf(element), 0);
+const toBigInt = (element: Uint8Array): bigint => readInteger(viewOf(element), 0);
 
 const entryOf = (node: SparseNode): SparseEntry => ({
   key: toBigInt(node.element(KEY_AT)),

@@ -1,6 +1,5 @@
 /** Guards against full and stalled disks. */
-import { statfs } from 'node:fs/promises';
-import { ZkraftError } from '../../common/index.ts';
+import { formatBytes, freeDiskBytes, ZkraftError } from '../../common/index.ts';
 
 export interface FreeSpaceOptions {
   /** Path of the Raft directory. */
@@ -26,8 +25,6 @@ const PROBE_INTERVAL_MS = 1_000;
  */
 const WRITE_AMPLIFICATION = 4;
 
-const gigabytes = (bytes: number): string => `${(bytes / 2 ** 30).toFixed(2)} GiB`;
-
 /**
  * Rejects log entries and snapshot data before the disk fills up, because a failed log write stops the node.
  *
@@ -49,7 +46,7 @@ export class FreeSpaceGuard {
     this.#location = options.location;
     this.#freeBytesMin = options.freeBytesMin ?? FREE_BYTES_MIN;
     this.#probeIntervalMs = options.probeIntervalMs ?? PROBE_INTERVAL_MS;
-    this.#probe = options.probe ?? (() => freeBytesOf(options.location));
+    this.#probe = options.probe ?? (() => freeDiskBytes(options.location));
     this.#now = options.now;
   }
 
@@ -74,19 +71,13 @@ export class FreeSpaceGuard {
     if (this.#freeBytes - this.#writtenBytes - cost < this.#freeBytesMin) {
       throw new ZkraftError(
         'disk_full',
-        `${this.#location} has ${gigabytes(this.#freeBytes)} free, and the Raft log must leave at least ` +
-          `${gigabytes(this.#freeBytesMin)} free; nothing was written. Free disk space or move the directory to a larger disk`,
+        `${this.#location} has ${formatBytes(this.#freeBytes)} free, and the Raft log must leave at least ` +
+          `${formatBytes(this.#freeBytesMin)} free; nothing was written. Free disk space or move the directory to a larger disk`,
         { field: 'raft_dir' },
       );
     }
     this.#writtenBytes += cost;
   }
-}
-
-/** Returns the bytes available to an unprivileged process on the file system that contains `path`. */
-async function freeBytesOf(path: string): Promise<number> {
-  const { bavail, bsize } = await statfs(path);
-  return bavail * bsize;
 }
 
 export type StallVerdict =

@@ -1,12 +1,26 @@
-import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import type { ErrorCode } from '../../../src/common/index.ts';
+import { viewOf } from '../../../src/common/index.ts';
 import { Fq, Fr } from '../../../src/prover/bn254/index.ts';
-import { parseR1cs, parseWtns, parseZkey, R1CS_FORMAT, readContainer, viewOf, visitTerms, WTNS_FORMAT, witnessValue, writeContainer, writeZkey, ZKEY_FORMAT, ZKEY_SECTION_IDS } from '../../../src/prover/formats/index.ts';
+import {
+  parseR1cs,
+  parseWtns,
+  parseZkey,
+  R1CS_FORMAT,
+  readContainer,
+  visitTerms,
+  WTNS_FORMAT,
+  witnessValue,
+  writeContainer,
+  writeZkey,
+  ZKEY_FORMAT,
+  ZKEY_SECTION_IDS,
+} from '../../../src/prover/formats/index.ts';
 import { chainCircuit, writeR1cs } from '../../support/chain-circuit.ts';
 import { isCodedError, thrownCode } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
+import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import { scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { writeWtns } from '../../support/wtns.ts';

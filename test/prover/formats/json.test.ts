@@ -1,7 +1,16 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { Fq, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../src/prover/bn254/index.ts';
-import { decodeProofUnchecked, type Groth16Proof, PROOF_BYTES, parseProof, parsePublicSignals, parseVerificationKey, proofToBytes, type VerificationKey } from '../../../src/prover/formats/index.ts';
+import {
+  decodeProofUnchecked,
+  type Groth16Proof,
+  PROOF_BYTES,
+  parseProof,
+  parsePublicSignals,
+  parseVerificationKey,
+  proofToBytes,
+  type VerificationKey,
+} from '../../../src/prover/formats/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
@@ -117,11 +126,7 @@ describe('the binary proof encoding', () => {
 
   it('the encoding rejects the wrong length and a malformed number', () => {
     const bytes = proofToBytes(proof);
-    for (const bad of [
-      bytes.subarray(1),
-      Buffer.concat([bytes, Buffer.alloc(1)]),
-      new Uint8Array(),
-    ]) {
+    for (const bad of [bytes.subarray(1), Buffer.concat([bytes, Buffer.alloc(1)]), new Uint8Array()]) {
       assert.throws(() => decodeProofUnchecked(bad), isCodedError('proof_malformed'));
     }
     assert.throws(() => proofToBytes({ ...proof, pi_a: ['x', ay, '1'] }), isCodedError('proof_malformed', /A\.x/));

@@ -1,13 +1,21 @@
-import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Fq, G1, G2, g2ToJson, verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
-import { type Groth16Proof, parseProof, parseZkey, type VerificationKey, writeZkey, type Zkey, type ZkeyHeader } from '../../../src/prover/formats/index.ts';
+import {
+  type Groth16Proof,
+  parseProof,
+  parseZkey,
+  type VerificationKey,
+  writeZkey,
+  type Zkey,
+  type ZkeyHeader,
+} from '../../../src/prover/formats/index.ts';
 import { checkProvingKey, checkVerificationKey } from '../../../src/prover/setup/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { forge } from '../../support/forged-proofs.ts';
+import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import { closeSnarkjs, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
 

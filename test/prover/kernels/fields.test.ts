@@ -3,16 +3,9 @@ import { before, describe, it } from 'node:test';
 import { fmaRepresentation } from '../../../scripts/kernels/fma-arithmetic.ts';
 import { intRepresentation } from '../../../scripts/kernels/int-arithmetic.ts';
 import { InexactError, IrBuilder } from '../../../scripts/kernels/ir.ts';
-import { Q, R } from '../../../src/common/index.ts';
+import { Q, R, readInteger, writeInteger } from '../../../src/common/index.ts';
 import { Fq } from '../../../src/prover/bn254/index.ts';
-import {
-  findFailingKernel,
-  type Kernels,
-  RESERVED_BYTES,
-  readWords,
-  selectKernels,
-  writeWords,
-} from '../../../src/prover/kernels/index.ts';
+import { findFailingKernel, type Kernels, RESERVED_BYTES, selectKernels } from '../../../src/prover/kernels/index.ts';
 import { allKernels, IS_FUSED, KERNEL_NAMES, testKernels } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { FIELDS } from './field-cases.ts';
@@ -52,10 +45,10 @@ describe('field kernels', () => {
             ['snarkjs', (value * snarkjs) % p],
           ] as const) {
             for (let lane = 0; lane < lanes; lane++)
-              writeWords(view, RESERVED_BYTES + 32 * lane, lane === 1 ? 7n : plain);
+              writeInteger(view, RESERVED_BYTES + 32 * lane, lane === 1 ? 7n : plain);
             exports[`${field}_read`](harness.slot(0), RESERVED_BYTES, 32, kernels.element(`${field}_${factor}`));
             exports[`${field}_write`](RESERVED_BYTES + 1024, 64, harness.slot(0));
-            assert.equal(readWords(view, RESERVED_BYTES + 1024), value, `${kernels.name} ${field} ${factor}`);
+            assert.equal(readInteger(view, RESERVED_BYTES + 1024), value, `${kernels.name} ${field} ${factor}`);
           }
         }
       }
@@ -70,7 +63,7 @@ describe('field kernels', () => {
       const [list, cells] = [RESERVED_BYTES + 512, RESERVED_BYTES + 32_768];
       for (const [field, p] of FIELDS) {
         for (let lane = 0; lane < lanes; lane++) {
-          writeWords(view, RESERVED_BYTES + 32 * lane, p - BigInt(lane) - 3n);
+          writeInteger(view, RESERVED_BYTES + 32 * lane, p - BigInt(lane) - 3n);
           view.setUint32(list + 4 * lane, (cells + 160 * (lanes - lane)) / 16, true);
         }
         exports[`${field}_read`](harness.slot(0), RESERVED_BYTES, 32, kernels.element(`${field}_plain`));
@@ -84,7 +77,7 @@ describe('field kernels', () => {
         exports[`${field}_write`](RESERVED_BYTES, 32, harness.slot(1));
         for (let lane = 0; lane < lanes; lane++) {
           const value = p - BigInt(lane) - 3n;
-          assert.equal(readWords(view, RESERVED_BYTES + 32 * lane), lane % 2 === 0 ? p - value : value, kernels.name);
+          assert.equal(readInteger(view, RESERVED_BYTES + 32 * lane), lane % 2 === 0 ? p - value : value, kernels.name);
         }
       }
     }

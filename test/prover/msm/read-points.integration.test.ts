@@ -1,16 +1,9 @@
 /** Checks that every kernel module accepts and rejects the same proving key points as the BigInt reference. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Q, R } from '../../../src/common/index.ts';
+import { Q, R, readInteger, viewOf, writeInteger } from '../../../src/common/index.ts';
 import { Fq2, G1, G2, type G2Point } from '../../../src/prover/bn254/index.ts';
-import {
-  g2ToMontgomery,
-  readG1Montgomery,
-  readG2Montgomery,
-  readInteger,
-  viewOf,
-  writeInteger,
-} from '../../../src/prover/formats/index.ts';
+import { g2ToMontgomery, readG1Montgomery, readG2Montgomery } from '../../../src/prover/formats/index.ts';
 import { selectKernels } from '../../../src/prover/kernels/index.ts';
 import {
   BucketMsm,

@@ -1,17 +1,9 @@
 /** A differential test of verification: alters each part of a finished key, and gives the result to both tools. */
 import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
-import { Q, R, ZkraftError } from '../../../src/common/index.ts';
+import { Q, R, readInteger, viewOf, writeInteger, ZkraftError } from '../../../src/common/index.ts';
 import { G1, G2 } from '../../../src/prover/bn254/index.ts';
-import {
-  g1ToMontgomery,
-  g2ToMontgomery,
-  parseZkey,
-  readInteger,
-  viewOf,
-  writeInteger,
-  ZKEY_SECTION_IDS,
-} from '../../../src/prover/formats/index.ts';
+import { g1ToMontgomery, g2ToMontgomery, parseZkey, ZKEY_SECTION_IDS } from '../../../src/prover/formats/index.ts';
 import { ours, snarkjs, withPtau } from '../../support/ceremonies.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { range } from '../../support/hand-built.ts';

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
+import { readInteger, viewOf, writeInteger } from '../../../src/common/index.ts';
 import { Fr, G1 } from '../../../src/prover/bn254/index.ts';
-import { openZkey, readInteger, viewOf, writeInteger } from '../../../src/prover/formats/index.ts';
+import { openZkey } from '../../../src/prover/formats/index.ts';
 import { RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 import { contributeToKey, singlePartySetup } from '../../../src/prover/setup/index.ts';
 import { isZero, trackAllocations } from '../../support/allocations.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { PACKAGE_ROOT } from '../../../src/common/index.ts';
+import { type ErrorCode, PACKAGE_ROOT } from '../../../src/common/index.ts';
 import { parseZkey } from '../../../src/prover/formats/index.ts';
 import {
   applyBeacon,
@@ -156,14 +156,14 @@ describe('bad input', () => {
       if (prepare) await powersOfTau.preparePhase2(first, to);
     });
 
-  const BAD_PTAUS: [name: string, file: () => Uint8Array | Promise<Uint8Array>, message: RegExp][] = [
+  const BAD_PTAUS: [name: string, file: () => Uint8Array | Promise<Uint8Array>, message: RegExp, code?: ErrorCode][] = [
     ['is empty', () => new Uint8Array(), /too short/],
     ['is an r1cs file', () => r1cs, /is actually a constraint system/],
     ['is truncated', () => ptau.subarray(0, -1000), /truncated/],
     ['has a short section', () => withSection(ptau, 13, (section) => section.subarray(0, 20 * 128)), /section/],
-    ['is for another curve', () => withSection(ptau, 1, (section) => section.with(5, 0)), /BN254/],
-    ['is not prepared', () => fresh(false), /prepare/],
-    ['is too small', async () => (await withPtau(randomCircuit(4))).ptau, /2\^3.*2\^4/],
+    ['is for another curve', () => withSection(ptau, 1, (section) => section.with(5, 0)), /BN254/, 'ptau_unsuitable'],
+    ['is not prepared', () => fresh(false), /prepare/, 'ptau_unsuitable'],
+    ['is too small', async () => (await withPtau(randomCircuit(4))).ptau, /2\^3.*2\^4/, 'ptau_unsuitable'],
     ['has no contribution', () => fresh(true), /contribution/],
     ['has a power of tau that is not on the curve', () => offCurve(2, 20), /curve/],
     ['has an alpha that is not on the curve', () => offCurve(4, 0), /alphaTauG1\[0\] is invalid/],
@@ -172,11 +172,11 @@ describe('bad input', () => {
     ['has a basis point in G2 that is not on the curve', () => offCurve(13, 16, 128), /curve/],
     ['has a point for H that is not on the curve', () => offCurve(12, 32), /curve/],
   ];
-  for (const [name, file, message] of BAD_PTAUS) {
+  for (const [name, file, message, code = 'ptau_invalid'] of BAD_PTAUS) {
     it(`init writes nothing if the ptau file ${name}`, async () => {
       const directory = temporaryDirectory('ceremony');
       const running = initCeremony({ r1cs, ptau: await file(), out: join(directory, 'key') }, { threads: 0 });
-      await assert.rejects(running, isCodedError('ptau_invalid', message));
+      await assert.rejects(running, isCodedError(code, message));
       assert.deepEqual(readdirSync(directory), []);
     });
   }

@@ -1,5 +1,5 @@
 /** Adds folded points to finished keys, and checks that the keys then give the same proofs. */
-import { verificationKeyFromZkey } from '../../support/key-request.ts';
+
 import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
 import { R } from '../../../src/common/index.ts';
@@ -10,6 +10,7 @@ import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, cachedSetup, merkleSource } from '../../support/compiled-circuits.ts';
 import { withoutFolded } from '../../support/folded-points.ts';
+import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import { merkleCase } from '../../support/proof-cases.ts';
 import { scaled } from '../../support/scale.ts';
 import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';

@@ -2,10 +2,12 @@
  * Alters the keys of a ceremony, and contributes to them dishonestly. Nothing here uses zkraft's code for ceremonies:
  * the points that a hash determines come from snarkjs's curve library.
  */
+
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { snarkjsFile } from '../../../bench/prover/snarkjs-curve.ts';
+import { viewOf } from '../../../src/common/index.ts';
 import { Fr, G1, type G1Point, G2, type G2Point } from '../../../src/prover/bn254/index.ts';
 import {
   G1_BYTES,
@@ -14,7 +16,6 @@ import {
   parseZkey,
   readG1Montgomery,
   readG2Montgomery,
-  viewOf,
   writeZkey,
   type ZkeyHeader,
   type ZkeySections,

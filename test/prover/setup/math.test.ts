@@ -1,16 +1,8 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { R } from '../../../src/common/index.ts';
+import { R, readInteger, viewOf, writeInteger } from '../../../src/common/index.ts';
 import { Fr, G1, G2, rootOfUnity } from '../../../src/prover/bn254/index.ts';
-import {
-  g1ToMontgomery,
-  g2ToMontgomery,
-  parseR1cs,
-  readInteger,
-  SCALAR_BYTES,
-  viewOf,
-  writeInteger,
-} from '../../../src/prover/formats/index.ts';
+import { g1ToMontgomery, g2ToMontgomery, parseR1cs, SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { createKernelMemory, instantiateKernels, type Kernels } from '../../../src/prover/kernels/index.ts';
 import {
   buildFixedBase,

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { R } from '../../../src/common/index.ts';
+import { R, viewOf, writeInteger } from '../../../src/common/index.ts';
 import { BN_X, Fr, G1, G2, rootOfUnity } from '../../../src/prover/bn254/index.ts';
-import { g1ToMontgomery, g2ToMontgomery, openR1cs, viewOf, writeInteger } from '../../../src/prover/formats/index.ts';
+import { g1ToMontgomery, g2ToMontgomery, openR1cs } from '../../../src/prover/formats/index.ts';
 import type { Kernels } from '../../../src/prover/kernels/index.ts';
 import { GROUPS, type GroupName } from '../../../src/prover/msm/index.ts';
 import {

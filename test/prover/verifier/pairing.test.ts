@@ -1,4 +1,3 @@
-import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import {
@@ -44,6 +43,7 @@ import {
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { FREE_AT, laneKernels } from '../../support/kernels.ts';
+import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import { COFACTOR, finite, pointOfOrder, SMALL_ORDERS } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { sourceFiles } from '../../repo/source-tree.ts';
+import { sourceFiles, withoutComments } from '../../repo/source-tree.ts';
 
 const core = sourceFiles(['src/raft/core', 'src/raft']).filter(
   ({ path }) => path.startsWith('src/raft/core/') || path === 'src/raft/types.ts',
@@ -9,8 +9,6 @@ const core = sourceFiles(['src/raft/core', 'src/raft']).filter(
 /** Pattern for sources of nondeterminism: clocks, randomness, I/O and the event loop. */
 const IMPURE =
   /\b(?:Date|performance|process|globalThis|setTimeout|setInterval|setImmediate|queueMicrotask|fetch|crypto|console)\b\s*[.(]|Math\.random|\bawait\b|\basync\b(?!Storage)\s*(?:\(|function|\w+\s*=>)|\bnew (?:Promise|Worker|Date)\b/;
-
-const withoutComments = (text: string): string => text.replaceAll(/\/\*[\s\S]*?\*\//g, '').replaceAll(/\/\/.*$/gm, '');
 
 describe('purity of the Raft core', () => {
   it("the purity check finds the core's source files", () => {

@@ -322,7 +322,7 @@ describe('FreeSpaceGuard', () => {
   test('FreeSpaceGuard rejects log entries that could reduce free disk space below the minimum, but admits writes without entries', async () => {
     let free = 1_000 + 39;
     const { guard } = guardOf(() => free);
-    await assert.rejects(guard.admit(10), hasCode('disk_full', /\/raft has 0\.00 GiB free/));
+    await assert.rejects(guard.admit(10), hasCode('disk_full', /\/raft has 1\.01 KiB free/));
     assert.equal(guard.isLow, false);
     free = 999;
     await assert.rejects(guard.admit(10), hasCode('disk_full'));

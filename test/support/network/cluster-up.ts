@@ -1,11 +1,11 @@
 /** Runs `zkraft cluster up` as a child process, with three coordinators, a gateway and two workers. */
 
-import { removePrivatePostgres } from '../remove-postgres.ts';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { startService, zkraft } from '../cli.ts';
 import { freePorts } from '../free-port.ts';
 import { memoryDirectory } from '../memory-directory.ts';
+import { removePrivatePostgres } from '../remove-postgres.ts';
 import { putMerkleKeys } from '../shared-keys.ts';
 import { HANG_TIMEOUT_MS, type TestProcess } from './process.ts';
 

@@ -5,13 +5,13 @@
  * unexpected exit of a service fails the test.
  */
 
-import { removePrivatePostgres } from '../remove-postgres.ts';
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { childrenOf } from '../../../bench/cluster/usage.ts';
 import { type PrivatePostgres, startPrivatePostgres } from '../../../src/dev/postgres/index.ts';
+import { removePrivatePostgres } from '../remove-postgres.ts';
 import { HANG_TIMEOUT_MS, type OutputEvent, send, type TestProcess } from './process.ts';
 
 export const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'] as const;

@@ -1,6 +1,6 @@
 /** `zkraft admin backup`: copies the database and a node's Raft directory to a backup directory. */
 
-import { plural } from '../../../common/index.ts';
+import { formatBytes, plural } from '../../../common/index.ts';
 import { encryptionKeyFile } from '../../../dev/local-network.ts';
 import { partFlags, withTarget } from '../../backup-flags.ts';
 import { defineCommand } from '../../command.ts';
@@ -45,7 +45,7 @@ export const backup = defineCommand(
     const keyLocation = local ? `Keep a copy of ${encryptionKeyFile(local.dir)}.` : 'Store that key separately.';
     const { database, raft, files } = manifest;
     terminal.event({ event: 'backup', success: true, dir, bytes, files: files.length, database, raft }, [
-      `Backup complete: ${dir}, ${plural(files.length, 'file')}, ${(bytes / 1e6).toFixed(1)} MB`,
+      `Backup complete: ${dir}, ${plural(files.length, 'file')}, ${formatBytes(bytes)}`,
       ...facts({
         database: database && `${database.name}, schema version ${database.schema_version}, ${tasksOf(database.tasks)}`,
         'Raft directory': raft && `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`,

@@ -7,7 +7,8 @@
  * byte-identical to that of `proveGroth16`.
  */
 
-import { type Groth16Proof, R_WORDS, readInteger, viewOf, type Witness, writeInteger } from '../../formats/index.ts';
+import { readInteger, viewOf, writeInteger } from '../../../common/index.ts';
+import { type Groth16Proof, R_WORDS, type Witness } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { aligned } from '../../kernels/memory-regions.ts';
 import { additionsOf, addPoints, countFullScalars, type PlainPoint, planMsm } from '../../msm/index.ts';

@@ -1,7 +1,7 @@
 /** Uniform sampling of the scalars that blind a proof. */
 import { randomFillSync } from 'node:crypto';
-import { R } from '../../../common/index.ts';
-import { readInteger, SCALAR_BYTES, viewOf } from '../../formats/index.ts';
+import { R, readInteger, viewOf } from '../../../common/index.ts';
+import { SCALAR_BYTES } from '../../formats/index.ts';
 
 /** A function that fills a buffer with random bytes. Only tests replace the system CSPRNG. */
 export type RandomSource = (bytes: Uint8Array) => void;

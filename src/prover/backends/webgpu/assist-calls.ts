@@ -2,9 +2,9 @@
  * The calls that a proving thread serves for the `webgpu` backend: generating witnesses before the GPU computes the
  * MSMs, and blinding and verifying the proofs afterwards.
  */
-import { type ErrorJson, ZkraftError } from '../../../common/index.ts';
+import { type ErrorJson, viewOf, ZkraftError } from '../../../common/index.ts';
 import type { G1Point, G2Point } from '../../bn254/index.ts';
-import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, viewOf, type Witness } from '../../formats/index.ts';
+import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, type Witness } from '../../formats/index.ts';
 import type { PlainPoint } from '../../msm/index.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, type TimedProof, witnessesOf } from '../proof-steps.ts';

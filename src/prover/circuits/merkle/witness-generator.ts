@@ -6,9 +6,9 @@
  * checks that each level's hash equals the next node on the path. All results are written to a value table and then
  * copied to the wires according to the wire map (see wire-map.ts).
  */
-import { invariant, R, sha256Hex, ZkraftError } from '../../../common/index.ts';
+import { invariant, R, readInteger, sha256Hex, writeInteger, ZkraftError } from '../../../common/index.ts';
 import { poseidon2Reference } from '../../bn254/index.ts';
-import { readInteger, type Witness } from '../../formats/index.ts';
+import type { Witness } from '../../formats/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
@@ -18,7 +18,6 @@ import {
   poseidonParameterBytes,
   RESERVED_BYTES,
   writePoseidonParameters,
-  writeWords,
 } from '../../kernels/index.ts';
 import { createLaneHash } from '../../kernels/lane-hash.ts';
 import type { WireMap } from '../../types.ts';
@@ -155,7 +154,7 @@ export class MerkleWitnessGenerator {
         element >= 0n && element < R,
         'Merkle path elements must be canonical (non-negative and below the field modulus)',
       );
-      writeWords(view, this.#at(value), element);
+      writeInteger(view, this.#at(value), element);
     };
     put(VALUES.one, 1n);
     put(VALUES.root, root);

@@ -4,8 +4,8 @@
  * As in ../merkle/witness-generator.ts, all values go to a table, and a wire map then selects the wires. The table is
  * filled in the order of signals.ts: a signal takes one entry, and a Poseidon component takes `HASH_VALUES` entries.
  */
-import { R, sha256Hex, ZkraftError } from '../../../common/index.ts';
-import { readInteger, type Witness } from '../../formats/index.ts';
+import { R, readInteger, sha256Hex, writeInteger, ZkraftError } from '../../../common/index.ts';
+import type { Witness } from '../../formats/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
@@ -15,7 +15,6 @@ import {
   poseidonParameterBytes,
   RESERVED_BYTES,
   writePoseidonParameters,
-  writeWords,
 } from '../../kernels/index.ts';
 import type { CircuitInput, WireMap } from '../../types.ts';
 import type { WitnessGenerator } from '../../witness/generator.ts';
@@ -135,7 +134,7 @@ export class TransitionWitnessGenerator implements WitnessGenerator {
   #fill(circuit: TransitionCircuit, inputs: Inputs, packs: Uint32Array): Evaluation {
     this.#nextAt = this.#valuesAt;
     const signal = (value: bigint): bigint => {
-      writeWords(this.#reserve(this.#nextAt + VALUE_BYTES), this.#nextAt, value);
+      writeInteger(this.#reserve(this.#nextAt + VALUE_BYTES), this.#nextAt, value);
       this.#nextAt += VALUE_BYTES;
       return value;
     };
@@ -152,8 +151,8 @@ export class TransitionWitnessGenerator implements WitnessGenerator {
     const pack = (index: number): number => this.#packsAt + index * packBytes;
     const view = this.#reserve(at(inputs.length + lanes, 0));
     for (const [i, { left, right }] of inputs.entries()) {
-      writeWords(view, at(i, HASH.left), left);
-      writeWords(view, at(i, HASH.right), right);
+      writeInteger(view, at(i, HASH.left), left);
+      writeInteger(view, at(i, HASH.right), right);
     }
     for (let i = 0; i < inputs.length; i += lanes) {
       exports.fr_read(pack(0), at(i, HASH.left), stride, element('fr_plain'));

@@ -2,18 +2,11 @@
  * The calls of ceremonies and folding. A byte array in a call is in shared memory unless it is small. Points are in zkey
  * encoding, and scalars are canonical 32-byte little-endian integers.
  */
+
 import { hash } from 'node:crypto';
+import { readInteger, viewOf, writeInteger } from '../../../common/index.ts';
 import { Fr, G1, type G1Point, type G2Point, isInG2, pairingProductIsOne } from '../../bn254/index.ts';
-import {
-  G1_BYTES,
-  type RowBlock,
-  readInteger,
-  readRange,
-  SCALAR_BYTES,
-  viewOf,
-  visitTerms,
-  writeInteger,
-} from '../../formats/index.ts';
+import { G1_BYTES, type RowBlock, readRange, SCALAR_BYTES, visitTerms } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { GROUPS, type PointSource } from '../../msm/index.ts';
 import {

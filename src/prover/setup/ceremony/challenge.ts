@@ -3,7 +3,7 @@
  * 2017/1050) leave these to the implementation, so this module follows the conventions of snarkjs's files.
  */
 import { createCipheriv, createHash, type Hash } from 'node:crypto';
-import { Q, R } from '../../../common/index.ts';
+import { Q, R, readInteger, viewOf } from '../../../common/index.ts';
 import {
   Fq,
   Fq2,
@@ -15,14 +15,7 @@ import {
   type G2Point,
   type PrimeField,
 } from '../../bn254/index.ts';
-import {
-  type ContributionRecord,
-  type ContributionsSection,
-  G1_BYTES,
-  readInteger,
-  SCALAR_BYTES,
-  viewOf,
-} from '../../formats/index.ts';
+import { type ContributionRecord, type ContributionsSection, G1_BYTES, SCALAR_BYTES } from '../../formats/index.ts';
 
 const RADIX = 1n << 256n;
 const FROM_MONTGOMERY = Fq.inverse(RADIX % Q);

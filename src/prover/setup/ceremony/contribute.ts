@@ -11,6 +11,8 @@ import {
   ITERATIONS_EXP_MAX,
   ITERATIONS_EXP_MIN,
   sha256,
+  viewOf,
+  writeInteger,
   ZkraftError,
 } from '../../../common/index.ts';
 import { type G1Point, G2 } from '../../bn254/index.ts';
@@ -24,9 +26,7 @@ import {
   readContributions,
   readG2Montgomery,
   SCALAR_BYTES,
-  viewOf,
   writeContributions,
-  writeInteger,
 } from '../../formats/index.ts';
 import type { GroupName } from '../../msm/index.ts';
 import { invertScalar, partsOf, pointsIn, pointWorkBytes, transformWorkBytes } from '../math/index.ts';

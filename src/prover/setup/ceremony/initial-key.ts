@@ -50,8 +50,8 @@ import type { Transcript } from './transcript.ts';
  * Writes the initial key of a ceremony. The bytes equal those of `snarkjs groth16 setup`. Anyone can forge proofs for
  * this key until it has a contribution.
  *
- * Rejects with `r1cs_invalid`, `ptau_invalid`, `circuit_too_large`, `file_not_found`, `file_invalid`, `disk_full` or
- * `cancelled`.
+ * Rejects with `r1cs_invalid`, `ptau_invalid`, `ptau_unsuitable`, `circuit_too_large`, `file_not_found`,
+ * `file_invalid`, `disk_full` or `cancelled`.
  */
 export async function initCeremony(
   files: { readonly r1cs: FileSource; readonly ptau: FileSource; readonly out: KeyOutput },

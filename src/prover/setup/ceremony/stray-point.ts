@@ -6,9 +6,9 @@
  * elements, and the 256-bit arithmetic overflows on them. Every such ceremony has the result in its circuit hash, so this
  * module reproduces the overflows. The value is only hashed, and no key contains it.
  */
-import { Q } from '../../../common/index.ts';
+import { Q, readInteger, viewOf } from '../../../common/index.ts';
 import { Fq } from '../../bn254/index.ts';
-import { g1ToMontgomery, readInteger, SCALAR_BYTES, viewOf } from '../../formats/index.ts';
+import { g1ToMontgomery, SCALAR_BYTES } from '../../formats/index.ts';
 
 const wrap = (value: bigint): bigint => BigInt.asUintN(256, value);
 const RADIX_INVERSE = Fq.inverse((1n << 256n) % Q);

@@ -1,5 +1,5 @@
 /** The list of a key's contributions, and its verification. */
-import { ZkraftError } from '../../../common/index.ts';
+import { viewOf, ZkraftError } from '../../../common/index.ts';
 import { G1, type G1Point } from '../../bn254/index.ts';
 import {
   type Beacon,
@@ -7,7 +7,6 @@ import {
   g1ToMontgomery,
   readG1Montgomery,
   readG2Montgomery,
-  viewOf,
 } from '../../formats/index.ts';
 import type { SetupPool } from '../pool.ts';
 import { contributionHash, History, Sampler } from './challenge.ts';

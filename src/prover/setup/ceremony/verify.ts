@@ -55,7 +55,8 @@ const OTHER_PTAU = 'use the ptau file from which the ceremony started';
  * the ptau file.
  *
  * Rejects with `key_refused` if the key does not verify. Malformed files give `zkey_invalid`, `r1cs_invalid` or
- * `ptau_invalid`. Also rejects with `circuit_too_large`, `file_not_found`, `file_invalid` or `cancelled`.
+ * `ptau_invalid`. Also rejects with `ptau_unsuitable`, `circuit_too_large`, `file_not_found`, `file_invalid` or
+ * `cancelled`.
  */
 export async function verifyCeremony(
   request: VerificationRequest,

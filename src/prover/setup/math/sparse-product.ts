@@ -10,8 +10,8 @@
  * wire with such terms has a bucket for each magnitude of a digit, and the buckets are combined at the end (Yao's
  * method).
  */
-import { R } from '../../../common/index.ts';
-import { type Matrix, R_WORDS, type RowBlock, readRange, TERM_BYTES, toWords, viewOf } from '../../formats/index.ts';
+import { R, viewOf } from '../../../common/index.ts';
+import { type Matrix, R_WORDS, type RowBlock, readRange, TERM_BYTES, toWords } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { GROUPS, type GroupName, NEGATIVE } from '../../msm/groups.ts';
 import type { PointSource } from '../../msm/read-points.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { R } from '../../../../src/common/index.ts';
+import { R, readInteger, viewOf, writeInteger } from '../../../../src/common/index.ts';
 import {
   computeHScalars,
   planWorkBytes,
@@ -16,9 +16,6 @@ import {
   parseR1cs,
   parseWtns,
   parseZkey,
-  readInteger,
-  viewOf,
-  writeInteger,
 } from '../../../../src/prover/formats/index.ts';
 import type { Kernels } from '../../../../src/prover/kernels/index.ts';
 import { coefficientSection, domainSizeOf } from '../../../../src/prover/setup/qap.ts';

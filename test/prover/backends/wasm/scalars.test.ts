@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { R } from '../../../../src/common/index.ts';
+import { R, readInteger, viewOf, writeInteger } from '../../../../src/common/index.ts';
 import { sampleScalar } from '../../../../src/prover/backends/wasm/index.ts';
-import { readInteger, viewOf, writeInteger } from '../../../../src/prover/formats/index.ts';
 
 describe('sampleScalar', () => {
   const asBytes = (value: bigint): Uint8Array => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe } from 'node:test';
-import { R } from '../../../../src/common/index.ts';
+import { R, viewOf } from '../../../../src/common/index.ts';
 import { wordsOf } from '../../../../src/prover/backends/webgpu/device/elements.ts';
 import type { KeyMsms } from '../../../../src/prover/backends/webgpu/groth16/resident-key.ts';
 import { G1, type G1Point, G2, type G2Point } from '../../../../src/prover/bn254/index.ts';
@@ -12,7 +12,6 @@ import {
   parseZkey,
   readG1Montgomery,
   readG2Montgomery,
-  viewOf,
 } from '../../../../src/prover/formats/index.ts';
 import { singlePartySetup } from '../../../../src/prover/setup/index.ts';
 import { chainCircuit } from '../../../support/chain-circuit.ts';

@@ -21,17 +21,14 @@ import { rowsShader, scalarsShader } from '../../../../src/prover/backends/webgp
 interface NamedShader {
   readonly name: string;
   readonly shader: Shader;
-  readonly entryPoints: readonly string[];
 }
 
 const allShaders = (): NamedShader[] =>
   ([13, 32] as const).flatMap((bits) => [
-    ...shadersOf(bits).map((item) => ({ entryPoints: ['main'], ...item, name: `${item.name}, ${bits} bits` })),
+    ...shadersOf(bits).map((item) => ({ ...item, name: `${item.name}, ${bits} bits` })),
   ]);
 
-const shadersOf = (
-  bits: LimbBits,
-): { readonly name: string; readonly shader: Shader; readonly entryPoints?: readonly string[] }[] => [
+const shadersOf = (bits: LimbBits): NamedShader[] => [
   { name: 'products', shader: productsShader(bits) },
   { name: 'Fr known-answer tests', shader: knownAnswerShader('fr', bits) },
   { name: 'hashes', shader: hashesShader(bits) },
@@ -63,10 +60,10 @@ describe('shaders', () => {
   });
   after(() => gpu.close());
 
-  for (const { name, shader, entryPoints } of allShaders()) {
+  for (const { name, shader } of allShaders()) {
     it(`the shader "${name}" compiles and passes the lint check`, async () => {
       assert.deepEqual(lintShader(shader.source), []);
-      for (const entryPoint of entryPoints) await gpu.kernel(shader, entryPoint);
+      await gpu.kernel(shader);
     });
   }
 

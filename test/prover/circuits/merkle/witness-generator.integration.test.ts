@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { R, toBytesBE, ZkraftError } from '../../../../src/common/index.ts';
+import { R, readInteger, toBytesBE, ZkraftError } from '../../../../src/common/index.ts';
 import type { Hash2 } from '../../../../src/prover/bn254/index.ts';
 import { poseidon2Reference } from '../../../../src/prover/bn254/index.ts';
 import {
@@ -12,7 +12,7 @@ import {
   readMerkleInputs,
 } from '../../../../src/prover/circuits/merkle/index.ts';
 import { encodeWireNames } from '../../../../src/prover/circuits/wire-names.ts';
-import { createKernelMemory, loadKernelModule, readWords } from '../../../../src/prover/kernels/index.ts';
+import { createKernelMemory, loadKernelModule } from '../../../../src/prover/kernels/index.ts';
 import type { CircuitInput } from '../../../../src/prover/types.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
 import {
@@ -121,7 +121,7 @@ describe('MerkleWitnessGenerator', () => {
       witness && holds(path.leaf) && holds(path.siblings[2] as bigint),
       'the scan must find the values before the wipe',
     );
-    assert.equal(readWords(new DataView(memory.buffer, witness.values.byteOffset), 3 * 32), path.leaf);
+    assert.equal(readInteger(new DataView(memory.buffer, witness.values.byteOffset), 3 * 32), path.leaf);
     witness.values.fill(0);
     const changed = new Uint8Array(memory.buffer).filter((byte, at) => byte !== before[at] && byte !== 0);
     // The generator must erase everything that it wrote to memory except the wire map, which is not secret.

@@ -68,13 +68,13 @@ export class Gpu {
     });
   }
 
-  /** Compiles a shader entry point, or returns the cached kernel. */
+  /** Compiles a shader, whose entry point is `main`, or returns the cached kernel. */
   kernel(shader: Shader): Promise<Kernel> {
-    const name = `${entryPoint}\n${shader.source}`;
+    const name = shader.source;
     let kernel = this.#kernels.get(name);
     if (kernel === undefined) {
       this.#compiling += 1;
-      kernel = Kernel.compile(this.device, shader, entryPoint).finally(() => (this.#compiling -= 1));
+      kernel = Kernel.compile(this.device, shader).finally(() => (this.#compiling -= 1));
       this.#kernels.set(name, kernel);
     }
     return kernel;
@@ -99,8 +99,8 @@ export class Gpu {
     return buffer;
   }
 
-  write(buffer: GPUBuffer, content: Uint8Array, at = 0): void {
-    this.device.queue.writeBuffer(buffer, at, content as Uint8Array<ArrayBuffer>);
+  write(buffer: GPUBuffer, content: Uint8Array): void {
+    this.device.queue.writeBuffer(buffer, 0, content as Uint8Array<ArrayBuffer>);
   }
 
   /** Overwrites buffers with zeros. Call this before destroying any buffer that holds witness-dependent data. */
@@ -185,7 +185,7 @@ export class Kernel {
   readonly #layout: GPUBindGroupLayout;
 
   /** Compiles an entry point. Rejects with the compiler's first error message. */
-  static async compile(device: GPUDevice, shader: Shader, entryPoint: string): Promise<Kernel> {
+  static async compile(device: GPUDevice, shader: Shader): Promise<Kernel> {
     const module = device.createShaderModule({ code: shader.source });
     const { messages } = await module.getCompilationInfo();
     const firstError = messages.find(({ type }) => type === 'error');
@@ -203,7 +203,7 @@ export class Kernel {
       layout: device.createPipelineLayout({ bindGroupLayouts: [layout] }),
       compute: { module, entryPoint: 'main' },
     });
-    return new Kernel(device, pipeline, layout, workgroupSizeOf(shader, entryPoint));
+    return new Kernel(device, pipeline, layout, workgroupSizeOf(shader));
   }
 
   private constructor(
@@ -227,8 +227,8 @@ export class Kernel {
 }
 
 /** Extracts the workgroup size from a declaration such as `@workgroup_size(64) fn main(`. */
-function workgroupSizeOf({ source }: Shader, entryPoint: string): number {
-  const [, size] = new RegExp(`@workgroup_size\\((\\d+)\\)\\s*fn ${entryPoint}\\(`).exec(source) ?? [];
-  if (size === undefined) throw new Error(`the shader has no entry point ${entryPoint} with a literal @workgroup_size`);
+function workgroupSizeOf({ source }: Shader): number {
+  const [, size] = /@workgroup_size\((\d+)\)\s*fn main\(/.exec(source) ?? [];
+  if (size === undefined) throw new Error('the shader has no entry point main with a literal @workgroup_size');
   return Number(size);
 }

@@ -3,8 +3,9 @@
  * decreasing number of entries, so that adjacent threads do similar amounts of work.
  */
 
+import { readInteger, viewOf } from '../../../../common/index.ts';
 import { Fr } from '../../../bn254/index.ts';
-import { COEFFICIENT_BYTES, readInteger, viewOf } from '../../../formats/index.ts';
+import { COEFFICIENT_BYTES } from '../../../formats/index.ts';
 import { wordsOf } from '../device/elements.ts';
 import { LIMB_FORMS, type LimbBits } from '../wgsl/index.ts';
 
