@@ -1,10 +1,5 @@
 /** BN254 field and curve arithmetic in WebAssembly. See README.md. */
-export {
-  HASH_WORK_PACKS,
-  hashParameterList,
-  partialRounds,
-  writePacks,
-} from './hash-parameters.ts';
+export { hashParameterList } from './hash-parameters.ts';
 export * from './kernels.ts';
 export { findFailingKernel } from './known-answers.ts';
 export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
