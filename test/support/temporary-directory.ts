@@ -1,5 +1,5 @@
 /** Temporary directories that need no clean-up by the test. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
@@ -11,7 +11,8 @@ process.on('exit', () => {
 
 /** Creates an empty directory whose name starts with `zkraft-NAME-`. It is removed when the process exits. */
 export function temporaryDirectory(name: string): string {
-  const directory = mkdtempSync(join(tmpdir(), `zkraft-${name}-`));
+  // On macOS, the temporary directory is behind a symbolic link, and zkraft reports some paths resolved.
+  const directory = mkdtempSync(join(realpathSync(tmpdir()), `zkraft-${name}-`));
   directories.push(directory);
   return directory;
 }
