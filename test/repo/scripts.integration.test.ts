@@ -71,7 +71,7 @@ describe('test runner', () => {
     run('--tier', 'long', 'tool', 'platform', '--record');
     assert.match(
       run('--tier', 'long', '--list').stdout,
-      /^commands\n +100 s +test.hanging.*\n +\d+ s +test.platform.*\n +unknown +test.tool.*\n\nraft: 2 files.*\ncommands: 3 files, about \d+ min; needs/m,
+      /^commands\n +100 s +test.hanging.*\n +\d+ s +test.platform.*\n +unknown +test.tool.*\n\nraft: 2 files.*\ncommands: 3 files, about \d+ min without 1 unrecorded; needs/m,
     );
   });
 

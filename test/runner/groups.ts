@@ -34,11 +34,8 @@ export const GROUPS: readonly Group[] = [
     jobs: 2,
   },
   { name: 'prover', paths: /^(prover|endurance)\//, needs: ['npm registry', 'Debian archive'], jobs: 2 },
-  {
-    name: 'trees',
-    paths: /^client\/|^(cli|gateway|scenarios)\/.*(tree|transition|follow|key-proofs)/,
-    needs: ['npm registry'],
-  },
+  { name: 'client', paths: /^client\/|^cli\/job|^scenarios\/follow/, needs: ['npm registry'] },
+  { name: 'trees', paths: /^(cli|gateway|scenarios)\/.*(tree|transition|key-proofs)/, needs: [] },
   {
     name: 'circuits',
     paths: /^(hostile|scenarios)\/.*(circuit|semaphore|mappings)/,

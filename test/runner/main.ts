@@ -101,7 +101,9 @@ function listGroups(): string[] {
     const paths = files.filter((path) => groupOf(path) === each);
     if (paths.length === 0) continue;
     const needs = each.needs.length > 0 ? `; needs ${each.needs.join(', ')}` : '';
-    headings.push(`${each.name}: ${paths.length} files, about ${minutesOf(paths, each.jobs)} min${needs}`);
+    const unknown = paths.filter((path) => !(path in durations)).length;
+    const time = `about ${minutesOf(paths, each.jobs)} min${unknown > 0 ? ` without ${unknown} unrecorded` : ''}`;
+    headings.push(`${each.name}: ${paths.length} files, ${time}${needs}`);
     lines.push(
       each.name,
       ...paths.map((path) => `${(path in durations ? `${durations[path]} s` : 'unknown').padStart(9)}  ${path}`),
