@@ -107,7 +107,7 @@ coordinatorTest(
     const rows = submitMany(fixture, 300, { owner: 'eve', cancelRequestedBy: 'eve' });
     try {
       const outbox = async () => (await fixture.http('/health')).body.outbox as number;
-      while ((await outbox()) === 0);
+      while ((await outbox()) < 64);
       const worker = await fixture.worker('w1', 1);
       await sleep(200);
       assert.equal(await outbox(), 64);

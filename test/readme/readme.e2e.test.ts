@@ -9,6 +9,7 @@ import { after, before, describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { Application } from '../package/application.ts';
 import { FREE_PORTS } from '../support/cli.ts';
+import { freePorts } from '../support/free-port.ts';
 import { TestProcess } from '../support/network/process.ts';
 import { putEmbeddedDatabase } from '../support/postgres.ts';
 import { FULL_SIZE } from '../support/scale.ts';
@@ -93,7 +94,7 @@ describe('the README', () => {
   if (FULL_SIZE) {
     it('a third worker joins the local cluster', async () => {
       await network.stop();
-      await start(cluster, '--first-port 23400');
+      await start(cluster, `--first-port ${await freePorts(80)}`);
       const [invite = '', join = ''] = worker.split('\n');
       await shell(invite);
       await start(join);

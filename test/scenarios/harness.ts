@@ -159,7 +159,7 @@ export class Harness {
       if (performance.now() > deadlineMs) {
         const states = (await network.health()).map((node) => JSON.stringify(node));
         throw new Error(
-          `timed out after ${timeoutMs} ms waiting until ${description}; coordinator health:\n${states.join('\n')}`,
+          `timed out after ${timeoutMs} ms waiting until ${description}; peer proxies that refuse connections: [${network.closedLinks}]; coordinator health:\n${states.join('\n')}`,
         );
       }
       await sleep(POLL_INTERVAL_MS);
@@ -198,14 +198,16 @@ export class Harness {
     });
   }
 
-  /**
-   * Stops the load, heals partitions, restarts stopped components, waits for all tasks to finish and audits the
-   * results.
-   */
-  async settle(): Promise<void> {
+  /** Stops the load, heals partitions and restarts stopped components. */
+  async removeFaults(): Promise<void> {
     for (const load of this.#loads.splice(0)) await this.endLoad(load);
     this.network.healPartition();
     for (const component of this.network.components.values()) if (!component.isRunning) await component.start();
+  }
+
+  /** Removes the faults, waits for all tasks to finish and audits the results. */
+  async settle(): Promise<void> {
+    await this.removeFaults();
     await this.until(
       'all tasks have finished',
       async () => (await this.network.unfinishedTasks().catch(() => 1)) === 0,

@@ -64,6 +64,8 @@ describe(`fault scenarios (seed ${SEED})`, () => {
       } catch (error) {
         allPassed = false;
         for (const name of COORDINATORS) harness.network.component(name).resume();
+        // A component that stayed down would fail every later scenario. The original error is the one to report.
+        await harness.removeFaults().catch(() => {});
         throw harness.abort.signal.aborted ? harness.abort.signal.reason : error;
       }
     });

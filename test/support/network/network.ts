@@ -254,6 +254,11 @@ export class Network {
     this.#links?.partition(1 + (COORDINATORS as readonly ComponentName[]).indexOf(name));
   }
 
+  /** The pairs of coordinators, such as `1-3`, whose proxy is not listening. */
+  get closedLinks(): readonly string[] {
+    return this.#links?.closed ?? [];
+  }
+
   healPartition(): void {
     this.#links?.heal();
   }

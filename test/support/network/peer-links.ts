@@ -37,6 +37,10 @@ class Link {
     });
   }
 
+  get isListening(): boolean {
+    return this.#server.listening;
+  }
+
   listen(host: string, port: number): Promise<void> {
     this.#address = { host, port };
     return this.#listen();
@@ -127,6 +131,10 @@ export class PeerLinks {
   /** The total number of connections forwarded. */
   get connections(): number {
     return [...this.#links.values()].reduce((sum, link) => sum + link.connections, 0);
+  }
+
+  get closed(): string[] {
+    return [...this.#links].flatMap(([pair, link]) => (link.isListening ? [] : [pair]));
   }
 
   /** Partitions a node from all others, in both directions. */
