@@ -23,6 +23,7 @@ import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';
 import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
 import { writeChunks } from '../support/packed-keys.ts';
+import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, loadSnarkjs, smallPtau, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -222,65 +223,67 @@ describe('registered circuits', () => {
     ]);
   });
 
-  it('a circuit with 4,096 full-size public signals and long names is proved alone and in a job', async () => {
-    const names = Array.from({ length: 4095 }, (_, i) => `s${i}`.padEnd(100, '_'));
-    const { r1cs, wasm, symbols } = await cachedCompile({
-      text: `pragma circom 2.2.0;
-        template Wide() { signal input ${names}, a, b; signal output out <== a * b; }
-        component main {public [${names}]} = Wide();`,
+  if (FULL_SIZE) {
+    it('a circuit with 4,096 full-size public signals and long names is proved alone and in a job', async () => {
+      const names = Array.from({ length: 4095 }, (_, i) => `s${i}`.padEnd(100, '_'));
+      const { r1cs, wasm, symbols } = await cachedCompile({
+        text: `pragma circom 2.2.0;
+          template Wide() { signal input ${names}, a, b; signal output out <== a * b; }
+          component main {public [${names}]} = Wide();`,
+      });
+      const { zkey, verificationKey } = await cachedSetup(r1cs);
+      await client.addCircuit({ circuit_id: 'wide', zkey, wasm, sym: Buffer.from(symbols) });
+      const signals = Array.from({ length: 4096 }, (_, i) => `${R - 1n - BigInt(i)}`);
+      const input = { ...Object.fromEntries(names.map((name, i) => [name, signals[i + 1] as string])), a: -1, b: 1 };
+      const task = await client.prove({ circuit_id: 'wide', input, expected_public_signals: signals });
+      assert.deepEqual(task.public_signals, signals);
+      assert.deepEqual(Object.keys(task.named_public_signals), ['out', ...names]);
+      assert.ok(await snarkjsVerify(verificationKey, signals, task.proof as never));
+      assert.equal((await cli(`calldata --task ${task.task_id}`)).arguments[3].length, 4096);
+
+      // Five results need two pages. The second run reads the results file of the first.
+      const template = { input: { ...input, b: rowRef('b') } };
+      const rows = [1, 2, 3, 4, 5].map((b) => ({ b }));
+      const job = () => proveRows(client, { circuit_id: 'wide', template, rows, out: join(dir, 'wide') });
+      assert.deepEqual([(await job()).proved, (await job()).proved], [5, 5]);
+      await client.deleteCircuit('wide');
     });
-    const { zkey, verificationKey } = await cachedSetup(r1cs);
-    await client.addCircuit({ circuit_id: 'wide', zkey, wasm, sym: Buffer.from(symbols) });
-    const signals = Array.from({ length: 4096 }, (_, i) => `${R - 1n - BigInt(i)}`);
-    const input = { ...Object.fromEntries(names.map((name, i) => [name, signals[i + 1] as string])), a: -1, b: 1 };
-    const task = await client.prove({ circuit_id: 'wide', input, expected_public_signals: signals });
-    assert.deepEqual(task.public_signals, signals);
-    assert.deepEqual(Object.keys(task.named_public_signals), ['out', ...names]);
-    assert.ok(await snarkjsVerify(verificationKey, signals, task.proof as never));
-    assert.equal((await cli(`calldata --task ${task.task_id}`)).arguments[3].length, 4096);
 
-    // Five results need two pages. The second run reads the results file of the first.
-    const template = { input: { ...input, b: rowRef('b') } };
-    const rows = [1, 2, 3, 4, 5].map((b) => ({ b }));
-    const job = () => proveRows(client, { circuit_id: 'wide', template, rows, out: join(dir, 'wide') });
-    assert.deepEqual([(await job()).proved, (await job()).proved], [5, 5]);
-    await client.deleteCircuit('wide');
-  });
+    it('bench cluster --url proves and verifies real tasks of a registered circuit', async () => {
+      writeJson('different.json', [BENIGN_INPUT, { ...BENIGN_INPUT, a: 5 }]);
+      const report = await cli('bench cluster --circuit product --input different.json --runs 1 --tasks 5 --batch 2');
+      assert.match(`${report.notes}`, /verified all 7 proofs/);
+      const { proofs_per_s, elapsed_ms } = report.results[0].rows[0].figures;
+      assert.deepEqual([Math.round((proofs_per_s * elapsed_ms) / 1_000), report.simulated], [5, undefined]);
+    });
 
-  it('bench cluster --url proves and verifies real tasks of a registered circuit', async () => {
-    writeJson('different.json', [BENIGN_INPUT, { ...BENIGN_INPUT, a: 5 }]);
-    const report = await cli('bench cluster --circuit product --input different.json --runs 1 --tasks 5 --batch 2');
-    assert.match(`${report.notes}`, /verified all 7 proofs/);
-    const { proofs_per_s, elapsed_ms } = report.results[0].rows[0].figures;
-    assert.deepEqual([Math.round((proofs_per_s * elapsed_ms) / 1_000), report.simulated], [5, undefined]);
-  });
+    it('bench cluster --url rejects a repeated input and an invalid proof, and cancels its tasks if it is interrupted', async () => {
+      const abort = new AbortController();
+      const context: Partial<BenchContext> = { signal: abort.signal, onProgress: () => {} };
+      const bench = (overrides: Partial<Client>, flags: object) =>
+        deployed(
+          { ...client, ...overrides },
+          parseFlags(OPTIONS.cluster, { runs: 1, ...flags }),
+          context as BenchContext,
+        );
+      writeJson('same.json', [BENIGN_INPUT, BENIGN_INPUT]);
+      await assert.rejects(bench({}, { circuit: 'product', input: join(dir, 'same.json') }), { field: 'input' });
 
-  it('bench cluster --url rejects a repeated input and an invalid proof, and cancels its tasks if it is interrupted', async () => {
-    const abort = new AbortController();
-    const context: Partial<BenchContext> = { signal: abort.signal, onProgress: () => {} };
-    const bench = (overrides: Partial<Client>, flags: object) =>
-      deployed(
-        { ...client, ...overrides },
-        parseFlags(OPTIONS.cluster, { runs: 1, ...flags }),
-        context as BenchContext,
-      );
-    writeJson('same.json', [BENIGN_INPUT, BENIGN_INPUT]);
-    await assert.rejects(bench({}, { circuit: 'product', input: join(dir, 'same.json') }), { field: 'input' });
+      const waitForTask = async (id: string) =>
+        ({ ...(await client.waitForTask(id)), public_signals: ['1', '2'] }) as never;
+      await assert.rejects(bench({ waitForTask }, { tasks: 1 }), /has an invalid proof/);
 
-    const waitForTask = async (id: string) =>
-      ({ ...(await client.waitForTask(id)), public_signals: ['1', '2'] }) as never;
-    await assert.rejects(bench({ waitForTask }, { tasks: 1 }), /has an invalid proof/);
-
-    let batchId = '';
-    const submitMerkleBatch: Client['submitMerkleBatch'] = async (request) => {
-      const batch = await client.submitMerkleBatch(request);
-      batchId = batch.task_id;
-      abort.abort();
-      return batch;
-    };
-    await assert.rejects(bench({ submitMerkleBatch }, { tasks: 600, batch: 300 }));
-    assert.equal((await client.waitForTask(batchId)).status, 'cancelled');
-  });
+      let batchId = '';
+      const submitMerkleBatch: Client['submitMerkleBatch'] = async (request) => {
+        const batch = await client.submitMerkleBatch(request);
+        batchId = batch.task_id;
+        abort.abort();
+        return batch;
+      };
+      await assert.rejects(bench({ submitMerkleBatch }, { tasks: 600, batch: 300 }));
+      assert.equal((await client.waitForTask(batchId)).status, 'cancelled');
+    });
+  }
 
   it('a witness from circom 1 is proved for a circuit without a calculator, and snarkjs verifies the proof', async () => {
     const { zkey, verificationKey, witness } = await circom1Circuit();

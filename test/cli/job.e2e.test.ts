@@ -16,7 +16,7 @@ import {
 import { singlePartySetup } from '../../src/prover/internal.ts';
 import { type DevProcess, startDev, zkraft, zkraftThroughProxy } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
-import { scaled } from '../support/scale.ts';
+import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -302,39 +302,41 @@ describe('templates and jobs', () => {
     assert.equal(code, 0, stdout);
   });
 
-  it("circomlib's unmodified SMTVerifier proves presence and both forms of absence through references", async () => {
-    const text = `pragma circom 2.1.6;
-      include "circomlib/circuits/smt/smtverifier.circom";
-      component main {public [enabled, root, isOld0, key, value, fnc]} = SMTVerifier(4);`;
-    const { r1cs, wasm } = await cachedCompile({ text });
-    await client.addCircuit({ circuit_id: 'smt', wasm, zkey: (await cachedSetup(r1cs)).zkey });
-    await client.createTree({ name: 'keys', kind: 'sparse' });
-    // The paths of 2 and 6 have three siblings. Those of 3 and 11 have four, which leaves no room for the final 0.
-    const tree = await client.changeEntries('keys', {
-      set: [2n, 6n, 3n, 11n].map((key) => ({ key, value: 10n * key })),
+  if (FULL_SIZE) {
+    it("circomlib's unmodified SMTVerifier proves presence and both forms of absence through references", async () => {
+      const text = `pragma circom 2.1.6;
+        include "circomlib/circuits/smt/smtverifier.circom";
+        component main {public [enabled, root, isOld0, key, value, fnc]} = SMTVerifier(4);`;
+      const { r1cs, wasm } = await cachedCompile({ text });
+      await client.addCircuit({ circuit_id: 'smt', wasm, zkey: (await cachedSetup(r1cs)).zkey });
+      await client.createTree({ name: 'keys', kind: 'sparse' });
+      // The paths of 2 and 6 have three siblings. Those of 3 and 11 have four, which leaves no room for the final 0.
+      const tree = await client.changeEntries('keys', {
+        set: [2n, 6n, 3n, 11n].map((key) => ({ key, value: 10n * key })),
+      });
+      const fields = { oldKey: 'old_key', oldValue: 'old_value', isOld0: 'is_old0' } as const;
+      const template = {
+        paths: { p: { tree_id: 'keys', key: rowRef('key') } },
+        input: {
+          enabled: 1,
+          ...Object.fromEntries(
+            (['root', 'siblings', 'key', 'value', 'fnc'] as const).map((name) => [name, ref('p', name)]),
+          ),
+          ...Object.fromEntries(Object.entries(fields).map(([signal, name]) => [signal, ref('p', name)])),
+        },
+      };
+      const files = `--template ${file('smt.json', JSON.stringify(template))} --rows ${file('keys.csv', 'key\n2\n0xa\n4\n3\n')}`;
+      assert.equal((await cli(`submit --circuit smt ${files} --out smt`)).code, 1);
+      const results = resultsOf('smt');
+      assert.match(results.pop().error, /has 4 values, too few for the siblings of paths.p and a final 0/);
+      assert.deepEqual(
+        results.map(({ public_signals }) => public_signals.join()),
+        // Key 2 is present. The path of 10 ends at the entry of 2, and that of 4 at an empty subtree.
+        ['0,2,20,0', '0,10,0,1', '1,4,0,1'].map((signals) => `1,${tree.root},${signals}`),
+      );
+      const key = await client.verificationKey('smt');
+      for (const { public_signals, proof } of results)
+        assert.ok(await snarkjsVerify(key as never, public_signals, proof));
     });
-    const fields = { oldKey: 'old_key', oldValue: 'old_value', isOld0: 'is_old0' } as const;
-    const template = {
-      paths: { p: { tree_id: 'keys', key: rowRef('key') } },
-      input: {
-        enabled: 1,
-        ...Object.fromEntries(
-          (['root', 'siblings', 'key', 'value', 'fnc'] as const).map((name) => [name, ref('p', name)]),
-        ),
-        ...Object.fromEntries(Object.entries(fields).map(([signal, name]) => [signal, ref('p', name)])),
-      },
-    };
-    const files = `--template ${file('smt.json', JSON.stringify(template))} --rows ${file('keys.csv', 'key\n2\n0xa\n4\n3\n')}`;
-    assert.equal((await cli(`submit --circuit smt ${files} --out smt`)).code, 1);
-    const results = resultsOf('smt');
-    assert.match(results.pop().error, /has 4 values, too few for the siblings of paths.p and a final 0/);
-    assert.deepEqual(
-      results.map(({ public_signals }) => public_signals.join()),
-      // Key 2 is present. The path of 10 ends at the entry of 2, and that of 4 at an empty subtree.
-      ['0,2,20,0', '0,10,0,1', '1,4,0,1'].map((signals) => `1,${tree.root},${signals}`),
-    );
-    const key = await client.verificationKey('smt');
-    for (const { public_signals, proof } of results)
-      assert.ok(await snarkjsVerify(key as never, public_signals, proof));
-  });
+  }
 });

@@ -15,7 +15,7 @@ import { startDev, startService, zkraft } from '../support/cli.ts';
 import { freePorts } from '../support/free-port.ts';
 import { initRepository, skipWithoutGit } from '../support/git.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
-import { scaled } from '../support/scale.ts';
+import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -86,21 +86,23 @@ for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster']
       assert.match(raft.stdout + raft.stderr, kind === 'dev' ? /no Raft port/ : /coordinator-1 +voter/);
     });
 
-    it('a key is created and a depth is published', async () => {
-      assert.match((await run('admin keys create --name acme')).stdout, /^zkr_/);
-      await json('setup --depth 2 --publish');
-      await json('submit --leaves leaves.json --index 2 --depth 2');
-    });
+    if (FULL_SIZE) {
+      it('a key is created and a depth is published', async () => {
+        assert.match((await run('admin keys create --name acme')).stdout, /^zkr_/);
+        await json('setup --depth 2 --publish');
+        await json('submit --leaves leaves.json --index 2 --depth 2');
+      });
 
-    it('a worker is drained, and a waiting task is cancelled', async () => {
-      const [worker] = (await json<{ workers: { worker_id: string }[] }>('admin workers ls')).workers;
-      await json(`admin workers drain ${worker?.worker_id}`);
-      await json('submit --leaves leaves.json --index 0 --depth 4 --no-wait');
-      const [task_id] = await taskIds();
-      await json(`tasks cancel ${task_id}`);
-      while (!(await run(`tasks show ${task_id} --json`)).stdout.includes('"status": "cancelled"'));
-      await json(`admin workers release ${worker?.worker_id}`);
-    });
+      it('a worker is drained, and a waiting task is cancelled', async () => {
+        const [worker] = (await json<{ workers: { worker_id: string }[] }>('admin workers ls')).workers;
+        await json(`admin workers drain ${worker?.worker_id}`);
+        await json('submit --leaves leaves.json --index 0 --depth 4 --no-wait');
+        const [task_id] = await taskIds();
+        await json(`tasks cancel ${task_id}`);
+        while (!(await run(`tasks show ${task_id} --json`)).stdout.includes('"status": "cancelled"'));
+        await json(`admin workers release ${worker?.worker_id}`);
+      });
+    }
 
     it('a backup is restored in place, and the network proves again', async () => {
       const saved = await taskIds();

@@ -200,15 +200,17 @@ describe('zkraft prove --path and --index', () => {
     assert.match((await zkraft(args('merkle-33'))).stdout, /invalid_request.*merkle-append-DEPTH-N/s);
   });
 
-  it('zkraft prove proves the remaining leaves of a tree with a removed leaf, but not the removed leaf', async () => {
-    await putMerkleKeys(files.pathOf('data/artifacts'), [8]);
-    const args = files.customArgs('--leaves', files.file('removed.txt', '11\n0\n33\n'));
-    assert.equal((await zkraft([...args, '--index', '0'])).code, 0);
-    await assertWrittenProof(['18709758754360298180998458380912875353122471784259043458330859260811039210388', '0']);
-    assert.match((await zkraft([...args, '--index', '1'])).stdout, /invalid_leaf".*removed leaf/s);
-    const { proved, failed } = (await zkraft([...args, '--indices', 'all', '--depth', '4'])).json();
-    assert.deepEqual([proved, failed], [2, 0]);
-  });
+  if (FULL_SIZE) {
+    it('zkraft prove proves the remaining leaves of a tree with a removed leaf, but not the removed leaf', async () => {
+      await putMerkleKeys(files.pathOf('data/artifacts'), [8]);
+      const args = files.customArgs('--leaves', files.file('removed.txt', '11\n0\n33\n'));
+      assert.equal((await zkraft([...args, '--index', '0'])).code, 0);
+      await assertWrittenProof(['18709758754360298180998458380912875353122471784259043458330859260811039210388', '0']);
+      assert.match((await zkraft([...args, '--index', '1'])).stdout, /invalid_leaf".*removed leaf/s);
+      const { proved, failed } = (await zkraft([...args, '--indices', 'all', '--depth', '4'])).json();
+      assert.deepEqual([proved, failed], [2, 0]);
+    });
+  }
 
   it('zkraft prove --entries proves that a key is present or absent, as does --path with the output of trees path', async () => {
     await putBuiltInKeys(await putMerkleKeys(files.pathOf('data/artifacts'), []), 'merkle-sparse-4');

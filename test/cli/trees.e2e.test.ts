@@ -222,34 +222,39 @@ describe('stored trees', () => {
     for (const name of ['small', 'modified']) assert.equal((await client.getTree(name)).version, 0);
   });
 
-  it('an import orders rows by their index column, and refuses to ignore one', async () => {
-    const command = `trees import pool --column leaf --leaves ${file('pool.csv', 'leaf_index,leaf\n2,33\n0,11\n1,22\n')}`;
-    const root = '16127060048284825593061728854900944353039729664315771964025865858524127961853';
-    assert.match((await cli(command)).error.message, /add --depth N or --kind lean/);
-    assert.match((await cli(`${command} --kind lean`)).error.message, /pass --index-column leaf_index .* --file-order/);
-    const unordered = await cli(`${command} --kind lean --file-order --resulting-root ${root}`);
-    assert.match(
-      unordered.error.message,
-      /has the root 8337876497015279002834113676747770943370763619603404378180509146882958346046/,
-    );
-    await assert.rejects(client.getTree('pool'), { code: 'tree_not_found' });
-    const ordered = `${command} --index-column leaf_index --resulting-root ${root}`;
-    assert.equal((await cli(`${ordered} --kind lean`)).root, root);
-    assert.equal((await cli(`${ordered} --kind lean`)).skipped, 3);
-    await assert.rejects(client.importLeaves({ name: 'pool', kind: 'lean' }, ['11'], { mustCreate: true }), /name/);
-    assert.match((await cli(`${ordered} --depth 4`)).error.message, /exists with another shape \(--kind lean\)/);
-  });
+  if (FULL_SIZE) {
+    it('an import orders rows by their index column, and refuses to ignore one', async () => {
+      const command = `trees import pool --column leaf --leaves ${file('pool.csv', 'leaf_index,leaf\n2,33\n0,11\n1,22\n')}`;
+      const root = '16127060048284825593061728854900944353039729664315771964025865858524127961853';
+      assert.match((await cli(command)).error.message, /add --depth N or --kind lean/);
+      assert.match(
+        (await cli(`${command} --kind lean`)).error.message,
+        /pass --index-column leaf_index .* --file-order/,
+      );
+      const unordered = await cli(`${command} --kind lean --file-order --resulting-root ${root}`);
+      assert.match(
+        unordered.error.message,
+        /has the root 8337876497015279002834113676747770943370763619603404378180509146882958346046/,
+      );
+      await assert.rejects(client.getTree('pool'), { code: 'tree_not_found' });
+      const ordered = `${command} --index-column leaf_index --resulting-root ${root}`;
+      assert.equal((await cli(`${ordered} --kind lean`)).root, root);
+      assert.equal((await cli(`${ordered} --kind lean`)).skipped, 3);
+      await assert.rejects(client.importLeaves({ name: 'pool', kind: 'lean' }, ['11'], { mustCreate: true }), /name/);
+      assert.match((await cli(`${ordered} --depth 4`)).error.message, /exists with another shape \(--kind lean\)/);
+    });
 
-  it('import, root and submit hash the same columns and check the same root', async () => {
-    const csv = file('drop.csv', 'address,amount\n0xaB,5\n0xCd,6\n');
-    const root = await referenceRoot([poseidon2([0xab, 5]), poseidon2([0xcd, 6])].map(String));
-    const flags = `--leaves ${csv} --hash-columns address,amount --depth 4 --resulting-root`;
-    for (const command of ['trees import drop', 'trees root', 'submit --index 1']) {
-      assert.equal((await cli(`${command} ${flags} 7`)).error.code, 'tree_root_mismatch', command);
-      const result = await cli(`${command} ${flags} ${root}`);
-      assert.equal(result.root ?? result.tasks[0].public_signals[0], root, command);
-    }
-  });
+    it('import, root and submit hash the same columns and check the same root', async () => {
+      const csv = file('drop.csv', 'address,amount\n0xaB,5\n0xCd,6\n');
+      const root = await referenceRoot([poseidon2([0xab, 5]), poseidon2([0xcd, 6])].map(String));
+      const flags = `--leaves ${csv} --hash-columns address,amount --depth 4 --resulting-root`;
+      for (const command of ['trees import drop', 'trees root', 'submit --index 1']) {
+        assert.equal((await cli(`${command} ${flags} 7`)).error.code, 'tree_root_mismatch', command);
+        const result = await cli(`${command} ${flags} ${root}`);
+        assert.equal(result.root ?? result.tasks[0].public_signals[0], root, command);
+      }
+    });
+  }
 
   it('an import checks the root before its first append, also from a start index and when it resumes [mutant:import-root]', async () => {
     for (const shape of [{ depth: 4, zero_value: '9' }, { kind: 'lean' }] as const) {
@@ -287,17 +292,19 @@ describe('stored trees', () => {
     assert.equal((await client.getTree('edited')).size, 5);
   });
 
-  it("the export of a tree library supplies a local tree's shape, and must match a stored tree's", async () => {
-    const { _nodes } = new IMT(poseidon2, 3, 9n, 2, [1n, 2n, 3n]) as unknown as { _nodes: bigint[][] };
-    const levels = _nodes.map((level) => level.map(String));
-    const flags = `--leaves ${file('export.json', JSON.stringify({ levels: 3, _zeros: ['9'], _layers: levels }))}`;
-    assert.equal((await cli(`trees root ${flags}`)).root, levels[3]?.[0]);
-    assert.match((await cli(`trees import copy --depth 3 ${flags}`)).error.message, /--depth 3 --zero-value 9/);
-    assert.equal((await cli(`trees import copy --depth 3 --zero-value 9 ${flags}`)).root, levels[3]?.[0]);
-    const bare = `trees import bare --depth 3 --leaves ${file('levels.json', JSON.stringify(levels))}`;
-    assert.equal((await cli(bare)).error.code, 'tree_root_mismatch');
-    assert.equal((await cli(`${bare} --leaves-only`)).root, await referenceRoot(['1', '2', '3'], 3));
-  });
+  if (FULL_SIZE) {
+    it("the export of a tree library supplies a local tree's shape, and must match a stored tree's", async () => {
+      const { _nodes } = new IMT(poseidon2, 3, 9n, 2, [1n, 2n, 3n]) as unknown as { _nodes: bigint[][] };
+      const levels = _nodes.map((level) => level.map(String));
+      const flags = `--leaves ${file('export.json', JSON.stringify({ levels: 3, _zeros: ['9'], _layers: levels }))}`;
+      assert.equal((await cli(`trees root ${flags}`)).root, levels[3]?.[0]);
+      assert.match((await cli(`trees import copy --depth 3 ${flags}`)).error.message, /--depth 3 --zero-value 9/);
+      assert.equal((await cli(`trees import copy --depth 3 --zero-value 9 ${flags}`)).root, levels[3]?.[0]);
+      const bare = `trees import bare --depth 3 --leaves ${file('levels.json', JSON.stringify(levels))}`;
+      assert.equal((await cli(bare)).error.code, 'tree_root_mismatch');
+      assert.equal((await cli(`${bare} --leaves-only`)).root, await referenceRoot(['1', '2', '3'], 3));
+    });
+  }
 
   it('an import that is killed between a commit and its response resumes without repeating leaves', async () => {
     await client.createTree({ name: 'killed', depth: 4 });
@@ -310,27 +317,29 @@ describe('stored trees', () => {
     assert.deepEqual(await leavesOf('killed'), [...LEAVES, '5', '6']);
   });
 
-  it('the command that a refused import prints corrects the list, and a mistyped address gives a warning', async () => {
-    const [a, b, c] = ['a', 'b', 'c'].map((digit) => `0x${digit.repeat(40)}`) as [string, string, string];
-    const command = `trees import fix --depth 4 --leaves ${file("it's.txt", `${a}\n${b.slice(0, -1)}\n${c}`)}`;
-    assert.match((await start(command)).stderr, /mistyped: column 1 .* not in row 1 \(--leaves it's.txt, line 2\)/);
-    file("it's.txt", `${a}\n${b}`);
-    const [doubled, unconfirmed] = await Promise.all([cli(`${command} --start 3`), cli(`${command} --sync`)]);
-    const [printed, confirmed] = [doubled, unconfirmed].map(
-      ({ error }) => /^ {2}zkraft (.*)$/m.exec(error.message)?.[1],
-    );
-    assert.equal(`${printed} --yes`, confirmed);
-    const script = `"$0" "$1" ${confirmed?.replace(' --json', '')}`;
-    const args = ['-c', script, process.execPath, join(PACKAGE_ROOT, 'dist/src/cli/main.js')];
-    const { stdout } = await promisify(execFile)('sh', args, { cwd: dir });
-    assert.match(
-      stdout,
-      /^Rows: 0 added, 1 changed, 0 moved, 1 removed.\n {2}changed: index 1\n {2}removed: index 2\n/,
-    );
-    assert.match(stdout, new RegExp(`Root +${await referenceRoot([a, b])}\n\nThe root has changed.*\n.*--restart`));
-    file("it's.txt", `${a}\n${b}\n${c}`);
-    assert.match((await start(`${command} --sync`)).stdout, /1 added, 0 changed.*rows that were already claimed/s);
-  });
+  if (FULL_SIZE) {
+    it('the command that a refused import prints corrects the list, and a mistyped address gives a warning', async () => {
+      const [a, b, c] = ['a', 'b', 'c'].map((digit) => `0x${digit.repeat(40)}`) as [string, string, string];
+      const command = `trees import fix --depth 4 --leaves ${file("it's.txt", `${a}\n${b.slice(0, -1)}\n${c}`)}`;
+      assert.match((await start(command)).stderr, /mistyped: column 1 .* not in row 1 \(--leaves it's.txt, line 2\)/);
+      file("it's.txt", `${a}\n${b}`);
+      const [doubled, unconfirmed] = await Promise.all([cli(`${command} --start 3`), cli(`${command} --sync`)]);
+      const [printed, confirmed] = [doubled, unconfirmed].map(
+        ({ error }) => /^ {2}zkraft (.*)$/m.exec(error.message)?.[1],
+      );
+      assert.equal(`${printed} --yes`, confirmed);
+      const script = `"$0" "$1" ${confirmed?.replace(' --json', '')}`;
+      const args = ['-c', script, process.execPath, join(PACKAGE_ROOT, 'dist/src/cli/main.js')];
+      const { stdout } = await promisify(execFile)('sh', args, { cwd: dir });
+      assert.match(
+        stdout,
+        /^Rows: 0 added, 1 changed, 0 moved, 1 removed.\n {2}changed: index 1\n {2}removed: index 2\n/,
+      );
+      assert.match(stdout, new RegExp(`Root +${await referenceRoot([a, b])}\n\nThe root has changed.*\n.*--restart`));
+      file("it's.txt", `${a}\n${b}\n${c}`);
+      assert.match((await start(`${command} --sync`)).stdout, /1 added, 0 changed.*rows that were already claimed/s);
+    });
+  }
 
   it('a change that is repeated with its idempotency key warns if the tree has changed since', async () => {
     await client.importLeaves({ name: 'replayed' }, LEAVES);
@@ -381,21 +390,26 @@ describe('stored trees', () => {
     assert.equal(asEntries.error.code, 'wrong_tree_kind');
   });
 
-  it('an import of entries that is killed resumes, and sends only what is missing or different', async () => {
-    const command = `trees import many --kind sparse --entries ${file('many.txt', ENTRIES.map(({ key }) => key).join('\n'))}`;
-    await killAtSecond(/^PATCH/, command);
-    await client.changeEntries('many', { set: [{ key: 0n, value: 2n }, OTHER_ENTRY], delete: [4096n] });
-    const { written, skipped, root } = await cli(`${command} --merge`);
-    const expected = await SparseMerkleTree.build({ entries: [...ENTRIES, OTHER_ENTRY] });
-    assert.deepEqual([written, skipped, root], [10, 8190, String(expected.root)]);
-    const again = await client.importEntries('many', client.treeEntries('many'), { resulting_root: root });
-    assert.deepEqual([again.written, again.tree.version], [0, 4]);
-    await assert.rejects(client.importEntries('many', ENTRIES, { merge: true, resulting_root: 7n }), /and 1 others/);
-    const colliding = client.importEntries('many', [{ key: 9000n }, { key: OTHER_ENTRY.key + 2n ** 63n }], {
-      merge: true,
+  if (FULL_SIZE) {
+    it('an import of entries that is killed resumes, and sends only what is missing or different', async () => {
+      const command = `trees import many --kind sparse --entries ${file('many.txt', ENTRIES.map(({ key }) => key).join('\n'))}`;
+      await killAtSecond(/^PATCH/, command);
+      await client.changeEntries('many', { set: [{ key: 0n, value: 2n }, OTHER_ENTRY], delete: [4096n] });
+      const { written, skipped, root } = await cli(`${command} --merge`);
+      const expected = await SparseMerkleTree.build({ entries: [...ENTRIES, OTHER_ENTRY] });
+      assert.deepEqual([written, skipped, root], [10, 8190, String(expected.root)]);
+      const again = await client.importEntries('many', client.treeEntries('many'), { resulting_root: root });
+      assert.deepEqual([again.written, again.tree.version], [0, 4]);
+      await assert.rejects(client.importEntries('many', ENTRIES, { merge: true, resulting_root: 7n }), /and 1 others/);
+      const colliding = client.importEntries('many', [{ key: 9000n }, { key: OTHER_ENTRY.key + 2n ** 63n }], {
+        merge: true,
+      });
+      await assert.rejects(colliding, {
+        code: 'key_collision',
+        message: /entries\[1\] and of a stored.* at least 65 /,
+      });
     });
-    await assert.rejects(colliding, { code: 'key_collision', message: /entries\[1\] and of a stored.* at least 65 / });
-  });
+  }
 
   it("an import of entries with a wrong root restores the entries, but undoes no other client's change [mutant:import-undoes-others]", async () => {
     const { tree: before } = await client.importEntries({ name: 'undone' }, [{ key: 0n, value: 5n }]);

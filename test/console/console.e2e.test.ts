@@ -641,14 +641,18 @@ const STEPS: Readonly<Record<string, Step>> = {
   [`a batch shows its progress, and the browser verifies its ${ITEMS} proofs`]: proveBatch,
   'a proof can be downloaded, and the browser accepts it but rejects altered points and signals': verifyProof,
   'the task list counts by status, shows a batch as one row, and finds an ID prefix and metadata': filterTasks,
-  'the overview shows the new leader after the old one is killed, without a reload': killLeader,
+  ...(FULL_SIZE && {
+    'the overview shows the new leader after the old one is killed, without a reload': killLeader,
+  }),
   'the first-run commands work as printed, and a circuit has a form of its signals with errors at the field':
     useCircuit,
-  'selected tasks and the items of a batch are cancelled and resubmitted, each with an outcome': changeInBulk,
+  ...(FULL_SIZE && {
+    'selected tasks and the items of a batch are cancelled and resubmitted, each with an outcome': changeInBulk,
+  }),
   'Tab follows the order of the page, and Escape closes a dialog and restores the focus': useKeyboard,
   'an exception in a view is reported, and the other views still work': surviveException,
-  'a sparse tree is imported, and its keys are looked up and proved without entering a URL or storage': proveKeys,
   ...(FULL_SIZE && {
+    'a sparse tree is imported, and its keys are looked up and proved without entering a URL or storage': proveKeys,
     'a stopped import resumes, and a tree can be extended and deleted': resumeImport,
     'the browser verifies a transition chain, and rejects a link whose leaves were altered': verifyChain,
   }),
@@ -660,7 +664,7 @@ it('the console works against a real cluster', { skip: skipWithoutBrowser }, asy
   const options = {
     report: (line: string) => t.diagnostic(line),
     depths: [DEPTH],
-    circuits: ['merkle-sparse-4', ...scaled([], ['merkle-append-4-4'])],
+    circuits: scaled([], ['merkle-sparse-4', 'merkle-append-4-4']),
     coordinators: { ...RELAXED_TIMEOUTS, 'logging-level': 'info' },
     workers: { 'zkp-backend': 'wasm' },
   };

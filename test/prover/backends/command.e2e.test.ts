@@ -15,6 +15,7 @@ import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, cachedSetup } from '../../support/compiled-circuits.ts';
 import { send } from '../../support/network/process.ts';
 import { until } from '../../support/polling.ts';
+import { FULL_SIZE } from '../../support/scale.ts';
 import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
@@ -254,17 +255,23 @@ it('zkraft prove takes the backend from the settings, and proves with the snarkj
   assert.ok(await snarkjsVerify(area.verificationKey, ['42'], proof));
 });
 
-it('a worker proves registered and built-in circuits with the snarkjs CLI', async (t) => {
-  // PostgreSQL may run as another user, who cannot use the scratch directory.
-  process.env.TMPDIR = TMPDIR ?? '/tmp';
-  const dev = await startDev(join(dir, 'network'), ['--zkp-backend', 'command', '--zkp-command', SNARKJS.join()], [4]);
-  t.after(() => dev.stop());
-  const client = createClient({ url: dev.gatewayUrl });
-  await client.addCircuit({ circuit_id: 'area', zkey: area.zkey, wasm: area.wasm });
-  const task = await client.prove({ circuit_id: 'area', input: area.input });
-  assert.ok(await snarkjsVerify(area.verificationKey, ['42'], task.proof as never));
-  const { task_id: taskId } = await client.submitMerkleTask({ leaves: [1n, 2n], leaf_index: 1, depth: 4 });
-  assert.equal((await client.waitForTask(taskId)).status, 'completed');
-  const metrics = await (await fetch(`${dev.ready.worker_url}/metrics`)).text();
-  assert.match(metrics, /backend="command"/);
-});
+if (FULL_SIZE) {
+  it('a worker proves registered and built-in circuits with the snarkjs CLI', async (t) => {
+    // PostgreSQL may run as another user, who cannot use the scratch directory.
+    process.env.TMPDIR = TMPDIR ?? '/tmp';
+    const dev = await startDev(
+      join(dir, 'network'),
+      ['--zkp-backend', 'command', '--zkp-command', SNARKJS.join()],
+      [4],
+    );
+    t.after(() => dev.stop());
+    const client = createClient({ url: dev.gatewayUrl });
+    await client.addCircuit({ circuit_id: 'area', zkey: area.zkey, wasm: area.wasm });
+    const task = await client.prove({ circuit_id: 'area', input: area.input });
+    assert.ok(await snarkjsVerify(area.verificationKey, ['42'], task.proof as never));
+    const { task_id: taskId } = await client.submitMerkleTask({ leaves: [1n, 2n], leaf_index: 1, depth: 4 });
+    assert.equal((await client.waitForTask(taskId)).status, 'completed');
+    const metrics = await (await fetch(`${dev.ready.worker_url}/metrics`)).text();
+    assert.match(metrics, /backend="command"/);
+  });
+}

@@ -10,7 +10,6 @@ import type { Report } from '../../bench/index.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeWtns } from '../support/wtns.ts';
@@ -76,58 +75,56 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     assert.deepEqual([rows.length, report.command], [1, 'zkraft worker --threads 2 --backend wasm']);
   });
 
-  if (FULL_SIZE) {
-    it("bench worker counts the calculator's memory limit against the worker's, and names the step that fails", async () => {
-      const { code, stderr } = await zkraft(['bench', ...worker, '--threads', '1', '--worker-memory-mb', '48']);
-      assert.notEqual(code, 0);
-      assert.match(stderr, /circuit failed with wasm, 1 thread: .*memory/);
-    });
+  it("bench worker counts the calculator's memory limit against the worker's, and names the step that fails", async () => {
+    const { code, stderr } = await zkraft(['bench', ...worker, '--threads', '1', '--worker-memory-mb', '48']);
+    assert.notEqual(code, 0);
+    assert.match(stderr, /circuit failed with wasm, 1 thread: .*memory/);
+  });
 
-    it('bench worker reports a backend that writes wrong proofs as a failure, without its path', async () => {
-      const command = `${fakeRapidsnark(writesProof(16))},{zkey},{wtns},{proof},{public}`;
-      const args = ['bench', ...worker, '--threads', '1', '--zkp-command', command, '--json'];
-      const { code, stdout } = await zkraft(args);
-      const report: Report = JSON.parse(stdout);
-      assert.equal(code, 1);
-      assert.match(`${report.failures}`, /failed with command, 1 thread/);
-      assert.ok(!stdout.includes(directory));
-      assert.deepEqual(
-        rowsOf(report, /worker/).filter(({ series }) => series === 'command'),
-        [],
-      );
-      assert.equal((await zkraft([...args, '--backends', 'command'])).json().success, false);
-    });
+  it('bench worker reports a backend that writes wrong proofs as a failure, without its path', async () => {
+    const command = `${fakeRapidsnark(writesProof(16))},{zkey},{wtns},{proof},{public}`;
+    const args = ['bench', ...worker, '--threads', '1', '--zkp-command', command, '--json'];
+    const { code, stdout } = await zkraft(args);
+    const report: Report = JSON.parse(stdout);
+    assert.equal(code, 1);
+    assert.match(`${report.failures}`, /failed with command, 1 thread/);
+    assert.ok(!stdout.includes(directory));
+    assert.deepEqual(
+      rowsOf(report, /worker/).filter(({ series }) => series === 'command'),
+      [],
+    );
+    assert.equal((await zkraft([...args, '--backends', 'command'])).json().success, false);
+  });
 
-    it('bench circuits reports every measurement of every prover for a circuit given with --zkey, --wasm and --input', async () => {
-      const out = join(directory, 'report.json');
-      const report = await benchReport(
-        ...['circuits', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--runs', '1'],
-        ...['--threads', '1', '--rapidsnark', fakeRapidsnark(writesProof(9)), '--out', out],
-      );
-      assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), report);
-      assert.deepEqual(
-        report.results
-          .slice(1)
-          .map(({ params, rows }) => [params.measure, ...rows.map(({ name }) => name.replace(/ \d.*/, ''))]),
-        [
-          ['task', 'zkraft', 'snarkjs', 'without tables'],
-          ['first', 'zkraft', 'snarkjs'],
-          ['repeat', 'zkraft', 'snarkjs'],
-          ['witness', 'zkraft', 'original calculator'],
-          ['warm', 'zkraft', 'snarkjs'],
-          ['wtns', 'zkraft', 'rapidsnark'],
-        ],
-      );
-      for (const { params } of report.results.slice(1))
-        assert.deepEqual([params.constraints, params.zkey_bytes], [1, readFileSync(paths.zkey).length]);
-      const ourTasks = rowsOf(report, /task/).filter(({ name }) => !name.startsWith('snarkjs'));
-      for (const key of ['ready_ms', 'peak_rss_mb']) assertAbove(ourTasks, key, 0);
-      const first = rowsOf(report, /first/);
-      if (process.platform === 'linux')
-        for (const key of ['cpu_ms', 'peak_rss_mb']) assertAbove(first.slice(0, 2), key, 0);
-      assert.equal(typeof first[0]?.figures.key_load_ms, 'number');
-    });
-  }
+  it('bench circuits reports every measurement of every prover for a circuit given with --zkey, --wasm and --input', async () => {
+    const out = join(directory, 'report.json');
+    const report = await benchReport(
+      ...['circuits', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--runs', '1'],
+      ...['--threads', '1', '--rapidsnark', fakeRapidsnark(writesProof(9)), '--out', out],
+    );
+    assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), report);
+    assert.deepEqual(
+      report.results
+        .slice(1)
+        .map(({ params, rows }) => [params.measure, ...rows.map(({ name }) => name.replace(/ \d.*/, ''))]),
+      [
+        ['task', 'zkraft', 'snarkjs', 'without tables'],
+        ['first', 'zkraft', 'snarkjs'],
+        ['repeat', 'zkraft', 'snarkjs'],
+        ['witness', 'zkraft', 'original calculator'],
+        ['warm', 'zkraft', 'snarkjs'],
+        ['wtns', 'zkraft', 'rapidsnark'],
+      ],
+    );
+    for (const { params } of report.results.slice(1))
+      assert.deepEqual([params.constraints, params.zkey_bytes], [1, readFileSync(paths.zkey).length]);
+    const ourTasks = rowsOf(report, /task/).filter(({ name }) => !name.startsWith('snarkjs'));
+    for (const key of ['ready_ms', 'peak_rss_mb']) assertAbove(ourTasks, key, 0);
+    const first = rowsOf(report, /first/);
+    if (process.platform === 'linux')
+      for (const key of ['cpu_ms', 'peak_rss_mb']) assertAbove(first.slice(0, 2), key, 0);
+    assert.equal(typeof first[0]?.figures.key_load_ms, 'number');
+  });
 
   it('the benchmark alternates between provers, and gives each first call an empty data directory that the repeat call reuses', async () => {
     const order = async (flags: Record<string, string>) =>

@@ -6,22 +6,18 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
 import { RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { auditDatabase } from './audit.ts';
-import { holdProofs, killLeaderAndWorker, pauseWorkers, until, untilLeader } from './probes.ts';
+import { holdProofs, killLeaderAndWorker, until, untilLeader } from './probes.ts';
 import { auditTransitions, TransitionLoad } from './transition-load.ts';
 
-/** At full size, 14 is the smallest depth that holds the leaves. */
-const DEPTH = scaled(4, 14);
-const CIRCUITS = scaled(
-  ['merkle-append-4-4', 'merkle-update-4-2'],
-  ['merkle-append-14-64', 'merkle-append-14-8', 'merkle-update-14-2'],
-);
+/** The smallest depth that holds the leaves. */
+const DEPTH = 14;
+const CIRCUITS = ['merkle-append-14-64', 'merkle-append-14-8', 'merkle-update-14-2'];
 /** Each round is one append and one update, of these sizes. */
-const APPENDS = scaled([3, 6], [1, 7, 1_500, 63, 2, 640, 3_001, 129, 5, 977, 64, 2_222, 3, 1_386]);
-const UPDATES = scaled([1, 3], [1, 2, 9, 4, 1, 16, 7, 12, 3, 10, 6, 15, 2, 12]);
-const TIMEOUT_MS = scaled(3, 30) * 60_000;
+const APPENDS = [1, 7, 1_500, 63, 2, 640, 3_001, 129, 5, 977, 64, 2_222, 3, 1_386];
+const UPDATES = [1, 2, 9, 4, 1, 16, 7, 12, 3, 10, 6, 15, 2, 12];
+const TIMEOUT_MS = 30 * 60_000;
 
 const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0);
 
@@ -40,17 +36,13 @@ it(`the contract accepts the proofs of ${sum(APPENDS)} appends and ${sum(UPDATES
     const random = new SeededRandom(Number(process.env.ZKRAFT_SCENARIOS_SEED ?? 1));
     const load = await TransitionLoad.create(client, random, DEPTH);
     await untilLeader(network);
-    // Pause the workers, because small links could otherwise finish before the processes are killed.
-    if (!FULL_SIZE) pauseWorkers(network);
     for (const [round, count] of APPENDS.entries()) {
       await load.append(count);
       if (round === APPENDS.length / 2 - 1) {
-        if (FULL_SIZE) {
-          const unfinished = await network.unfinishedTasks();
-          const isHalfDone = async () => (await network.unfinishedTasks()) <= unfinished / 2;
-          await until('half of the submitted links are proved', isHalfDone, TIMEOUT_MS, 500);
-          await holdProofs(network);
-        }
+        const unfinished = await network.unfinishedTasks();
+        const isHalfDone = async () => (await network.unfinishedTasks()) <= unfinished / 2;
+        await until('half of the submitted links are proved', isHalfDone, TIMEOUT_MS, 500);
+        await holdProofs(network);
         await killLeaderAndWorker(network);
       }
       await load.update(UPDATES[round] as number);
