@@ -31,9 +31,6 @@ jobs:
       options: --init --shm-size 2g
     steps:
       - uses: actions/checkout@v5
-        with:
-          # The protobuf compatibility check needs the release tags.
-          fetch-depth: 0
       - uses: ./.github/actions/setup
       - name: Install PostgreSQL
         run: |

@@ -23,7 +23,7 @@ interface Schema {
 }
 
 export async function httpPage(): Promise<string> {
-  const document = await openApi();
+  const document: { paths: Record<string, Record<string, Operation>> } = await withGateway(fetchInlined);
   const operations = Object.entries(document.paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, operation]) => ({ path, method: method.toUpperCase(), operation })),
   );
@@ -38,10 +38,10 @@ export async function httpPage(): Promise<string> {
 }
 
 /**
- * Fetches the OpenAPI document from a temporary gateway. `/openapi.json` uses neither the stores nor the hasher, so the
- * gateway is given stubs.
+ * Calls `use` with the URL of a temporary gateway that serves only `/openapi.json`. That route uses neither the stores nor
+ * the hasher, so the gateway is given stubs.
  */
-async function openApi(): Promise<{ paths: Record<string, Record<string, Operation>> }> {
+export async function withGateway<T>(use: (url: string) => Promise<T>): Promise<T> {
   const absent = {} as never;
   const options: GatewayOptions = {
     'server.port': 0,
@@ -63,7 +63,7 @@ async function openApi(): Promise<{ paths: Record<string, Record<string, Operati
   };
   const gateway = await startGateway(options);
   try {
-    return await fetchInlined(gateway.url);
+    return await use(gateway.url);
   } finally {
     await gateway.close();
   }

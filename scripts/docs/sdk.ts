@@ -6,7 +6,14 @@
  */
 import { join } from 'node:path';
 import { type Node, SyntaxKind } from 'typescript/unstable/ast';
-import { API, type Checker, SymbolFlags, type Symbol as TsSymbol, type Type } from 'typescript/unstable/sync';
+import {
+  API,
+  type Checker,
+  type Project,
+  SymbolFlags,
+  type Symbol as TsSymbol,
+  type Type,
+} from 'typescript/unstable/sync';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { page, table } from './page.ts';
 
@@ -48,7 +55,7 @@ const ENTRY_POINTS: readonly EntryPoint[] = [
 ];
 
 /** The interfaces whose methods get their own headings, as those of a class do. */
-export const SERVICES = /Client$|^Prover$|^ProofVerifier$/;
+const SERVICES = /Client$|^Prover$|^ProofVerifier$/;
 
 const LITERALS_MAX = 16;
 
@@ -245,23 +252,29 @@ function render(item: Item, level: string): string[] {
   ];
 }
 
-export function sdkPage(): string {
-  // A project of only the entry points loads much faster than the whole repository.
+/** Loads files, given relative to the repository, into the compiler. That is much faster than the whole repository. */
+export function withProject<T>(files: readonly string[], use: (project: Project) => T): T {
   const config = join(PACKAGE_ROOT, 'tsconfig.sdk.json');
-  const text = JSON.stringify({ extends: './tsconfig.json', include: ENTRY_POINTS.map(({ file }) => file) });
+  const text = JSON.stringify({ extends: './tsconfig.json', include: files });
   const api = new API({ cwd: PACKAGE_ROOT, fs: { readFile: (path) => (path === config ? text : undefined) } });
-  let items: Item[];
   try {
     const [project] = api.updateSnapshot({ openProjects: [config] }).getProjects();
     if (project === undefined) throw new Error('the compiler did not load the entry points');
-    const collector = new Collector(project.checker);
-    for (const entry of ENTRY_POINTS) {
-      collector.addExports(entry, project.program.getSourceFile(join(PACKAGE_ROOT, entry.file)) as Node);
-    }
-    items = [...collector.items.values()];
+    return use(project);
   } finally {
     api.close();
   }
+}
+
+export function sdkPage(): string {
+  const files = ENTRY_POINTS.map(({ file }) => file);
+  const items = withProject(files, ({ checker, program }) => {
+    const collector = new Collector(checker);
+    for (const entry of ENTRY_POINTS) {
+      collector.addExports(entry, program.getSourceFile(join(PACKAGE_ROOT, entry.file)) as Node);
+    }
+    return [...collector.items.values()];
+  });
   const sections = ENTRY_POINTS.flatMap((entry) => {
     const own = items.filter((item) => item.entry === entry && item.isCallable);
     // Error classes are collected where a signature first names them, but belong at the end.

@@ -1,0 +1,138 @@
+/** Describes the built declarations of the package's entry points as shapes. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Node } from 'typescript/unstable/ast';
+import {
+  type Checker,
+  type Signature,
+  SignatureKind,
+  SymbolFlags,
+  type Symbol as TsSymbol,
+  type Type,
+  TypeFlags,
+} from 'typescript/unstable/sync';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { withProject } from '../docs/sdk.ts';
+import type { Api, Shape } from './shapes.ts';
+
+/** The types that are parameters, but whose objects only zkraft creates. */
+const SEALED =
+  /Client$|^(Failed|Cancelled)Task$|^Prover$|^ProofVerifier$|^CircuitArtifacts$|ArtifactStore$|^PinnedCircuit$/;
+
+const isBuiltIn = ({ declarations }: TsSymbol): boolean =>
+  declarations.length > 0 && declarations.every(({ path }) => path.includes('/node_modules/'));
+
+class Describer {
+  readonly shapes: Record<string, Shape> = {};
+  readonly #names = new Map<number, string>();
+  readonly #checker: Checker;
+
+  constructor(checker: Checker) {
+    this.#checker = checker;
+  }
+
+  module(file: Node): Shape {
+    const checker = this.#checker;
+    const fields: Record<string, Shape> = {};
+    for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(file) as TsSymbol)) {
+      const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
+      const { name } = exported;
+      if (symbol.flags & SymbolFlags.Value) fields[name] = this.#shapeOf(checker.getTypeOfSymbol(symbol));
+      if (symbol.flags & SymbolFlags.Type)
+        fields[`type ${name}`] = this.#shapeOf(checker.getDeclaredTypeOfSymbol(symbol));
+    }
+    return [{ kind: 'object', fields }];
+  }
+
+  /** Returns a reference for a type that has a name of ours, which ends the recursion. Names are never compared. */
+  #shapeOf(type: Type | undefined): Shape {
+    if (type === undefined || type.isErrorType()) throw new Error('the built declarations name an unknown type');
+    const known = this.#names.get(type.id);
+    if (known) return [known];
+    const symbol =
+      type.isUnionType() || type.isIntersectionType() || type.isObjectType()
+        ? (type.getAliasSymbol() ?? type.getSymbol())
+        : undefined;
+    if (!symbol || !(symbol.flags & SymbolFlags.Type) || symbol.name.startsWith('__') || isBuiltIn(symbol))
+      return this.#expand(type, false);
+    let name = `#${symbol.name}`;
+    while (name in this.shapes) name += "'";
+    this.#names.set(type.id, name);
+    this.shapes[name] = [];
+    this.shapes[name] = this.#expand(type, SEALED.test(symbol.name) || (symbol.flags & SymbolFlags.Class) !== 0);
+    return [name];
+  }
+
+  #expand(type: Type, isSealed: boolean): Shape {
+    const checker = this.#checker;
+    if (type.isUnionType()) return type.getTypes().flatMap((member) => this.#shapeOf(member));
+    if (type.isLiteralType()) return [`${typeof type.value}:${checker.typeToString(type)}`];
+    if (type.isTemplateLiteralType()) return [`string:${checker.typeToString(type)}`];
+    if (type.flags & TypeFlags.Any) return ['unknown'];
+    if (type.isTypeParameter() || type.isSubstitutionType()) {
+      return this.#shapeOf(checker.getBaseConstraintOfType(type) ?? checker.getUnknownType());
+    }
+    if (!type.isObjectType() && !type.isIntersectionType()) return [checker.typeToString(type)];
+
+    const symbol = type.getSymbol();
+    const isTuple = checker.isTupleType(type);
+    if (isTuple || (symbol && symbol.flags & SymbolFlags.Type && symbol.name !== '__type' && isBuiltIn(symbol))) {
+      // The later arguments of built-in types, such as the buffer of a Uint8Array, vary with the compiler's version.
+      const elements = type.isTypeReference() ? checker.getTypeArguments(type).slice(0, isTuple ? undefined : 1) : [];
+      const kind = symbol?.name ?? `tuple of ${elements.length}`;
+      if (!isTuple && !/^(Readonly)?(Array|Set|Map)$|Promise|Itera|Generator|Stream/.test(kind)) return [kind];
+      return [{ kind, fields: Object.fromEntries(elements.map((element, i) => [`<${i}>`, this.#shapeOf(element)])) }];
+    }
+
+    const fields: Record<string, Shape> = {};
+    for (const property of checker.getPropertiesOfType(type)) {
+      // Skip private members, and what our errors inherit. A name such as `__@iterator@12` ends with a varying number.
+      if (/^(__)?#/.test(property.name) || (isBuiltIn(property) && !property.name.includes('@'))) continue;
+      const name = property.name.replace(/@\d+$/, '');
+      Object.assign(
+        fields,
+        this.#field(name, checker.getTypeOfSymbol(property), (property.flags & SymbolFlags.Optional) !== 0),
+      );
+    }
+    for (const { valueType } of checker.getIndexInfosOfType(type)) fields['[value]?'] = this.#shapeOf(valueType);
+    const signatures = [SignatureKind.Call, SignatureKind.Construct].flatMap((kind) =>
+      checker.getSignaturesOfType(type, kind),
+    );
+    const isObject = signatures.length === 0 || Object.keys(fields).length > 0;
+    return [
+      ...(isObject ? [{ kind: 'object', fields, ...(isSealed && { isSealed }) }] : []),
+      ...signatures.map((signature) => ({ kind: 'function', fields: this.#signature(signature) })),
+    ];
+  }
+
+  #field(name: string, type: Type | undefined, isOptional: boolean): Record<string, Shape> {
+    const shape = this.#shapeOf(type);
+    return isOptional ? { [`${name}?`]: shape.filter((variant) => variant !== 'undefined') } : { [name]: shape };
+  }
+
+  #signature(signature: Signature): Record<string, Shape> {
+    const parameters = signature.getParameters().map((parameter, i) => {
+      const node = parameter.valueDeclaration?.resolve() as { questionToken?: Node; dotDotDotToken?: Node } | undefined;
+      const isOptional = (node?.questionToken ?? node?.dotDotDotToken) !== undefined;
+      return this.#field(`(parameter ${i + 1})`, this.#checker.getTypeOfSymbol(parameter), isOptional);
+    });
+    return Object.assign({}, ...parameters, {
+      result: this.#shapeOf(this.#checker.getReturnTypeOfSignature(signature)),
+    });
+  }
+}
+
+/** Describes every entry point in package.json. The build must be up to date. */
+export function exportsApi(): Api {
+  const { exports } = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package.json'), 'utf8'));
+  const entries = Object.entries<{ types?: string }>(exports);
+  const files = entries.flatMap(([, { types }]) => types ?? []);
+  return withProject(files, ({ checker, program }) => {
+    const describer = new Describer(checker);
+    const fields = entries.map(([subpath, { types }]) => [
+      `zkraft${subpath.slice(1)}`,
+      types ? describer.module(program.getSourceFile(join(PACKAGE_ROOT, types)) as Node) : [],
+    ]);
+    return { '#': [{ kind: 'object', fields: Object.fromEntries(fields) }], ...describer.shapes };
+  });
+}
