@@ -173,8 +173,9 @@ export async function warmThreads(threads: ProvingThreads, target: WarmTarget, s
 export async function* proveSequentially<T>(
   items: Iterable<T | ZkraftError>,
   prove: (item: T, options: ProveOptions) => Promise<ProveResult>,
-  { signal, witnessLimits, owner, onItemStart }: BatchOptions = {},
+  batch: BatchOptions = {},
 ): AsyncGenerator<BatchItem, void> {
+  const { signal, witnessLimits, owner, onItemStart } = batch;
   const options = { ...(signal && { signal }), ...(witnessLimits && { witnessLimits }), ...(owner && { owner }) };
   let position = 0;
   for (const item of items) {

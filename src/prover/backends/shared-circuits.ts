@@ -4,11 +4,12 @@
  */
 import { LRUCache } from 'lru-cache';
 import { isOnDisk, openZkey, type ZkeyFile } from '../formats/index.ts';
-import type { CircuitArtifacts, WitnessLimits } from '../types.ts';
+import type { CircuitArtifacts, WireMap, WitnessLimits } from '../types.ts';
 
 /** A circuit in a form that can be sent to a thread without copying its files. */
-export interface SharedCircuit
-  extends Pick<CircuitArtifacts, 'digest' | 'circuitId' | 'owner' | 'verificationKey' | 'wireMap'> {
+export interface SharedCircuit extends Pick<CircuitArtifacts, 'digest' | 'circuitId' | 'verificationKey'> {
+  readonly owner?: string | undefined;
+  readonly wireMap?: WireMap;
   readonly key: ZkeyFile;
   /** The witness calculator. */
   readonly wasm?: SharedArrayBuffer;

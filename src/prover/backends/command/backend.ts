@@ -154,8 +154,9 @@ class CommandBackend implements Backend {
   async *proveBatch(
     circuit: SharedCircuit,
     inputs: Iterable<BatchInput>,
-    { signal: cancelled, onItemStart }: BatchOptions,
+    batch: BatchOptions,
   ): AsyncGenerator<BatchItem, void> {
+    const { signal: cancelled, onItemStart } = batch;
     const left = new AbortController();
     const { signal } = left;
     const leave = (): void => left.abort();

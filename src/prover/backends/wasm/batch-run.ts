@@ -73,7 +73,7 @@ export class BatchRun {
     context: ProvingContext,
     circuit: SharedCircuit,
     source: BatchSource,
-    onItemStart?: BatchOptions['onItemStart'],
+    onItemStart?: (position: number) => void,
   ) {
     this.#onItemStart = onItemStart;
     this.#context = context;
