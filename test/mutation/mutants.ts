@@ -10,6 +10,23 @@ export const MUTANTS: readonly Mutant[] = [
   ...BOUND_MUTANTS,
   ...CEREMONY_MUTANTS,
   {
+    id: 'unversioned-rule',
+    description: 'A rule of the replicated state changes without a new state version.',
+    edits: [{ file: 'src/coordinator/state/apply.ts', find: 'BAD_PROOFS_MAX = 3', replace: 'BAD_PROOFS_MAX = 4' }],
+  },
+  {
+    id: 'renamed-stored-field',
+    description: "A field of a webhook's encrypted record is renamed, both where it is written and where it is read.",
+    edits: [
+      { file: 'src/store/notifications/webhooks.ts', find: 'stringify({ url, ', replace: 'stringify({ to: url, ' },
+      {
+        file: 'src/store/notifications/webhooks.ts',
+        find: 'const { url, headers',
+        replace: 'const { to: url, headers',
+      },
+    ],
+  },
+  {
     id: 'first-key-pruned',
     description: 'The revoked first API key is pruned, so that the next start stores it again.',
     edits: [{ file: 'src/store/admin/prune.ts', find: 'NOT is_first AND ', replace: '' }],
