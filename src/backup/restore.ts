@@ -251,7 +251,7 @@ async function checkDatabase(
   if (schemaVersion > schema_version) {
     throw new ZkraftError(
       'target_not_empty',
-      `database ${name} has schema version ${schemaVersion}, newer than version ${schema_version} in the backup, so a restore could leave objects of the newer schema behind; use an empty database`,
+      `database ${name} has schema version ${schemaVersion}, newer than version ${schema_version} in the backup, so a restore could leave objects of the newer schema behind; use an empty database, or first run: ALTER SCHEMA zkraft RENAME TO zkraft_upgraded`,
       { field: 'replace-database' },
     );
   }

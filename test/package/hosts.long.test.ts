@@ -1,16 +1,17 @@
 /**
- * Follows docs/guides/deploy.md with the `npm pack` tarball, as a normal user, on machines that are network namespaces.
- * The operator's commands come from the guide, with depth 4. The tests share one network and depend on their order.
+ * Follows deploy.md and upgrade.md with the `npm pack` tarball, as a normal user, on machines that are network namespaces.
+ * The operator's commands come from the guides, with depth 4. The tests share one network and depend on their order.
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { chmodSync, copyFileSync, readFileSync, statSync } from 'node:fs';
+import { chmodSync, copyFileSync, cpSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { inc } from 'semver';
 import type { Task } from '../../src/client/index.ts';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
 import { findBinaries } from '../../src/dev/postgres/binaries.ts';
 import type { VerificationKey } from '../../src/prover/formats/index.ts';
 import { type Machine, Machines, USER, WITHOUT_NAMESPACES } from '../support/network/machines.ts';
@@ -21,7 +22,10 @@ import { Application } from './application.ts';
 const missing = ['systemd-analyze', 'curl', 'openssl'].find((tool) => spawnSync(tool, ['--help']).error);
 const skip = WITHOUT_NAMESPACES || (missing !== undefined && `${missing} is not installed`);
 
-const GUIDE = readFileSync(join(PACKAGE_ROOT, 'docs/guides/deploy.md'), 'utf8');
+const GUIDES = ['deploy', 'upgrade']
+  .map((name) => readFileSync(join(PACKAGE_ROOT, `docs/guides/${name}.md`)))
+  .join('\n');
+const NEXT_VERSION = inc(VERSION.replace(/-.*/, ''), 'minor') as string;
 const UNITS = ['zkraft-coordinator.service', 'zkraft-gateway.service'];
 const DATABASE = 'postgres://zkraft:secret@10.0.0.20/postgres?sslmode=verify-full&sslrootcert=database/ca.crt';
 const CURL = 'curl --silent --show-error --fail-with-body --max-time 10 --connect-timeout 2';
@@ -31,10 +35,10 @@ const AUTHORIZE = '--header "Authorization: Bearer $(cat cluster/operator/api-ke
 const CLOSED = /curl: \((16|18|35|52|55|56)\)/;
 const RAFT = '--config cluster/operator/settings.yaml';
 
-/** Returns a shell code block of the guide, by its heading and its position below that heading. */
+/** Returns a shell code block of a guide, by its heading and its position below that heading. */
 function guide(heading: string, index = 0): string {
-  const section = GUIDE.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
-  const block = [...section.matchAll(/^```sh\n(.*?)^```$/gms)][index]?.[1];
+  const section = GUIDES.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
+  const block = [...section.matchAll(/^ *```sh\n(.*?)^ *```$/gms)][index]?.[1];
   assert.ok(block, `the guide has no such block under "${heading}"`);
   return `DATABASE='${DATABASE}'\n${block.replaceAll('--depth 20', '--depth 4')}`;
 }
@@ -62,6 +66,9 @@ describe('a network that is deployed from the tarball', { skip }, () => {
   const scripts = new Map<Machine, TestProcess>();
   let key: VerificationKey | undefined;
   let submissions = 0;
+  /** The directory of the release to which the network is upgraded, and a task that is in the backup before that. */
+  let next: string;
+  let beforeUpgrade: { id: string; hash: string };
 
   const first = (): Machine => hosts[0] as Machine;
   const digests = () => operator.run('find cluster -type f -printf "%p %m %T@ " -exec sha256sum {} ";" | sort');
@@ -89,6 +96,47 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     assert.ok(!script.hasExited, script.tail());
   }
 
+  /** Makes a later release from the installed one, with another version and one more migration. Returns its directory. */
+  function scratchBuild(name: string, { isCompatible }: { isCompatible: boolean }): string {
+    const dir = app.path(name);
+    cpSync(app.path('node_modules/zkraft'), dir, { recursive: true });
+    const manifest = JSON.parse(readFileSync(join(dir, 'package.json'), 'utf8'));
+    writeFileSync(join(dir, 'package.json'), JSON.stringify({ ...manifest, version: NEXT_VERSION }));
+    const sql = join(dir, 'dist/src/store/migrations/sql');
+    const latest = readdirSync(sql).length / 2;
+    const file = join(sql, `${String(latest + 1).padStart(4, '0')}_notes`);
+    const header = isCompatible ? `-- compatible from: ${latest}\n` : '';
+    writeFileSync(`${file}.up.sql`, `${header}ALTER TABLE tasks ADD note text; ALTER TABLE trees ADD note text;`);
+    writeFileSync(`${file}.down.sql`, 'ALTER TABLE tasks DROP note; ALTER TABLE trees DROP note;');
+    return dir;
+  }
+
+  /** Selects the release that a machine runs from now on. By default, that of the tarball. */
+  const install = (machine: Machine, release = app.path('node_modules/zkraft')) =>
+    machine.run(`mkdir -p bin; ln -sf ${release}/dist/src/cli/main.js bin/zkraft`);
+
+  /** Installs a release on one host at a time. After each host, every gateway must deliver a proof. */
+  async function replaceHosts(release: string | undefined, version: string): Promise<void> {
+    for (const host of hosts) {
+      await install(host, release);
+      await copyAndStart(host);
+      await settled();
+      assert.equal(JSON.parse(await operator.run(`${CURL} ${TRUST} https://${host.address}:8080/`)).version, version);
+      for (const other of hosts) await assertProved(other, await submit(other));
+    }
+  }
+
+  const schemaVersion = async (): Promise<number> =>
+    JSON.parse(await operator.run(`zkraft admin migrate status ${RAFT} --json`)).current;
+
+  const workerOf = async (version: string) => {
+    const { workers } = await api<{ workers: Record<string, string>[] }>(first(), 'cluster/workers');
+    return workers.find((each) => each.software_version === version) ?? assert.fail(`no worker of ${version}`);
+  };
+
+  const post = <Body = Task>(host: Machine, path: string, body: object) =>
+    api<Body>(host, path, `--header 'Content-Type: application/json' --data '${JSON.stringify(body)}'`);
+
   /** Waits until every host is a voter in contact with the leader and has a working gateway. Returns the leader. */
   function settled(): Promise<string> {
     const peersAt = async (address: string): Promise<{ node: string; [field: string]: unknown }[]> =>
@@ -109,9 +157,8 @@ describe('a network that is deployed from the tarball', { skip }, () => {
   /** Submits a task with an external hash of its own. */
   async function submit(host: Machine): Promise<{ id: string; hash: string }> {
     const hash = String(++submissions);
-    const body = JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth: 4, external_hash: hash });
-    const flags = `--header 'Content-Type: application/json' --data '${body}'`;
-    return { id: (await api(host, 'tasks/merkle', flags)).task_id, hash };
+    const body = { leaves: ['11', '22', '33'], leaf_index: 1, depth: 4, external_hash: hash };
+    return { id: (await post(host, 'tasks/merkle', body)).task_id, hash };
   }
 
   /** Waits for the task's proof, and checks with snarkjs that it is valid and belongs to this task. */
@@ -127,15 +174,24 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     assert.ok(await snarkjsVerify(key, task.public_signals, task.proof));
   }
 
-  /** Submits tasks to every gateway while `action` runs. Every acknowledged task must be proved. Returns their number. */
+  /**
+   * Submits tasks and appends leaves at every gateway while `action` runs. Every acknowledged task must be proved, and
+   * every acknowledged leaf must be in the tree. Returns the number of tasks.
+   */
   async function whileTasksFlow(action: () => Promise<void>): Promise<number> {
     const acknowledged: { id: string; hash: string }[] = [];
+    const appended: string[] = [];
+    const { tree_id: tree } = await post<{ tree_id: string }>(first(), 'trees', {});
     let isFlowing = true;
     const flows = hosts.map(async (host) => {
       for (; isFlowing; await sleep(1_000)) {
         const task = await submit(host).catch(() => undefined);
         if (task === undefined) continue;
         acknowledged.push(task);
+        await post(host, `trees/${tree}/leaves`, { leaves: [task.hash] }).then(
+          () => appended.push(task.hash),
+          () => {},
+        );
         // Waiting for the proof keeps the queue short on a slow machine.
         await api(host, `tasks/${task.id}?wait=5s`).catch(() => {});
       }
@@ -146,7 +202,13 @@ describe('a network that is deployed from the tarball', { skip }, () => {
       isFlowing = false;
       await Promise.all(flows);
     }
-    assert.notEqual(acknowledged.length, 0);
+    assert.notEqual(appended.length, 0);
+    const url = `https://${first().address}:8080/api/v1/trees/${tree}/leaves`;
+    const leaves = (await eventually(() => operator.run(`${CURL} ${TRUST} ${AUTHORIZE} ${url}`))).split('\n');
+    assert.deepEqual(
+      appended.filter((leaf) => !leaves.includes(leaf)),
+      [],
+    );
     for (const task of acknowledged) await assertProved(first(), task);
     return acknowledged.length;
   }
@@ -291,6 +353,39 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await operator.run('zkraft status');
   });
 
+  it('an upgrade to a release with a migration loses nothing, and the old worker keeps proving', async (t) => {
+    next = scratchBuild('next', { isCompatible: true });
+    beforeUpgrade = await submit(first());
+    await assertProved(first(), beforeUpgrade);
+    const tasks = await whileTasksFlow(async () => {
+      await operator.run(guide('Upgrade'));
+      const migrations = await schemaVersion();
+      await install(operator, next);
+      await operator.run(guide('Upgrade', 1));
+      assert.equal(await schemaVersion(), migrations + 1);
+      await replaceHosts(next, NEXT_VERSION);
+    });
+    assert.equal((await workerOf(VERSION)).state, 'active');
+    t.diagnostic(`${tasks} tasks in the background`);
+  });
+
+  it('a rollback loses nothing, and a worker of the newer release keeps proving', async (t) => {
+    const machine = await machines.add('10.0.0.11');
+    await install(machine, next);
+    const newer = await machine.start(`exec ${await operator.run(guide('Add workers'))}`).untilReady();
+    const { worker_id: older } = await workerOf(VERSION);
+    await operator.run(`zkraft admin workers drain ${older}`);
+    const tasks = await whileTasksFlow(async () => {
+      await install(operator);
+      await operator.run(guide('Roll back'));
+      await replaceHosts(undefined, VERSION);
+    });
+    assert.deepEqual([(await workerOf(VERSION)).state, (await workerOf(NEXT_VERSION)).state], ['drained', 'active']);
+    await operator.run(`zkraft admin workers release ${older}`);
+    await newer.stop();
+    t.diagnostic(`${tasks} tasks in the background`);
+  });
+
   it('an added host serves requests and counts towards the majority', async () => {
     const added = await machines.add('10.0.0.4');
     await whileTasksFlow(async () => {
@@ -313,5 +408,25 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     const output = worker.stdout + worker.stderr;
     assert.match(output, /"level":"fatal".*"code":"worker_revoked"/);
     assert.ok(!output.includes(joinCommand.split('.')[1] ?? ''));
+  });
+
+  it('after a migration that the old release refuses, the backup brings that release back', async () => {
+    const lost = await submit(first());
+    await Promise.all([...scripts.values()].map((script) => script.stop()));
+    await install(operator, next);
+    await operator.run(`zkraft admin migrate down ${RAFT}`);
+    await install(operator, scratchBuild('breaking', { isCompatible: false }));
+    await operator.run(guide('Upgrade', 1));
+    await install(operator);
+    await assert.rejects(first().run(`./${first().address}/start --foreground`), /schema_outdated/);
+
+    for (const host of hosts) await host.run('rm -r .local/state/zkraft-coordinator/raft');
+    await operator.run(guide('Roll back from the backup'));
+    await Promise.all(hosts.map(copyAndStart));
+    await settled();
+    await workerMachine.start(`exec ${await operator.run(guide('Add workers'))}`).untilReady();
+    await assertProved(first(), beforeUpgrade);
+    await assert.rejects(api(first(), `tasks/${lost.id}`), /task_not_found/);
+    for (const host of hosts) await assertProved(host, await submit(host));
   });
 });

@@ -53,9 +53,9 @@ export class Machines {
   ]).untilReady();
   readonly #path: string;
 
-  /** `bin` is a directory that precedes the system's on every machine's PATH. */
+  /** `bin` is a directory that precedes the system's on every machine's PATH. Only the machine's own ~/bin comes earlier. */
   constructor(bin: string) {
-    this.#path = `${bin}:${SYSTEM_PATH}`;
+    this.#path = `${this.#homes}/bin:${bin}:${SYSTEM_PATH}`;
     chmodSync(this.#homes, 0o755);
   }
 
