@@ -1,3 +1,4 @@
+/** Combines the replicated state with the leader's own observations into the scheduler's view of the workers. */
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import { isDraining, isQuarantined, loadMaxOf, loadOf, type TaskSpec, tasksOf, type Worker } from '../state/index.ts';

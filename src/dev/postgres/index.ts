@@ -1,3 +1,6 @@
+/**
+ * Runs a PostgreSQL server that is private to one zkraft data directory and needs no setup by the user. See README.md.
+ */
 import { join } from 'node:path';
 import { type DirLock, type Logger, lockDir, ZkraftError } from '../../common/index.ts';
 import { silentLogger } from '../../common/logging/index.ts';
