@@ -74,7 +74,7 @@ export class Services {
     const raft = ['--coordinator-raft-raft-dir', join(this.#dir, 'raft')];
     const coordinator = await this.#start('coordinator', `${ports} ${flags}`, raft);
     const own = `--worker-id w1 --threads 1 --metrics-port 0 --worker-coordinator-address ${coordinator.ready.grpc}`;
-    return { coordinator, worker: await this.#start('worker', own, ['--data-dir', join(this.#dir, 'worker')]) };
+    return { coordinator, worker: await this.#start('worker', own, ['--data-dir', this.#dir]) };
   }
 
   /** Returns the status and the body, which is wrapped in `{ text }` unless it is JSON. */

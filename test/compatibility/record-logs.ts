@@ -114,7 +114,12 @@ function randomLog(seed: number): StateLog {
       case 'worker_resized':
         return { ...body, slots: one(1, 2, 7) };
       case 'chunk_assigned': {
-        const recent = range(one(0, 1, 8)).map((i) => ({ workerId: `w${i}`, fault: 'worker' as const, code: 'x' }));
+        const from = one(1, 4);
+        const recent = range(one(0, 1, 8)).map((i) => ({
+          workerId: `w${from + i}`,
+          fault: 'worker' as const,
+          code: 'x',
+        }));
         const items = [...body.items, ...(rarely() && rarely() ? body.items : [])].map((item) => ({
           ...item,
           payload: one(item.payload, { kind: 'circuit', ...binding }, { kind: 'transition', ...binding }),
@@ -145,7 +150,7 @@ function randomLog(seed: number): StateLog {
   return recorder.log;
 }
 
-/** Rules that random commands would rarely reach: the counts of invalid proofs, and the limits on the state's size. */
+/** Rules that random commands would rarely reach: those of invitations, and the limits on the state's size. */
 const SCRIPTS: readonly ((recorder: Recorder) => void)[] = [
   (r) => {
     r.invite('e', { uses: 20, isEphemeral: true });
@@ -158,6 +163,22 @@ const SCRIPTS: readonly ((recorder: Recorder) => void)[] = [
     }
     r.add({ kind: 'worker_removed', workerId: 'w2', sessionId: r.state.workers.get('w2')?.sessionId ?? 0, reason: '' });
     r.add({ kind: 'invitation_cancelled', secretHash: 'e' });
+  },
+  (r) => {
+    r.invite('e', { isEphemeral: true, expiresAtMs: 2_000 });
+    for (const isRegistered of [true, false]) {
+      r.join('w', 'e');
+      if (isRegistered) r.register('w');
+      const { epoch } = r.assign('w');
+      const removal = { kind: 'worker_removed', workerId: 'w', reason: 'left' } as const;
+      const sessionId = isRegistered ? epoch - 1 : 0;
+      r.add({ ...removal, sessionId: sessionId + 1 });
+      r.add({ ...removal, sessionId });
+    }
+    for (r.nowMs of [2_000, 1_999]) r.join('w', 'e');
+    r.register('w');
+    r.add({ kind: 'worker_removed', workerId: 'w', sessionId: r.log.length, reason: 'silent', keepsPlace: true });
+    r.add({ kind: 'worker_revoked', workerId: 'w' });
   },
   (r) => {
     r.invite('limited', { limits: { slots: 4 } });
@@ -176,8 +197,10 @@ const SCRIPTS: readonly ((recorder: Recorder) => void)[] = [
     r.invite('used', { isEphemeral: true, expiresAtMs: 2_000 });
     r.join('w', 'used');
     r.invite('unused', { isEphemeral: true, expiresAtMs: 2_000 });
-    r.addMany(INVITATIONS_MAX - 3, (i) => r.invite(`${i}`, { expiresAtMs: [2_000, 2_001, null][i] ?? null }));
-    for (r.nowMs of [2_000, 1_999, 2_000, 2_000, 2_000]) r.invite(`late ${r.log.length}`);
+    r.invite('used up', { expiresAtMs: 2_000 });
+    r.join('v', 'used up');
+    r.addMany(INVITATIONS_MAX - 4, (i) => r.invite(`${i}`, { expiresAtMs: [2_000, 2_001, null][i] ?? null }));
+    for (r.nowMs of [2_000, 1_999, 2_000, 2_000, 2_000, 2_000]) r.invite(`late ${r.log.length}`);
   },
   (r) => {
     r.invite('many', { uses: 2 * JOINED_WORKERS_MAX });
