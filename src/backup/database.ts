@@ -1,6 +1,9 @@
 /** Inspects, dumps and restores the database, using pg_dump and pg_restore. */
 
 import { open } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { Readable, Writable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
 import type { Client } from 'pg';
 import { diskFailure, ZkraftError } from '../common/index.ts';
 import {
@@ -12,7 +15,7 @@ import {
   SCHEMA,
   withConnection,
 } from '../store/index.ts';
-import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
+import { findPgTool, libpqEnvironment, type PgToolOptions, runPgTool } from './pg-tools.ts';
 import { listS3Keys } from './s3-objects.ts';
 
 /** A description of a database and its server, used to write the backup manifest and to check a restore. */
@@ -227,34 +230,62 @@ export const findPgRestore = (pgDumpMajor: number, binDir: string | undefined) =
 export async function restoreDatabase(options: RestoreOptions): Promise<DatabaseSummary> {
   const { database, file, pgDumpMajor, replace, binDir, signal } = options;
   const tool = await findPgRestore(pgDumpMajor, binDir);
-  const env = await withConnection(database, 'preparing the restore', async (client) => {
+  const [env, isLimitUnknown] = await withConnection(database, 'preparing the restore', async (client) => {
     await createSchema(client);
-    return libpqEnvironment(database, client, options.env);
+    const { rows } = await client.query(`SELECT current_setting('transaction_timeout', true) IS NULL AS is`);
+    return [libpqEnvironment(database, client, options.env), rows[0].is as boolean] as const;
   });
   if (env.PGDATABASE === undefined)
     throw new ZkraftError('config_invalid', 'no database name is configured; set DATABASE_URL');
-  const { child, exited } = runPgTool({
-    path: tool.path,
-    args: [
-      ...['--single-transaction', '--exit-on-error', '--no-owner', '--no-privileges', '--no-password'],
-      `--schema=${SCHEMA}`,
-      ...(replace ? ['--clean', '--if-exists'] : []),
-      `--dbname=dbname='${env.PGDATABASE.replaceAll(/['\\]/g, '\\$&')}'`,
-      file,
-    ],
-    env,
-    code: 'restore_failed',
-    consequence: 'the restore was rolled back and the database is unchanged',
-    signal,
-  });
-  child.stdout?.resume();
-  await exited;
+  const consequence = 'the restore was rolled back and the database is unchanged';
+  const run = { path: tool.path, env, code: 'restore_failed', consequence, signal } as const;
+  const target = ['--no-password', `--dbname=dbname='${env.PGDATABASE.replaceAll(/['\\]/g, '\\$&')}'`];
+  const args = [
+    ...['--single-transaction', '--exit-on-error', '--no-owner', '--no-privileges', `--schema=${SCHEMA}`],
+    ...(replace ? ['--clean', '--if-exists'] : []),
+    file,
+  ];
+  if (tool.major >= 17 && isLimitUnknown) await restoreThroughPsql({ ...run, args }, target);
+  else {
+    const { child, exited } = runPgTool({ ...run, args: [...target, ...args] });
+    child.stdout?.resume();
+    await exited;
+  }
   return await withConnection(database, 'analyzing the restored database', async (client) => {
     // Collect planner statistics. Without them, a coordinator's first queries could time out.
     const { rows } = await client.query(TABLES);
     await client.query(`ANALYZE ${rows.map(({ name }) => name).join(', ')}`);
     return await readSummary(client);
   });
+}
+
+/**
+ * From version 17 on, pg_restore sets `transaction_timeout`, which an older server rejects. This passes its script to
+ * psql without that line. A script that ends early lacks its COMMIT, and so changes nothing.
+ */
+async function restoreThroughPsql(restore: PgToolOptions, target: readonly string[]): Promise<void> {
+  const script = runPgTool({ ...restore, args: ['--file=-', ...restore.args] });
+  const psql = runPgTool({
+    ...restore,
+    path: join(dirname(restore.path), 'psql'),
+    args: [...target, '--no-psqlrc', '--quiet', '--set=ON_ERROR_STOP=1'],
+    stdin: 'pipe',
+  });
+  psql.child.stdout?.resume();
+  async function* withoutLimit(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
+    // The line is in the first chunk, because pg_restore writes its output in blocks of several kilobytes.
+    let isFirst = true;
+    for await (const chunk of chunks) {
+      yield isFirst
+        ? Buffer.from(chunk.toString('latin1').replace('SET transaction_timeout = 0;', ''), 'latin1')
+        : chunk;
+      isFirst = false;
+    }
+  }
+  // If either program fails, the pipe closes and ends the other. An error of psql is then the cause.
+  await pipeline(script.child.stdout as Readable, withoutLimit, psql.child.stdin as Writable).catch(() => {});
+  await psql.exited;
+  await script.exited;
 }
 
 /**

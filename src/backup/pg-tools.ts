@@ -83,14 +83,15 @@ export interface PgToolOptions {
   /** Consequence of a failure, included in the error message. */
   readonly consequence: string;
   readonly signal?: AbortSignal | undefined;
+  readonly stdin?: 'pipe';
 }
 
 const STDERR_CHARS_MAX = 2_000;
 /** Time between SIGTERM and SIGKILL on cancellation. */
 const KILL_DELAY_MS = 5_000;
 
-export function runPgTool({ path, args, env, code, consequence, signal }: PgToolOptions): PgToolProcess {
-  const child = spawn(path, [...args], { env, stdio: ['ignore', 'pipe', 'pipe'] });
+export function runPgTool({ path, args, env, code, consequence, signal, stdin }: PgToolOptions): PgToolProcess {
+  const child = spawn(path, [...args], { env, stdio: [stdin ?? 'ignore', 'pipe', 'pipe'] });
   let stderr = '';
   child.stderr?.setEncoding('utf8').on('data', (text: string) => {
     stderr = (stderr + text).slice(-STDERR_CHARS_MAX);
