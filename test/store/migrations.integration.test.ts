@@ -94,6 +94,13 @@ describe('migrations', () => {
     assert.deepEqual(await execute(url, 'TABLE owners'), []);
   });
 
+  test('the tables of a development build, which were in the schema public, are not hidden by empty ones', async () => {
+    const url = await empty();
+    await execute(url, 'CREATE FUNCTION public.zkraft_count_tasks() RETURNS int RETURN 1');
+    await assert.rejects(migrate(url, 'up'), { code: 'schema_outdated', message: /use a new database/ });
+    await execute(url, 'DROP FUNCTION public.zkraft_count_tasks');
+  });
+
   test('a role that may not create the schema is told the statement that lets it migrate', async () => {
     const url = await empty();
     const role = `Guest of ${new Client(url).database}`;

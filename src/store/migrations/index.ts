@@ -64,6 +64,7 @@ const TABLE_LOCK_RETRY_MS = 2_000;
 const LOCK_NOT_AVAILABLE = '55P03';
 const SCHEMA_ACCESS = `
 SELECT id IS NOT NULL AS found, quote_ident(current_user) AS role,
+  EXISTS (SELECT FROM pg_proc WHERE proname = 'zkraft_count_tasks' AND pronamespace = to_regnamespace('public')) AS in_public,
   coalesce(has_schema_privilege(id, 'CREATE') AND has_schema_privilege(id, 'USAGE'),
     has_database_privilege(current_database(), 'CREATE')) AS allowed
 FROM to_regnamespace('${SCHEMA}') AS id`;
@@ -139,11 +140,17 @@ async function runMigrations(
 
 /**
  * Creates the empty PostgreSQL schema, unless it exists. Rejects with `config_invalid` if the role may not create it or
- * may not use it.
+ * may not use it, and with `schema_outdated` if it would hide the tables of a development build.
  */
 export async function createSchema(client: ClientBase): Promise<void> {
   // CREATE SCHEMA IF NOT EXISTS would require the privilege even if an administrator has created the schema.
-  const [{ found, allowed, role }] = (await client.query(SCHEMA_ACCESS)).rows;
+  const [{ found, allowed, role, in_public: isInPublic }] = (await client.query(SCHEMA_ACCESS)).rows;
+  if (!found && isInPublic) {
+    throw new ZkraftError(
+      'schema_outdated',
+      'the database has tables from a build before 1.0.0-rc.1, which cannot be upgraded; use a new database and a new data directory',
+    );
+  }
   if (!allowed) {
     const remedy = found ? `ALTER SCHEMA ${SCHEMA} OWNER TO` : `CREATE SCHEMA ${SCHEMA} AUTHORIZATION`;
     const message = `the role ${role} may not create the tables of the schema ${SCHEMA}; as the owner of the database, run: ${remedy} ${role}`;
