@@ -1,4 +1,4 @@
-/** Describes the built declarations of the package's entry points as shapes. */
+/** Describes the built declarations of the package's entry points, and of the types that are stored, as shapes. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Node } from 'typescript/unstable/ast';
@@ -17,7 +17,23 @@ import type { Api, Shape } from './shapes.ts';
 
 /** The types that are parameters, but whose objects only zkraft creates. */
 const SEALED =
-  /Client$|^(Failed|Cancelled)Task$|^Prover$|^ProofVerifier$|^CircuitArtifacts$|ArtifactStore$|^PinnedCircuit$/;
+  /Client$|^(Failed|Cancelled)Task$|^Prover$|^ProofVerifier$|^CircuitArtifacts$|ArtifactStore$|^PinnedCircuit$|^WorkerActions$/;
+
+/** The types whose JSON one release writes and another reads, by their modules in `src`. */
+const STORED = {
+  'cli/saved-login': ['Login'],
+  'common/join-token': ['JoinToken'],
+  'prover/artifacts/types': ['CircuitCost', 'CircuitManifest'],
+  'prover/circuits/transition/link': ['TransitionLink'],
+  'store/admin/monitoring': ['PublishedStatus', 'ServiceReport'],
+  'store/admin/worker-requests': ['WorkerActions', 'WorkerResponse'],
+  'store/circuits/registrations': ['RegistrationRequest'],
+  'store/notifications/queue': ['DeliveryAttempt'],
+  'store/notifications/webhooks': ['WebhookEndpoint'],
+  'store/tasks/submission-types': ['TreeReference'],
+  'tasks/index': ['FailureHistory', 'TaskPayload'],
+  'worker/joined-identity': ['StoredIdentity'],
+};
 
 const isBuiltIn = ({ declarations }: TsSymbol): boolean =>
   declarations.length > 0 && declarations.every(({ path }) => path.includes('/node_modules/'));
@@ -42,6 +58,15 @@ class Describer {
         fields[`type ${name}`] = this.#shapeOf(checker.getDeclaredTypeOfSymbol(symbol));
     }
     return [{ kind: 'object', fields }];
+  }
+
+  /** Describes a type that a module exports, and nothing else of that module. */
+  type(file: Node, name: string): Shape {
+    const checker = this.#checker;
+    const exported = checker.getMemberInModuleExports(checker.getSymbolAtLocation(file) as TsSymbol, name);
+    if (exported === undefined) throw new Error(`the type ${name} has moved; update STORED`);
+    const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
+    return this.#shapeOf(checker.getDeclaredTypeOfSymbol(symbol));
   }
 
   /** Returns a reference for a type that has a name of ours, which ends the recursion. Names are never compared. */
@@ -134,5 +159,19 @@ export function exportsApi(): Api {
       types ? describer.module(program.getSourceFile(join(PACKAGE_ROOT, types)) as Node) : [],
     ]);
     return { '#': [{ kind: 'object', fields: Object.fromEntries(fields) }], ...describer.shapes };
+  });
+}
+
+/** Describes each stored type as both an output and an input, because an older release may be its reader or its writer. */
+export function storedApi(): Api {
+  const fileOf = (module: string): string => `dist/src/${module}.d.ts`;
+  return withProject(Object.keys(STORED).map(fileOf), ({ checker, program }) => {
+    const describer = new Describer(checker);
+    const fields: Record<string, Shape> = {};
+    for (const [module, names] of Object.entries(STORED)) {
+      const file = program.getSourceFile(join(PACKAGE_ROOT, fileOf(module))) as Node;
+      for (const name of names) fields[name] = fields[`(${name})?`] = describer.type(file, name);
+    }
+    return { '#': [{ kind: 'object', fields }], ...describer.shapes };
   });
 }

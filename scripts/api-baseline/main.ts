@@ -1,6 +1,6 @@
 /**
- * Records the HTTP API, the exported types and the protobuf definitions of a release (`npm run release:baseline`), and
- * compares the present ones with that record.
+ * Records the HTTP API, the exported and stored types and the protobuf definitions of a release (`npm run release:baseline`),
+ * and compares the present ones with that record.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import major from 'semver/functions/major.js';
 import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
 import { withGateway } from '../docs/http.ts';
-import { exportsApi } from './exports.ts';
+import { exportsApi, storedApi } from './exports.ts';
 import { httpApi, type OpenApi } from './http.ts';
 import { type Api, breakingChanges } from './shapes.ts';
 
@@ -19,6 +19,7 @@ const PROTO_BASELINE = join(BASELINE_DIRECTORY, 'proto.binpb');
 const DESCRIBE = {
   http: () => withGateway(async (url) => httpApi((await (await fetch(`${url}/openapi.json`)).json()) as OpenApi)),
   exports: async () => exportsApi(),
+  stored: async () => storedApi(),
 };
 
 export type Part = keyof typeof DESCRIBE | 'proto';
@@ -54,7 +55,9 @@ async function record(): Promise<void> {
   const versionFile = join(BASELINE_DIRECTORY, 'version');
   const released = existsSync(BASELINE_DIRECTORY) ? readFileSync(versionFile, 'utf8').trim() : undefined;
   if (released !== undefined && major(VERSION) <= major(released)) {
-    const changes = (await Promise.all((['http', 'exports', 'proto'] as const).map(changesSinceRelease))).flat();
+    const changes = (
+      await Promise.all((['http', 'exports', 'stored', 'proto'] as const).map(changesSinceRelease))
+    ).flat();
     if (changes.length > 0) {
       console.error(
         `${changes.join('\n')}\nThese changes break users of ${released}: undo them, or raise the major version.`,
@@ -62,12 +65,13 @@ async function record(): Promise<void> {
       process.exit(1);
     }
   }
-  const [http, exports] = [await DESCRIBE.http(), await DESCRIBE.exports()];
+  const [http, exports, stored] = [await DESCRIBE.http(), await DESCRIBE.exports(), await DESCRIBE.stored()];
   mkdirSync(BASELINE_DIRECTORY, { recursive: true });
   const { isOk, output } = buf('build', '--exclude-source-info', '--output', PROTO_BASELINE);
   if (!isOk) throw new Error(output);
   writeFileSync(join(BASELINE_DIRECTORY, 'http.json'), format(http));
   writeFileSync(join(BASELINE_DIRECTORY, 'exports.json'), format(exports));
+  writeFileSync(join(BASELINE_DIRECTORY, 'stored.json'), format(stored));
   writeFileSync(versionFile, `${VERSION}\n`);
   console.log(`Recorded the API of ${VERSION} in test/repo/baseline.`);
 }

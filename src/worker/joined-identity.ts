@@ -62,7 +62,7 @@ export interface JoinOptions {
 }
 
 /** The contents of the identity file. `key`, `certificate` and `ca` are PEM-encoded. */
-interface Stored extends Pick<JoinToken, 'addresses' | 'serverNames'> {
+export interface StoredIdentity extends Pick<JoinToken, 'addresses' | 'serverNames'> {
   readonly workerId: string;
   readonly key: string;
   readonly certificate: string;
@@ -91,7 +91,7 @@ export class JoinedIdentity {
   readonly #options: JoinOptions;
   readonly #lock: DirLock;
   readonly #stop = new AbortController();
-  #stored: Stored;
+  #stored: StoredIdentity;
   #renewing: Promise<void> | undefined;
 
   /**
@@ -134,7 +134,7 @@ export class JoinedIdentity {
     return existsSync(join(dir, IDENTITY_FILE));
   }
 
-  private constructor(options: JoinOptions, lock: DirLock, stored: Stored) {
+  private constructor(options: JoinOptions, lock: DirLock, stored: StoredIdentity) {
     this.#options = options;
     this.#lock = lock;
     this.#stored = stored;
@@ -181,7 +181,7 @@ export class JoinedIdentity {
     return true;
   }
 
-  async #store(stored: Stored): Promise<void> {
+  async #store(stored: StoredIdentity): Promise<void> {
     this.#stored = stored;
     await writePrivate(join(this.#options.dir, IDENTITY_FILE), JSON.stringify(this.#stored, null, 2));
   }
@@ -241,7 +241,11 @@ export class JoinedIdentity {
   }
 }
 
-function joinOnce(token: JoinToken, key: string, options: JoinOptions & { signal: AbortSignal }): Promise<Stored> {
+function joinOnce(
+  token: JoinToken,
+  key: string,
+  options: JoinOptions & { signal: AbortSignal },
+): Promise<StoredIdentity> {
   const { secret, caFingerprint, addresses, serverNames } = token;
   const { name, signal } = options;
   const message = {
@@ -251,7 +255,7 @@ function joinOnce(token: JoinToken, key: string, options: JoinOptions & { signal
   };
   const metadata = new Metadata();
   metadata.set('authorization', `Bearer ${secret}`);
-  const joinAt = async (address: string): Promise<Stored> => {
+  const joinAt = async (address: string): Promise<StoredIdentity> => {
     const ca = await discoverCa(address, caFingerprint, signal);
     // Any server can present the CA's certificate. The secret is sent only on this second connection, on which the server
     // must prove that the CA certified it.
@@ -274,7 +278,7 @@ function joinOnce(token: JoinToken, key: string, options: JoinOptions & { signal
   return callLeader(options.addresses ?? addresses, signal, joinAt);
 }
 
-async function joinCluster(first: JoinToken, options: JoinOptions): Promise<Stored> {
+async function joinCluster(first: JoinToken, options: JoinOptions): Promise<StoredIdentity> {
   const { logger, signal = new AbortController().signal, timeoutMs = JOIN_MS } = options;
   const key = await pendingKey(join(options.dir, PENDING_KEY_FILE));
   let [sinceMs, limitMs] = [performance.now(), timeoutMs];
@@ -387,7 +391,12 @@ function pinnedPem(der: Buffer, fingerprint: string): string | undefined {
 }
 
 /** Builds credentials that accept a certificate from `ca` for the dialled host or for one of `serverNames`. */
-function credentialsOf({ ca, serverNames, key, certificate }: Pick<Stored, 'ca' | 'serverNames'> & Partial<Stored>) {
+function credentialsOf({
+  ca,
+  serverNames,
+  key,
+  certificate,
+}: Pick<StoredIdentity, 'ca' | 'serverNames'> & Partial<StoredIdentity>) {
   const pem = (text: string | undefined): Buffer | null => (text === undefined ? null : Buffer.from(text));
   return ChannelCredentials.createSsl(pem(ca), pem(key), pem(certificate), {
     checkServerIdentity: (host: string, presented: PeerCertificate) =>
@@ -444,9 +453,9 @@ async function pendingKey(file: string): Promise<string> {
   return key;
 }
 
-async function readIdentity(file: string): Promise<Stored | undefined> {
+async function readIdentity(file: string): Promise<StoredIdentity | undefined> {
   try {
-    const stored = JSON.parse(await readFile(file, 'utf8')) as Stored;
+    const stored = JSON.parse(await readFile(file, 'utf8')) as StoredIdentity;
     credentialsOf(stored);
     new X509Certificate(stored.certificate);
     return stored;

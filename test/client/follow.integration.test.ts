@@ -139,6 +139,20 @@ describe('followTree', () => {
       assert.equal((await follow({ ...CHECKED, confirmations: 3 })).tree.version, 4);
     });
 
+    it('writes the cursor of 1.0.0-rc.1, from which every later release must resume', async () => {
+      await deposit([11]);
+      const { tree: result } = await follow(CHECKED);
+      const { number, hash } = await chain.rpc<{ number: string; hash: string }>(
+        'eth_getBlockByNumber',
+        'latest',
+        false,
+      );
+      assert.equal(
+        result.cursor,
+        `follow:31337:d73783da53d5:45b3a7f690ae:50cbeb1ec6c0:1:1:0:0:0:${Number(number)}:${hash}`,
+      );
+    });
+
     it('accepts the usual forms of a declaration', async () => {
       await deposit([11, 22]);
       for (const [event, leafArg] of [

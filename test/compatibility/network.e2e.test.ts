@@ -68,7 +68,11 @@ for (const release of releases()) {
     });
 
     it('keeps the results of the job', async () => {
+      const pins = () => Object.keys(JSON.parse(readFileSync(join(dir, 'job/job.json'), 'utf8')));
+      const recorded = pins();
       assert.match(await services.run(JOB, 'gateway'), /0 proved now, 2 kept/);
+      // A renamed field would be added as a new one, and the recorded value would no longer be checked.
+      assert.deepEqual(pins(), recorded);
     });
 
     it('signs for the webhook with its secret', async () => {

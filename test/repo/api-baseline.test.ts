@@ -5,8 +5,13 @@ import { changesSinceRelease } from '../../scripts/api-baseline/main.ts';
 import { breakingChanges } from '../../scripts/api-baseline/shapes.ts';
 
 describe('compatibility with the last release (see CONTRIBUTING.md)', () => {
-  const parts = { http: 'the HTTP API', exports: 'the exported types', proto: 'the protobuf definitions' } as const;
-  for (const part of ['http', 'exports', 'proto'] as const) {
+  const parts = {
+    http: 'the HTTP API',
+    exports: 'the exported types',
+    stored: 'the types that are stored as JSON',
+    proto: 'the protobuf definitions',
+  } as const;
+  for (const part of ['http', 'exports', 'stored', 'proto'] as const) {
     it(`there is no breaking change to ${parts[part]}`, async () => {
       const changes = await changesSinceRelease(part);
       assert.ok(changes.length === 0, `${changes.length} breaking changes:\n${changes.slice(0, 20).join('\n')}`);

@@ -36,6 +36,9 @@ export interface WebhookRow extends WebhookSettings {
   readonly createdAt: Date;
 }
 
+/** The fields that are stored as encrypted JSON. */
+export type WebhookEndpoint = Pick<WebhookRow, 'url' | 'headers' | 'secret' | 'previousSecret'>;
+
 /** The author of a change, for the audit log. */
 export interface WebhookCaller {
   readonly owner: string;
@@ -331,7 +334,7 @@ function found([row]: readonly Row[], id: string): Row {
 }
 
 function webhookOf(key: DataKey, row: Row): WebhookRow {
-  const { url, headers, secret, previousSecret } = JSON.parse(
+  const { url, headers, secret, previousSecret }: WebhookEndpoint = JSON.parse(
     key.decrypt(`webhooks/${row.id}`, row.endpoint).toString(),
   );
   return {
@@ -339,7 +342,7 @@ function webhookOf(key: DataKey, row: Row): WebhookRow {
     url,
     headers,
     secret,
-    previousSecret: previousSecret?.expiresAtMs > Date.now() ? previousSecret : undefined,
+    previousSecret: previousSecret && previousSecret.expiresAtMs > Date.now() ? previousSecret : undefined,
     eventTypes: row.event_types,
     description: row.description,
     enabled: row.enabled,
