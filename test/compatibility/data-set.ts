@@ -65,7 +65,8 @@ export class Services {
   async startGateway(): Promise<void> {
     const flags = '--server-port 0 --auth-mode keys --rate-limit-enabled false --circuits-allow-single-party-keys true';
     // Without a limit on retention, the answers do not depend on the age of the data.
-    const others = '--server-task-retention 0s --webhooks-allowed-private-addresses 127.0.0.1';
+    const retention = '--server-task-retention 0s --server-task-input-retention 876000h';
+    const others = `${retention} --webhooks-allowed-private-addresses 127.0.0.1`;
     this.#url = (await this.#start('gateway', `${flags} ${others}`)).ready.http as string;
   }
 
