@@ -1,5 +1,5 @@
 /**
- * Stores a tree on a network and proves two of its leaves while the tree changes. Start a network with `npm start`,
+ * Stores a tree on a network and proves two of its leaves while the tree changes. Start a network with `zkraft dev`,
  * then run `npx tsx examples/network/stored-tree.ts`.
  */
 import { readFile } from 'node:fs/promises';

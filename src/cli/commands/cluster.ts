@@ -311,7 +311,7 @@ function banner({ processes, dir, databaseUrl, databaseDir }: RunningCluster, de
     '',
     `To add a worker, run:  zkraft admin workers invite${flag}`,
     `To watch a failover, kill the leader process. To see the leader and its PID, run:  zkraft cluster status${flag}`,
-    'The circuit keys come from a single-party setup and are not for production. Press Ctrl-C to stop.',
+    'Generated circuit keys are single-party keys, and are not for production. Press Ctrl-C to stop.',
     '',
   ];
 }

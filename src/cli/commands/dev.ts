@@ -128,7 +128,7 @@ function banner(network: DevNetwork, depth: number | undefined): string[] {
     `  curl -s '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
     '',
     `To see the network's status, run:  zkraft status${network.dataDir === resolve(SETTINGS['data.dir'].default) ? '' : ` --dir ${network.dataDir}`}`,
-    'The circuit keys come from a single-party setup and are not for production. Press Ctrl-C to stop.',
+    'Generated circuit keys are single-party keys, and are not for production. Press Ctrl-C to stop.',
     '',
   ];
 }

@@ -24,7 +24,7 @@ export const migrate = defineCommand(
     );
     terminal.result(
       { success: true, migrations },
-      migrations.map((m) => `${m.appliedAt ? 'applied' : 'pending'}  ${m.name}`),
+      migrations.map((m) => `${m.name}  ${m.appliedAt ? `applied at ${m.appliedAt.toISOString()}` : 'pending'}`),
     );
   },
 );
