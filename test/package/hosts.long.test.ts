@@ -126,8 +126,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     }
   }
 
-  const schemaVersion = async (): Promise<number> =>
-    JSON.parse(await operator.run(`zkraft admin migrate status ${RAFT} --json`)).current;
+  const migrationStatus = () => operator.run(`zkraft admin migrate status ${RAFT}`);
 
   const workerOf = async (version: string) => {
     const { workers } = await api<{ workers: Record<string, string>[] }>(first(), 'cluster/workers');
@@ -359,10 +358,10 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await assertProved(first(), beforeUpgrade);
     const tasks = await whileTasksFlow(async () => {
       await operator.run(guide('Upgrade'));
-      const migrations = await schemaVersion();
       await install(operator, next);
+      assert.match(await migrationStatus(), /_notes +pending/);
       await operator.run(guide('Upgrade', 1));
-      assert.equal(await schemaVersion(), migrations + 1);
+      assert.match(await migrationStatus(), /_notes +applied/);
       await replaceHosts(next, NEXT_VERSION);
     });
     assert.equal((await workerOf(VERSION)).state, 'active');
