@@ -11,7 +11,7 @@ import { MAIN, zkraft } from '../support/cli.ts';
 const SCREEN_LINES = 40;
 /** The CLI itself, the tables of backends and benchmarks, and the search for a local network. */
 const LIGHT_MODULES =
-  /^(src\/(cli|common|config)\/|src\/prover\/(types|backends\/registry)|bench\/(\w+\.js|harness\/)|src\/dev\/(local-network|postgres\/(layout|account|orphans)))/;
+  /^(src\/(cli|common|config)\/|src\/prover\/(types|backends\/registry)|bench\/(\w+\.js|harness\/)|src\/deploy\/postgres-programs|src\/dev\/(local-network|postgres\/(layout|account|orphans)))/;
 
 test('--help fits on one screen for every command and subcommand', async () => {
   const paths = await commandPaths();
