@@ -41,7 +41,7 @@ exports.snarkjs = async ({ groth16 }) => {
 
 exports.forwarded = async ({ wtns }) => String((await wtns.exportJson('product.wtns'))[1]);
 
-exports.prover = async ({ circuitFromFiles, createProver, MerkleTree, TreeHasher }) => {
+exports.prover = async ({ circuitFromFiles, createProver, MerkleTree }) => {
   const circuit = await circuitFromFiles({ zkey: 'product.zkey', wasm: 'product.wasm' });
   const witnessLimits = { memoryBytes: 2 ** 26, timeoutMs: 60_000 };
   const results = [];
@@ -58,10 +58,6 @@ exports.prover = async ({ circuitFromFiles, createProver, MerkleTree, TreeHasher
   }
   const leaves = Array.from({ length: 5000 }, (_, i) => BigInt(i + 1));
   const roots = [];
-  for (const threads of [0, 2]) {
-    const hasher = await TreeHasher.create({ threads });
-    roots.push((await MerkleTree.build({ leaves, hasher })).root);
-    await hasher.close();
-  }
+  for (const threads of [0, 2]) roots.push((await MerkleTree.build({ leaves, threads })).root);
   return [...results, roots[0] === roots[1]].join(' ');
 };
