@@ -161,7 +161,7 @@ function loops({ packBytes, lanes }: Sizes): string[] {
       call(kernel, get('work'), plus(get('work'), packBytes), get('w')),
       transpose('x', 'work'),
       step('x', lanes * packBytes),
-      ...['w', 'wb', 'v'].map((w) => step(w, lanes * TWIDDLE_BYTES)),
+      step('w', lanes * TWIDDLE_BYTES),
     ]);
 
   const perForm = FORMS.flatMap((form) => [
@@ -195,7 +195,7 @@ function loops({ packBytes, lanes }: Sizes): string[] {
       ]),
     ),
   ]);
-  const crossing = ['x', 'w', 'wb', 'v', 'n', 'work'];
+  const crossing = ['x', 'w', 'n', 'work'];
   return [
     ...perForm,
     // The stage whose butterflies combine the two lanes has only the `tight` form, which reduces its outputs.

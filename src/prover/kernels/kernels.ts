@@ -136,10 +136,10 @@ export interface KernelExports extends PairingExports {
   readonly fr_ntt_dit_stage_tight: Stage;
   /**
    * Runs the NTT stage that combines the two lanes, in place on the 2 * n packs at address `x`. `w` points to 2 * n
-   * twiddle factors, and `work` to two scratch packs. `wb` and `v` are ignored.
+   * twiddle factors, and `work` to two scratch packs.
    */
-  readonly fr_ntt_dif_cross: (x: number, w: number, wb: number, v: number, n: number, work: number) => void;
-  readonly fr_ntt_dit_cross: (x: number, w: number, wb: number, v: number, n: number, work: number) => void;
+  readonly fr_ntt_dif_cross: (x: number, w: number, n: number, work: number) => void;
+  readonly fr_ntt_dit_cross: (x: number, w: number, n: number, work: number) => void;
   /**
    * Multiplies the n packs at address x in place by a geometric progression: pack i is multiplied by start * ratio^i.
    * `t` is the address of the pack that holds start, and `r` is the address of the pack that holds ratio. The kernel

@@ -339,7 +339,7 @@ function crossLanes(
   at: number,
   work: number,
 ): void {
-  cross(at, twiddle(table, rowSize / 2), 0, 0, rowPacks / lanes, work);
+  cross(at, twiddle(table, rowSize / 2), rowPacks / lanes, work);
 }
 
 /**
