@@ -8,25 +8,21 @@ export {
   type Entry,
   type EntrySource,
   hashLeaf,
-  type PackedKind,
-  SPARSE_ENTRIES_MAX,
   type UnpackedFile,
   type UnpackOptions,
   unpackFile,
 } from '../common/index.ts';
 export * from './artifacts/index.ts';
-export { type ProverSettings, proveSequentially } from './backends/backend.ts';
+export { proveSequentially } from './backends/backend.ts';
 export { signalLabel, signalMismatch } from './backends/proof-steps.ts';
 export {
   type BackendChoice,
-  type BackendDescription,
   type BackendName,
   describeBackends,
 } from './backends/registry.ts';
 export { checkGpu, type GpuSurvey, surveyGpus } from './backends/webgpu/host/index.ts';
-export { type Hash2, verifyGroth16Reference } from './bn254/index.ts';
+export { verifyGroth16Reference } from './bn254/index.ts';
 export {
-  type BuiltInCircuit,
   builtInCircuit,
   requireBuiltInCircuit,
   reservingFamily,
@@ -34,14 +30,11 @@ export {
 export {
   checkLeafIndex,
   depthFor,
-  indexBits,
-  MERKLE_DEPTH_MAX,
   MERKLE_LEAVES_MAX,
   MERKLE_PUBLIC_SIGNALS,
   merkleCircuitDepth,
   merkleCircuitId,
   merkleInput,
-  STANDARD_DEPTHS,
 } from './circuits/merkle/index.ts';
 export { checkProvableLeaf } from './circuits/merkle/statements.ts';
 export { sparseCircuitId, sparseInput, sparsePathFromJson } from './circuits/sparse.ts';
@@ -53,7 +46,6 @@ export {
   type Groth16Proof,
   openFile,
   openZkey,
-  parseProof,
   parsePublicSignals,
   parseR1cs,
   parseVerificationKey,
@@ -70,41 +62,29 @@ export {
   type GrowOptions,
   MerkleTree,
   type TreeEdit,
-  type TreeProgress,
 } from './merkle-tree.ts';
-export type { MsmShape } from './msm/index.ts';
 export { createProver, type ProverConfig } from './prover.ts';
 export {
   applyBeacon,
   builtInSource,
   type CeremonyOptions,
   type CircomSource,
-  type CircuitSource,
-  type CompiledCircuit,
-  type CompileOptions,
   type Contribution,
-  type ContributionRequest,
   type ContributionResult,
-  checkProvingKey,
-  checkVerificationKey,
   compileCircuit,
   contributeToKey,
   domainSizeOf,
   estimateFolding,
   type FoldingEstimate,
   foldKey,
-  type HermezFile,
   hermezFileFor,
   initCeremony,
-  type KeyOutput,
   recognizePtau,
   type SetUpOptions,
   type SetUpResult,
-  type SetUpStage,
   setUpCircuit,
   singlePartySetup,
   type Transcript,
-  type VerificationRequest,
   verifyCeremony,
 } from './setup/index.ts';
 export { type SetOptions, type SparseBuildOptions, SparseMerkleTree } from './sparse-tree.ts';
@@ -131,7 +111,6 @@ export {
 } from './trees/paged-tree.ts';
 export { PAGE_LEAVES, type PageId } from './trees/pages.ts';
 export {
-  type PathJson,
   pathFromJson,
   pathToJson,
   type SparsePath,
@@ -142,9 +121,7 @@ export {
   capacityOf,
   checkProvableShape,
   depthOf,
-  SPARSE_DEPTHS,
   TREE_LEAVES_MAX,
-  type TreeShapeOptions,
   type TreeState,
   treeShape,
   zeroValueOf,
@@ -157,9 +134,9 @@ export {
   type SparseEntry,
 } from './trees/sparse.ts';
 export type { MemoryMeter } from './trees/sparse-pages.ts';
-export { TreeHasher, type TreeHasherOptions } from './trees/tree-hasher.ts';
+export { TreeHasher } from './trees/tree-hasher.ts';
 export * from './types.ts';
-export { type CircuitLogOptions, readCircuitLog } from './validation/circuit-log.ts';
+export { readCircuitLog } from './validation/circuit-log.ts';
 export * from './validation/index.ts';
 export { describeCallers, parseChain, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';

@@ -5,14 +5,12 @@ export { checkVerificationKey } from '../formats/verification-key.ts';
 export * from './ceremony/index.ts';
 export {
   builtInSource,
-  type CircuitSource,
   type SetUpOptions,
   type SetUpResult,
-  type SetUpStage,
   setUpCircuit,
 } from './circuit-setup.ts';
-export { type CircomSource, type CompiledCircuit, type CompileOptions, compileCircuit } from './compile.ts';
-export { type HermezFile, hermezFileFor, recognizePtau } from './hermez.ts';
+export { type CircomSource, type CompiledCircuit, compileCircuit } from './compile.ts';
+export { hermezFileFor, recognizePtau } from './hermez.ts';
 export { phase2Setup } from './phase2.ts';
 export { domainSizeOf } from './qap.ts';
 export {
