@@ -306,7 +306,8 @@ describe('backup and restore of a network', () => {
     // Create an SQL function that the dump also defines, so that pg_restore fails inside its transaction.
     await query(
       blocked,
-      'CREATE FUNCTION zkraft_check_task_update() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$',
+      `CREATE SCHEMA zkraft;
+       CREATE FUNCTION zkraft.zkraft_check_task_update() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$`,
     );
     await assert.rejects(restore({ raftDir: target }, blocked), (error: ZkraftError) => {
       assert.equal(error.code, 'restore_failed');
