@@ -18,7 +18,7 @@ export interface Variant {
   readonly isSealed?: boolean;
 }
 
-/** Shapes by `#name`. The shape `#` is an object of everything that the API offers. */
+/** Maps each type's name, prefixed with `#`, to its shape. The entry `#` is the root, whose members are the whole API. */
 export type Api = Readonly<Record<string, Shape>>;
 
 /** Whether applications supply a value (`input`), receive it (`output`), or only name its type (`type`). */
