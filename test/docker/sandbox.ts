@@ -41,6 +41,13 @@ function hostState(dir: string): string[] {
   return spawnSync('bash', ['-c', script], { env: { PATH }, encoding: 'utf8' }).stdout.split('\n');
 }
 
+/** Returns `lines` after removing one occurrence of each of `others`. */
+function without(lines: readonly string[], others: readonly string[]): string[] {
+  const rest = [...lines];
+  for (const line of others) if (rest.includes(line)) rest.splice(rest.indexOf(line), 1);
+  return rest;
+}
+
 /**
  * Returns the `skip` option for a test that needs a sandbox and `programs`: the reason why it cannot run, or false.
  * A program is a name on the sandbox's PATH, or an absolute path.
@@ -156,7 +163,9 @@ export class Sandbox {
   /** Kills every process in the sandbox, removes it, and asserts that the host is as it was. */
   async close(): Promise<void> {
     await this.#remove();
-    assert.deepEqual(hostState(this.dir), this.#hostBefore);
+    // Only the lines that differ are compared, because a failure would otherwise print hundreds.
+    const [before, after] = [this.#hostBefore, hostState(this.dir)];
+    assert.deepEqual(without(after, before), without(before, after));
     assert.ok(!existsSync(this.dir), `${this.dir} was not removed`);
   }
 }
