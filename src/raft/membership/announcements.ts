@@ -1,10 +1,9 @@
 /**
  * Keeps members' addresses and supported command versions current in the membership record.
  *
- * Nodes announce these values in every handshake. Every node remembers the announcements that differ from the record,
- * because the node may become the leader later. The leader checks for such announcements on each tick and proposes one
- * update at a time. The leader discards an announcement if the member's record changed after the announcement arrived,
- * because the record may then be newer.
+ * Nodes announce these values in every handshake. On each tick, the leader compares the record with the handshakes of
+ * the connections that are open, and proposes one update at a time. A process keeps its values for life, so an open
+ * connection shows the current values, regardless of what this node knew when the handshake arrived.
  */
 import type { Logger } from '../../common/index.ts';
 import { ZkraftError } from '../../common/index.ts';
@@ -16,7 +15,10 @@ export interface AnnouncementsOptions {
   /** True if this node is the leader and has applied an entry of its term, so that its membership record is current. */
   readonly isLeader: () => boolean;
   readonly isChanging: () => boolean;
-  readonly member: (id: NodeId) => Member | undefined;
+  /** The members' records. */
+  readonly members: () => readonly Member[];
+  /** The values in a peer's handshake, or `undefined` if the peer is not connected. */
+  readonly announced: (id: NodeId) => Member | undefined;
   readonly announce: (member: Member) => Promise<unknown>;
   readonly now: () => number;
   /** Delay before a failed update is retried. */
@@ -26,19 +28,11 @@ export interface AnnouncementsOptions {
 
 export class Announcements {
   readonly #options: AnnouncementsOptions;
-  readonly #pending = new Map<NodeId, { readonly announced: Member; readonly previous: Member }>();
   #isInProgress = false;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: AnnouncementsOptions) {
     this.#options = options;
-  }
-
-  record(announced: Member): void {
-    this.#pending.delete(announced.nodeId);
-    const previous = this.#options.member(announced.nodeId);
-    if (previous === undefined || sameMember(previous, announced)) return;
-    this.#pending.set(announced.nodeId, { announced, previous });
   }
 
   /** Proposes one pending update, if any is due. Never rejects. */
@@ -70,13 +64,13 @@ export class Announcements {
    * a member whose announced addresses or version differ from its record.
    */
   #nextUpdate(): Member | undefined {
-    const { self, member } = this.#options;
-    const recorded = member(self.nodeId);
-    if (recorded === undefined || !sameMember(recorded, self)) return self;
-    for (const [id, { announced, previous }] of this.#pending) {
-      const known = member(id);
-      if (known !== undefined && sameMember(known, previous)) return announced;
-      this.#pending.delete(id);
+    const { self, members, announced } = this.#options;
+    const records = members();
+    const own = records.find(({ nodeId }) => nodeId === self.nodeId);
+    if (own === undefined || !sameMember(own, self)) return self;
+    for (const record of records) {
+      const current = announced(record.nodeId);
+      if (current !== undefined && !sameMember(record, current)) return current;
     }
     return undefined;
   }

@@ -139,7 +139,7 @@ export class NodeLifecycle<Result> implements TransportHost {
           `disk or was replaced. Remove "${name}" from the cluster, then add it again`,
       );
     }
-    const { clusterId: peerClusterId, ...member } = peer;
+    const { clusterId: peerClusterId } = peer;
     if (peerClusterId === undefined)
       throw peerRefused(
         `"${peer.name}" does not belong to a cluster yet; add it with zkraft admin raft add-peer HOST:PORT`,
@@ -152,11 +152,8 @@ export class NodeLifecycle<Result> implements TransportHost {
       );
     }
     if (this.#running === undefined) return;
-    const { driver, state, announcements } = this.#running;
+    const { driver, state } = this.#running;
     checkMember(peer, { id: driver.id, lead: driver.lead, members: state.members, confState: state.confState });
-    // Record the addresses that the peer presented. A leader writes changed addresses to the log, so that the other
-    // members learn of the change.
-    announcements.record(member);
   }
 
   receive(message: PeerMessage): void {
@@ -256,7 +253,6 @@ export interface RunningNode<Result> extends OpenStorage {
   readonly driver: Driver<Result>;
   readonly state: ReplicatedState<Result>;
   readonly membership: MembershipChanges<Result>;
-  readonly announcements: Announcements;
   /** Returns the error that stopped the driver, or `undefined` if the driver has not failed. */
   readonly failure: () => ZkraftError | undefined;
 }
@@ -326,7 +322,8 @@ async function assemble<Result>(
     self,
     isLeader,
     isChanging,
-    member: (id) => state.members.get(id),
+    members: () => state.members.all(),
+    announced: (id) => transport.identityOf?.(id),
     announce: (member) => membership.announce(member),
     now: runtime.now,
     retryMs,
@@ -343,5 +340,5 @@ async function assemble<Result>(
     now: runtime.now,
     logger,
   });
-  return { log, store, driver, state, membership, announcements, failure: () => failure };
+  return { log, store, driver, state, membership, failure: () => failure };
 }

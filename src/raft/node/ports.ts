@@ -85,6 +85,8 @@ export interface Refusal {
 export interface NodeTransport extends PeerTransport {
   /** Requests the identity of the node at `address`. */
   identify(address: string): Promise<PeerIdentity>;
+  /** Returns the identity that a peer presented in its handshake, or `undefined` if the peer is not connected. */
+  identityOf?(nodeId: NodeId): PeerIdentity | undefined;
   /** Returns the status of the connection to a peer, or `undefined` if the transport does not track that peer. */
   link?(nodeId: NodeId): PeerLink | undefined;
   /** Returns a bounded list of recently rejected peers, most recent first. */

@@ -180,6 +180,10 @@ class GrpcTransport implements NodeTransport {
     }
   }
 
+  identityOf(nodeId: NodeId): PeerIdentity | undefined {
+    return this.#incoming.identityOf(nodeId);
+  }
+
   link(nodeId: NodeId): PeerLink | undefined {
     return this.#links.get(nodeId)?.status;
   }

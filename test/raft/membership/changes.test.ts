@@ -203,6 +203,24 @@ describe('cluster membership', () => {
     assert.deepEqual(appliedTexts(again), ['kept']);
   });
 
+  it('a leader records the version of a member that connected while the leader was still starting', async () => {
+    await fixture.cluster(['a', 'b'], { hostVersion: 1 });
+    for (const name of ['b', 'a']) await fixture.stop(name);
+    const b = await fixture.start('b', { hostVersion: 2 });
+    const a = await fixture.start('a', {
+      hostVersion: 2,
+      connect: async (host) => {
+        const transport = await fixture.network.connector('a')(host);
+        await eventually(() => transport.identityOf?.(b.node.status().incarnation) !== undefined);
+        // From now on, only a can win an election.
+        fixture.network.filter = ({ type }, from) => from === 'a' || type !== 'pre-vote';
+        return transport;
+      },
+    });
+    assert.equal(await fixture.leader(), a);
+    await eventually(() => a.node.status().hostVersion === 2);
+  });
+
   it("the leader replicates to a member's new address after addPeer is called with that address", async () => {
     const [a] = await fixture.cluster(['a', 'b', 'c']);
     assert.ok(a);

@@ -59,6 +59,7 @@ const memberOf = (nodeId: number, hostVersion = 1): Member => ({
 
 describe('member announcements', () => {
   let record: Map<number, Member>;
+  let connected: Member[];
   let announced: Member[];
   let isLeader = false;
   let nowMs = 0;
@@ -66,6 +67,7 @@ describe('member announcements', () => {
   let announcements: Announcements;
   beforeEach(() => {
     record = new Map([1, 2, 3].map((id) => [id, memberOf(id)]));
+    connected = [];
     announced = [];
     isLeader = true;
     nowMs = 0;
@@ -74,7 +76,8 @@ describe('member announcements', () => {
       self: memberOf(1),
       isLeader: () => isLeader,
       isChanging: () => false,
-      member: (id) => record.get(id),
+      members: () => [...record.values()],
+      announced: (id) => connected.find(({ nodeId }) => nodeId === id),
       announce: async (member) => {
         if (fault !== undefined) throw fault;
         announced.push(member);
@@ -92,8 +95,8 @@ describe('member announcements', () => {
 
   it('a leader proposes each update to a member record once, including updates that it received before becoming leader', async () => {
     isLeader = false;
-    announcements.record(memberOf(2, 2));
-    announcements.record(memberOf(3, 2));
+    connected.push(memberOf(2, 2));
+    connected.push(memberOf(3, 2));
     assert.deepEqual(await polled(), []);
     isLeader = true;
     assert.deepEqual(await polled(), [2, 3]);
@@ -101,7 +104,7 @@ describe('member announcements', () => {
   });
 
   it('if proposing an update to a member record fails, the leader retries only after retryMs', async () => {
-    announcements.record(memberOf(2, 2));
+    connected.push(memberOf(2, 2));
     fault = new ZkraftError('membership_refused', 'another change is in progress');
     await polled();
     fault = undefined;
@@ -110,18 +113,17 @@ describe('member announcements', () => {
     assert.deepEqual(await polled(), [2]);
   });
 
-  it('the leader discards an announced update to a member record if that record changed after the announcement arrived', async () => {
-    isLeader = false;
-    announcements.record(memberOf(2, 2));
+  it('the leader corrects a member record that changed after the handshake, if the member is still connected', async () => {
+    connected.push(memberOf(2, 2));
     record.set(2, memberOf(2, 3));
-    isLeader = true;
-    assert.deepEqual(await polled(), []);
-    assert.equal(record.get(2)?.hostVersion, 3);
+    record.set(3, memberOf(3, 3));
+    assert.deepEqual(await polled(), [2]);
+    assert.deepEqual([record.get(2)?.hostVersion, record.get(3)?.hostVersion], [2, 3]);
   });
 
   it('the leader ignores announcements from non-members, but proposes its own member record if that record is missing', async () => {
     record.delete(1);
-    announcements.record(memberOf(9, 2));
+    connected.push(memberOf(9, 2));
     assert.deepEqual(await polled(), [1]);
   });
 });

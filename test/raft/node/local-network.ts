@@ -46,7 +46,10 @@ export class LocalNetwork {
     let members: readonly Member[] = [];
     /** Addresses learned from incoming messages, for peers that are not in the membership record yet. */
     const learnedAddresses = new Map<number, string>();
-    const admitted = new Map<string, Promise<boolean>>();
+    /** The handshakes with each running peer. A peer that restarts needs a new handshake. */
+    const handshakes = new WeakMap<TransportHost, Map<string, Promise<boolean>>>();
+    /** The peers that this node has admitted. */
+    const senders = new Map<number, TransportHost>();
     let isClosed = false;
     const deliver = async (message: PeerMessage, receive: (peer: TransportHost) => Promise<void>): Promise<boolean> => {
       const to = members.find(({ nodeId }) => nodeId === message.to)?.raftAddress ?? learnedAddresses.get(message.to);
@@ -54,6 +57,8 @@ export class LocalNetwork {
       const isCut = to === undefined || this.#cut.has(to) || this.#cut.has(address);
       if (isClosed || peer === undefined || to === undefined || isCut || !this.filter(message, address, to))
         return false;
+      const admitted = handshakes.get(peer) ?? new Map<string, Promise<boolean>>();
+      handshakes.set(peer, admitted);
       const key = `${to} ${peer.identity().nodeId} ${host.identity().clusterId}`;
       const admission =
         admitted.get(key) ??
@@ -67,11 +72,14 @@ export class LocalNetwork {
         );
       admitted.set(key, admission);
       if (!(await admission)) return false;
-      this.#addressLearners.get(to)?.(message.from, address);
+      this.#onAdmitted.get(to)?.(host, address);
       await receive(peer);
       return true;
     };
-    this.#addressLearners.set(address, (id, at) => learnedAddresses.set(id, at));
+    this.#onAdmitted.set(address, (sender, at) => {
+      learnedAddresses.set(sender.identity().nodeId, at);
+      senders.set(sender.identity().nodeId, sender);
+    });
     return {
       send: (message) => {
         this.#defer(() => {
@@ -102,6 +110,7 @@ export class LocalNetwork {
         if (peer === undefined) throw new Error(`no node is listening at ${at}`);
         return peer.identity();
       },
+      identityOf: (nodeId) => [...this.#hosts.values()].find((peer) => peer === senders.get(nodeId))?.identity(),
       close: async () => {
         isClosed = true;
         if (this.#hosts.get(address) === host) this.#hosts.delete(address);
@@ -109,5 +118,5 @@ export class LocalNetwork {
     };
   }
 
-  readonly #addressLearners = new Map<string, (id: number, at: string) => void>();
+  readonly #onAdmitted = new Map<string, (sender: TransportHost, at: string) => void>();
 }

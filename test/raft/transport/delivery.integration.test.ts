@@ -98,9 +98,11 @@ describe('message delivery between peers', () => {
     const [a, b] = await pair(t);
     await eventually('connected', () => a.connects.length === 1);
     await b.transport.close();
+    await eventually('disconnected', () => a.transport.identityOf?.(2) === undefined);
     const again = await start(t, 'b', 2);
     again.transport.setMembers([a.member, again.member]);
     await eventually('connected again', () => a.connects.length === 2);
+    assert.equal(a.transport.identityOf?.(2)?.raftAddress, again.member.raftAddress);
     a.transport.send(heartbeat(1, 2));
     await eventually('arrived', () => again.received.length === 1);
   });
