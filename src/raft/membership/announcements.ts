@@ -2,8 +2,9 @@
  * Keeps members' addresses and supported command versions current in the membership record.
  *
  * Nodes announce these values in every handshake. On each tick, the leader compares the record with the handshakes of
- * the connections that are open, and proposes one update at a time. A process keeps its values for life, so an open
- * connection shows the current values, regardless of what this node knew when the handshake arrived.
+ * the connections that are open, and proposes one update at a time. The result therefore does not depend on what this
+ * node knew when a handshake arrived. The connection of a host that lost power stays open until its keepalive fails, so
+ * its old values can return to the record until the member connects again.
  */
 import type { Logger } from '../../common/index.ts';
 import { ZkraftError } from '../../common/index.ts';
@@ -19,7 +20,7 @@ export interface AnnouncementsOptions {
   readonly members: () => readonly Member[];
   /** The values in a peer's handshake, or `undefined` if the peer is not connected. */
   readonly announced: (id: NodeId) => Member | undefined;
-  readonly announce: (member: Member) => Promise<unknown>;
+  readonly announce: (member: Member) => Promise<void>;
   readonly now: () => number;
   /** Delay before a failed update is retried. */
   readonly retryMs: number;
@@ -35,7 +36,7 @@ export class Announcements {
     this.#options = options;
   }
 
-  /** Proposes one pending update, if any is due. Never rejects. */
+  /** Proposes one update, if any is due. Never rejects. */
   async poll(): Promise<void> {
     const { isLeader, isChanging, announce, now, retryMs, logger } = this.#options;
     if (this.#isInProgress || !isLeader() || isChanging() || now() < this.#notBeforeMs) return;
@@ -70,7 +71,8 @@ export class Announcements {
     if (own === undefined || !sameMember(own, self)) return self;
     for (const record of records) {
       const current = announced(record.nodeId);
-      if (current !== undefined && !sameMember(record, current)) return current;
+      // A certificate authenticates only the name, so a peer must not update the record of another name.
+      if (current?.name === record.name && !sameMember(record, current)) return current;
     }
     return undefined;
   }

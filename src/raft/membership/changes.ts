@@ -13,7 +13,7 @@ import type { Driver } from '../node/driver.ts';
 import type { Runtime } from '../node/ports.ts';
 import type { ReplicatedState } from '../node/replicated-state.ts';
 import type { NodeId } from '../types.ts';
-import { encodeMembers, type Member, type Members, roleOf, sameMember } from './members.ts';
+import { encodeMembers, type Member, type Members, roleOf } from './members.ts';
 
 export interface MembershipRules {
   /** Maximum number of entries by which a learner may lag and still be promoted. */
@@ -121,15 +121,12 @@ export class MembershipChanges<Result> {
     }, !force);
   }
 
-  /** Updates a member's record if the record is missing or stale. Returns true if an update was made. */
-  async announce(self: Member): Promise<boolean> {
-    const known = this.#options.state.members.get(self.nodeId);
-    if (known !== undefined && sameMember(known, self)) return false;
+  /** Replaces a member's record. */
+  async announce(member: Member): Promise<void> {
     await this.#change((status) => {
       this.#requireCommitInTerm(status);
-      return { kind: 'update', nodeId: self.nodeId, member: self };
+      return { kind: 'update', nodeId: member.nodeId, member };
     });
-    return true;
   }
 
   /**

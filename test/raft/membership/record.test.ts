@@ -121,9 +121,9 @@ describe('member announcements', () => {
     assert.deepEqual([record.get(2)?.hostVersion, record.get(3)?.hostVersion], [2, 3]);
   });
 
-  it('the leader ignores announcements from non-members, but proposes its own member record if that record is missing', async () => {
+  it('the leader ignores announcements from non-members and under another name, but proposes its own member record if that record is missing', async () => {
     record.delete(1);
-    connected.push(memberOf(9, 2));
+    connected.push(memberOf(9, 2), { ...memberOf(2, 2), name: 'other' });
     assert.deepEqual(await polled(), [1]);
   });
 });
