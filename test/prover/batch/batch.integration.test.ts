@@ -283,14 +283,26 @@ describe('batch proving with injected faults', () => {
 
 describe('concurrent batches', () => {
   it('the prover proves a second batch sequentially if the first batch already occupies all threads', async () => {
-    const states = new Map<number, Set<number>>();
-    let submitted = 0;
+    /** For each batch, its slices that are in progress, and the most that have been at one time. */
+    const [first, second] = [
+      { slices: 0, peak: 0 },
+      { slices: 0, peak: 0 },
+    ];
+    const countsOf = ([item]: readonly SliceItem[]) => (Number(signalsOf(item).externalHash) === 1 ? first : second);
+    let onOccupied = (): void => {};
+    const occupied = new Promise<void>((resolve) => {
+      onOccupied = resolve;
+    });
     const watched = await watchedProver({
       threads: 2,
-      before: ({ items, stateAt }) => {
-        const batch = Number(signalsOf(items[0]).externalHash);
-        states.set(batch, (states.get(batch) ?? new Set()).add(stateAt));
-        submitted += 1;
+      before: ({ items }) => {
+        const counts = countsOf(items);
+        counts.peak = Math.max(counts.peak, ++counts.slices);
+        if (first.slices === 2) onOccupied();
+      },
+      after: ({ items }, outcomes) => {
+        countsOf(items).slices -= 1;
+        return outcomes;
       },
     });
     const many = (externalHash: bigint, count: number): Promise<BatchItem[]> =>
@@ -301,12 +313,12 @@ describe('concurrent batches', () => {
         }),
       );
     const long = many(1n, 96);
-    while (submitted < 2) await new Promise((resolve) => setTimeout(resolve, 1));
+    await Promise.race([occupied, long]);
     const short = many(2n, 32);
     await assertProved(await short, 32);
     await assertProved(await long, 96);
-    assert.equal(states.get(1)?.size, 2, 'the first batch must use both threads');
-    assert.equal(states.get(2)?.size, 1, 'the second batch must use one thread');
+    assert.equal(first.peak, 2, 'the first batch must use both threads');
+    assert.equal(second.peak, 1, 'the second batch must use one thread');
     await watched.close();
   });
 });
