@@ -212,7 +212,7 @@ describe('cluster membership', () => {
       connect: async (host) => {
         const transport = await fixture.network.connector('a')(host);
         await eventually(() => transport.identityOf?.(b.node.status().incarnation) !== undefined);
-        // From now on, only a can win an election.
+        // From now on, only node `a` can win an election.
         fixture.network.filter = ({ type }, from) => from === 'a' || type !== 'pre-vote';
         return transport;
       },
