@@ -3,8 +3,6 @@
  * membership or leadership follows up to `HOPS_MAX` redirects to reach the leader.
  */
 
-import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import type { Socket } from 'node:net';
 import { promisify } from 'node:util';
 import { Metadata } from '@grpc/grpc-js';
 import { ZkraftError } from '../common/index.ts';
@@ -43,9 +41,6 @@ export async function callRaft<Method extends RaftMethod>(
   let address = checkAddress(target.address);
   for (let hops = 0; ; hops += 1) {
     const channel = operatorChannel(address, target.security);
-    const sockets: Socket[] = [];
-    const trackSocket = (event: unknown): void => void sockets.push((event as { readonly socket: Socket }).socket);
-    subscribe(CLIENT_SOCKETS, trackSocket);
     const client = new raftAdmin.RaftAdminServiceClient(channel.target, channel.credentials, channel.options);
     try {
       const send = promisify(client[method]).bind(client) as (...args: unknown[]) => Promise<RaftResponse<Method>>;
@@ -59,19 +54,10 @@ export async function callRaft<Method extends RaftMethod>(
       address = leader;
     } finally {
       client.close();
-      unsubscribe(CLIENT_SOCKETS, trackSocket);
-      // Destroy the call's sockets. If the peer accepts a connection but never responds, grpc-js leaves the socket
-      // open, which would keep this process alive.
-      for (const socket of sockets) socket.destroy();
+      channel.end();
     }
   }
 }
-
-/**
- * Diagnostics channel that reports every new client socket in this process. The CLI opens no unrelated sockets during
- * an admin call, so `callRaft` can safely destroy all reported sockets.
- */
-const CLIENT_SOCKETS = 'net.client.socket';
 
 function withHint(error: ZkraftError, address: string, deadlineMs: number): ZkraftError {
   const proxy = proxyFor('grpc', address);

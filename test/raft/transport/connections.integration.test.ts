@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { createServer, type Socket } from 'node:net';
+import { connect, createServer, type Socket } from 'node:net';
 import { describe, it, type TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { callRaft } from '../../../src/cli/raft-calls.ts';
 import { TRANSPORT_LIMITS, type TransportSecurity } from '../../../src/raft/index.ts';
 import { REJECTIONS_MAX, RejectionLog } from '../../../src/raft/transport/rejections.ts';
 import { certificates, eventually, heartbeat, Peer } from './transport-fixture.ts';
@@ -145,6 +146,16 @@ describe('unresponsive peers', () => {
       await eventually('all sockets are closed', () => open.size === 0);
     });
   }
+
+  it('an admin call leaves the other sockets of its process open', async (t) => {
+    const [node, other] = [await tarpit(t), await tarpit(t)];
+    const call = callRaft({ address: `127.0.0.1:${node.port}`, security: { mode: 'insecure' } }, 'status', {});
+    const unrelated = connect(other.port, '127.0.0.1').on('error', () => {});
+    await eventually('both connections', () => node.open.size + other.open.size === 2);
+    for (const socket of node.open) socket.destroy();
+    await assert.rejects(call, { code: 'peer_unreachable' });
+    assert.equal(unrelated.destroyed, false);
+  });
 });
 
 describe('transport startup and shutdown', () => {
