@@ -150,8 +150,8 @@ export class Tab {
       await page.setViewportSize(VIEWPORTS[width]);
       await page.emulateMedia({ colorScheme });
       await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
-      // The charts adapt to a new width in the next frame.
-      await page.evaluate('new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))');
+      // Wait for two frames, in which the charts adapt to a new width. Unlike `evaluate`, this wait has a timeout.
+      await (await page.waitForSelector('body')).waitForElementState('stable');
       const directory = process.env.ZKRAFT_SCREENSHOTS;
       const fullPage = (await page.getByRole('dialog').count()) === 0;
       if (directory) await page.screenshot({ path: join(directory, `${name}.png`), fullPage });
