@@ -53,7 +53,7 @@ const PACKAGES = {
     // Libraries locate the templates relative to the main file, which must therefore be where snarkjs has it.
     main: './build/main.cjs',
     // Deno resolves package.json from the location of package.js only if that directory exists.
-    modules: ['dist/bundles/proving-thread.cjs', 'dist/bundles/setup-thread.cjs', 'dist/src/common/package.js'],
+    modules: ['dist/bundles/proving-thread.cjs', 'dist/bundles/setup-thread.cjs', 'dist/src/common/node/package.js'],
     copies: Object.fromEntries(
       ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
     ),
@@ -80,16 +80,14 @@ function copyModules(paths, stage, redirects) {
   const found = new Set(paths.map((path) => join(path)));
   for (const path of found) {
     let text = readFileSync(join(ROOT, path), 'utf8').replace(/^\/\/# sourceMappingURL=.*/m, '');
-    // Only the services use this type, which would make the declarations depend on pino.
-    text = text.replace(/^export type \{ Logger \} from .*logging.*/m, '');
     for (const [, specifier] of text.matchAll(RELATIVE_IMPORT)) {
       found.add(join(dirname(path), path.endsWith('.d.ts') ? specifier.replace(/\.[jt]s$/, '.d.ts') : specifier));
     }
     for (const [specifier, target] of Object.entries(redirects)) {
       text = text.replace(new RegExp(`(?<=\\()['"]${specifier}['"]`, 'g'), `'${relative(dirname(path), target)}'`);
     }
-    // src/common/package.ts resolves this specifier from its own location, also when it is in a bundle.
-    text = text.replaceAll('zkraft/package.json', '../../../package.json');
+    // src/common/node/package.ts resolves this specifier from its own location, also when it is in a bundle.
+    text = text.replaceAll('zkraft/package.json', '../../../../package.json');
     text = text.replace(SNARKJS_SPECIFIER, `'${SNARKJS_ALIAS}'`);
     mkdirSync(join(stage, dirname(path)), { recursive: true });
     writeFileSync(join(stage, path), text);

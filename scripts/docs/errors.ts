@@ -3,7 +3,7 @@ import { ERROR_TABLE } from '../../src/common/index.ts';
 import { page, table } from './page.ts';
 
 export function errorsPage(): string {
-  return page('Errors', '`src/common/error-table.ts`', [
+  return page('Errors', '`src/common/core/error-table.ts`', [
     'Every error has one of these codes. It appears in the `code` field of an HTTP error or a failed task, in the',
     '`zkraft-error-bin` trailer of a gRPC status, and in brackets after a CLI error message. If an error is retryable, the',
     'same request can succeed later.',

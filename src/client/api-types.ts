@@ -4,7 +4,7 @@
  *
  * Generated from src/api by `npm run gen:api`. Do not edit.
  */
-import type { Calldata, Groth16Proof } from '../common/core.ts';
+import type { Calldata, Groth16Proof } from '../common/core/index.ts';
 import type { CircuitInput, FieldElement, HexString, Metadata } from './values.ts';
 
 export interface AddCircuitBody {

@@ -3,15 +3,9 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdtemp, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import {
-  declarationOf,
-  diskFailure,
-  isPackedKind,
-  makeDirectory,
-  pickSetupStatus,
-  unpackFile,
-  ZkraftError,
-} from '../common/index.ts';
+import { pickSetupStatus, ZkraftError } from '../common/core/index.ts';
+import { declarationOf, isPackedKind, unpackFile } from '../common/inputs/index.ts';
+import { diskFailure, makeDirectory } from '../common/node/index.ts';
 import type { Circuit } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import type { CallOptions, CircuitClient, CircuitFileName, NewCircuit } from './types.ts';

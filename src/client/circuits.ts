@@ -4,10 +4,10 @@ import {
   FILE_HEAD_BYTES,
   isCircuitFileKind,
   isErrorCode,
-  readDeclarations,
   type VerificationKey,
   ZkraftError,
-} from '../common/core.ts';
+} from '../common/core/index.ts';
+import { readDeclarations } from '../common/inputs/core.ts';
 import type { Circuit, CircuitPage, CircuitResponse, Registration } from './api-types.ts';
 import {
   callOptions,

@@ -3,7 +3,7 @@
  *
  * The node's URL usually contains a key. No error of this module contains the URL, its credentials or a cause that might.
  */
-import { backoffMs, systemCodeOf, ZkraftError } from '../common/index.ts';
+import { backoffMs, systemCodeOf, ZkraftError } from '../common/core/index.ts';
 import { cancelled, parseObject, pause, proxyProblemOf, readText, retryAfterMs, timeoutSignal } from './transport.ts';
 
 const TIMEOUT_MS = 30_000;

@@ -5,7 +5,9 @@
  * that event's block, unless it is the first half of a sync. A version is therefore valid whenever that block's hash is in
  * the node's chain. Everything else that a follower knows is a cache, which it discards when another client changes the tree.
  */
-import { backoffMs, checkSynced, type ErrorCode, R, sha256Hex, shapeFlags, ZkraftError } from '../common/index.ts';
+import { backoffMs, type ErrorCode, R, ZkraftError } from '../common/core/index.ts';
+import { checkSynced, shapeFlags } from '../common/inputs/core.ts';
+import { sha256Hex } from '../common/node/index.ts';
 import type { Tree, TreeVersion } from './api-types.ts';
 import {
   type BlockId,

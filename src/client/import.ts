@@ -12,6 +12,8 @@
  *
  * A sync also changes and removes what the tree has. See "Syncs" in docs/design/trees.md.
  */
+
+import { hashRowsInBigInt, parseElement, plural, ZkraftError } from '../common/core/index.ts';
 import {
   checkEntryCount,
   checkExportedShape,
@@ -19,12 +21,9 @@ import {
   checkSynced,
   checkTreeKind,
   type EntrySource,
-  hashRowsInBigInt,
   isReader,
   type LeafReader,
   type OpenLeaves,
-  parseElement,
-  plural,
   RootBuilder,
   type Shape,
   SortedEntries,
@@ -32,8 +31,7 @@ import {
   SPARSE_DEPTH_MAX,
   shapeFlags,
   shapesDiffer,
-  ZkraftError,
-} from '../common/core.ts';
+} from '../common/inputs/core.ts';
 import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
 import { CHANGE_ROWS, type CompareOptions, diffEntries, diffLeaves, duplicateFinder } from './tree-diff.ts';

@@ -1,8 +1,6 @@
 /** The client SDK, `zkraft/client`. It uses only standard web APIs, such as `fetch`. See README.md. */
 export {
   type Calldata,
-  type Entry,
-  type EntrySource,
   type ErrorCode,
   formatCalldata,
   type Groth16Proof,
@@ -10,7 +8,8 @@ export {
   toCalldata,
   type VerificationKey,
   ZkraftError,
-} from '../common/core.ts';
+} from '../common/core/index.ts';
+export type { Entry, EntrySource } from '../common/inputs/core.ts';
 export type * from './api-types.ts';
 export { createClient } from './client.ts';
 export { TaskError } from './tasks.ts';

@@ -14,17 +14,8 @@ import { createHash } from 'node:crypto';
 import { appendFileSync, closeSync, createReadStream, fsyncSync, openSync } from 'node:fs';
 import { readdir, readFile, rename, rm, stat, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import {
-  type DirLock,
-  diskFailure,
-  type Groth16Proof,
-  lockDir,
-  makeDirectory,
-  replaceFile,
-  syncDirectory,
-  toCalldata,
-  ZkraftError,
-} from '../common/index.ts';
+import { type Groth16Proof, toCalldata, ZkraftError } from '../common/core/index.ts';
+import { type DirLock, diskFailure, lockDir, makeDirectory, replaceFile, syncDirectory } from '../common/node/index.ts';
 import { parseObject } from './transport.ts';
 
 /** A line has each public signal three times, so 4,096 signals with the longest names take 1.5 MB. */

@@ -6,21 +6,19 @@
  */
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
+import { describeJsonError, parseElement, ZkraftError } from '../common/core/index.ts';
 import {
   columnLabel,
-  describeJsonError,
-  diskFailure,
   isRecord,
   type OnWarning,
   openRowFile,
-  parseElement,
   type Row,
   type RowFile,
   type RowTable,
   readRows,
   withAddressCheck,
-  ZkraftError,
-} from '../common/index.ts';
+} from '../common/inputs/index.ts';
+import { diskFailure } from '../common/node/index.ts';
 import type { BatchItem, PathSelector } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import type { ExpectedSignals, NamedPaths } from './types.ts';

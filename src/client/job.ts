@@ -9,7 +9,9 @@
  * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
-import { checkSynced, type ErrorCode, pickSetupStatus, setupLabel, sha256Hex, ZkraftError } from '../common/index.ts';
+import { type ErrorCode, pickSetupStatus, setupLabel, ZkraftError } from '../common/core/index.ts';
+import { checkSynced } from '../common/inputs/core.ts';
+import { sha256Hex } from '../common/node/index.ts';
 import type { BatchItem, Circuit, PathSelector, ProveBody, TaskOrBatch, Tree, UsedTree } from './api-types.ts';
 import { JobDirectory, type JobFailure, type JobPass, type JobResult, RESTART } from './job-files.ts';
 import {

@@ -1,5 +1,5 @@
 /** Mappings, which translate the events of a contract into changes of a tree. The preset and `--event` produce one too. */
-import { hashLeaf, messageOf, parseElement, toBytesBE, ZkraftError } from '../common/index.ts';
+import { hashLeaf, messageOf, parseElement, toBytesBE, ZkraftError } from '../common/core/index.ts';
 import type { Log, LogFilter } from './evm-node.ts';
 
 /** An element of the BN254 scalar field: a bigint, a safe integer, or a decimal or `0x` string. */

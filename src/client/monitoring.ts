@@ -1,5 +1,5 @@
 /** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
-import { certificateFault, ZkraftError } from '../common/core.ts';
+import { certificateFault, ZkraftError } from '../common/core/index.ts';
 import type { Health, Problem } from './api-types.ts';
 import {
   callOptions,

@@ -1,6 +1,6 @@
 /** The SDK's methods for the event stream and for webhooks. */
 import { createParser, type EventSourceMessage } from 'eventsource-parser';
-import { backoffMs, ZkraftError } from '../common/core.ts';
+import { backoffMs, ZkraftError } from '../common/core/index.ts';
 import type { Delivery, TaskEvent, Webhook, WebhookList } from './api-types.ts';
 import {
   checkShape,

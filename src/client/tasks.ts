@@ -7,7 +7,7 @@
  * (which can change between attempts) or use a registered circuit. With several gateways it always does, because a
  * frozen gateway can execute its copy much later, when the task has been cancelled and no longer counts as a duplicate.
  */
-import { backoffMs, formatDurationMs, isErrorCode, ZkraftError } from '../common/core.ts';
+import { backoffMs, formatDurationMs, isErrorCode, ZkraftError } from '../common/core/index.ts';
 import type {
   BatchResult,
   CancelledTask,

@@ -16,7 +16,7 @@ import {
   systemCodeOf,
   timerMs,
   ZkraftError,
-} from '../common/core.ts';
+} from '../common/core/index.ts';
 import { GatewaySelector } from './gateways.ts';
 import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './types.ts';
 import { jsonOf } from './values.ts';

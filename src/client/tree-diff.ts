@@ -5,7 +5,9 @@
  * reduced to a fingerprint of 53 bits. Equal fingerprints of different leaves can make a row count as moved, but never
  * affect what is stored.
  */
-import { collision, type OpenLeaves, type SortedEntries, ZkraftError } from '../common/core.ts';
+
+import { ZkraftError } from '../common/core/index.ts';
+import { collision, type OpenLeaves, type SortedEntries } from '../common/inputs/core.ts';
 import type { LeafUpdate, Tree } from './api-types.ts';
 import type { CallOptions, ImportOptions, SyncChanges, TreeClient } from './types.ts';
 

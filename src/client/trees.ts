@@ -2,7 +2,7 @@
  * The SDK's methods for stored trees. Requests that create a tree or change it carry an idempotency key, so the
  * gateway applies a retried request only once.
  */
-import { ZkraftError } from '../common/core.ts';
+import { ZkraftError } from '../common/core/index.ts';
 import type { LookupResult, Tree } from './api-types.ts';
 import { importEntries, importLeaves } from './import.ts';
 import {

@@ -4,7 +4,8 @@
  * Requests and results are the JSON of the HTTP API, in snake_case (see api-types.ts). Options that only the client
  * interprets, such as `signal` and `timeoutMs`, are in camelCase.
  */
-import type { Calldata, EntrySource, LeafReader, VerificationKey, ZkraftError } from '../common/core.ts';
+import type { Calldata, VerificationKey, ZkraftError } from '../common/core/index.ts';
+import type { EntrySource, LeafReader } from '../common/inputs/core.ts';
 import type {
   AddCircuitBody,
   ApiKey,

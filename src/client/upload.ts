@@ -2,7 +2,7 @@
  * Resumable uploads. The gateway identifies an upload by the owner and the file's digest, and reports which parts are
  * missing, so the client keeps no state between runs.
  */
-import { ZkraftError } from '../common/core.ts';
+import { ZkraftError } from '../common/core/index.ts';
 import type { Upload } from './api-types.ts';
 import { callOptions, eitherSignal, hexOf, type Transport } from './transport.ts';
 import type { CallOptions, CircuitFile } from './types.ts';

@@ -1,5 +1,5 @@
 /** The values that requests accept in place of JSON strings, and their validation. */
-import { parseElement, WITNESS_WIRES_MAX, witnessTooLarge, ZkraftError } from '../common/core.ts';
+import { parseElement, WITNESS_WIRES_MAX, witnessTooLarge, ZkraftError } from '../common/core/index.ts';
 
 /** A field element: a decimal string, a 0x-prefixed hexadecimal string or a bigint. */
 export type FieldElement = string | bigint;

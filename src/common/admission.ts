@@ -5,7 +5,7 @@
  * second owner a quarter, and so on, so that a few owners at their bounds still leave room for another. This is the
  * dynamic threshold of Choudhury and Hahne ("Dynamic queue length thresholds for shared-memory packet switches", 1998).
  */
-import { ZkraftError } from './errors.ts';
+import { ZkraftError } from './core/errors.ts';
 
 export interface ResourceOptions {
   /** The amount for all owners together. */

@@ -6,8 +6,8 @@
  * `[addresses, serverNames]`. It needs no quoting in a shell.
  */
 import { randomBytes } from 'node:crypto';
-import { sha256Hex } from './digest.ts';
-import { ZkraftError } from './errors.ts';
+import { ZkraftError } from './core/errors.ts';
+import { sha256Hex } from './node/digest.ts';
 
 export interface JoinToken {
   /** 32 random bytes in base64url. Coordinators store only the SHA-256 of this text. */

@@ -1,6 +1,6 @@
 /** Network helpers: client address normalization, bind address checks and free port discovery. */
 import { createServer, isIP } from 'node:net';
-import { ZkraftError } from './errors.ts';
+import { ZkraftError } from './core/errors.ts';
 
 /** Converts an IPv4-mapped IPv6 address to IPv4. Other addresses are returned unchanged. */
 export const unmapAddress = (address: string): string => /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1] ?? address;

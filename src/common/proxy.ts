@@ -9,7 +9,7 @@ import https from 'node:https';
 import { BlockList, connect, isIP, type Socket } from 'node:net';
 import { unescape as percentDecode } from 'node:querystring';
 import { type Duplex, Readable } from 'node:stream';
-import { systemCodeOf, ZkraftError } from './errors.ts';
+import { systemCodeOf, ZkraftError } from './core/errors.ts';
 import { isWildcard } from './network.ts';
 
 export interface HttpProxy {

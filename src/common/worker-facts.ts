@@ -1,10 +1,5 @@
 /** The facts about a worker that its own host, the leader and the console all show, and their wording. */
-import { formatBytes } from './plural.ts';
-
-/** Maximum number of threads of a prover. */
-export const THREADS_MAX = 256;
-/** Maximum number of slots of a worker. One with a GPU has more slots than threads. */
-export const SLOTS_MAX = 512;
+import { formatBytes } from './core/plural.ts';
 
 /** Why a worker receives no tasks, and what to do about it. Each field is null if it does not apply. */
 export interface WorkerAdvice {

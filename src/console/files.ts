@@ -1,5 +1,5 @@
 /** Reads the files that the user provides, and saves downloads. */
-import { describeJsonError, ZkraftError } from '../common/core.ts';
+import { describeJsonError, ZkraftError } from '../common/core/index.ts';
 
 const CHUNK_BYTES = 2 ** 18;
 /** Time that the browser is given to start a download before its data is released. */

@@ -1,6 +1,6 @@
 /** Formats numbers, sizes, durations and identifiers for display. */
 import type { Tree } from '../client/index.ts';
-import { formatBytes, plural } from '../common/core.ts';
+import { formatBytes, plural } from '../common/core/index.ts';
 
 export { formatBytes, plural };
 

@@ -1,5 +1,5 @@
 /** Input and result types of proof verification, shared by the prover and the browser verifier. */
-import type { Groth16Proof, ZkraftError } from '../common/core.ts';
+import type { Groth16Proof, ZkraftError } from '../common/core/index.ts';
 
 /**
  * Maximum number of proofs that one thread verifies together. Larger groups are slightly faster per proof, but they

@@ -6,17 +6,19 @@
  */
 
 export {
-  type Entry,
-  type EntrySource,
   type ErrorCode,
   type Groth16Proof,
   hashLeaf,
+  type VerificationKey,
+  ZkraftError,
+} from '../common/core/index.ts';
+export {
+  type Entry,
+  type EntrySource,
   type UnpackedFile,
   type UnpackOptions,
   unpackFile,
-  type VerificationKey,
-  ZkraftError,
-} from '../common/index.ts';
+} from '../common/inputs/index.ts';
 export {
   type ArtifactStore,
   type CircuitFromFilesOptions,

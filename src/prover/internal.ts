@@ -4,14 +4,14 @@
  * Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
+export { hashLeaf } from '../common/core/index.ts';
 export {
   type Entry,
   type EntrySource,
-  hashLeaf,
   type UnpackedFile,
   type UnpackOptions,
   unpackFile,
-} from '../common/index.ts';
+} from '../common/inputs/index.ts';
 export * from './artifacts/index.ts';
 export { proveSequentially } from './backends/backend.ts';
 export { signalLabel, signalMismatch } from './backends/proof-steps.ts';

@@ -4,7 +4,7 @@
  * The nodes take about 64 bytes per leaf. Changes run in call order and become visible atomically, so a failed or
  * aborted change leaves the tree as it was.
  */
-import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../common/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../common/core/index.ts';
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './kernels/index.ts';

@@ -7,7 +7,8 @@
 
 import { totalmem } from 'node:os';
 import { setImmediate as immediately } from 'node:timers/promises';
-import { invariant, readCgroupLimits, SLOTS_MAX, ZkraftError } from '../common/index.ts';
+import { invariant, SLOTS_MAX, ZkraftError } from '../common/core/index.ts';
+import { readCgroupLimits } from '../common/node/index.ts';
 import {
   BATCH_WINDOW,
   type Backend,

@@ -3,7 +3,9 @@
  *
  * Changes and reads run in call order. A failed or aborted change leaves the tree as it was.
  */
-import { type Entry, type EntrySource, parseElement, SortedEntries, ZkraftError } from '../common/index.ts';
+
+import { parseElement, ZkraftError } from '../common/core/index.ts';
+import { type Entry, type EntrySource, SortedEntries } from '../common/inputs/core.ts';
 import { sparseInput } from './circuits/sparse.ts';
 import { emptyTree } from './trees/paged-tree.ts';
 import type { PageId } from './trees/pages.ts';

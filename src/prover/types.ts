@@ -2,7 +2,7 @@
  * Public types of the prover. Callers use `Prover`, which owns the threads and cached keys. A backend (see
  * backends/backend.ts) does the arithmetic.
  */
-import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/core.ts';
+import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/core/index.ts';
 import type { BadProof, ClaimLike, IntegerLike, KeyPolicy, ProofLike, VerificationKeyLike } from './claims.ts';
 
 export type {

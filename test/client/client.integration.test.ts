@@ -537,6 +537,6 @@ describe('SDK client', () => {
       }
       assert.doesNotMatch(text, /\bBuffer\b|\bprocess\./, file.pathname);
     }
-    assert.ok([...loaded].some((href) => href.endsWith('/common/errors.ts')));
+    assert.ok([...loaded].some((href) => href.endsWith('/common/core/errors.ts')));
   });
 });

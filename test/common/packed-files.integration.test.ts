@@ -170,7 +170,7 @@ test('other known formats are named, also inside a compressed file', async () =>
 
 test('a full disk is disk_full, and a process that exits or is killed leaves no copy', () => {
   const run = (limit: string, end: string) => {
-    const module = join(PACKAGE_ROOT, 'dist/src/common/packed-files.js');
+    const module = join(PACKAGE_ROOT, 'dist/src/common/inputs/packed-files.js');
     const script = `import(process.argv[1]).then((m) => m.unpackFile(process.argv[2])).then(() => ${end}, (e) => console.log(e.code))`;
     const args = [process.execPath, '-e', script, module, file('large.gz', gzipSync(LARGE))];
     return spawnSync('sh', ['-c', `ulimit -f ${limit}; exec "$@"`, 'sh', ...args], { encoding: 'utf8' });

@@ -206,7 +206,7 @@ const GATEWAY: readonly Mutant[] = [
     description: 'Shared caches evict the least recently used entry of any owner.',
     edits: [
       {
-        file: 'src/common/fair-cache.ts',
+        file: 'src/common/core/fair-cache.ts',
         find: 'const held = heldBy(candidate);',
         replace: 'const held = heldBy(candidate) * 0;',
       },
@@ -964,7 +964,7 @@ const CLIENT: readonly Mutant[] = [
   {
     id: 'unpacked-bytes-unbounded',
     description: 'A small compressed file can fill the temporary directory.',
-    edits: [{ file: 'src/common/packed-files.ts', find: 'EXPANSION_MAX * this.#packedBytes, ', replace: '' }],
+    edits: [{ file: 'src/common/inputs/packed-files.ts', find: 'EXPANSION_MAX * this.#packedBytes, ', replace: '' }],
   },
 ];
 

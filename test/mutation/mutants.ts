@@ -780,12 +780,16 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'import-order',
     description: 'An import keeps the order of a file whose index column contradicts it.',
-    edits: [{ file: 'src/common/leaf-text.ts', find: '(sorter ?? guard)?.finish();', replace: 'sorter?.finish();' }],
+    edits: [
+      { file: 'src/common/inputs/leaf-text.ts', find: '(sorter ?? guard)?.finish();', replace: 'sorter?.finish();' },
+    ],
   },
   {
     id: 'import-two-values',
     description: 'An import keeps one of the values of a key that has two.',
-    edits: [{ file: 'src/common/sorted-entries.ts', find: 'bit === 8 * PLACE_AT', replace: 'bit >= 8 * VALUE_AT' }],
+    edits: [
+      { file: 'src/common/inputs/sorted-entries.ts', find: 'bit === 8 * PLACE_AT', replace: 'bit >= 8 * VALUE_AT' },
+    ],
   },
   {
     id: 'import-undoes-others',

@@ -24,7 +24,7 @@ describe('reference pages', () => {
 
 describe('error table', () => {
   it('every error code is used in the source', () => {
-    const used = files.filter((file) => file.path !== 'src/common/error-table.ts').map((file) => file.text);
+    const used = files.filter((file) => file.path !== 'src/common/core/error-table.ts').map((file) => file.text);
     const dead = Object.keys(ERROR_TABLE).filter((code) => !used.some((text) => text.includes(`'${code}'`)));
     assert.deepEqual(dead, []);
   });

@@ -66,9 +66,13 @@ const ENTRY_POINTS = new Set([
   'src/common/http/index.ts',
   'src/common/metrics/index.ts',
   'src/common/x509/index.ts',
-  'src/common/core.ts',
-  'src/common/leaf-text.ts',
+  'src/common/core/index.ts',
+  'src/common/inputs/leaf-text.ts',
+  'src/common/inputs/core.ts',
+  'src/common/inputs/index.ts',
+  'src/common/node/index.ts',
   'src/common/proxy.ts',
+  'src/common/worker-facts.ts',
   'src/prover/types.ts',
   'src/prover/backends/registry.ts',
   'src/prover/backends/snarkjs/locate.ts',
@@ -101,6 +105,20 @@ describe('imports', () => {
         .filter(({ from, to }) => from !== to && !MAY_IMPORT[from]?.includes(to))
         .map(({ what }) => what),
     );
+    assert.deepEqual(offenders, []);
+  });
+
+  it("the prover and the client cannot reach the services' helpers in src/common", () => {
+    const parts = ['core', 'node', 'inputs'];
+    const partOf = (path = ''): number => parts.findIndex((part) => path.startsWith(`src/common/${part}/`));
+    const offenders = files.flatMap(({ path, imports }) => {
+      // Each part may import only itself and the parts before it.
+      const last = /^src\/(prover|client)\//.test(path) ? parts.length : partOf(path);
+      if (last < 0) return [];
+      return imports
+        .filter(({ target }) => target?.startsWith('src/common/') && (partOf(target) < 0 || partOf(target) > last))
+        .map(({ target }) => `${path} -> ${target}`);
+    });
     assert.deepEqual(offenders, []);
   });
 

@@ -12,8 +12,8 @@ import { randomUUID } from 'node:crypto';
 import { type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifySchemaValidationError } from 'fastify';
-import { type ErrorCode, isErrorCode } from '../error-table.ts';
-import { ZkraftError } from '../errors.ts';
+import { type ErrorCode, isErrorCode } from '../core/error-table.ts';
+import { ZkraftError } from '../core/errors.ts';
 import type { Logger } from '../logging/index.ts';
 
 export interface ErrorResponse {

@@ -7,7 +7,7 @@
  * A quick scan of brackets, strings and commas checks the keys and the limits before `JSON.parse` runs. The scan does
  * not validate the grammar.
  */
-import { describeJsonError, ZkraftError } from '../errors.ts';
+import { describeJsonError, ZkraftError } from '../core/errors.ts';
 
 /**
  * Limits on the number of keys in one object and on the number of values in one body. These limits bound the time for

@@ -26,11 +26,11 @@ import fastify, {
   type RouteShorthandOptions,
 } from 'fastify';
 import type { Registry } from 'prom-client';
-import type { ErrorCode } from '../error-table.ts';
-import { ZkraftError } from '../errors.ts';
+import type { ErrorCode } from '../core/error-table.ts';
+import { ZkraftError } from '../core/errors.ts';
 import type { Logger } from '../logging/index.ts';
 import { isLoopback } from '../network.ts';
-import { VERSION } from '../package.ts';
+import { VERSION } from '../node/package.ts';
 import { createWriteTimeout, limitConnections, limitPipelining, type WriteTimeout } from './connections.ts';
 import { codedError, errorResponse, handleSocketError } from './error-response.ts';
 import { type JsonLimits, parseJsonBody } from './json-body.ts';

@@ -5,7 +5,7 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
-import { VERSION } from '../package.ts';
+import { VERSION } from '../node/package.ts';
 
 /** Creates the registry for `service`. Services in the same process have separate registries. */
 export function createRegistry(service: string): Registry {

@@ -6,8 +6,8 @@
  * from the gRPC status. Messages of unexpected exceptions are not sent, because they can contain private data.
  */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
-import { type ErrorCode, isErrorCode } from '../error-table.ts';
-import { type ErrorOptions, ZkraftError } from '../errors.ts';
+import { type ErrorCode, isErrorCode } from '../core/error-table.ts';
+import { type ErrorOptions, ZkraftError } from '../core/errors.ts';
 import { ErrorDetail } from './gen/zkraft/v1/worker.ts';
 
 export const ERROR_DETAIL_KEY = 'zkraft-error-bin';

@@ -5,8 +5,8 @@
 import { createPrivateKey, KeyObject, webcrypto, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { JsonGeneralName } from '@peculiar/x509';
-import { sha256Hex } from '../digest.ts';
-import { ZkraftError } from '../errors.ts';
+import { ZkraftError } from '../core/errors.ts';
+import { sha256Hex } from '../node/digest.ts';
 
 /** A certificate and its unencrypted private key, both PEM-encoded. */
 export interface CertificatePair {

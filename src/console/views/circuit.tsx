@@ -1,7 +1,7 @@
 /** The page of one circuit version: its size, setup, cost and files, and the submission of an input. */
 import { Link, useSearchParams } from 'wouter';
 import type { Circuit, CircuitFileName } from '../../client/index.ts';
-import { UNRECOGNIZED_PTAU, UNRECOGNIZED_PTAU_RISK } from '../../common/core.ts';
+import { UNRECOGNIZED_PTAU, UNRECOGNIZED_PTAU_RISK } from '../../common/core/index.ts';
 import { type Action, type ActionContext, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
 import { Badge, Card, Facts, Loaded, Notice, Page, Status, Table, Time, Value } from '../components.tsx';
 import { saveFile } from '../files.ts';

@@ -1,7 +1,7 @@
 /** The Circuits page: the built-in circuits and those that the owner registered. */
 import { Link } from 'wouter';
 import type { Circuit } from '../../client/index.ts';
-import { UNRECOGNIZED_PTAU } from '../../common/core.ts';
+import { UNRECOGNIZED_PTAU } from '../../common/core/index.ts';
 import { useCircuits } from '../api.ts';
 import { Badge, Card, Empty, Loaded, Page, Status, Table } from '../components.tsx';
 import { formatBytes, formatCount, formatMs } from '../format.ts';

@@ -1,6 +1,6 @@
 /** The fields that choose a file, preview its columns and say how its rows become leaves or entries. */
 import { useEffect, useRef, useState } from 'react';
-import { hashRowsInBigInt, POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core.ts';
+import { hashRowsInBigInt, POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core/index.ts';
 import {
   type EntryOptions,
   entryColumnsOf,
@@ -9,7 +9,7 @@ import {
   openEntries,
   openLeaves,
   readLeafTable,
-} from '../../common/leaf-text.ts';
+} from '../../common/inputs/leaf-text.ts';
 import { ErrorNotice, Notice, Table } from '../components.tsx';
 import { rowFileOf } from '../files.ts';
 import { contentsOf } from '../format.ts';

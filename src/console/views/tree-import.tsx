@@ -4,7 +4,7 @@
  */
 import { useState } from 'react';
 import { type ImportOptions, type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
-import { SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX } from '../../common/core.ts';
+import { SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX } from '../../common/inputs/core.ts';
 import { type ActionContext, useCircuits } from '../api.ts';
 import { Notice } from '../components.tsx';
 import { contentsOf, formatCount } from '../format.ts';

@@ -1,6 +1,6 @@
 /** The page of one worker, which only administrators see. */
 import type { WorkerDetails } from '../../client/index.ts';
-import { describeFigures } from '../../common/core.ts';
+import { describeFigures } from '../../common/worker-facts.ts';
 import { POLL_MS, useIsLive, useReading } from '../api.ts';
 import { Card, Commands, Facts, Figures, Loaded, Notice, Page, Status, Table, Time } from '../components.tsx';
 import { formatCount, formatDecimal, formatMs, plural } from '../format.ts';

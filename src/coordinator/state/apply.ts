@@ -6,7 +6,7 @@
  * no task or worker. `state.nowMs` is the timestamp of the last applied command, so a wrong clock leaves no trace in it.
  */
 
-import { backoffMs } from '../../common/core.ts';
+import { backoffMs } from '../../common/core/index.ts';
 import type { Fault } from '../../tasks/index.ts';
 import { type Command, decodeCommand } from './commands.ts';
 import { pruneHistory, recordHistory } from './history.ts';

@@ -1,5 +1,5 @@
 /** Checks that the files of a stored circuit belong together. The work runs in a separate thread. */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { checkKeyPoints } from '../backends/wasm/backend.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
 import { parseWireNames } from '../circuits/wire-names.ts';

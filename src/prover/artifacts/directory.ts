@@ -21,14 +21,8 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import {
-  DIGEST_HEX,
-  messageOf,
-  slicedSha256Hex,
-  syncDirectory,
-  systemCodeOf,
-  ZkraftError,
-} from '../../common/index.ts';
+import { messageOf, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
+import { DIGEST_HEX, slicedSha256Hex, syncDirectory } from '../../common/node/index.ts';
 import { CIRCUIT_ID, checkCircuitId, parseManifest } from './manifest.ts';
 import { collectChunks, verifyChunks } from './streams.ts';
 import {

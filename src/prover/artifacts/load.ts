@@ -4,7 +4,9 @@
  * Stored data is not trusted. Loading checks blob digests, the sizes and counts in the manifest, and the header of the
  * proving key. A prover validates the key's points and coefficients when it first uses the key.
  */
-import { DIGEST_HEX, sha256Hex, slicedSha256Hex, ZkraftError } from '../../common/index.ts';
+
+import { ZkraftError } from '../../common/core/index.ts';
+import { DIGEST_HEX, sha256Hex, slicedSha256Hex } from '../../common/node/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
 import type { KeyPolicy } from '../claims.ts';
 import {

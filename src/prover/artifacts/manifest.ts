@@ -4,7 +4,8 @@
  * The encoding is canonical JSON (sorted keys, no whitespace, UTF-8), so each manifest has exactly one digest. The
  * parser rejects missing, unknown and out-of-range fields, and any non-canonical encoding.
  */
-import { BLOB_BYTES_MAX, DIGEST_HEX, ZkraftError } from '../../common/index.ts';
+import { BLOB_BYTES_MAX, ZkraftError } from '../../common/core/index.ts';
+import { DIGEST_HEX } from '../../common/node/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
 import { signalLengths } from '../circuits/ids.ts';
 import { SPARSE_DEPTHS } from '../trees/shape.ts';

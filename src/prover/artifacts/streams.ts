@@ -1,7 +1,8 @@
 /** Verifies, splits, collects and saves streams of blob content. */
 import { createHash } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
-import { diskFailure, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
+import { diskFailure } from '../../common/node/index.ts';
 import { type BlobStore, type ByteChunks, CHUNK_BYTES, type ManifestFile } from './types.ts';
 
 const MEMORY_BYTES_MAX = 2 ** 31 - 1;

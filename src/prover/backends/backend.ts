@@ -4,7 +4,7 @@
  * A backend turns circuits and inputs into proofs. It may compute in the prover's threads (see thread-calls.ts) or
  * anywhere else. The prover validates requests before a backend sees them, and verifies the proofs that it returns.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import type { KernelChoice, SelectedKernels } from '../kernels/index.ts';
 import { type Executor, runUntilReleased } from '../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveOptions, ProveResult, ProveStage, WarmOptions } from '../types.ts';

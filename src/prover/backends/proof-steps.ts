@@ -1,5 +1,5 @@
 /** The steps before and after proving that all backends share: obtaining the witness, and verifying the new proof. */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import {
   type BinaryFile,
   isOnDisk,

@@ -3,7 +3,7 @@
  *
  * The modules load on first use, so that the settings table and the command line can import the names cheaply.
  */
-import { messageOf, ZkraftError } from '../../common/index.ts';
+import { messageOf, ZkraftError } from '../../common/core/index.ts';
 import type { BackendModule, ProverSettings } from './backend.ts';
 import type { ThreadCalls } from './thread-calls.ts';
 

@@ -6,7 +6,7 @@
  * its own. A WebAssembly memory never shrinks, and is freed only when no thread refers to it. If the memories are in the
  * way of a job, the scheduler therefore lets the running jobs end, and then replaces the memories and the threads.
  */
-import { timerMs, ZkraftError } from '../../common/index.ts';
+import { timerMs, ZkraftError } from '../../common/core/index.ts';
 import {
   abortedError,
   allowManyListeners,

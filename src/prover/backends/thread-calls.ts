@@ -4,7 +4,7 @@
  * Proving keys and witness calculators are passed by reference, as shared memory or as a path.
  */
 
-import { invariant } from '../../common/index.ts';
+import { invariant } from '../../common/core/index.ts';
 import { instantiateKernelsSync } from '../kernels/index.ts';
 import { Verifier } from '../pairing/verifier.ts';
 import type { SharedValues } from '../threads/calls.ts';

@@ -5,7 +5,7 @@
  * the modulus. A point is [x, y] or the Jacobian triple [x, y, z]; infinity is rejected. Formatting produces the
  * canonical encoding: decimal strings and z = 1.
  */
-import { type ErrorCode, ZkraftError } from '../../common/core.ts';
+import { type ErrorCode, ZkraftError } from '../../common/core/index.ts';
 import { G1, type G1Point, G2, type G2Point, isInG2 } from './bn254.ts';
 import { type Field, Fq, type PrimeField } from './prime-field.ts';
 import { Fq2, type Fq2Element } from './tower.ts';

@@ -9,7 +9,7 @@
  * This verifier shares no code with snarkjs and validates encodings, counts, curves and subgroups more strictly (see
  * decimal-points.ts).
  */
-import type { ErrorCode, Groth16Proof, VerificationKey } from '../../common/core.ts';
+import type { ErrorCode, Groth16Proof, VerificationKey } from '../../common/core/index.ts';
 import { G1 } from './bn254.ts';
 import { readFieldElement, readG1, readG2, readList, rejectField } from './decimal-points.ts';
 import { pairingProductIsOne } from './pairing.ts';

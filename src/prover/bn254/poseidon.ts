@@ -1,7 +1,7 @@
-/** The two-input Poseidon hash of Merkle trees. src/common/poseidon.ts defines the hash for any number of inputs. */
-import { poseidon } from '../../common/core.ts';
+/** The two-input Poseidon hash of Merkle trees. src/common/core/poseidon.ts defines the hash for any number of inputs. */
+import { poseidon } from '../../common/core/index.ts';
 
-export { applyMatrix, POSEIDON_FULL_ROUNDS, poseidonParameters } from '../../common/core.ts';
+export { applyMatrix, POSEIDON_FULL_ROUNDS, poseidonParameters } from '../../common/core/index.ts';
 
 /** A pure hash of two field elements. zkraft always uses circomlib's Poseidon(2). */
 export interface Hash2 {

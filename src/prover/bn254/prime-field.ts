@@ -4,7 +4,7 @@
  * Operands and results are canonical: 0 <= a < modulus. The functions are not constant-time and BigInts cannot be
  * wiped, so do not use these functions on secrets where an attacker can observe timing.
  */
-import { Q, R } from '../../common/core.ts';
+import { Q, R } from '../../common/core/index.ts';
 
 /** The field operations that the curve and pairing code needs. */
 export interface Field<T> {

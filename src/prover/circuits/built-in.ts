@@ -3,7 +3,7 @@
  * it with a `CircuitFamily`, and list that here. Its IDs then cannot be used for other circuits, including those that
  * owners have already registered.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import type { CircuitDefinition, CircuitFamily } from './family.ts';
 import { parseCircuitId } from './ids.ts';
 import { merkleFamily } from './merkle/family.ts';

@@ -1,5 +1,5 @@
 /** The family `merkle-sparse-<depth>`, which proves that a public key is present in a sparse tree, or absent from it. */
-import { parseElement } from '../../common/index.ts';
+import { parseElement } from '../../common/core/index.ts';
 import type { SparsePath } from '../trees/path.ts';
 import { checkDepth, SPARSE_DEPTHS } from '../trees/shape.ts';
 import type { CircuitInput } from '../types.ts';

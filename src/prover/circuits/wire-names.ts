@@ -1,5 +1,5 @@
 /** The wire name file of a built-in circuit, from which its witness generator builds a wire map. */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 
 const WIRE_NAMES_HEADER = 'zkraft wire names 1';
 const ONE = 'one';

@@ -3,7 +3,7 @@
  * start on first use. Settings come from the environment, because snarkjs's signatures have no parameter for these
  * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
-import { formatCalldata, toCalldata, ZkraftError } from '../../common/index.ts';
+import { formatCalldata, toCalldata, ZkraftError } from '../../common/core/index.ts';
 import {
   isMalformedClaim,
   isOnDisk,

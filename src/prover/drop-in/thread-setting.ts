@@ -1,5 +1,5 @@
 /** The setting ZKRAFT_THREADS. */
-import { THREADS_MAX, ZkraftError } from '../../common/index.ts';
+import { THREADS_MAX, ZkraftError } from '../../common/core/index.ts';
 
 /** Returns the option `threads` if the environment sets it. Throws `config_invalid`. */
 export function threadSetting(): { threads?: number } {

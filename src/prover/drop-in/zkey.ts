@@ -2,7 +2,9 @@
  * The ceremony functions of `zKey`, with the signatures and results of snarkjs 0.7. Calls that zkraft's ceremonies do not
  * support go to the original snarkjs. See docs/guides/prove-locally.md.
  */
-import { formatHashRows, fromHex, R, readInteger, toHex, viewOf, ZkraftError } from '../../common/index.ts';
+
+import { R, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
+import { formatHashRows, fromHex, toHex } from '../../common/node/index.ts';
 import { locateSections, NAME_CHARS_MAX, openFile, prefixReader, R1CS_FORMAT } from '../formats/index.ts';
 import {
   applyBeacon,

@@ -3,7 +3,7 @@ import { type BigIntStats, closeSync, fstatSync, openSync, readSync, statSync } 
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { isAnyArrayBuffer } from 'node:util/types';
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import type { BinaryFile, DiskFile, FileSource } from '../types.ts';
 
 export type { BinaryFile, DiskFile, FileSource };

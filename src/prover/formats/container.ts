@@ -10,7 +10,7 @@
  * The reader checks every length against the input and returns views without copying. Unlike snarkjs, the reader
  * rejects duplicate sections, unknown sections and trailing bytes, which different tools could interpret differently.
  */
-import { describeFormat, type ErrorCode, FILE_HEAD_BYTES, viewOf, ZkraftError } from '../../common/index.ts';
+import { describeFormat, type ErrorCode, FILE_HEAD_BYTES, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 
 export interface ContainerFormat {

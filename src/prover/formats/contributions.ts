@@ -5,7 +5,7 @@
  * four points, a 64-byte hash, a type (u32: 0, or 1 for a beacon), and the size (u32) and bytes of its parameters.
  * Each parameter starts with a one-byte tag, and the tags ascend.
  */
-import { ITERATIONS_EXP_MAX } from '../../common/index.ts';
+import { ITERATIONS_EXP_MAX } from '../../common/core/index.ts';
 import { readRange } from './binary-file.ts';
 import { SectionReader } from './container.ts';
 import { G1_BYTES, G2_BYTES } from './field-bytes.ts';

@@ -10,7 +10,7 @@
  * infinity is stored as all zeros, which is unambiguous because (0, 0) is in neither G1 nor G2.
  */
 
-import { Q, R, readInteger, viewOf, writeInteger } from '../../common/index.ts';
+import { Q, R, readInteger, viewOf, writeInteger } from '../../common/core/index.ts';
 import type { G1Point, G2Point } from '../bn254/bn254.ts';
 import { Fq, Fr } from '../bn254/prime-field.ts';
 

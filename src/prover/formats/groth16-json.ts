@@ -5,7 +5,7 @@
  * Field elements must be below the modulus. Points must be on the curve and in the prime-order subgroup. The point at
  * infinity is rejected.
  */
-import type { ErrorCode, Groth16Proof, VerificationKey, ZkraftError } from '../../common/core.ts';
+import type { ErrorCode, Groth16Proof, VerificationKey, ZkraftError } from '../../common/core/index.ts';
 import {
   describeValue,
   Fq,

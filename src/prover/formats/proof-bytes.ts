@@ -5,8 +5,8 @@
  * the opposite order of c0 and c1.
  */
 
-import type { Groth16Proof } from '../../common/index.ts';
-import { ELEMENT_BYTES, fromBytesBE, packElements, ZkraftError } from '../../common/index.ts';
+import type { Groth16Proof } from '../../common/core/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, packElements, ZkraftError } from '../../common/core/index.ts';
 import { rejectField } from '../bn254/index.ts';
 
 export const PROOF_BYTES = 8 * ELEMENT_BYTES;

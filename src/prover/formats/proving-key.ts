@@ -6,7 +6,7 @@
  * G2 elements that encode different secrets, and a mismatched verification key. The key alone cannot show whether it
  * belongs to a given circuit (that needs the r1cs and ptau files) or whether its trapdoor was destroyed.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { G1, type G1Point, G2, type G2Point, pairingProductIsOne } from '../bn254/index.ts';
 import type { KeyPolicy } from '../claims.ts';
 import {

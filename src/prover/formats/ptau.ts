@@ -5,7 +5,7 @@
  * beta * tau^k. Preparation for phase 2 adds the same arrays in the Lagrange basis of every domain size, from 1 upwards.
  * The basis of size n therefore starts at point n - 1.
  */
-import { type ErrorCode, Q, readInteger, viewOf, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, Q, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { G1, type G1Point, type G2Point, isInG2 } from '../bn254/index.ts';
 import { type BinaryFile, readRange } from './binary-file.ts';
 import { type ContainerFormat, locateSections, prefixReader, requireSection } from './container.ts';

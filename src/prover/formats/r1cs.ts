@@ -5,7 +5,7 @@
  * public inputs, private inputs and internal wires. The parser validates all rows but leaves them encoded, because
  * large circuits have millions of rows. `visitTerms` iterates over the encoded terms.
  */
-import { R, readInteger, viewOf } from '../../common/index.ts';
+import { R, readInteger, viewOf } from '../../common/core/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 import {
   type ContainerFormat,

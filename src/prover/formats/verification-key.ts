@@ -3,8 +3,8 @@
  * import it without the rest of the setup code.
  */
 
-import type { VerificationKey } from '../../common/core.ts';
-import { ZkraftError } from '../../common/core.ts';
+import type { VerificationKey } from '../../common/core/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import type { KeyPolicy } from '../claims.ts';
 import { normalizeVerificationKey } from './core.ts';
 

@@ -3,7 +3,7 @@
  *
  * A witness is private, so error messages contain wire indices but never values.
  */
-import { R, readInteger, viewOf, writeInteger } from '../../common/index.ts';
+import { R, readInteger, viewOf, writeInteger } from '../../common/core/index.ts';
 import { type ContainerFormat, readContainer, SectionReader, writeContainer } from './container.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES } from './field-bytes.ts';
 

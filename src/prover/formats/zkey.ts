@@ -15,8 +15,8 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import type { G1Json, VerificationKey } from '../../common/index.ts';
-import { type ErrorCode, Q, R, readInteger, viewOf, writeInteger, ZkraftError } from '../../common/index.ts';
+import type { G1Json, VerificationKey } from '../../common/core/index.ts';
+import { type ErrorCode, Q, R, readInteger, viewOf, writeInteger, ZkraftError } from '../../common/core/index.ts';
 import {
   areAllInG2,
   G1,

@@ -17,7 +17,7 @@
  * coefficient of the value's row is 1. The exceptions are the rows of x_(-2) to x_(-n), whose first coefficient is
  * zero, and the final row, which yields the hash.
  */
-import { invariant, writeInteger } from '../../common/index.ts';
+import { invariant, writeInteger } from '../../common/core/index.ts';
 import { applyMatrix, Fr, POSEIDON_FULL_ROUNDS, poseidonParameters } from '../bn254/index.ts';
 import type { Kernels } from './kernels.ts';
 

@@ -9,7 +9,7 @@
  * An Fq2 element is two Fq elements, real part first. A point is stored as the cells of its x and y coordinates. The
  * point at infinity cannot be represented.
  */
-import { ZkraftError } from '../../common/core.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { type ElementName, elementAddress } from './layout-constants.ts';
 
 export type KernelTier = 'fma2' | 'int2';

@@ -5,7 +5,7 @@
  * additions with BigInt on edge cases and fixed pseudorandom values. The tests take a few milliseconds, and a module
  * that fails a test is not used.
  */
-import { Q, R, readInteger, writeInteger, ZkraftError } from '../../common/core.ts';
+import { Q, R, readInteger, writeInteger, ZkraftError } from '../../common/core/index.ts';
 import { Fq, Fr, G1, type PrimeField } from '../bn254/core.ts';
 import type { Kernels } from './kernels.ts';
 import { POINT_SCRATCH_PACKS, RESERVED_BYTES } from './layout-constants.ts';

@@ -12,7 +12,7 @@ import {
   readInteger,
   writeInteger,
   ZkraftError,
-} from '../../common/index.ts';
+} from '../../common/core/index.ts';
 import type { Hash2 } from '../bn254/index.ts';
 import { HASH_WORK_PACKS, hashParameterList, partialRounds, writePacks } from './hash-parameters.ts';
 import { createKernelMemory, instantiateKernels, type KernelModule, type Kernels } from './kernels.ts';

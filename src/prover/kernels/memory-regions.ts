@@ -4,7 +4,7 @@
  * Only one thread may allocate from a memory. In the prover's shared memories, only the main thread allocates.
  * WebAssembly memory never shrinks, so freed regions are reused. The caller specifies whether a region must be wiped.
  */
-import { allocationError, ZkraftError } from '../../common/core.ts';
+import { allocationError, ZkraftError } from '../../common/core/index.ts';
 
 const PAGE_BYTES = 65_536;
 /** Alignment of regions in bytes, a multiple of both the cache line size and the size of a SIMD vector. */

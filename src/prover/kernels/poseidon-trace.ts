@@ -10,7 +10,7 @@
  * bypass the S-box in partial rounds differ.
  */
 
-import { invariant } from '../../common/index.ts';
+import { invariant } from '../../common/core/index.ts';
 import {
   applyMatrix,
   Fr,

@@ -9,7 +9,7 @@
 
 import { readFile } from 'node:fs/promises';
 import v8 from 'node:v8';
-import { messageOf, ZkraftError } from '../../common/index.ts';
+import { messageOf, ZkraftError } from '../../common/core/index.ts';
 import {
   compileKernelModule,
   createKernelMemory,

@@ -7,7 +7,7 @@
  *
  * Growing an unshared memory detaches its views. Callers must recreate them, as LaneMemory does.
  */
-import { ZkraftError } from '../../common/core.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 
 const IMPORT_SECTION = 2;
 const MEMORY_IMPORT = 2;

@@ -6,7 +6,7 @@
  * Scalars are first mapped to [-r/2, r/2], where r is the group order, so that values just below r become small
  * negative numbers with few nonzero digits.
  */
-import { R } from '../../common/index.ts';
+import { R } from '../../common/core/index.ts';
 
 /** Number of bits that the signed digits must cover to represent [-r/2, r/2], where r is the group order. */
 export const SCALAR_BITS = 254;

@@ -8,7 +8,7 @@
  * `stamps` records the number of the last batch that wrote each slot: 0 means that the slot is empty, and `now` is the
  * number of the pending batch. Callers must check `stamps` to avoid adding to a slot twice in one batch.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { type Kernels, LANES, POINT_SCRATCH_PACKS } from '../kernels/index.ts';
 import { align, type BatchFunctions, batchFunctions, type Group, pointBytes, referenceTo } from './groups.ts';
 

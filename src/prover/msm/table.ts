@@ -7,7 +7,7 @@
  *
  * Tables are in shared kernel memory, and threads can build disjoint ranges of entries in parallel.
  */
-import { invariant } from '../../common/index.ts';
+import { invariant } from '../../common/core/index.ts';
 import type { Kernels } from '../kernels/index.ts';
 import { align, batchFunctions, GROUPS, type GroupName, pointBytes, referenceTo } from './groups.ts';
 import type { TableShape } from './plan.ts';

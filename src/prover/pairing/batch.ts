@@ -20,7 +20,7 @@
  * least r. Multiplying a point by a weight takes 64 doublings instead of 128. A_i and C_i have the same weight and are
  * processed in two SIMD lanes.
  */
-import { invariant, R, viewOf, ZkraftError } from '../../common/core.ts';
+import { invariant, R, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { G1, type G1Point } from '../bn254/core.ts';
 import { isMalformedClaim, readPublicSignals } from '../formats/core.ts';
 import type { Kernels } from '../kernels/core.ts';

@@ -14,7 +14,7 @@
  * BigInt. For a single base point, Z can become 0 only when the sums of the two lanes are added. To make multiples of
  * different base points collide, an attacker would need the discrete logarithms of those points.
  */
-import { R } from '../../common/core.ts';
+import { R } from '../../common/core/index.ts';
 import type { G1Point } from '../bn254/core.ts';
 import { POINT_SCRATCH_PACKS } from '../kernels/core.ts';
 import type { LaneMemory } from './lane-memory.ts';

@@ -5,7 +5,7 @@
  * means a fully reduced field element stored as 32 little-endian bytes.
  */
 
-import { readInteger, writeInteger } from '../../common/core.ts';
+import { readInteger, writeInteger } from '../../common/core/index.ts';
 import type { Fq2Element, Fq12Element } from '../bn254/core.ts';
 import type { KernelExports, Kernels } from '../kernels/core.ts';
 

@@ -6,7 +6,7 @@
  * on the kernels, because those checks are slow in BigInt arithmetic.
  */
 
-import { ZkraftError } from '../../common/core.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { readG1Unchecked, readG2Unchecked } from '../bn254/core.ts';
 import { requireProofObject } from '../formats/groth16-json.ts';
 import { type BumpAllocator, type LaneMemory, WORDS_BYTES } from './lane-memory.ts';

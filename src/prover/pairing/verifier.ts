@@ -4,7 +4,7 @@
  * The verifier has its own memory and its own kernel instance, so it shares no state with the prover whose output it
  * checks. The verifier also provides the prover's variable-base G1 multiplication.
  */
-import { ZkraftError } from '../../common/core.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { type G1Point, type G2Point, verifyGroth16Reference } from '../bn254/core.ts';
 import type { BadProof, UncheckedClaim } from '../claims.ts';
 import {

@@ -1,6 +1,6 @@
 /** Helpers for laying out kernel memory and writing Fr values to it. */
 
-import { writeInteger } from '../../common/index.ts';
+import { writeInteger } from '../../common/core/index.ts';
 import { Fr } from '../bn254/index.ts';
 import type { KernelModule, Kernels } from '../kernels/index.ts';
 

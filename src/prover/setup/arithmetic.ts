@@ -1,6 +1,6 @@
 /** The arithmetic of the single-party setup, which runs on the WebAssembly kernels in a pool of threads. */
 
-import { invariant } from '../../common/index.ts';
+import { invariant } from '../../common/core/index.ts';
 import { parseZkey, SCALAR_BYTES, sharedCopy, usedRows, type VerificationKey } from '../formats/index.ts';
 import { createKernelMemory, type KernelModule } from '../kernels/index.ts';
 import {

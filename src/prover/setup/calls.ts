@@ -5,7 +5,7 @@
  * copies that cannot be wiped.
  */
 
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import {
   COEFFICIENT_BYTES,
   G1_BYTES,

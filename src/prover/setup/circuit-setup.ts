@@ -7,7 +7,8 @@
  */
 
 import { basename, dirname, join } from 'node:path';
-import { PACKAGE_ROOT, sha256Hex, UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
+import { UNRECOGNIZED_PTAU, ZkraftError } from '../../common/core/index.ts';
+import { PACKAGE_ROOT, sha256Hex } from '../../common/node/index.ts';
 import {
   type ArtifactStore,
   type CircuitManifest,

@@ -15,7 +15,7 @@ import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
-import { invariant, ZkraftError } from '../../common/index.ts';
+import { invariant, ZkraftError } from '../../common/core/index.ts';
 import { runInChild } from '../threads/child.ts';
 import { type CompilerWarning, ownFiles, selectWarnings, WARNING } from './compiler-warnings.ts';
 

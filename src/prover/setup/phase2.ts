@@ -2,7 +2,7 @@
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { openZkey, rejectPtau, sharedCopy } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { reportTo, stagesOf } from './ceremony/files.ts';

@@ -1,5 +1,5 @@
 /** The threads of a setup or a ceremony step, and the kernel memory that they share. */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,

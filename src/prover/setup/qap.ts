@@ -7,7 +7,7 @@
  * public signals. See ../formats/zkey.ts for the key's sections.
  */
 
-import { viewOf, writeInteger } from '../../common/index.ts';
+import { viewOf, writeInteger } from '../../common/core/index.ts';
 import {
   COEFFICIENT_BYTES,
   coefficientToStored,

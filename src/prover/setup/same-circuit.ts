@@ -1,5 +1,5 @@
 /** Checks which constraint system a proving key belongs to, without curve arithmetic. */
-import { R, readInteger, viewOf, ZkraftError } from '../../common/index.ts';
+import { R, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { COEFFICIENT_BYTES, type R1csFile, readChunks, usedRows, visitTerms, type ZkeyFile } from '../formats/index.ts';
 import { publicRows } from './qap.ts';
 

@@ -6,7 +6,7 @@
  * `snarkjs zkey verify` cannot check the key, because there is no ptau file.
  */
 import { createHash, randomBytes as systemRandomBytes } from 'node:crypto';
-import { invariant, viewOf } from '../../common/index.ts';
+import { invariant, viewOf } from '../../common/core/index.ts';
 import {
   G1_BYTES,
   G2_BYTES,

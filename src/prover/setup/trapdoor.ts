@@ -8,7 +8,7 @@
  * applies. Keys from snarkjs have gamma = 1. Verifiers read the point for gamma from the key, so they accept both kinds
  * of key.
  */
-import { invariant, R, viewOf, writeInteger } from '../../common/index.ts';
+import { invariant, R, viewOf, writeInteger } from '../../common/core/index.ts';
 import { SCALAR_BYTES } from '../formats/index.ts';
 import { TRAPDOOR_FIELDS } from './math/index.ts';
 

@@ -10,7 +10,7 @@
  * const sum = await pool.run({ kind: 'add', a: 1, b: 2 }, options); // pool is a ThreadPool<typeof handlers>
  */
 import { parentPort, workerData } from 'node:worker_threads';
-import { type ErrorJson, invariant, ZkraftError } from '../../common/index.ts';
+import { type ErrorJson, invariant, ZkraftError } from '../../common/core/index.ts';
 
 type ArgumentsOf<Handler> = Handler extends (args: infer Args, emit: never) => unknown ? Args : never;
 

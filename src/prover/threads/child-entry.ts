@@ -1,7 +1,7 @@
 /** Entry point of a `runInChild` thread or process. Runs one call and sends the outcome; the parent then kills it. */
 import { once } from 'node:events';
 import { parentPort, workerData } from 'node:worker_threads';
-import { invariant, ZkraftError } from '../../common/index.ts';
+import { invariant, ZkraftError } from '../../common/core/index.ts';
 import type { ChildCall, ChildFunction, ChildMessage } from './child.ts';
 
 type Run = ChildFunction<unknown, unknown>;

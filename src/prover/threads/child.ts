@@ -10,7 +10,7 @@ import type { EventEmitter } from 'node:events';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import { type ErrorJson, timerMs, ZkraftError } from '../../common/index.ts';
+import { type ErrorJson, timerMs, ZkraftError } from '../../common/core/index.ts';
 
 /** A function that a child can run. It may call `report` with progress for the caller's `onProgress`. */
 export type ChildFunction<Args = never, Progress = never, Result = unknown> = (

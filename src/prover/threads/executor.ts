@@ -1,7 +1,7 @@
 /** The interface for running calls (see calls.ts), its single-threaded implementation, and cancellation helpers. */
 
 import { setMaxListeners } from 'node:events';
-import { untilAborted, ZkraftError } from '../../common/index.ts';
+import { untilAborted, ZkraftError } from '../../common/core/index.ts';
 import { type Call, type CallResult, handleCall } from './calls.ts';
 
 export interface CallOptions<Event = never> {

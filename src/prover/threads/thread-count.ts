@@ -1,6 +1,7 @@
 /** The default thread count, and validation of configured thread counts. */
 import { availableParallelism } from 'node:os';
-import { type ErrorCode, readCgroupLimits, THREADS_MAX, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, THREADS_MAX, ZkraftError } from '../../common/core/index.ts';
+import { readCgroupLimits } from '../../common/node/index.ts';
 
 /** Throws an error with `code` unless `threads` is an integer from 0 to `THREADS_MAX`. */
 export function checkThreads(threads: number, code: ErrorCode = 'config_invalid'): void {

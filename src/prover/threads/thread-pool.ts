@@ -11,7 +11,7 @@
  */
 import type { Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
-import { messageOf, timerMs, ZkraftError } from '../../common/index.ts';
+import { messageOf, timerMs, ZkraftError } from '../../common/core/index.ts';
 import type { Call, CallEvent, CallRequest, CallResponse, CallResult } from './calls.ts';
 import {
   abortedError,

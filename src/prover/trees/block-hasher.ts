@@ -1,5 +1,5 @@
 /** The first stage of an append: hashes the complete blocks among the new leaves while later leaves are being read. */
-import { ELEMENT_BYTES, untilAborted, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, untilAborted, ZkraftError } from '../../common/core/index.ts';
 import type { NodeRun } from './hash-calls.ts';
 import { BLOCK_LEAVES } from './pages.ts';
 import type { TreeHasher } from './tree-hasher.ts';

@@ -6,7 +6,7 @@
  */
 import { randomInt } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { ELEMENT_BYTES, fromBytesBE, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, ZkraftError } from '../../common/core/index.ts';
 import { GpuHost } from '../backends/webgpu/host/index.ts';
 import { ExchangeFile, levelAt } from '../backends/webgpu/tree/exchange-file.ts';
 import { type BlockHasher, CpuBlockHasher, cancelled } from './block-hasher.ts';

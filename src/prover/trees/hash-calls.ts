@@ -1,5 +1,5 @@
 /** The computations that a `TreeHasher` runs, in a hashing thread or on the calling thread. */
-import { ELEMENT_BYTES, fromBytesBE, packElements, toBytesBE } from '../../common/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, packElements, toBytesBE } from '../../common/core/index.ts';
 import type { MerklePath } from '../types.ts';
 import {
   BLOCK_HEIGHT,

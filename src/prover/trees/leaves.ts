@@ -1,9 +1,9 @@
 /** Reads and validates leaves from arrays, iterables, async iterables and files, and entries from files. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { type HashRows, parseElement, parseLeafValues, ZkraftError } from '../../common/core/index.ts';
 import {
   type EntryOptions,
   type EntryReader,
-  type HashRows,
   isReader,
   type LeafOptions,
   type LeafReader,
@@ -12,10 +12,7 @@ import {
   openEntries,
   openLeaves,
   openRowFile,
-  parseElement,
-  parseLeafValues,
-  ZkraftError,
-} from '../../common/index.ts';
+} from '../../common/inputs/index.ts';
 import { LaneHasher, selectKernels } from '../kernels/index.ts';
 
 /** An element of the BN254 scalar field, as a bigint or a string matching `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. */

@@ -6,7 +6,7 @@
  * a page is missing or has the wrong length, and with the errors of `TreeHasher.run` if hashing fails.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { ELEMENT_BYTES, fromBytesBE, invariant, R, toBytesBE, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, invariant, R, toBytesBE, ZkraftError } from '../../common/core/index.ts';
 import { CpuBlockHasher, type HashedLeaves, hashBlocks, leavesToBoundary, unlessAborted } from './block-hasher.ts';
 import type { NodeRun } from './hash-calls.ts';
 import {

@@ -7,7 +7,7 @@
  *
  * A block, the unit of bulk hashing, is a complete subtree of height 12. A block consists of 65 full pages and a root.
  */
-import { ELEMENT_BYTES, invariant, viewOf } from '../../common/index.ts';
+import { ELEMENT_BYTES, invariant, viewOf } from '../../common/core/index.ts';
 import { TREE_LEAVES_MAX, type TreeShape } from './shape.ts';
 
 /** A non-negative 32-bit integer: the page's tier times 2^24, plus its position in the tier. */

@@ -1,5 +1,5 @@
 /** Merkle paths and their JSON form, which the CLI and the gateway both write and read. */
-import { parseElement, ZkraftError } from '../../common/index.ts';
+import { parseElement, ZkraftError } from '../../common/core/index.ts';
 import type { MerklePath } from '../types.ts';
 import { checkProvableShape, MERKLE_DEPTH_MAX } from './shape.ts';
 

@@ -1,12 +1,7 @@
 /** The kinds of Merkle tree, their limits, and validation of depths, leaves and leaf indices. */
-import {
-  checkTreeKind,
-  R,
-  SPARSE_DEPTH_DEFAULT,
-  SPARSE_DEPTH_MAX,
-  SPARSE_ENTRIES_MAX,
-  ZkraftError,
-} from '../../common/core.ts';
+
+import { R, ZkraftError } from '../../common/core/index.ts';
+import { checkTreeKind, SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX, SPARSE_ENTRIES_MAX } from '../../common/inputs/core.ts';
 import type { TreeShape } from '../types.ts';
 
 export type { TreeShape };

@@ -13,7 +13,7 @@
  * empty tree has no pages.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { ELEMENT_BYTES, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, ZkraftError } from '../../common/core/index.ts';
 import { damagedPage, type PageReader } from './paged-tree.ts';
 import type { PageId } from './pages.ts';
 

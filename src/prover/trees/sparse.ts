@@ -7,15 +7,8 @@
  * `data_corrupt` if a page is missing, and with the errors of `TreeHasher.run` if hashing fails.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import {
-  checkEntryCount,
-  ELEMENT_BYTES,
-  invariant,
-  readInteger,
-  viewOf,
-  writeInteger,
-  ZkraftError,
-} from '../../common/index.ts';
+import { ELEMENT_BYTES, invariant, readInteger, viewOf, writeInteger, ZkraftError } from '../../common/core/index.ts';
+import { checkEntryCount } from '../../common/inputs/core.ts';
 import { unlessAborted } from './block-hasher.ts';
 import type { PageReader, TreeChange } from './paged-tree.ts';
 import type { SparsePath } from './path.ts';

@@ -5,7 +5,7 @@
  * Positions and lengths come from the witness calculator. A name is accepted for an input only if it has the hash that
  * the calculator holds. Nothing records the names of the outputs, so only their number can be checked.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { SIGNAL_NAME } from '../artifacts/manifest.ts';
 import { PRIVATE_INPUTS_MAX } from '../artifacts/types.ts';
 import type { CircuitInput, InputSignal } from '../types.ts';

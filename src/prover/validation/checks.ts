@@ -1,6 +1,7 @@
 /** Runs the circuit validation checks, cheapest first. The checks block their thread and run in a child process. */
 import { createHash } from 'node:crypto';
-import { sha256Hex, witnessLimitText, ZkraftError } from '../../common/index.ts';
+import { witnessLimitText, ZkraftError } from '../../common/core/index.ts';
+import { sha256Hex } from '../../common/node/index.ts';
 import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';

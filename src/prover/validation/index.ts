@@ -4,7 +4,7 @@
  * The child has an empty environment. The private sample input reaches the child only through the IPC channel, and the
  * child's standard output, standard error and core dumps are disabled.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { runInChild } from '../threads/child.ts';
 import { cloneableInput } from '../witness/input.ts';
 import type { ValidatedCircuit, ValidateOptions } from './types.ts';

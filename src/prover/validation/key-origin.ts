@@ -1,6 +1,6 @@
 /** Determines how a proving key was generated. */
 import { createHash } from 'node:crypto';
-import { UNRECOGNIZED_PTAU, ZkraftError } from '../../common/index.ts';
+import { UNRECOGNIZED_PTAU, ZkraftError } from '../../common/core/index.ts';
 import type { CircuitManifest } from '../artifacts/types.ts';
 import { G2 } from '../bn254/index.ts';
 import { readContributions, type ZkeyFile } from '../formats/index.ts';

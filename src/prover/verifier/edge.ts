@@ -3,7 +3,7 @@
  * compiles the imported module at deployment. The build writes that file, so this entry point runs only in its bundled
  * form, dist/bundles/verifier-edge.mjs.
  */
-import { ZkraftError } from '../../common/core.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { createUnsharedMemory, instantiateKernels, kernelModuleOf, requireKnownAnswers } from '../kernels/core.ts';
 import { Verifier } from '../pairing/verifier.ts';
 import int2 from './int2-unshared.wasm?module';

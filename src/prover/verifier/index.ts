@@ -4,7 +4,7 @@
  * This entry point imports no Node modules or packages, even indirectly, and needs no threads, shared memory or special
  * HTTP headers.
  */
-import { messageOf, ZkraftError } from '../../common/core.ts';
+import { messageOf, ZkraftError } from '../../common/core/index.ts';
 import {
   compileKernelModule,
   createUnsharedMemory,
@@ -20,8 +20,8 @@ import { type KernelFile, kernelFiles } from './kernel-files.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
 
-export type { Groth16Proof, VerificationKey } from '../../common/core.ts';
-export { type ErrorCode, ZkraftError } from '../../common/core.ts';
+export type { Groth16Proof, VerificationKey } from '../../common/core/index.ts';
+export { type ErrorCode, ZkraftError } from '../../common/core/index.ts';
 export * from '../circuits/transition/core.ts';
 export type {
   BadProof,

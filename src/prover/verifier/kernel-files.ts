@@ -3,7 +3,7 @@
  *
  * Each URL is a literal `new URL(..., import.meta.url)` expression, because bundlers use that pattern to find assets.
  */
-import { messageOf, ZkraftError } from '../../common/core.ts';
+import { messageOf, ZkraftError } from '../../common/core/index.ts';
 import type { VerifierOptions } from './types.ts';
 
 /** Default URLs of the two modules that the browser verifier uses. */

@@ -2,7 +2,7 @@
  * A verifier that runs on the caller's thread. It returns the same results as `Prover.verify` and `Prover.verifyBatch`,
  * including the BigInt recheck of rejected proofs.
  */
-import { ZkraftError } from '../../common/core.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import {
   BATCH_SLICE,
   type BadProof,

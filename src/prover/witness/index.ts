@@ -12,7 +12,7 @@
  * The calculator's log output is discarded by default, because it may contain private values. A calculator can loop
  * forever, so the caller must either pass limits or run the calculator in a thread with a timeout.
  */
-import { allocationError, messageOf, R, viewOf, ZkraftError } from '../../common/index.ts';
+import { allocationError, messageOf, R, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES, type Witness, witnessValue } from '../formats/index.ts';
 import type { CircuitInput, InputSignal, WitnessLimits } from '../types.ts';
 import { describeCallers, extendChain, type TemplateLine } from './call-chain.ts';

@@ -5,7 +5,7 @@
  * This module applies the same conversion, but rejects numbers that are not safe integers and magnitudes of r or more,
  * because the proof would be about a different value from the one that the caller intended. No error quotes a value.
  */
-import { R, ZkraftError } from '../../common/core.ts';
+import { R, ZkraftError } from '../../common/core/index.ts';
 import type { CircuitInput } from '../types.ts';
 
 /** Maximum depth of nested arrays and buses. */

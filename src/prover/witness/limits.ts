@@ -5,7 +5,7 @@
  */
 import { setFlagsFromString } from 'node:v8';
 import { type Context, createContext, runInNewContext, Script } from 'node:vm';
-import { systemCodeOf, timerMs, ZkraftError } from '../../common/index.ts';
+import { systemCodeOf, timerMs, ZkraftError } from '../../common/core/index.ts';
 import { leb128, ModuleReader, PAGE_BYTES, SECTION, type Sections } from './module.ts';
 
 const PAGES_MAX = 65_536;

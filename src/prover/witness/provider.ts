@@ -4,7 +4,7 @@
  */
 
 import { LRUCache } from 'lru-cache';
-import { ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import type { Witness, ZkeyFile } from '../formats/index.ts';
 import type { CircuitInput, WireMap, WitnessLimits } from '../types.ts';
 import type { BuiltInWitnesses, GeneratorSupport, WitnessGenerator } from './generator.ts';

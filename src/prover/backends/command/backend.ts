@@ -14,15 +14,8 @@ import { lstat, mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { delimiter, join, resolve, sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  diskFailure,
-  lockDir,
-  lockHolder,
-  systemCodeOf,
-  timerMs,
-  tryReadFile,
-  ZkraftError,
-} from '../../../common/index.ts';
+import { systemCodeOf, timerMs, ZkraftError } from '../../../common/core/index.ts';
+import { diskFailure, lockDir, lockHolder, tryReadFile } from '../../../common/node/index.ts';
 import { parseProof, parsePublicSignals } from '../../formats/index.ts';
 import {
   abortedError,

@@ -1,6 +1,6 @@
 /** The thread's side of the `command` backend. */
 import { writeFileSync } from 'node:fs';
-import { diskFailure } from '../../../common/index.ts';
+import { diskFailure } from '../../../common/node/index.ts';
 import { encodeWtns, witnessValue } from '../../formats/index.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type OnStage, type ProofRequest, withWitness } from '../proof-steps.ts';

@@ -11,17 +11,16 @@ import { constants, existsSync, lstatSync, readdirSync, rmSync } from 'node:fs';
 import { access, lstat, lutimes, rename, symlink } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
+import { messageOf, ZkraftError } from '../../../common/core/index.ts';
 import {
   diskFailure,
   lockDir,
   lockHolder,
   makePrivateDirectory,
-  messageOf,
   replaceFile,
   sha256Hex,
   tryReadFile,
-  ZkraftError,
-} from '../../../common/index.ts';
+} from '../../../common/node/index.ts';
 import {
   containerHeader,
   isOnDisk,

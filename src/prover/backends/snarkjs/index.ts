@@ -10,7 +10,7 @@
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { LRUCache } from 'lru-cache';
-import { allocationError, messageOf, ZkraftError } from '../../../common/index.ts';
+import { allocationError, messageOf, ZkraftError } from '../../../common/core/index.ts';
 import {
   encodeWtns,
   isMalformedClaim,

@@ -4,7 +4,7 @@
  * A single proof runs on the threads that the scheduler gives it (split-proof.ts). A batch derives each proof from the
  * previous one (batch-run.ts).
  */
-import { invariant } from '../../../common/index.ts';
+import { invariant } from '../../../common/core/index.ts';
 import { selectKernels } from '../../kernels/index.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';

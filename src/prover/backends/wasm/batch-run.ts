@@ -9,7 +9,7 @@
  * If another job is waiting, the batch ends its job after the running slices and queues again. If a slice times out or
  * its thread crashes, the items of that slice are retried individually.
  */
-import { invariant, ZkraftError } from '../../../common/index.ts';
+import { invariant, ZkraftError } from '../../../common/core/index.ts';
 import { abortedError, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions } from '../../types.ts';
 import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS } from '../backend.ts';

@@ -4,7 +4,7 @@
  * A key is loaded on first use. Keys that no caller is using are evicted in the order of `chooseEviction`, when too many
  * keys are loaded or when the scheduler needs their memory.
  */
-import { chooseEviction } from '../../../common/index.ts';
+import { chooseEviction } from '../../../common/core/index.ts';
 import { fileVersionOf, type VerificationKey, type ZkeyFile } from '../../formats/index.ts';
 import {
   createKernelMemory,

@@ -7,7 +7,7 @@
  * byte-identical to that of `proveGroth16`.
  */
 
-import { readInteger, viewOf, writeInteger } from '../../../common/index.ts';
+import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts';
 import { type Groth16Proof, R_WORDS, type Witness } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { aligned } from '../../kernels/memory-regions.ts';

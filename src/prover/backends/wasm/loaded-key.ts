@@ -3,7 +3,7 @@
  * used enough to justify their cost. This code runs on the main thread and delegates the arithmetic to threads
  * (groth16/prepare.ts). See docs/design/kernels.md.
  */
-import { invariant, ZkraftError } from '../../../common/index.ts';
+import { invariant, ZkraftError } from '../../../common/core/index.ts';
 import type { VerificationKey } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { aligned, type Region } from '../../kernels/memory-regions.ts';

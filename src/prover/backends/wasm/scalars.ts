@@ -1,6 +1,6 @@
 /** Uniform sampling of the scalars that blind a proof. */
 import { randomFillSync } from 'node:crypto';
-import { R, readInteger, viewOf } from '../../../common/index.ts';
+import { R, readInteger, viewOf } from '../../../common/core/index.ts';
 import { SCALAR_BYTES } from '../../formats/index.ts';
 
 /** A function that fills a buffer with random bytes. Only tests replace the system CSPRNG. */

@@ -7,7 +7,7 @@
  */
 
 import { readFileSync } from 'node:fs';
-import { type ErrorJson, ZkraftError } from '../../../common/index.ts';
+import { type ErrorJson, ZkraftError } from '../../../common/core/index.ts';
 import type { Witness } from '../../formats/index.ts';
 import type { Sharing } from '../../types.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';

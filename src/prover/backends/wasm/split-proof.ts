@@ -6,7 +6,7 @@
  * 3. All threads compute the remaining parts of the MSMs (see groth16/partition.ts).
  * 4. One thread blinds and verifies the proof, while others wipe the area.
  */
-import { ZkraftError } from '../../../common/index.ts';
+import { ZkraftError } from '../../../common/core/index.ts';
 import { MemoryRegions, type Region } from '../../kernels/memory-regions.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
 import { allowManyListeners, runUntilReleased, timeoutError, unlessAborted } from '../../threads/executor.ts';

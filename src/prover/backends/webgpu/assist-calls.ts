@@ -2,7 +2,7 @@
  * The calls that a proving thread serves for the `webgpu` backend: generating witnesses before the GPU computes the
  * MSMs, and blinding and verifying the proofs afterwards.
  */
-import { type ErrorJson, viewOf, ZkraftError } from '../../../common/index.ts';
+import { type ErrorJson, viewOf, ZkraftError } from '../../../common/core/index.ts';
 import type { G1Point, G2Point } from '../../bn254/index.ts';
 import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, type Witness } from '../../formats/index.ts';
 import type { PlainPoint } from '../../msm/index.ts';

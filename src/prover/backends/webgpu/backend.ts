@@ -4,7 +4,7 @@
  * The backend does not start without a GPU. If the GPU fails later, the backend warns, and the threads finish the work.
  * They prove as the `wasm` backend, which also validates the proving keys.
  */
-import { invariant, messageOf, timerMs, ZkraftError } from '../../../common/index.ts';
+import { invariant, messageOf, timerMs, ZkraftError } from '../../../common/core/index.ts';
 import { timeoutError, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
 import type { Backend, BackendContext, BatchInput, ProverSettings, TimedProveOptions } from '../backend.ts';

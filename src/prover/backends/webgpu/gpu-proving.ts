@@ -4,7 +4,7 @@
  * reach the caller as invalid proofs.
  */
 import { randomFillSync } from 'node:crypto';
-import { type ErrorJson, ZkraftError } from '../../../common/index.ts';
+import { type ErrorJson, ZkraftError } from '../../../common/core/index.ts';
 import { G1_BYTES, G2_BYTES, isOnDisk } from '../../formats/index.ts';
 import { runUntilReleased } from '../../threads/executor.ts';
 import type { ProveResult } from '../../types.ts';

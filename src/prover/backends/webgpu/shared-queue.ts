@@ -8,7 +8,7 @@
  */
 import { setImmediate } from 'node:timers';
 import { LRUCache } from 'lru-cache';
-import { SLOTS_MAX, ZkraftError } from '../../../common/index.ts';
+import { SLOTS_MAX, ZkraftError } from '../../../common/core/index.ts';
 import { abortedError, closedError, queueFullError, throwIfAborted, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult } from '../../types.ts';
 import { BATCH_WINDOW, type BackendContext, type BatchInput, readNext, type TimedProveOptions } from '../backend.ts';

@@ -3,7 +3,7 @@
  * module is pure: shared-queue.ts takes the measurements and acts on the decisions. Times are in milliseconds.
  * See docs/design/prover.md#sharing-the-work.
  */
-import { SLOTS_MAX } from '../../../common/index.ts';
+import { SLOTS_MAX } from '../../../common/core/index.ts';
 
 /** Number of recent measurements from which a value is taken. */
 const SAMPLES = 5;

@@ -2,7 +2,7 @@
  * The interface of circuits/merkle/merkle-inclusion.circom: circuit IDs, depth selection, inputs and wire positions.
  */
 
-import { ZkraftError } from '../../../common/index.ts';
+import { ZkraftError } from '../../../common/core/index.ts';
 import type { Hash2 } from '../../bn254/index.ts';
 import { indexBits } from '../../trees/path.ts';
 import { checkDepth, MERKLE_DEPTH_MAX } from '../../trees/shape.ts';

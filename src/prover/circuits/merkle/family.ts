@@ -1,5 +1,5 @@
 /** The family `merkle-<depth>`, which proves that a private leaf is in a tree. */
-import { invariant } from '../../../common/index.ts';
+import { invariant } from '../../../common/core/index.ts';
 import { type Witness, witnessValue } from '../../formats/index.ts';
 import type { CircuitInput } from '../../types.ts';
 import type { CircuitFamily } from '../family.ts';

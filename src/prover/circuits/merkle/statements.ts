@@ -2,7 +2,7 @@
  * Converts every form of Merkle proof request to validated paths, which are the only form that proving threads receive.
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
-import { ZkraftError } from '../../../common/index.ts';
+import { ZkraftError } from '../../../common/core/index.ts';
 import type { TreePath } from '../../trees/path.ts';
 import { checkProvableShape, ELEMENT_RANGE, isElement } from '../../trees/shape.ts';
 import type {

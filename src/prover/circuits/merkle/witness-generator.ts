@@ -6,7 +6,8 @@
  * checks that each level's hash equals the next node on the path. All results are written to a value table and then
  * copied to the wires according to the wire map (see wire-map.ts).
  */
-import { invariant, R, readInteger, sha256Hex, writeInteger, ZkraftError } from '../../../common/index.ts';
+import { invariant, R, readInteger, writeInteger, ZkraftError } from '../../../common/core/index.ts';
+import { sha256Hex } from '../../../common/node/index.ts';
 import { poseidon2Reference } from '../../bn254/index.ts';
 import type { Witness } from '../../formats/index.ts';
 import {

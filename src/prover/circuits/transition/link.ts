@@ -2,7 +2,7 @@
  * A link is one step of a tree transition: the public statement of one append or update proof. This module validates
  * links and derives their public signals and calldata. It is browser-safe. See docs/design/trees.md.
  */
-import { parseElement, R, toCalldata, ZkraftError } from '../../../common/core.ts';
+import { parseElement, R, toCalldata, ZkraftError } from '../../../common/core/index.ts';
 import type { ProofLike } from '../../claims.ts';
 import { type TransitionCircuit, transitionCircuit } from './ids.ts';
 import { keccakOfHex, selectorOf } from './keccak.ts';

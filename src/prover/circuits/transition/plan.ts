@@ -1,5 +1,5 @@
 /** Turns changes of a tree into a chain of links, each with the input of its circuit. */
-import { ELEMENT_BYTES, invariant, unpackElements, ZkraftError } from '../../../common/index.ts';
+import { ELEMENT_BYTES, invariant, unpackElements, ZkraftError } from '../../../common/core/index.ts';
 import {
   appendLeaves,
   type LeafUpdate,

@@ -1,5 +1,5 @@
 /** Proves a chain of links with a local prover. */
-import { type Groth16Proof, ZkraftError } from '../../../common/index.ts';
+import { type Groth16Proof, ZkraftError } from '../../../common/core/index.ts';
 import { proveSequentially } from '../../backends/backend.ts';
 import type { BatchOptions, CircuitArtifacts, Prover } from '../../types.ts';
 import { linkPublicSignals, type TransitionLink, transitionCalldata } from './link.ts';

@@ -4,7 +4,7 @@
  * The order of the calls to the `SignalSink` depends only on the circuit. One pass over the names therefore yields a
  * wire map that is valid for the values of every later pass. See witness-generator.ts.
  */
-import { R } from '../../../common/index.ts';
+import { R } from '../../../common/core/index.ts';
 import { APPEND_PUBLIC_SIGNALS, type TransitionCircuit } from './ids.ts';
 
 export interface HashInput {

@@ -1,5 +1,5 @@
 /** Verifies a chain of links with the same checks as circuits/transition/TransitionTree.sol. Browser-safe. */
-import { parseElement, ZkraftError } from '../../../common/core.ts';
+import { parseElement, ZkraftError } from '../../../common/core/index.ts';
 import { poseidon2Reference } from '../../bn254/poseidon.ts';
 import type { ProofLike, VerificationKeyLike } from '../../claims.ts';
 import { checkDepth } from '../../trees/shape.ts';

@@ -4,7 +4,8 @@
  * As in ../merkle/witness-generator.ts, all values go to a table, and a wire map then selects the wires. The table is
  * filled in the order of signals.ts: a signal takes one entry, and a Poseidon component takes `HASH_VALUES` entries.
  */
-import { R, readInteger, sha256Hex, writeInteger, ZkraftError } from '../../../common/index.ts';
+import { R, readInteger, writeInteger, ZkraftError } from '../../../common/core/index.ts';
+import { sha256Hex } from '../../../common/node/index.ts';
 import type { Witness } from '../../formats/index.ts';
 import {
   createKernelMemory,

@@ -4,7 +4,7 @@
  */
 
 import { hash } from 'node:crypto';
-import { readInteger, viewOf, writeInteger } from '../../../common/index.ts';
+import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts';
 import { Fr, G1, type G1Point, type G2Point, isInG2, pairingProductIsOne } from '../../bn254/index.ts';
 import { G1_BYTES, type RowBlock, readRange, SCALAR_BYTES, visitTerms } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';

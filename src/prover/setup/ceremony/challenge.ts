@@ -3,7 +3,7 @@
  * 2017/1050) leave these to the implementation, so this module follows the conventions of snarkjs's files.
  */
 import { createCipheriv, createHash, type Hash } from 'node:crypto';
-import { Q, R, readInteger, viewOf } from '../../../common/index.ts';
+import { Q, R, readInteger, viewOf } from '../../../common/core/index.ts';
 import {
   Fq,
   Fq2,

@@ -10,11 +10,11 @@ import {
   BEACON_BYTES_MAX,
   ITERATIONS_EXP_MAX,
   ITERATIONS_EXP_MIN,
-  sha256,
   viewOf,
   writeInteger,
   ZkraftError,
-} from '../../../common/index.ts';
+} from '../../../common/core/index.ts';
+import { sha256 } from '../../../common/node/index.ts';
 import { type G1Point, G2 } from '../../bn254/index.ts';
 import {
   type Beacon,

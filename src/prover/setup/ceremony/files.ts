@@ -3,7 +3,8 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, renameSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { diskFailure, syncDirectory, ZkraftError } from '../../../common/index.ts';
+import { ZkraftError } from '../../../common/core/index.ts';
+import { diskFailure, syncDirectory } from '../../../common/node/index.ts';
 import {
   type BinaryFile,
   containerHeader,

@@ -6,7 +6,7 @@
  * elements, and the 256-bit arithmetic overflows on them. Every such ceremony has the result in its circuit hash, so this
  * module reproduces the overflows. The value is only hashed, and no key contains it.
  */
-import { Q, readInteger, viewOf } from '../../../common/index.ts';
+import { Q, readInteger, viewOf } from '../../../common/core/index.ts';
 import { Fq } from '../../bn254/index.ts';
 import { g1ToMontgomery, SCALAR_BYTES } from '../../formats/index.ts';
 

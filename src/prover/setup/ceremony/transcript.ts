@@ -1,5 +1,5 @@
 /** The list of a key's contributions, and its verification. */
-import { viewOf, ZkraftError } from '../../../common/index.ts';
+import { viewOf, ZkraftError } from '../../../common/core/index.ts';
 import { G1, type G1Point } from '../../bn254/index.ts';
 import {
   type Beacon,

@@ -7,7 +7,7 @@
  * and the Lagrange values as the vector. A and B come from the key's coefficient section, which includes the rows of
  * the public wires, and C comes from the R1CS.
  */
-import { readInteger, viewOf, writeInteger } from '../../../common/index.ts';
+import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts';
 import { COEFFICIENT_BYTES, coefficientToStored, type R1cs, TERM_BYTES } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { wipeMemory } from '../../kernels/memory-regions.ts';

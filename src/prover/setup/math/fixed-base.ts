@@ -12,7 +12,7 @@
  *
  * The table is public, but scalars, digits and partial sums are secret. The caller must wipe the memory.
  */
-import { invariant } from '../../../common/index.ts';
+import { invariant } from '../../../common/core/index.ts';
 import { G1, type G1Point, G2, type G2Point } from '../../bn254/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { align, GROUPS, type GroupName, NEGATIVE, pointBytes } from '../../msm/groups.ts';

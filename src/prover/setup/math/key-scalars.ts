@@ -7,7 +7,7 @@
  * because the setup's secrets (the trapdoor) remain there. Secrets are never converted to BigInts, which cannot be
  * wiped.
  */
-import { invariant } from '../../../common/index.ts';
+import { invariant } from '../../../common/core/index.ts';
 import { Fr, rootOfUnity } from '../../bn254/index.ts';
 import { type R1cs, SCALAR_BYTES, usedRows } from '../../formats/index.ts';
 import { FIELD_CELL_STRIDE, type Kernels, RESERVED_BYTES } from '../../kernels/index.ts';

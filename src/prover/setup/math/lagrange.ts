@@ -8,7 +8,7 @@
  *
  * The divisions share one inversion per SIMD lane, and all secret intermediate values stay in kernel memory.
  */
-import { invariant } from '../../../common/index.ts';
+import { invariant } from '../../../common/core/index.ts';
 import { Fr, rootOfUnity, TWO_ADICITY } from '../../bn254/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { WORDS_BYTES, writePack } from '../../polynomials/kernel-memory.ts';

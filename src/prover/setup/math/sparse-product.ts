@@ -10,7 +10,7 @@
  * wire with such terms has a bucket for each magnitude of a digit, and the buckets are combined at the end (Yao's
  * method).
  */
-import { R, viewOf } from '../../../common/index.ts';
+import { R, viewOf } from '../../../common/core/index.ts';
 import { type Matrix, R_WORDS, type RowBlock, readRange, TERM_BYTES, toWords } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { GROUPS, type GroupName, NEGATIVE } from '../../msm/groups.ts';

@@ -9,7 +9,7 @@
  * A scalar may be secret, so its halves and digits stay in kernel memory, which the caller must wipe, and never become
  * BigInts. The computation is not constant-time: the digits select table entries, and zero digits are skipped.
  */
-import { R } from '../../../common/index.ts';
+import { R } from '../../../common/core/index.ts';
 import { BN_X, Fq, Fr, G1 } from '../../bn254/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import type { GroupName } from '../../msm/groups.ts';

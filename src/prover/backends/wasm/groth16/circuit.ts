@@ -6,7 +6,7 @@
  * format). The scalars of H come from the quotient polynomial, and the scalars of the other arrays are the wire values.
  * If the key has folded points (see docs/design/kernels.md), those points replace C and H.
  */
-import { ZkraftError } from '../../../../common/index.ts';
+import { ZkraftError } from '../../../../common/core/index.ts';
 import { type ByteRange, COEFFICIENT_BYTES, G1_BYTES, type ZkeyFile } from '../../../formats/index.ts';
 import type { Kernels } from '../../../kernels/index.ts';
 import { aligned } from '../../../kernels/memory-regions.ts';

@@ -2,7 +2,7 @@
  * The calls that load a proving key and precompute its tables. The calls can run on any thread; see ../loaded-key.ts.
  */
 import { createHash } from 'node:crypto';
-import { ZkraftError } from '../../../../common/index.ts';
+import { ZkraftError } from '../../../../common/core/index.ts';
 import {
   COEFFICIENT_BYTES,
   readChunks,

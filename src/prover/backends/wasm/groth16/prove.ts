@@ -5,7 +5,7 @@
  * The proof area and all scratch space contain secrets, so callers that run the steps individually must wipe that
  * memory.
  */
-import { invariant, readInteger, viewOf, ZkraftError } from '../../../../common/index.ts';
+import { invariant, readInteger, viewOf, ZkraftError } from '../../../../common/core/index.ts';
 import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../../bn254/index.ts';
 import { type Groth16Proof, type Witness, witnessValue } from '../../../formats/index.ts';
 import type { Kernels } from '../../../kernels/index.ts';

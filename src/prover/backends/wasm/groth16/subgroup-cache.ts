@@ -7,7 +7,7 @@
  */
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { makeDirectory } from '../../../../common/index.ts';
+import { makeDirectory } from '../../../../common/node/index.ts';
 
 export interface CacheEntry {
   readonly dir: string;

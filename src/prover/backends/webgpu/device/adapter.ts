@@ -1,7 +1,7 @@
 /** Loads Dawn, Google's WebGPU implementation, and finds and describes GPU adapters. */
 import { execFile } from 'node:child_process';
 import { createRequire } from 'node:module';
-import { messageOf, ZkraftError } from '../../../../common/index.ts';
+import { messageOf, ZkraftError } from '../../../../common/core/index.ts';
 
 /** The identity and capabilities of an adapter. */
 export interface AdapterReport {

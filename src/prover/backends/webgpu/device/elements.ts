@@ -1,5 +1,5 @@
 /** Converts between integers and the layout of field elements in GPU buffers: 32 bytes each, little-endian. */
-import { readInteger, writeInteger } from '../../../../common/index.ts';
+import { readInteger, writeInteger } from '../../../../common/core/index.ts';
 
 export function wordsOf(values: readonly bigint[]): Uint8Array {
   const view = new DataView(new ArrayBuffer(32 * values.length));

@@ -4,7 +4,7 @@
  * A driver fault can kill the process, so production code opens a device only in the child process (../host). Submitted
  * work cannot be cancelled, so callers must keep each `run` below about 200 ms.
  */
-import { ZkraftError } from '../../../../common/index.ts';
+import { ZkraftError } from '../../../../common/core/index.ts';
 import type { Shader } from '../wgsl/index.ts';
 import { type AdapterReport, driverAdvice, reportOf, startDawn } from './adapter.ts';
 

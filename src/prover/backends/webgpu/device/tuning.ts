@@ -2,7 +2,7 @@
  * Selects the faster limb size for a GPU with a short benchmark, and checks one result of each benchmark run against
  * BigInt arithmetic.
  */
-import { ZkraftError } from '../../../../common/index.ts';
+import { ZkraftError } from '../../../../common/core/index.ts';
 import { Fr } from '../../../bn254/index.ts';
 import { LIMB_FORMS, type LimbBits, type Shader, shader } from '../wgsl/index.ts';
 import { integersOf, wordsOf } from './elements.ts';

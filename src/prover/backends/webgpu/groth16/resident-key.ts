@@ -7,7 +7,7 @@
  *
  * The blinding factors r and s never reach the GPU. CPU threads apply these factors and verify the resulting proofs.
  */
-import { ZkraftError } from '../../../../common/index.ts';
+import { ZkraftError } from '../../../../common/core/index.ts';
 import { foldedPointsOf, parseZkey, SCALAR_BYTES } from '../../../formats/index.ts';
 import type { Gpu, Tuning } from '../device/index.ts';
 import { GpuMsm, type Scalars } from '../msm/gpu-msm.ts';

@@ -9,7 +9,7 @@
  * The child starts with the first call and does not keep the parent alive while idle.
  */
 import { setTimeout as wait } from 'node:timers/promises';
-import { type BackoffOptions, backoffMs, ZkraftError } from '../../../../common/index.ts';
+import { type BackoffOptions, backoffMs, ZkraftError } from '../../../../common/core/index.ts';
 import type { AdapterReport } from '../device/index.ts';
 import type { CallShapes, FromGpuProcess, GpuCalls } from './protocol.ts';
 import { SupervisedProcess } from './supervised-process.ts';

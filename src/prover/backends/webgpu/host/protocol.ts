@@ -8,7 +8,7 @@
  * with R = 2^256, as in a zkey; witness values are canonical.
  */
 
-import type { ErrorJson } from '../../../../common/index.ts';
+import type { ErrorJson } from '../../../../common/core/index.ts';
 import type { BinaryFile } from '../../../formats/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';

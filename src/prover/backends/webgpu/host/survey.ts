@@ -1,5 +1,5 @@
 /** GPU diagnostics for `zkraft info --gpu-test`. */
-import { ZkraftError } from '../../../../common/index.ts';
+import { ZkraftError } from '../../../../common/core/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 // Import from adapter.ts directly, because device/index.ts would also load the shader generators.
 import { driverAdvice, isAdapterIndex } from '../device/adapter.ts';

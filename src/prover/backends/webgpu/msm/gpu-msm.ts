@@ -1,6 +1,6 @@
 /** Batched fixed-base multi-scalar multiplication (MSM) on the GPU. */
 
-import { readInteger, viewOf } from '../../../../common/index.ts';
+import { readInteger, viewOf } from '../../../../common/core/index.ts';
 import { type Affine, type Curve, Fq, type Fq2Element, G1, G2, type Jacobian } from '../../../bn254/index.ts';
 import { g1ToMontgomery, g2ToMontgomery } from '../../../formats/index.ts';
 import { type Gpu, productsPerSubmission, runBounded } from '../device/index.ts';

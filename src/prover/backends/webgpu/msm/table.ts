@@ -3,7 +3,7 @@
  * 2^(width * passes * j), in the shaders' Montgomery form. `stored`, `width` and `passes` are fields of `TablePlan`.
  */
 
-import { writeInteger } from '../../../../common/index.ts';
+import { writeInteger } from '../../../../common/core/index.ts';
 import { Fq } from '../../../bn254/index.ts';
 import { type Gpu, runBounded, type Work } from '../device/index.ts';
 import { COORDINATE_PRODUCTS, EXPONENT_BITS, type GroupName, PRODUCTS, partsOf } from '../wgsl/curve.ts';

@@ -1,5 +1,5 @@
 /** Computes the Groth16 quotient on the GPU: the scalars for a key's H points, for a batch of witnesses. */
-import { ZkraftError } from '../../../../common/index.ts';
+import { ZkraftError } from '../../../../common/core/index.ts';
 import { checkCoefficients, foldedPointsOf, type Zkey } from '../../../formats/index.ts';
 import { type Gpu, type Kernel, productsPerSubmission, runBounded, type Work } from '../device/index.ts';
 import type { LimbBits } from '../wgsl/index.ts';

@@ -3,7 +3,7 @@
  * decreasing number of entries, so that adjacent threads do similar amounts of work.
  */
 
-import { readInteger, viewOf } from '../../../../common/index.ts';
+import { readInteger, viewOf } from '../../../../common/core/index.ts';
 import { Fr } from '../../../bn254/index.ts';
 import { COEFFICIENT_BYTES } from '../../../formats/index.ts';
 import { wordsOf } from '../device/elements.ts';

@@ -7,7 +7,7 @@
 import { existsSync, readdirSync, readSync, rmSync, statSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { TemporaryFile } from '../../../../common/index.ts';
+import { TemporaryFile } from '../../../../common/node/index.ts';
 import { WORDS_BYTES } from '../../../kernels/index.ts';
 
 const IN_MEMORY = '/dev/shm';

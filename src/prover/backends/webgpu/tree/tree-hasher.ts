@@ -4,7 +4,7 @@
  */
 
 import { closeSync, openSync } from 'node:fs';
-import { ZkraftError } from '../../../../common/index.ts';
+import { ZkraftError } from '../../../../common/core/index.ts';
 import { wordsOf } from '../device/elements.ts';
 import { type Dispatch, type Gpu, type Kernel, tune } from '../device/index.ts';
 import { hashesShader, hashParameters, type LimbBits } from '../wgsl/index.ts';

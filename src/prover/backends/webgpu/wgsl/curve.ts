@@ -8,7 +8,7 @@
  * `Coordinate` is the packed form of a coordinate. `E` is a coordinate's limb form, on which the `e_*` functions
  * operate.
  */
-import { Q } from '../../../../common/core.ts';
+import { Q } from '../../../../common/core/index.ts';
 import { literal, productSource } from './field.ts';
 import { each, hex, LIMB_FORMS, type LimbBits, limbsOf } from './limbs.ts';
 import { type Machine, machineSource, productsIn } from './machine.ts';

@@ -15,7 +15,7 @@
  * driver takes 0.5 s for one call, 2 s for three and 16 s for nine. If a shader needs more than two multiplications,
  * loop around a single call and select its operands with a `switch`.
  */
-import { Q, R } from '../../../../common/core.ts';
+import { Q, R } from '../../../../common/core/index.ts';
 import { each, hex, LIMB_FORMS, type LimbBits, type LimbForm, limbsOf } from './limbs.ts';
 
 export type FieldName = 'fr' | 'fq';

@@ -11,7 +11,7 @@
  * m * p, where m = X + 1 + (the sum of A * B / k over all products). Here k is the Montgomery factor divided by p: 84.6
  * for 13-bit limbs and 5.29 for 32-bit limbs. The caller must keep m below k.
  */
-import { R } from '../../../../common/core.ts';
+import { R } from '../../../../common/core/index.ts';
 import { added, conditionalSubtract, negativeInverse } from './field.ts';
 import { each, hex, LIMB_FORMS, type LimbBits, type LimbForm, limbsOf } from './limbs.ts';
 

@@ -2,11 +2,12 @@
  * Turns the rows of a file into leaves or entries, for the library, the command line and the console: recognizes the
  * exports of tree libraries, selects or hashes columns, and puts leaves in order. Errors quote no value.
  */
+
+import { ZkraftError } from '../core/errors.ts';
+import { parseElement } from '../core/field.ts';
+import { type HashRows, POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { type OnWarning, withAddressCheck } from './addresses.ts';
-import { ZkraftError } from './errors.ts';
-import { parseElement } from './field.ts';
 import type { OpenLeaves } from './leaf-checks.ts';
-import { type HashRows, POSEIDON_INPUTS_MAX } from './poseidon.ts';
 import {
   columnLabel,
   isRecord,

@@ -1,30 +1,43 @@
 /**
  * Binary encoding of BN254 scalar field elements: 32 bytes, big-endian, with a value below the field order r.
  *
- * This module uses Buffer for fast hexadecimal conversion, so it is not browser-safe. The little-endian encodings of
- * snarkjs files are handled in src/prover/formats.
+ * The little-endian encodings of snarkjs files are handled in src/prover/formats.
  */
+import { readInteger, viewOf, writeInteger } from './byte-views.ts';
 import { ZkraftError } from './errors.ts';
 import { R } from './field.ts';
 
 export const ELEMENT_BYTES = 32;
 
 /** Encodes `value`, which must be in [0, 2^256), as 32 big-endian bytes. */
-export function toBytesBE(value: bigint): Uint8Array {
-  return new Uint8Array(Buffer.from(hexOf(value), 'hex'));
-}
+export const toBytesBE = (value: bigint): Uint8Array => packElements([value]);
 
-/** Decodes a big-endian unsigned integer. Does not check that it is below the scalar field order r. */
+// Conversions pass through this array, because a view of a small array moves its contents off the heap, which is slow.
+const scratch = new Uint8Array(ELEMENT_BYTES);
+const scratchView = viewOf(scratch);
+
+/** Decodes a big-endian unsigned integer of at most 32 bytes. Does not check that it is below the scalar field order r. */
 export function fromBytesBE(bytes: Uint8Array): bigint {
-  return BigInt(`0x${Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex') || '0'}`);
+  scratch.set(bytes, ELEMENT_BYTES - bytes.length);
+  scratch.reverse();
+  const value = readInteger(scratchView, 0);
+  scratch.fill(0);
+  return value;
 }
 
 /** Encodes each value as 32 big-endian bytes and concatenates the results. */
 export function packElements(values: readonly bigint[]): Uint8Array {
-  return new Uint8Array(Buffer.from(values.map(hexOf).join(''), 'hex'));
+  const bytes = new Uint8Array(values.length * ELEMENT_BYTES);
+  try {
+    values.forEach((value, i) => {
+      writeInteger(scratchView, 0, value);
+      bytes.set(scratch.reverse(), i * ELEMENT_BYTES);
+    });
+  } finally {
+    scratch.fill(0);
+  }
+  return bytes;
 }
-
-const hexOf = (value: bigint): string => value.toString(16).padStart(2 * ELEMENT_BYTES, '0');
 
 /**
  * Decodes the output of `packElements`. Throws `invalid_input` if the length is not a multiple of 32 bytes or a value
@@ -38,9 +51,8 @@ export function unpackElements(bytes: Uint8Array, field: string): bigint[] {
       { field },
     );
   }
-  const hex = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex');
   return Array.from({ length: bytes.length / ELEMENT_BYTES }, (_, i) => {
-    const value = BigInt(`0x${hex.slice(i * 2 * ELEMENT_BYTES, (i + 1) * 2 * ELEMENT_BYTES)}`);
+    const value = fromBytesBE(bytes.subarray(i * ELEMENT_BYTES, (i + 1) * ELEMENT_BYTES));
     if (value >= R)
       throw new ZkraftError('invalid_input', `${field}[${i}] is not below r, the order of BN254's scalar field`, {
         field,

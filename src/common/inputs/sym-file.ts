@@ -4,7 +4,7 @@
  * Each line is `signal,wire,component,name`, such as `4,-1,7,main.grid[1][0]`. The lines of the main component come
  * first: its outputs, public inputs, private inputs and then its other signals. Eliminated signals have wire -1.
  */
-import { ZkraftError } from './errors.ts';
+import { ZkraftError } from '../core/errors.ts';
 
 /** Maximum number of declarations in a registration. It exceeds the number of signals that a manifest can name. */
 export const DECLARATIONS_MAX = 8192;

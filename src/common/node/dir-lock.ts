@@ -9,8 +9,8 @@ import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ErrorCode } from './error-table.ts';
-import { ZkraftError } from './errors.ts';
+import type { ErrorCode } from '../core/error-table.ts';
+import { ZkraftError } from '../core/errors.ts';
 import { processStatFields, tryReadFile } from './files.ts';
 
 const ATTEMPTS_MAX = 40;

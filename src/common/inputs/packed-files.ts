@@ -13,9 +13,9 @@ import { basename } from 'node:path';
 import { pipeline, type Readable } from 'node:stream';
 import { promisify } from 'node:util';
 import { createBrotliDecompress, createGunzip } from 'node:zlib';
-import { messageOf, ZkraftError } from './errors.ts';
-import { BLOB_BYTES_MAX, describeFormat, FILE_HEAD_BYTES, kindOfFile, wrongFormat } from './file-formats.ts';
-import { diskFailure, TemporaryFile } from './files.ts';
+import { messageOf, ZkraftError } from '../core/errors.ts';
+import { BLOB_BYTES_MAX, describeFormat, FILE_HEAD_BYTES, kindOfFile, wrongFormat } from '../core/file-formats.ts';
+import { diskFailure, TemporaryFile } from '../node/files.ts';
 
 /** The files that can be packed. */
 export type PackedKind = 'zkey' | 'wasm' | 'r1cs';

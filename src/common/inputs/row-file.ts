@@ -1,7 +1,7 @@
 /** Gives rows.ts access to a file on disk. */
 import { createReadStream, type Stats } from 'node:fs';
 import { stat } from 'node:fs/promises';
-import { messageOf, ZkraftError } from './errors.ts';
+import { messageOf, ZkraftError } from '../core/errors.ts';
 import type { RowFile } from './rows.ts';
 
 /**

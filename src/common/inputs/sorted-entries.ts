@@ -2,8 +2,8 @@
  * Holds the entries for a sparse tree in path order: by bit 0 of the key, then by bit 1, and so on. The keys that are
  * hardest to separate are then neighbours, so one scan finds every duplicate and collision. Errors quote no key or value.
  */
-import { ZkraftError } from './errors.ts';
-import { parseElement } from './field.ts';
+import { ZkraftError } from '../core/errors.ts';
+import { parseElement } from '../core/field.ts';
 import { isReader } from './leaf-checks.ts';
 
 /** A key and its value, each a bigint or a decimal or 0x string. The value defaults to 1. */

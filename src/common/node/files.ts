@@ -4,8 +4,8 @@ import { randomUUID } from 'node:crypto';
 import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { type FileHandle, mkdir, open, rename, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import type { ErrorCode } from './error-table.ts';
-import { messageOf, systemCodeOf, ZkraftError } from './errors.ts';
+import type { ErrorCode } from '../core/error-table.ts';
+import { messageOf, systemCodeOf, ZkraftError } from '../core/errors.ts';
 
 /**
  * Creates `path` and any missing parents, tolerating concurrent creation. Rejects with the system error.

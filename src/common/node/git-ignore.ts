@@ -2,7 +2,7 @@
 import { constants, existsSync } from 'node:fs';
 import { realpath, writeFile } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import { messageOf } from './errors.ts';
+import { messageOf } from '../core/errors.ts';
 import { directoryAndParents, makeDirectory, tryReadFile } from './files.ts';
 
 export const GIT_IGNORE = '.gitignore';

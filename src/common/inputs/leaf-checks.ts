@@ -1,6 +1,6 @@
 /** Checks the leaves of a file against the root and the shape of the tree that they are meant for. */
-import { ZkraftError } from './errors.ts';
-import type { HashRows } from './poseidon.ts';
+import { ZkraftError } from '../core/errors.ts';
+import type { HashRows } from '../core/poseidon.ts';
 
 export interface Shape {
   readonly kind?: 'fixed' | 'lean' | 'sparse' | undefined;

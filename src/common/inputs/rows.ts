@@ -3,8 +3,8 @@
  *
  * Rows are private, so errors describe the format, list the columns and give a line number, but quote no value.
  */
-import { ZkraftError } from './errors.ts';
-import { plural } from './plural.ts';
+import { ZkraftError } from '../core/errors.ts';
+import { plural } from '../core/plural.ts';
 
 export const ROW_FORMATS = ['csv', 'json', 'jsonl', 'lines'] as const;
 export type RowFormat = (typeof ROW_FORMATS)[number];

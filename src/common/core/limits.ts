@@ -1,0 +1,11 @@
+/** The prover's limits that settings, flags and messages are checked against without loading the prover. */
+
+/** Maximum number of threads of a prover. */
+export const THREADS_MAX = 256;
+/** Maximum number of slots of a worker. One with a GPU has more slots than threads. */
+export const SLOTS_MAX = 512;
+
+/** Maximum length of a ceremony's beacon, as in snarkjs. */
+export const BEACON_BYTES_MAX = 255;
+/** A beacon is hashed 2^N times, where N is in this range. */
+export const [ITERATIONS_EXP_MIN, ITERATIONS_EXP_MAX] = [10, 63];

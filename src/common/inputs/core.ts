@@ -1,0 +1,5 @@
+/** The subset of `inputs` that uses no Node.js API and no package. */
+
+export * from './leaf-checks.ts';
+export * from './sorted-entries.ts';
+export * from './sym-file.ts';

@@ -1,0 +1,8 @@
+/** Readers of users' files: rows, leaves, entries, signal names and compressed circuit files. */
+
+export * from './addresses.ts';
+export * from './core.ts';
+export * from './leaf-text.ts';
+export * from './packed-files.ts';
+export * from './row-file.ts';
+export * from './rows.ts';

@@ -1,0 +1,8 @@
+/** Files, locks, digests and resource limits on Node.js. */
+
+export * from './cgroup.ts';
+export * from './digest.ts';
+export * from './dir-lock.ts';
+export * from './files.ts';
+export * from './git-ignore.ts';
+export * from './package.ts';
