@@ -1,5 +1,5 @@
 /** The client SDK, `zkraft/client`. It uses only standard web APIs, such as `fetch`. See README.md. */
-export {
+export { type ErrorDetails,
   type Calldata,
   type ErrorCode,
   formatCalldata,

@@ -5,7 +5,7 @@
  * imports internal.ts. Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
-export {
+export { type ErrorDetails,
   type ErrorCode,
   type Groth16Proof,
   hashLeaf,

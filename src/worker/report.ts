@@ -1,7 +1,7 @@
 /** Task reports (a proof or a failure), and the lease keys that identify them. */
 import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
-import { parseChain, proofToBytes } from '../prover/internal.ts';
+import {  proofToBytes } from '../prover/internal.ts';
 import type { ProveResult } from '../prover/types.ts';
 import type { FaultLocation } from '../tasks/index.ts';
 
@@ -32,19 +32,10 @@ export type Report = CompletionReport | FailureReport;
  * Extracts the location of an input or circuit fault from the prover's error. The error message itself is never sent to
  * the coordinator.
  */
-export function locationOf({ code, message, field }: ZkraftError): FaultLocation {
-  if (code === 'invalid_input') {
-    if (message.endsWith('is not an input of this circuit')) return { field, expectedValues: 0 };
-    const [, count] = /the circuit expects (\d{1,9})/.exec(message) ?? [];
-    return count === undefined ? { field } : { field, expectedValues: Number(count) };
-  }
-  if (code === 'unsatisfied_constraint') {
-    const [failed, ...callers] = parseChain(message);
-    return failed === undefined ? {} : { callers, ...failed };
-  }
-  if (code !== 'public_signals_mismatch' && code !== 'public_inputs_changed') return {};
-  const [, position] = /public signal (\d{1,4})/.exec(message) ?? [];
-  return position === undefined ? {} : { signalPosition: Number(position) };
+export function locationOf({ code, field, details }: ZkraftError): FaultLocation {
+  if (code === 'invalid_input') return { field, expectedValues: details.expected };
+  const [failed, ...callers] = details.chain ?? [];
+  return failed === undefined ? { signalPosition: details.position } : { callers, ...failed };
 }
 
 /** Encodes a prover result as a report. Throws if the result is malformed. */

@@ -13,6 +13,8 @@ export interface ErrorRow {
   readonly retryable: boolean;
   readonly exit: number;
   readonly text: string;
+  /** The advice for an error that has none of its own, as a clause without a final period. */
+  readonly remedy?: string;
 }
 
 export type GrpcCode =

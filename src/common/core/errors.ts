@@ -1,27 +1,91 @@
 /**
  * The error type for all expected failures.
  *
- * A ZkraftError has a code from the error table and a human-readable message. The error is sent between threads and
- * processes as JSON (`toJSON`, `fromJSON`). An exception without a known code is treated as a bug and reported as
- * `internal`.
+ * A ZkraftError has a code from the error table, typed details for programs, and a message and a remedy for people. The
+ * error is sent between threads and processes as JSON (`toJSON`, `fromJSON`). An exception without a known code is treated
+ * as a bug and reported as `internal`.
  */
 import { ERROR_TABLE, type ErrorCode, type ErrorRow, isErrorCode } from './error-table.ts';
+
+/** A line of circom source. */
+export interface TemplateLine {
+  /** Template name, without circom's instance number. Empty if the entry stands for omitted callers. */
+  readonly template: string;
+  readonly line: number;
+}
+
+/** Facts about an error. Each is present only if it is known, and none holds a private value. */
+export interface ErrorDetails {
+  /** `invalid_input`: the number of values that the circuit expects for `field`, or 0 if it has no such input. */
+  readonly expected?: number;
+  /** `invalid_input`: the number of values that `field` has. */
+  readonly given?: number;
+  /** `public_signals_mismatch`, `public_inputs_changed`: the position of the public signal, from 0. */
+  readonly position?: number;
+  /** `unsatisfied_constraint`: the failed constraint, then at most 32 callers, innermost first. */
+  readonly chain?: readonly TemplateLine[];
+  /** The other field, or the kind of file (`r1cs`, `ptau`), with which `field` disagrees. */
+  readonly conflict?: string;
+  /** `worker_quarantined`: the worker ID or the identity that an operator must release. */
+  readonly worker?: string;
+}
+
+const isCount = (value: unknown): boolean => typeof value === 'number' && value === value >>> 0;
+const matches = (pattern: RegExp) => (value: unknown) => typeof value === 'string' && pattern.test(value);
+const isTemplate = matches(/^[\w$]{0,64}$/);
+const isLine = (entry: TemplateLine | null): boolean =>
+  isTemplate(entry?.template) && isCount(entry?.line) && Object.keys(entry as object).length === 2;
+const isRemedy = matches(/^\P{Cc}{1,1000}$/u);
+
+const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boolean>> = {
+  expected: isCount,
+  given: isCount,
+  position: isCount,
+  chain: (value) => Array.isArray(value) && value.length <= 33 && value.every(isLine),
+  conflict: matches(/^[\w.[\]]{1,128}$/),
+  worker: matches(/^[\w.-]{1,128}$/),
+};
+
+type ErrorData = Pick<ErrorOptions, 'remedy' | 'details'>;
+
+/** Reads the remedy and the details of a received error. Drops whatever is unknown, malformed or too long. */
+export function readErrorData({ remedy, details }: { remedy?: unknown; details?: unknown }): ErrorData {
+  const given = Object(details);
+  const valid = Object.entries(DETAIL_CHECKS).filter(([name, isValid]) => isValid(given[name]));
+  return {
+    remedy: isRemedy(remedy) ? (remedy as string) : undefined,
+    details: Object.fromEntries(valid.map(([name]) => [name, given[name]])),
+  };
+}
 
 export interface ErrorJson {
   readonly code: ErrorCode;
   readonly message: string;
   readonly field?: string;
+  readonly remedy?: string;
+  readonly details?: ErrorDetails;
 }
 
 export interface ErrorOptions {
   /** The setting, JSON field, flag or file that caused the error. */
   readonly field?: string;
   readonly cause?: unknown;
+  /** What to do, as a clause without a final period. The message becomes `PROBLEM; REMEDY`. */
+  readonly remedy?: string;
+  readonly details?: ErrorDetails;
+  /**
+   * An error whose message the new one repeats. Its remedy and details are kept, and nothing is added to the message.
+   * @internal
+   */
+  readonly quotes?: ErrorData;
 }
 
 const BRAND = Symbol.for('zkraft.error');
 
-/** An expected failure. Test `code`, which is stable; `message` is for people and never quotes private input. */
+/**
+ * An expected failure. Test `code`, `field` and `details`, which are stable. `message`, `problem` and `remedy` are for
+ * people, and their wording can change. `message` is complete by itself. No property quotes private input.
+ */
 export class ZkraftError extends Error {
   static {
     Object.defineProperty(ZkraftError.prototype, BRAND, { value: true });
@@ -37,11 +101,23 @@ export class ZkraftError extends Error {
   readonly code: ErrorCode;
   /** The setting, JSON field, flag or file that caused the error. */
   readonly field: string | undefined;
+  /** What to do, such as `retry later`: the advice in `message`, or else the general advice for `code`, if it has any. */
+  readonly remedy: string | undefined;
+  readonly details: ErrorDetails;
 
-  constructor(code: ErrorCode, message: string, options: ErrorOptions = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+  constructor(code: ErrorCode, problem: string, options: ErrorOptions = {}) {
+    const { field, cause, remedy, details, quotes } = options;
+    super(remedy ? `${problem}; ${remedy}` : problem, cause === undefined ? undefined : { cause });
     this.code = code;
-    this.field = options.field;
+    this.field = field;
+    this.remedy = remedy || (quotes?.remedy ?? ERROR_TABLE[code]?.remedy);
+    this.details = details ?? quotes?.details ?? {};
+  }
+
+  /** What failed: `message` without the `remedy` at its end. */
+  get problem(): string {
+    const suffix = `; ${this.remedy}`;
+    return this.message.endsWith(suffix) ? this.message.slice(0, -suffix.length) : this.message;
   }
 
   /** @internal */
@@ -55,16 +131,20 @@ export class ZkraftError extends Error {
   }
 
   toJSON(): ErrorJson {
-    return { code: this.code, message: this.message, ...(this.field === undefined ? {} : { field: this.field }) };
+    const { code, message, field, remedy, details } = this;
+    return {
+      code,
+      message,
+      ...(field !== undefined && { field }),
+      ...(remedy !== undefined && { remedy }),
+      ...(Object.keys(details).length > 0 && { details }),
+    };
   }
 
   /** @internal */
-  static fromJSON(json: { code: string; message: string; field?: string }): ZkraftError {
-    return new ZkraftError(
-      isErrorCode(json.code) ? json.code : 'internal',
-      json.message,
-      json.field ? { field: json.field } : {},
-    );
+  static fromJSON(json: Omit<ErrorJson, 'code'> & { code: string }): ZkraftError {
+    const options = { field: json.field || undefined, quotes: readErrorData(json) };
+    return new ZkraftError(isErrorCode(json.code) ? json.code : 'internal', json.message, options);
   }
 
   /**

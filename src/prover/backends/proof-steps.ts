@@ -97,7 +97,7 @@ function checkBound(witness: Witness, input: ProofInput): Witness {
   witness.values.fill(0);
   if (!first.isInput) throw signalMismatch(first.position);
   const message = `the witness calculator changed the input at public signal ${first.position}; use the unmodified wasm file from circom`;
-  throw new ZkraftError('public_inputs_changed', message);
+  throw new ZkraftError('public_inputs_changed', message, { details: { position: first.position } });
 }
 
 /** Identifies a public signal in a message: by its name if `names`, from a manifest, has one, and else by its position. */
@@ -111,7 +111,7 @@ export const signalMismatch = (position: number, names?: readonly string[]): Zkr
   new ZkraftError(
     'public_signals_mismatch',
     `${signalLabel(position, names)} differs from its value in expected_public_signals; correct the input or the expected value`,
-    { field: `expected_public_signals[${position}]` },
+    { field: `expected_public_signals[${position}]`, details: { position } },
   );
 
 /** Parses a copy of a .wtns file. If the file is rejected, wipes the copy. */

@@ -21,7 +21,7 @@ import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';
 import type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } from './types.ts';
 
 export type { Groth16Proof, VerificationKey } from '../../common/core/index.ts';
-export { type ErrorCode, ZkraftError } from '../../common/core/index.ts';
+export { type ErrorCode, type ErrorDetails, ZkraftError } from '../../common/core/index.ts';
 export * from '../circuits/transition/core.ts';
 export type {
   BadProof,

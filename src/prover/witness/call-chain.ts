@@ -3,12 +3,9 @@
  * neither is trusted, so only short identifiers and line numbers are ever shown.
  */
 
-/** A line of circom source. */
-export interface TemplateLine {
-  /** Template name, without circom's instance number. Empty if the entry stands for omitted callers. */
-  readonly template: string;
-  readonly line: number;
-}
+import type { TemplateLine } from '../../common/core/index.ts';
+
+export type { TemplateLine };
 
 export const TEMPLATE_NAME = /^[A-Za-z_$][\w$]{0,63}$/;
 const TEMPLATE_CHARS_MAX = 64;
@@ -39,9 +36,4 @@ export function describeCallers(callers: readonly TemplateLine[], charsMax = Num
   return parts.length === 0 ? '' : ` (called from ${parts.join('; ')})`;
 }
 
-/** Reads the chain, starting with the constraint, from the message of an `unsatisfied_constraint` error. */
-export const parseChain = (message: string): TemplateLine[] =>
-  Array.from(message.matchAll(/([\w$]+), line (\d{1,7})|\.{3}/g), ([, template = '', line = 0]) => ({
-    template,
-    line: Number(line),
-  }));
+

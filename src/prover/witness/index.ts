@@ -411,7 +411,8 @@ class CalculatorInstance {
       // The size is 0 both for an unknown name and for an empty array of signals.
       const size = getInputSignalSize?.(high, low) ?? length;
       if (length !== size) {
-        throw size <= 0 ? unknownSignal(name) : inputError(name, `has ${length} values; the circuit expects ${size}`);
+        if (size <= 0) throw unknownSignal(name);
+ throw inputError(name, `has ${length} values; the circuit expects ${size}`, { expected: size, given: length });
       }
       given += length;
     }
@@ -419,7 +420,7 @@ class CalculatorInstance {
     if (given === expected) return;
     const problem = given < expected ? 'a signal is missing' : 'a signal is repeated, unknown or too long';
     const names = [...signals.keys()].join(', ').slice(0, MESSAGE_CHARS_MAX) || 'none';
-    throw inputError('input', `has ${given} values, but the circuit expects ${expected}: ${problem} (given: ${names})`);
+    throw inputError('input', `has ${given} values, but the circuit expects ${expected}: ${problem} (given: ${names})`, { expected, given });
   }
 
   /**
@@ -482,7 +483,7 @@ class CalculatorInstance {
         return (
           options.explain?.(failed) ??
           unsatisfied(
-            `: the constraint in template ${failed.template}, line ${failed.line}, fails${describeCallers(callers)}`,
+            `: the constraint in template ${failed.template}, line ${failed.line}, fails${describeCallers(callers)}`, { chain: [failed, ...callers] },
           )
         );
       }
@@ -492,10 +493,10 @@ class CalculatorInstance {
   }
 }
 
-const unknownSignal = (name: string): ZkraftError => inputError(name, 'is not an input of this circuit');
+const unknownSignal = (name: string): ZkraftError => inputError(name, 'is not an input of this circuit', { expected: 0 });
 
-const unsatisfied = (detail: string): ZkraftError =>
-  new ZkraftError('unsatisfied_constraint', `the inputs do not satisfy the circuit${detail}`, { field: 'input' });
+const unsatisfied = (detail: string, details?: ZkraftError['details']): ZkraftError =>
+  new ZkraftError('unsatisfied_constraint', `the inputs do not satisfy the circuit${detail}`, { field: 'input', details });
 
 /** Throws `circuit_wasm_invalid` unless the witness calculator and the proving key have the same number of wires. */
 export function requireSameCircuit(calculator: WitnessCalculator, key: { readonly wires: number }): void {

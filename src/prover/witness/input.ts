@@ -139,9 +139,9 @@ function readValue(value: unknown, name: string): bigint {
 }
 
 /** Creates an `invalid_input` error about the signal `name`. */
-export function inputError(name: string, reason: string): ZkraftError {
+export function inputError(name: string, reason: string, details?: ZkraftError['details']): ZkraftError {
   const field = name.slice(0, NAME_CHARS_MAX);
-  return new ZkraftError('invalid_input', `${field} ${reason}`, { field });
+  return new ZkraftError('invalid_input', `${field} ${reason}`, { field, details });
 }
 
 /** Computes the 64-bit FNV-1a hash (RFC 9923) of an ASCII signal name, as the two halves that circom expects. */
