@@ -1,7 +1,8 @@
 /** The client SDK, `zkraft/client`. It uses only standard web APIs, such as `fetch`. See README.md. */
-export { type ErrorDetails,
+export {
   type Calldata,
   type ErrorCode,
+  type ErrorDetails,
   formatCalldata,
   type Groth16Proof,
   hashLeaf,

@@ -5,8 +5,9 @@
  * imports internal.ts. Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
-export { type ErrorDetails,
+export {
   type ErrorCode,
+  type ErrorDetails,
   type Groth16Proof,
   hashLeaf,
   type VerificationKey,

@@ -138,6 +138,6 @@ export { TreeHasher } from './trees/tree-hasher.ts';
 export * from './types.ts';
 export { readCircuitLog } from './validation/circuit-log.ts';
 export * from './validation/index.ts';
-export { describeCallers,  TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
+export { describeCallers, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
 export { requireDeadlines } from './witness/limits.ts';

@@ -1,7 +1,7 @@
 /** Task reports (a proof or a failure), and the lease keys that identify them. */
 import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
-import {  proofToBytes } from '../prover/internal.ts';
+import { proofToBytes } from '../prover/internal.ts';
 import type { ProveResult } from '../prover/types.ts';
 import type { FaultLocation } from '../tasks/index.ts';
 

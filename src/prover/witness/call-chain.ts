@@ -35,5 +35,3 @@ export function describeCallers(callers: readonly TemplateLine[], charsMax = Num
   while (parts.length > 1 && parts.join('; ').length > charsMax) parts.splice(0, 2, OMITTED);
   return parts.length === 0 ? '' : ` (called from ${parts.join('; ')})`;
 }
-
-

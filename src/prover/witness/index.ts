@@ -412,7 +412,7 @@ class CalculatorInstance {
       const size = getInputSignalSize?.(high, low) ?? length;
       if (length !== size) {
         if (size <= 0) throw unknownSignal(name);
- throw inputError(name, `has ${length} values; the circuit expects ${size}`, { expected: size, given: length });
+        throw inputError(name, `has ${length} values; the circuit expects ${size}`, { expected: size, given: length });
       }
       given += length;
     }
@@ -420,7 +420,11 @@ class CalculatorInstance {
     if (given === expected) return;
     const problem = given < expected ? 'a signal is missing' : 'a signal is repeated, unknown or too long';
     const names = [...signals.keys()].join(', ').slice(0, MESSAGE_CHARS_MAX) || 'none';
-    throw inputError('input', `has ${given} values, but the circuit expects ${expected}: ${problem} (given: ${names})`, { expected, given });
+    throw inputError(
+      'input',
+      `has ${given} values, but the circuit expects ${expected}: ${problem} (given: ${names})`,
+      { expected, given },
+    );
   }
 
   /**
@@ -483,7 +487,8 @@ class CalculatorInstance {
         return (
           options.explain?.(failed) ??
           unsatisfied(
-            `: the constraint in template ${failed.template}, line ${failed.line}, fails${describeCallers(callers)}`, { chain: [failed, ...callers] },
+            `: the constraint in template ${failed.template}, line ${failed.line}, fails${describeCallers(callers)}`,
+            { chain: [failed, ...callers] },
           )
         );
       }
@@ -493,10 +498,14 @@ class CalculatorInstance {
   }
 }
 
-const unknownSignal = (name: string): ZkraftError => inputError(name, 'is not an input of this circuit', { expected: 0 });
+const unknownSignal = (name: string): ZkraftError =>
+  inputError(name, 'is not an input of this circuit', { expected: 0 });
 
 const unsatisfied = (detail: string, details?: ZkraftError['details']): ZkraftError =>
-  new ZkraftError('unsatisfied_constraint', `the inputs do not satisfy the circuit${detail}`, { field: 'input', details });
+  new ZkraftError('unsatisfied_constraint', `the inputs do not satisfy the circuit${detail}`, {
+    field: 'input',
+    details,
+  });
 
 /** Throws `circuit_wasm_invalid` unless the witness calculator and the proving key have the same number of wires. */
 export function requireSameCircuit(calculator: WitnessCalculator, key: { readonly wires: number }): void {
