@@ -121,14 +121,18 @@ export class MerkleTree {
   }
 
   /**
-   * The sequence number of the next transition link: the number of leaves plus the number of updates. Updates before
-   * `build` are counted only after `applyChanges` has been given a `sequence`.
+   * The sequence number at which the next transition link starts: `leafCount` plus the number of leaf updates so far.
+   * `build` starts that number of updates at 0. If you rebuild a tree that had updates, pass its last sequence number to
+   * `applyChanges` as `sequence`; counting then continues from that value.
    */
   get sequence(): number {
     return this.leafCount + this.#updateCount;
   }
 
-  /** `webgpu` if a GPU hashed the complete blocks of the most recent successful build or append, otherwise `wasm`. */
+  /**
+   * The backend that the last successful build or append used. It is `wasm` even though `webgpu` was requested if the
+   * GPU failed, or if the new leaves included no complete block of 4,096.
+   */
   get backend(): 'wasm' | 'webgpu' {
     return this.#backend;
   }

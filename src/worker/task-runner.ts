@@ -188,7 +188,8 @@ export class TaskRunner {
     if (chunk.running && chunk.unfinished.size === 1) chunk.abort.abort(new RunAborted(result));
     else {
       this.#finish(chunk, key, result);
-      // The tasks that a preemption or a drain spares must not lose their progress.
+      // A restart stops the work on the revoked task, but also discards the chunk's other proofs in progress. After a
+      // preemption or a drain, those proofs are meant to finish, so do not restart.
       if (result.kind === 'revoked' && result.outcome !== 'preempted') chunk.restartSoon?.();
     }
     return true;

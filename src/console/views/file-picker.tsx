@@ -109,7 +109,8 @@ export function useFilePicker(kind: string | undefined, dropped?: File) {
   const columns = Object.fromEntries(samples.map(({ column }) => [listValue(column), `Column ${column}`]));
   const Columns = isSparse ? EntryColumns : LeafColumns;
 
-  // A form closes when it succeeds, so a warning stops the first submission.
+  // The form closes after a successful submission, which would hide a warning. Report a new warning as an error
+  // instead, and let the user accept it by submitting again.
   function onWarning(message: string): void {
     if (shownWarning.current === message) return;
     shownWarning.current = message;

@@ -62,7 +62,8 @@ export function joinRejection(state: CoordinatorState, join: Join, nowMs: number
   if (earlierJoin(state, join) !== undefined) return undefined;
   if (isQuarantined(state, invitationName(join.secretHash))) return 'quarantined';
   if (invitation.usesLeft === 0) return invitation.ephemeral ? 'occupied' : 'used_up';
-  // The holder of the ID may have the same key, if it lost the response to a join with another invitation.
+  // A worker that did not receive the response to its join may retry with another invitation. Its ID is then already
+  // registered with the same key, and does not count as taken.
   const holder = state.joined.get(join.workerId);
   const isTaken =
     holder === undefined ? state.workers.has(join.workerId) : holder.keyFingerprint !== join.keyFingerprint;

@@ -236,7 +236,8 @@ export class TreeStore {
         type === 'truncate' ||
         (type === 'entries' && count > 0 && change.set.length === 0) ||
         (type === 'update' && count > 0 && change.updates.every(({ leaf }) => leaf === zeroValueOf(tree.shape)));
-      // Before the work, reject a change that cannot fit into the quota or the reserve. The exact size is checked below.
+      // Check an estimate of the size against the owner's quota before hashing or writing pages. A removal that is no
+      // larger than the removal reserve skips this check, because it may exceed the quota. The exact size is checked below.
       const admit = async (bytes: number): Promise<void> => {
         if (!isRemoval || bytes > reserveBytes(quota.ownerBytesMax)) await checkBytes(run, owner, bytes, quota);
       };
