@@ -63,18 +63,6 @@ export const BENCHMARKS: readonly Benchmark[] = [
     load: async () => (await prover()).hash,
   }),
   benchmark({
-    name: 'field',
-    summary: 'Compare field and curve arithmetic with wasmcurves',
-    options: OPTIONS.kernel,
-    load: async () => (await prover()).field,
-  }),
-  benchmark({
-    name: 'gpu',
-    summary: 'Compare the WebGPU backend with the WebAssembly backend',
-    options: OPTIONS.gpu,
-    load: async () => (await prover()).gpu,
-  }),
-  benchmark({
     name: 'trees',
     summary: 'Measure imports, reads, updates and proofs of stored trees',
     options: OPTIONS.trees,

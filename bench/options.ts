@@ -59,10 +59,10 @@ export const WORKER_SETTINGS = [
 
 /** The simulated workers share one process, in which each has three connections. */
 const WORKERS_MAX = 2_000;
-const LOG_LEAVES_MAX = 24;
+export const LOG_LEAVES_MAX = 24;
 const ROWS_MAX = 10_000_000;
-const smallCount = count(1_000);
-const treeDepth = count(32, 'invalid_depth');
+export const smallCount = count(1_000);
+export const treeDepth = count(32, 'invalid_depth');
 
 const threads: Option<number> = {
   describe: 'Threads for each prover [default: all cores]',
@@ -140,18 +140,6 @@ export const OPTIONS = {
     ...sampling(10),
   },
   kernel: sampling(10),
-  gpu: {
-    ...proving,
-    ...sampling(3),
-    depth: optional('Depth of the Merkle circuit [default: 20; on a software adapter, 2]', treeDepth),
-    batch: optional('Largest batch of proofs [default: 256; on a software adapter, 16]', smallCount),
-    trees: optional(
-      'Tree sizes, as log2 of the leaf count [default: 16,18,20,22,24; on a software adapter, 12]',
-      list(count(LOG_LEAVES_MAX)),
-    ),
-    runs: optional('Samples per process [default: 3; on a software adapter, 2]', smallCount),
-    launches: optional('Fresh processes in which each side runs [default: 3; on a software adapter, 1]', smallCount),
-  },
   trees: {
     kind: option('Kind of the trees: fixed or sparse', 'fixed', oneOf(['fixed', 'sparse'])),
     sizes: option('Tree sizes, as log2 of the number of leaves or entries', '10,15,20', ascending(LOG_LEAVES_MAX)),

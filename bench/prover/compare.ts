@@ -9,7 +9,7 @@
 import { failure } from '../harness/benchmark.ts';
 import { Child } from '../harness/child.ts';
 import type { Sample } from '../harness/statistics.ts';
-import type { ContenderMethods, ContenderRequest, ReadyContender } from './contender-process.ts';
+import type { ContenderMethods, ContenderRequest, ReadyContender } from './contender-server.ts';
 
 /** A contender in its own process, after its warm-up. */
 export interface RunningContender {
@@ -19,13 +19,13 @@ export interface RunningContender {
   close(): Promise<void>;
 }
 
-/** Starts a contender with the Node executable `node`. Rejects with the errors of `Child.call`. */
+/** Starts a contender of `script` with the Node executable `node`. Rejects with the errors of `Child.call`. */
 export async function startContender(
   request: ContenderRequest,
   node: string,
   signal: AbortSignal,
+  script = new URL('./contender-process.js', import.meta.url),
 ): Promise<RunningContender> {
-  const script = new URL('./contender-process.js', import.meta.url);
   const child = new Child<ContenderMethods>({ name: `the process of ${request.contender}`, script, node, signal });
   try {
     return {

@@ -2,7 +2,6 @@
  * The benchmarks that compare one operation of zkraft with a baseline in warm processes. Each function lists the cases
  * of one benchmark, and `contender-process.ts` maps the name of a contender to its module.
  */
-import { GpuHost } from '../../src/prover/backends/webgpu/index.ts';
 import { builtInCircuit, KERNEL_CHOICES, merkleCircuitId } from '../../src/prover/internal.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { oneOf, usage } from '../harness/flags.ts';
@@ -14,17 +13,19 @@ import { PROOFS, prepareCircuitFiles, prepareProofs } from './circuit-files.ts';
 import { compare, startContender } from './compare.ts';
 import type { ContenderName } from './contender-process.ts';
 
-interface Case {
+export interface Case<Name = ContenderName> {
   /** The operation whose time is reported. */
   readonly title: string;
   readonly params: Params;
-  readonly sides: readonly [ours: ContenderName, baseline: ContenderName];
+  readonly sides: readonly [ours: Name, baseline: Name];
   /** Minimum number of untimed operations, which give V8 time to optimize the hot code in the background. */
   readonly warmUp: number;
 }
 
 interface Plan {
-  readonly cases: readonly Case[];
+  readonly cases: readonly Case<string>[];
+  /** The entry point of the contenders' processes. Default: `contender-process.js` in this directory. */
+  readonly script?: URL;
   /** The built-in circuit that the contenders read, and whether they also need proofs for it. */
   readonly circuit?: { readonly id: string; readonly depth: number; readonly needsProofs?: boolean };
   /** Index of the case that the headline describes. Default: 0. */
@@ -37,15 +38,8 @@ const WARM_PROVING_NOTES = [
   'zkraft bench circuits measures whole commands with standard keys.',
 ];
 const LINKS_PER_THREAD = 4;
-/** Batch sizes of `bench gpu`, in proofs. Sizes above `--batch` are skipped. */
-const GPU_BATCHES = [1, 4, 16, 64, 256, 1000];
-/** A software adapter emulates a GPU on the CPU, and gets a smaller workload. */
-const GPU_DEFAULTS = {
-  hardware: { depth: 20, trees: [16, 18, 20, 22, 24], batch: 256, runs: 3, launches: 3 },
-  software: { depth: 2, trees: [12], batch: 16, runs: 2, launches: 1 },
-};
 
-const merkle = (depth: number) => ({ id: merkleCircuitId(depth), depth });
+export const merkle = (depth: number) => ({ id: merkleCircuitId(depth), depth });
 
 /** One Merkle proof with the keys in memory. Both sides generate the witness, prove and verify. */
 export function prove(options: Options<'prove'>, context: BenchContext): Promise<Findings> {
@@ -119,55 +113,9 @@ export function hash(options: Options<'kernel'>, context: BenchContext): Promise
   return measure({ cases }, options, context);
 }
 
-/**
- * Multiplication in Fq and addition in G1 on one thread. The inner loops run inside WebAssembly, so that calls from
- * JavaScript do not distort the result. zkraft uses batched affine addition, as in its MSM, and its time includes the
- * field inversion. wasmcurves uses mixed Jacobian-affine addition.
- */
-export function field(options: Options<'kernel'>, context: BenchContext): Promise<Findings> {
-  const common = { sides: ['field', 'wasmcurves field'], warmUp: 2 } as const;
-  const cases = [
-    { ...common, title: 'one multiplication in Fq', params: { operation: 'fq-mul' } },
-    { ...common, title: 'one addition in G1', params: { operation: 'g1-add' } },
-  ];
-  return measure({ cases }, options, context);
-}
-
-/**
- * The GPU against the `wasm` backend, which uses `--threads` threads for trees and proofs, and one thread otherwise.
- * The hashes, roots and MSM results of the two backends are compared. Rejects with `backend_unavailable` without a GPU.
- */
-export async function gpu(options: Options<'gpu'>, context: BenchContext): Promise<Findings> {
-  const defaults = GPU_DEFAULTS[(await hasSoftwareAdapter()) ? 'software' : 'hardware'];
-  const { depth = defaults.depth, trees = defaults.trees, batch: batchMax = defaults.batch, threads } = options;
-  const { runs = defaults.runs, launches = defaults.launches } = options;
-  const caseOf = (title: string, params: Params, ...sides: Case['sides']): Case => ({
-    title,
-    params,
-    sides,
-    warmUp: 1,
-  });
-  const cases = [
-    caseOf('one multiplication in Fq', { operation: 'fq-mul' }, 'gpu field', 'field'),
-    caseOf('one Poseidon hash', {}, 'gpu hash', 'hash'),
-    ...trees.map((log) => caseOf(`a tree of 2^${log} leaves`, { leaves: 2 ** log, threads }, 'gpu tree', 'tree')),
-    caseOf('one NTT', { depth }, 'gpu ntt', 'ntt'),
-    ...['G1', 'G2'].map((group) => caseOf(`one MSM in ${group}`, { group, depth }, 'gpu msm', 'msm')),
-    ...GPU_BATCHES.filter((size) => size <= batchMax).map((size) =>
-      caseOf(`one Merkle proof in a batch of ${size}`, { depth, threads, batch: size }, 'gpu batch', 'batch'),
-    ),
-  ];
-  return await measure({ cases, circuit: merkle(depth), headline: -1 }, { ...options, runs, launches }, context);
-}
-
-async function hasSoftwareAdapter(): Promise<boolean> {
-  await using host = new GpuHost();
-  return (await host.run('report', null)).software;
-}
-
 /** Measures every case with each Node executable. */
-async function measure(
-  { cases, circuit, headline = 0, notes = [] }: Plan,
+export async function measure(
+  { cases, script, circuit, headline = 0, notes = [] }: Plan,
   options: Options<'kernel'> & { readonly threads?: number; readonly kernel?: string },
   context: BenchContext,
 ): Promise<Findings> {
@@ -187,7 +135,7 @@ async function measure(
       const onRound = (fraction: number): void => onProgress(fraction, `timing ${title}`);
       onProgress(0, `warming up for ${title}`);
       const spec = { params, threads, kernel, circuitDir, warmUp };
-      const starts = sides.map((contender) => () => startContender({ ...spec, contender }, executable, signal));
+      const starts = sides.map((contender) => () => startContender({ ...spec, contender }, executable, signal, script));
       const measured = await compare(starts, { launches, runs, onRound });
       const rows = measured.map(({ ready, samples }, i) => {
         const { wall_ms, ...others } = timingOf(samples, i === 0 ? undefined : measured[0]?.samples);
@@ -205,7 +153,6 @@ async function measure(
     headline: { subject: title, figure: comparisonText(rows) },
     results,
     notes,
-    // A process that waits for a GPU uses little CPU time on an idle machine too.
-    warnings: cases.some(({ sides }) => sides[0].startsWith('gpu')) ? [] : stallWarnings(results),
+    warnings: stallWarnings(results),
   };
 }

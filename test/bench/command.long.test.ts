@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -53,7 +53,6 @@ describe('zkraft bench', () => {
     ],
     [['verify', ...quick], 'one verification', 'one verification in a batch'],
     [['hash', ...once], 'one Poseidon hash'],
-    [['field', ...once], 'one multiplication in Fq', 'one addition in G1'],
   ] as const) {
     it(`bench ${args[0]} --json prints only a comparison with the baseline`, async () => {
       checkComparisons(await benchReport(...args), titles);
@@ -76,6 +75,8 @@ describe('zkraft bench', () => {
     for (const args of [
       [],
       ['speed'],
+      ['field'],
+      ['gpu'],
       ['prove', '--depth', 'x'],
       ['prove', '--speed', '9'],
       ['hash', '--depth', '2'],
@@ -87,7 +88,7 @@ describe('zkraft bench', () => {
 
   it('bench reports file_not_found if the --node executable does not exist', async () => {
     const missing = join(directory, 'no-such-program');
-    const run = await zkraft(['bench', 'field', '--runs', '1', '--launches', '1', '--node', missing, '--json']);
+    const run = await zkraft(['bench', 'hash', '--runs', '1', '--launches', '1', '--node', missing, '--json']);
     assert.equal(run.code, 2, run.stdout);
     const { error } = run.json() as { error: { code: string; field: string; message: string } };
     assert.deepEqual([error.code, error.field], ['file_not_found', 'node']);
@@ -104,7 +105,7 @@ describe('zkraft bench', () => {
 
   it('bench kills its child processes on SIGINT', { skip: process.platform === 'win32' }, async () => {
     const main = join(PACKAGE_ROOT, 'dist/src/cli/main.js');
-    const args = ['bench', 'field', '--runs', '1000', '--launches', '1', '--json'];
+    const args = ['bench', 'hash', '--runs', '1000', '--launches', '1', '--json'];
     const child = spawn(process.execPath, [main, ...args], { stdio: ['ignore', 'ignore', 'ignore'] });
     const ended = new Promise<number | null>((resolve) => child.on('close', resolve));
     let children: number[] = [];
@@ -127,6 +128,12 @@ describe('zkraft bench', () => {
       assert.match(guide, new RegExp(`^\\| \\[?\`${name}\``, 'm'));
     }
   });
+});
+
+it('npm run bench:kernels -- field --json prints only a comparison with the baseline', () => {
+  const args = [join(PACKAGE_ROOT, 'dist/scripts/bench-kernels.js'), 'field', ...once, '--json'];
+  const report = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }));
+  checkComparisons(report, ['one multiplication in Fq', 'one addition in G1']);
 });
 
 function childrenOf(pid: number): number[] {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parseFlags } from '../../bench/harness/flags.ts';
 import { BENCHMARKS } from '../../bench/index.ts';
+import { KERNEL_BENCHMARKS } from '../../bench/kernels/index.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { loadConfig } from '../../src/config/index.ts';
 
@@ -56,7 +57,7 @@ function run(name: string, flags: Record<string, string>): Promise<unknown> {
     signal: new AbortController().signal,
     onProgress,
   };
-  const benchmark = BENCHMARKS.find((candidate) => candidate.name === name) ?? assert.fail(name);
+  const benchmark = [...BENCHMARKS, ...KERNEL_BENCHMARKS].find((candidate) => candidate.name === name) ?? assert.fail(name);
   return benchmark.run(flags, environment, async () => {});
 }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { sourceFiles } from './source-tree.ts';
+import { read, sourceFiles } from './source-tree.ts';
 
 /** For each subsystem, the other subsystems that it may import. */
 const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
@@ -159,6 +159,14 @@ describe('imports', () => {
       for (const { target, dynamic } of graph.get(path) ?? []) if (target && !dynamic) visit(target, [...stack, path]);
     };
     for (const path of graph.keys()) visit(path, []);
+  });
+
+  it('the package omits the kernel benchmarks and the simulations, and no other code in it imports them', () => {
+    for (const directory of ['bench/kernels', 'bench/simulations']) {
+      assert.ok(JSON.parse(read('package.json')).files.includes(`!dist/${directory}`), directory);
+      const importers = files.filter(({ imports }) => imports.some(({ target }) => target?.startsWith(directory)));
+      assert.deepEqual(importers.map(({ path }) => path).filter((path) => !path.startsWith(directory)), []);
+    }
   });
 
   it('shipped code imports nothing from test/ or scripts/', () => {

@@ -33,7 +33,8 @@ export const bench: CommandModule = {
   handler: () => {},
 };
 
-const commandOf = (benchmark: Benchmark): CommandModule<object, Args> => ({
+/** Returns the subcommand that runs a benchmark and writes its reports. */
+export const commandOf = (benchmark: Benchmark): CommandModule<object, Args> => ({
   command: benchmark.name,
   describe: benchmark.summary,
   builder: (yargs) => {

@@ -2,7 +2,7 @@
 
 import { productsPerSubmission, runBounded, Transforms } from '../../../src/prover/backends/webgpu/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import type { Contender, ContenderSpec } from '../contender.ts';
+import type { Contender, ContenderSpec } from '../../prover/contender.ts';
 import { countFor, openDevice } from './device.ts';
 import { readCoefficients } from './ntt-instance.ts';
 

@@ -10,7 +10,7 @@ import {
   nttWorkPacks,
   writeDomain,
 } from '../../../src/prover/polynomials/index.ts';
-import type { Contender, ContenderSpec } from '../contender.ts';
+import type { Contender, ContenderSpec } from '../../prover/contender.ts';
 import { openKernels } from '../kernels.ts';
 import { readCoefficients } from './ntt-instance.ts';
 

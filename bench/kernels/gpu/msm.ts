@@ -3,7 +3,7 @@
 import { viewOf } from '../../../src/common/index.ts';
 import { GpuMsm } from '../../../src/prover/backends/webgpu/index.ts';
 import { readG1Montgomery, readG2Montgomery, SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import type { Contender, ContenderSpec } from '../contender.ts';
+import type { Contender, ContenderSpec } from '../../prover/contender.ts';
 import { countFor, openDevice } from './device.ts';
 import { pointText, readInstance } from './msm-instance.ts';
 

@@ -1,13 +1,13 @@
 /**
- * The baseline of `bench field`: `f1m_mul` and `g1m_addMixed` from the copy of wasmcurves (GPL-3.0) that snarkjs uses.
+ * The baseline of the `field` benchmark: `f1m_mul` and `g1m_addMixed` from the copy of wasmcurves (GPL-3.0) that snarkjs uses.
  *
  * The module is built as in ffjavascript, with an added loop so that each sample is a single call.
  */
 import { createRequire } from 'node:module';
 import { invariant } from '../../../src/common/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import type { Contender, ContenderSpec } from '../contender.ts';
-import { snarkjsFile, versionOf } from '../snarkjs-curve.ts';
+import type { Contender, ContenderSpec } from '../../prover/contender.ts';
+import { snarkjsFile, versionOf } from '../../prover/snarkjs-curve.ts';
 import { type FieldInstance, fieldInstance, outputDigest } from './instance.ts';
 
 /** WebAssembly instructions, which wasmbuilder represents as an array of bytes. */

@@ -1,11 +1,11 @@
 /**
- * Inputs of `bench field`, which computes z_i = x_i * y_i in Fq or z_i = x_i + y_i in G1. Inputs and outputs are in
+ * Inputs of the `field` benchmark, which computes z_i = x_i * y_i in Fq or z_i = x_i + y_i in G1. Inputs and outputs are in
  * standard (non-Montgomery) form.
  */
 import { sha256Hex, viewOf, writeInteger } from '../../../src/common/index.ts';
 import { type Affine, G1 } from '../../../src/prover/bn254/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
-import { scalarBytes } from '../scalars.ts';
+import { scalarBytes } from '../../prover/scalars.ts';
 
 /**
  * Each operand array holds `NUMBERS` field elements for `fq-mul`, or `POINTS` points for `g1-add`. Both counts are

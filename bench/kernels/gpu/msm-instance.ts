@@ -1,8 +1,8 @@
 /** Inputs of the MSM measurement, and the encoding in which its outputs are compared. */
 import { G1_BYTES, G2_BYTES, parseZkey } from '../../../src/prover/formats/index.ts';
-import { readZkey } from '../circuit-files.ts';
-import type { ContenderSpec } from '../contender.ts';
-import { scalarBytes } from '../scalars.ts';
+import { readZkey } from '../../prover/circuit-files.ts';
+import type { ContenderSpec } from '../../prover/contender.ts';
+import { scalarBytes } from '../../prover/scalars.ts';
 
 export interface MsmInstance {
   readonly group: 'G1' | 'G2';

@@ -1,7 +1,7 @@
-/** The zkraft side of `bench field`: SIMD multiplication and batched affine addition. */
+/** The zkraft side of the `field` benchmark: SIMD multiplication and batched affine addition. */
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { POINT_SCRATCH_PACKS } from '../../../src/prover/kernels/index.ts';
-import type { Contender, ContenderSpec } from '../contender.ts';
+import type { Contender, ContenderSpec } from '../../prover/contender.ts';
 import { type BenchKernels, openKernels } from '../kernels.ts';
 import { type FieldInstance, fieldInstance, outputDigest } from './instance.ts';
 

@@ -2,8 +2,8 @@
 
 import { GpuTreeHasher } from '../../../src/prover/backends/webgpu/index.ts';
 import { WORDS_BYTES } from '../../../src/prover/kernels/index.ts';
-import type { Contender } from '../contender.ts';
-import { hashesText, PAIRS, pairBytes } from '../hash/instance.ts';
+import type { Contender } from '../../prover/contender.ts';
+import { hashesText, PAIRS, pairBytes } from '../../prover/hash/instance.ts';
 import { countFor, openDevice } from './device.ts';
 
 export async function makeHashes(): Promise<Contender> {

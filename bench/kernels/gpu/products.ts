@@ -1,6 +1,6 @@
 /** Measures field multiplication on the GPU. Each GPU thread computes a series of dependent multiplications. */
 import { productsShader, wordsOf } from '../../../src/prover/backends/webgpu/index.ts';
-import type { Contender } from '../contender.ts';
+import type { Contender } from '../../prover/contender.ts';
 import { countFor, openDevice } from './device.ts';
 
 const THREADS_MAX = 2 ** 20;

@@ -15,7 +15,7 @@ import {
   readWorkBytes,
   tableBytes,
 } from '../../../src/prover/msm/index.ts';
-import type { Contender, ContenderSpec } from '../contender.ts';
+import type { Contender, ContenderSpec } from '../../prover/contender.ts';
 import { openKernels } from '../kernels.ts';
 import { pointText, readInstance } from './msm-instance.ts';
 

@@ -3,7 +3,7 @@
 import { VERSION, ZkraftError } from '../../../src/common/index.ts';
 import { GpuHost } from '../../../src/prover/backends/webgpu/index.ts';
 import { type BuildOptions, MerkleTree, selectKernels } from '../../../src/prover/internal.ts';
-import type { Contender, ContenderSpec } from '../contender.ts';
+import type { Contender, ContenderSpec } from '../../prover/contender.ts';
 
 type Build = (more: Pick<BuildOptions, 'backend' | 'gpu' | 'onFallback'>) => Promise<MerkleTree>;
 
