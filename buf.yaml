@@ -4,4 +4,5 @@ modules:
 lint:
   use: [STANDARD]
 breaking:
-  use: [WIRE_JSON]
+  # WIRE_JSON would allow the removal of a method or a field that an older peer still uses.
+  use: [PACKAGE]

@@ -104,7 +104,10 @@ export const OPTIONS = {
       "Numbers of threads, such as 8,16,32 [default: 1, and each quarter of a worker's default]",
       ascending(THREADS_MAX),
     ),
-    backends: optional('List of backends [default: those available, except a software GPU]', text),
+    backends: optional(
+      'List of backends; webgpu is experimental [default: those available, except a software GPU]',
+      text,
+    ),
     seconds: option('Least duration of the backlog in each step', 5, count(600)),
   },
   circuits: {

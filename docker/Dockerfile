@@ -83,7 +83,7 @@ CMD ["worker"]
 FROM build AS webgpu
 RUN find node_modules/webgpu/dist -mindepth 1 -maxdepth 1 ! -name "linux-$(node --print process.arch)" -exec rm -r {} +
 
-# A worker that also proves on a GPU. Mesa has the Vulkan drivers for AMD and Intel, the software adapter lavapipe, and
+# An experimental worker for a GPU. Mesa has the Vulkan drivers for AMD and Intel, the software adapter lavapipe, and
 # the layer that selects one of several identical cards. It comes from the backports, because Dawn rejects Debian 12's
 # lavapipe. NVIDIA's container runtime mounts the host's driver, which does not load without libegl1 and libxext6.
 FROM worker AS worker-gpu

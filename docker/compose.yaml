@@ -330,7 +330,7 @@ services:
     volumes:
       - worker-2:/var/lib/zkp/data
 
-  # Started with `--profile gpu`, for an AMD or Intel GPU; see README.md.
+  # Experimental. Started with `--profile gpu`, for an AMD or Intel GPU; see README.md.
   worker-gpu:
     <<: *gpu-worker
     profiles: [gpu]
@@ -344,7 +344,7 @@ services:
     volumes:
       - worker-gpu:/var/lib/zkp/data
 
-  # Started with `--profile nvidia`. A device reservation alone does not always mount NVIDIA's Vulkan driver.
+  # Experimental. Started with `--profile nvidia`. A device reservation alone does not always mount NVIDIA's Vulkan driver.
   worker-nvidia:
     <<: *gpu-worker
     profiles: [nvidia]

@@ -20,16 +20,16 @@ const GPU_DEFAULTS = {
 };
 
 const GPU_OPTIONS = {
-    ...OPTIONS.prove,
-    depth: optional('Depth of the Merkle circuit [default: 20; on a software adapter, 2]', treeDepth),
-    batch: optional('Largest batch of proofs [default: 256; on a software adapter, 16]', smallCount),
-    trees: optional(
-      'Tree sizes, as log2 of the leaf count [default: 16,18,20,22,24; on a software adapter, 12]',
-      list(count(LOG_LEAVES_MAX)),
-    ),
-    runs: optional('Samples per process [default: 3; on a software adapter, 2]', smallCount),
-    launches: optional('Fresh processes in which each side runs [default: 3; on a software adapter, 1]', smallCount),
-  };
+  ...OPTIONS.prove,
+  depth: optional('Depth of the Merkle circuit [default: 20; on a software adapter, 2]', treeDepth),
+  batch: optional('Largest batch of proofs [default: 256; on a software adapter, 16]', smallCount),
+  trees: optional(
+    'Tree sizes, as log2 of the leaf count [default: 16,18,20,22,24; on a software adapter, 12]',
+    list(count(LOG_LEAVES_MAX)),
+  ),
+  runs: optional('Samples per process [default: 3; on a software adapter, 2]', smallCount),
+  launches: optional('Fresh processes in which each side runs [default: 3; on a software adapter, 1]', smallCount),
+};
 
 export const KERNEL_BENCHMARKS: readonly Benchmark[] = [
   benchmark({
@@ -93,4 +93,3 @@ async function hasSoftwareAdapter(): Promise<boolean> {
   await using host = new GpuHost();
   return (await host.run('report', null)).software;
 }
-

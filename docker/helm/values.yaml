@@ -90,7 +90,7 @@ poolDefaults:
   memoryMiB: 2048
   # Further or different requests and limits, such as a GPU, but not a memory limit.
   resources: {}
-  # wasm, webgpu or command.
+  # wasm, webgpu (experimental) or command.
   backend: wasm
   # Complete name of another image, such as one with the program of the command backend.
   image: ''
@@ -102,7 +102,7 @@ poolDefaults:
   drainSeconds: 900
   # Ignored with autoscaling.
   replicas: 2
-  # Requires KEDA and monitoring.prometheusUrl.
+  # Experimental. Requires KEDA and monitoring.prometheusUrl.
   autoscaling:
     enabled: false
     minReplicas: 0
@@ -119,7 +119,7 @@ poolDefaults:
 # Contract followers by name. Each runs `zkraft trees follow` on an existing tree, and has these values:
 #   secret:    existing Secret with the entries ZKRAFT_API_KEY and ETH_RPC_URL
 #   flags:     the command's flags, such as [--address=0x..., --from-block=6500000]
-#   mapping:   optional; the text of the file for --mapping
+#   mapping:   optional and experimental; the text of the file for --mapping
 #   tree:      optional; by default, the follower's name
 #   resources: optional; by default, the memory limit is 1Gi
 followers: {}
@@ -127,9 +127,9 @@ followers: {}
 monitoring:
   # The namespace of Prometheus, which the network policies admit to the metrics.
   namespace: monitoring
-  # The Prometheus server from which KEDA reads the autoscaling metric.
+  # Experimental. The Prometheus server from which KEDA reads the autoscaling metric.
   prometheusUrl: ''
-  # Further fields of KEDA's trigger, such as authenticationRef.
+  # Experimental. Further fields of KEDA's trigger, such as authenticationRef.
   trigger: {}
   # Requires the Prometheus operator.
   serviceMonitor:

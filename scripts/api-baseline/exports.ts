@@ -13,7 +13,7 @@ import {
 } from 'typescript/unstable/sync';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { withProject } from '../docs/sdk.ts';
-import type { Api, Shape } from './shapes.ts';
+import { type Api, EXPERIMENTAL, type Shape } from './shapes.ts';
 
 /** The types that are parameters, but whose objects only zkraft creates. */
 const SEALED =
@@ -35,6 +35,9 @@ const STORED = {
   'worker/joined-identity': ['StoredIdentity'],
 };
 
+/** The experimental members of unions of strings, which cannot have a tag. */
+const EXPERIMENTAL_VALUES: Shape = ['string:"webgpu"'];
+
 const isBuiltIn = ({ declarations }: TsSymbol): boolean =>
   declarations.length > 0 && declarations.every(({ path }) => path.includes('/node_modules/'));
 
@@ -42,9 +45,12 @@ class Describer {
   readonly shapes: Record<string, Shape> = {};
   readonly #names = new Map<number, string>();
   readonly #checker: Checker;
+  /** Stored types are described in full, because data must stay readable even if an experimental feature wrote it. */
+  readonly #isStored: boolean;
 
-  constructor(checker: Checker) {
+  constructor(checker: Checker, { isStored = false } = {}) {
     this.#checker = checker;
+    this.#isStored = isStored;
   }
 
   module(file: Node): Shape {
@@ -53,9 +59,9 @@ class Describer {
     for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(file) as TsSymbol)) {
       const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
       const { name } = exported;
-      if (symbol.flags & SymbolFlags.Value) fields[name] = this.#shapeOf(checker.getTypeOfSymbol(symbol));
+      if (symbol.flags & SymbolFlags.Value) fields[name] = this.#promised(symbol, checker.getTypeOfSymbol(symbol));
       if (symbol.flags & SymbolFlags.Type)
-        fields[`type ${name}`] = this.#shapeOf(checker.getDeclaredTypeOfSymbol(symbol));
+        fields[`type ${name}`] = this.#promised(symbol, checker.getDeclaredTypeOfSymbol(symbol));
     }
     return [{ kind: 'object', fields }];
   }
@@ -67,6 +73,12 @@ class Describer {
     if (exported === undefined) throw new Error(`the type ${name} has moved; update STORED`);
     const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
     return this.#shapeOf(checker.getDeclaredTypeOfSymbol(symbol));
+  }
+
+  /** Returns the shape of an export or a member, or a placeholder if it is tagged as experimental. */
+  #promised(symbol: TsSymbol, type: Type | undefined): Shape {
+    const tags = this.#isStored ? [] : symbol.getJsDocTags(this.#checker);
+    return tags.some(({ name }) => name === 'experimental') ? [EXPERIMENTAL] : this.#shapeOf(type);
   }
 
   /** Returns a reference for a type that has a name of ours, which ends the recursion. Names are never compared. */
@@ -90,7 +102,10 @@ class Describer {
 
   #expand(type: Type, isSealed: boolean): Shape {
     const checker = this.#checker;
-    if (type.isUnionType()) return type.getTypes().flatMap((member) => this.#shapeOf(member));
+    if (type.isUnionType()) {
+      const members = type.getTypes().flatMap((member) => this.#shapeOf(member));
+      return members.filter((member) => this.#isStored || !EXPERIMENTAL_VALUES.includes(member));
+    }
     if (type.isLiteralType()) return [`${typeof type.value}:${checker.typeToString(type)}`];
     if (type.isTemplateLiteralType()) return [`string:${checker.typeToString(type)}`];
     if (type.flags & TypeFlags.Any) return ['unknown'];
@@ -114,10 +129,8 @@ class Describer {
       // Skip private members, and what our errors inherit. A name such as `__@iterator@12` ends with a varying number.
       if (/^(__)?#/.test(property.name) || (isBuiltIn(property) && !property.name.includes('@'))) continue;
       const name = property.name.replace(/@\d+$/, '');
-      Object.assign(
-        fields,
-        this.#field(name, checker.getTypeOfSymbol(property), (property.flags & SymbolFlags.Optional) !== 0),
-      );
+      const shape = this.#promised(property, checker.getTypeOfSymbol(property));
+      Object.assign(fields, this.#field(name, shape, (property.flags & SymbolFlags.Optional) !== 0));
     }
     for (const { valueType } of checker.getIndexInfosOfType(type)) fields['[value]?'] = this.#shapeOf(valueType);
     const signatures = [SignatureKind.Call, SignatureKind.Construct].flatMap((kind) =>
@@ -130,8 +143,7 @@ class Describer {
     ];
   }
 
-  #field(name: string, type: Type | undefined, isOptional: boolean): Record<string, Shape> {
-    const shape = this.#shapeOf(type);
+  #field(name: string, shape: Shape, isOptional: boolean): Record<string, Shape> {
     return isOptional ? { [`${name}?`]: shape.filter((variant) => variant !== 'undefined') } : { [name]: shape };
   }
 
@@ -139,7 +151,7 @@ class Describer {
     const parameters = signature.getParameters().map((parameter, i) => {
       const node = parameter.valueDeclaration?.resolve() as { questionToken?: Node; dotDotDotToken?: Node } | undefined;
       const isOptional = (node?.questionToken ?? node?.dotDotDotToken) !== undefined;
-      return this.#field(`(parameter ${i + 1})`, this.#checker.getTypeOfSymbol(parameter), isOptional);
+      return this.#field(`(parameter ${i + 1})`, this.#shapeOf(this.#checker.getTypeOfSymbol(parameter)), isOptional);
     });
     return Object.assign({}, ...parameters, {
       result: this.#shapeOf(this.#checker.getReturnTypeOfSignature(signature)),
@@ -166,7 +178,7 @@ export function exportsApi(): Api {
 export function storedApi(): Api {
   const fileOf = (module: string): string => `dist/src/${module}.d.ts`;
   return withProject(Object.keys(STORED).map(fileOf), ({ checker, program }) => {
-    const describer = new Describer(checker);
+    const describer = new Describer(checker, { isStored: true });
     const fields: Record<string, Shape> = {};
     for (const [module, names] of Object.entries(STORED)) {
       const file = program.getSourceFile(join(PACKAGE_ROOT, fileOf(module))) as Node;

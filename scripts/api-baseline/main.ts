@@ -3,28 +3,30 @@
  * and compares the present ones with that record.
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import major from 'semver/functions/major.js';
 import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
 import { withGateway } from '../docs/http.ts';
 import { exportsApi, storedApi } from './exports.ts';
 import { httpApi, type OpenApi } from './http.ts';
+import { type Breaks, type Release, refusal, releaseOf } from './policy.ts';
 import { type Api, breakingChanges } from './shapes.ts';
 
-const BASELINE_DIRECTORY = join(PACKAGE_ROOT, 'test/repo/baseline');
-const PROTO_BASELINE = join(BASELINE_DIRECTORY, 'proto.binpb');
+export const BASELINE_DIRECTORY = join(PACKAGE_ROOT, 'test/repo/baseline');
 
-const DESCRIBE = {
-  http: () => withGateway(async (url) => httpApi((await (await fetch(`${url}/openapi.json`)).json()) as OpenApi)),
-  exports: async () => exportsApi(),
-  stored: async () => storedApi(),
-};
+type Description = Readonly<Record<'http' | 'exports' | 'stored', Api>>;
 
-export type Part = keyof typeof DESCRIBE | 'proto';
+/** Describes the present build. */
+export const describeBuild = async (): Promise<Description> => ({
+  http: await withGateway(async (url) => httpApi((await (await fetch(`${url}/openapi.json`)).json()) as OpenApi)),
+  exports: exportsApi(),
+  stored: storedApi(),
+});
 
-function buf(...args: string[]): { isOk: boolean; output: string } {
+const readJson = (directory: string, name: string) => JSON.parse(readFileSync(join(directory, `${name}.json`), 'utf8'));
+
+export function buf(...args: string[]): { isOk: boolean; output: string } {
   const { status, stdout, stderr } = spawnSync(join(PACKAGE_ROOT, 'node_modules/.bin/buf'), args, {
     cwd: PACKAGE_ROOT,
     encoding: 'utf8',
@@ -32,16 +34,12 @@ function buf(...args: string[]): { isOk: boolean; output: string } {
   return { isOk: status === 0, output: `${stdout}${stderr}`.trim() };
 }
 
-/** Returns the breaking changes to one part of the API since its baseline. */
-export async function changesSinceRelease(part: Part): Promise<string[]> {
-  if (part === 'proto') {
-    const { isOk, output } = buf('breaking', '--against', PROTO_BASELINE);
-    return isOk ? [] : output.split('\n');
-  }
-  return breakingChanges(
-    JSON.parse(readFileSync(join(BASELINE_DIRECTORY, `${part}.json`), 'utf8')),
-    await DESCRIBE[part](),
-  );
+/** Returns the breaking changes of a build, and of `proto/`, since the baseline in `directory`. */
+export function breaksSince(directory: string, build: Description): Breaks {
+  const compare = (part: keyof Description) => breakingChanges(readJson(directory, part), build[part]);
+  const { isOk, output } = buf('breaking', '--against', join(directory, 'proto.binpb'));
+  const proto = isOk ? [] : output.split('\n').map((text) => ({ text }));
+  return { http: compare('http'), exports: compare('exports'), stored: compare('stored'), proto };
 }
 
 /** Formats an API with one shape on each line. */
@@ -51,29 +49,23 @@ const format = (api: Api): string =>
     .sort()
     .join(',\n')}\n}\n`;
 
-async function record(): Promise<void> {
-  const versionFile = join(BASELINE_DIRECTORY, 'version');
-  const released = existsSync(BASELINE_DIRECTORY) ? readFileSync(versionFile, 'utf8').trim() : undefined;
-  if (released !== undefined && major(VERSION) <= major(released)) {
-    const changes = (
-      await Promise.all((['http', 'exports', 'stored', 'proto'] as const).map(changesSinceRelease))
-    ).flat();
-    if (changes.length > 0) {
-      console.error(
-        `${changes.join('\n')}\nThese changes break users of ${released}: undo them, or raise the major version.`,
-      );
-      process.exit(1);
-    }
-  }
-  const [http, exports, stored] = [await DESCRIBE.http(), await DESCRIBE.exports(), await DESCRIBE.stored()];
-  mkdirSync(BASELINE_DIRECTORY, { recursive: true });
-  const { isOk, output } = buf('build', '--exclude-source-info', '--output', PROTO_BASELINE);
+/** Replaces the baseline in `directory`. If the release may not do so, it changes nothing and returns the reason. */
+export function record(directory: string, release: Release, build: Description): string | undefined {
+  const reason = refusal(readJson(directory, 'release'), release, breaksSince(directory, build));
+  if (reason !== undefined) return reason;
+  const { isOk, output } = buf('build', '--exclude-source-info', '--output', join(directory, 'proto.binpb'));
   if (!isOk) throw new Error(output);
-  writeFileSync(join(BASELINE_DIRECTORY, 'http.json'), format(http));
-  writeFileSync(join(BASELINE_DIRECTORY, 'exports.json'), format(exports));
-  writeFileSync(join(BASELINE_DIRECTORY, 'stored.json'), format(stored));
-  writeFileSync(versionFile, `${VERSION}\n`);
-  console.log(`Recorded the API of ${VERSION} in test/repo/baseline.`);
+  for (const [part, api] of Object.entries(build)) writeFileSync(join(directory, `${part}.json`), format(api));
+  writeFileSync(join(directory, 'release.json'), `${JSON.stringify(release, null, 2)}\n`);
+  return undefined;
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) await record();
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  const release = releaseOf(VERSION, readFileSync(join(PACKAGE_ROOT, 'CHANGELOG.md'), 'utf8'));
+  const reason = record(BASELINE_DIRECTORY, release, await describeBuild());
+  if (reason === undefined) console.log(`Recorded the API of ${VERSION} in test/repo/baseline.`);
+  else {
+    console.error(reason);
+    process.exitCode = 1;
+  }
+}

@@ -21,6 +21,16 @@ export interface Variant {
 /** Maps each type's name, prefixed with `#`, to its shape. The entry `#` is the root, whose members are the whole API. */
 export type Api = Readonly<Record<string, Shape>>;
 
+/** The only alternative of an experimental member, whose type is not recorded. */
+export const EXPERIMENTAL = 'experimental';
+
+export interface Break {
+  /** The path from the root of the API, and what has changed there. */
+  readonly text: string;
+  /** The innermost route, export, field, error code or string value on that path. */
+  readonly name?: string | undefined;
+}
+
 /** Whether applications supply a value (`input`), receive it (`output`), or only name its type (`type`). */
 type Role = 'input' | 'output' | 'type';
 
@@ -37,8 +47,21 @@ function variantsOf(api: Api, shape: Shape): Variant[] {
 
 const fieldsOf = ({ fields = {} }: Variant) =>
   new Map(
-    Object.entries(fields).map(([key, shape]) => [key.replace(/\?$/, ''), { shape, isOptional: key.endsWith('?') }]),
+    Object.entries(fields).map(([key, shape]) => [
+      key.replace(/\?$/, ''),
+      { shape, isOptional: key.endsWith('?'), isExperimental: shape.includes(EXPERIMENTAL) },
+    ]),
   );
+
+/** Returns whether applications cannot write such a value without an experimental member. */
+const needsExperimental = (variant: Variant): boolean =>
+  !variant.isSealed && [...fieldsOf(variant).values()].some((field) => field.isExperimental && !field.isOptional);
+
+/** Returns the name by which applications know a field. Elements, results and positional parameters have none. */
+function publicName({ kind }: Variant, field: string): string | undefined {
+  if (kind !== 'object') return /^\((?:query|header|path) (.*)\)$/.exec(field)?.[1];
+  return field.startsWith('[') ? undefined : field.replace(/^(type|error \d+) /, '');
+}
 
 /** Returns the keywords that now reject an input that was accepted, or that give it another meaning. */
 function tightenedLimits({ limits: before = {} }: Variant, { limits: after = {} }: Variant): string[] {
@@ -52,19 +75,20 @@ function tightenedLimits({ limits: before = {} }: Variant, { limits: after = {} 
 }
 
 /**
- * Returns a sentence for each change from `released` to `present` that can break an application. Anything may be added,
+ * Returns each change from `released` to `present` that can break an application. Anything may be added,
  * except a required input or another kind of value, such as null, in an output. The rules also reject a few harmless
- * changes, such as a looser `pattern`.
+ * changes, such as a looser `pattern`. A member that was released as experimental may change or disappear.
  */
-export function breakingChanges(released: Api, present: Api): string[] {
-  const results = new Map<Variant, Map<Variant, Partial<Record<Role, string[]>>>>();
+export function breakingChanges(released: Api, present: Api): Break[] {
+  const results = new Map<Variant, Map<Variant, Partial<Record<Role, Break[]>>>>();
 
-  function compareShapes(was: Shape, is: Shape, role: Role): string[] {
+  function compareShapes(was: Shape, is: Shape, role: Role): Break[] {
     const [before, after] = [variantsOf(released, was), variantsOf(present, is)];
     const has = (variants: Variant[], kind: string): boolean => variants.some((variant) => variant.kind === kind);
     if (role !== 'output' && has(after, 'unknown')) return [];
     if (role !== 'input' && has(before, 'unknown')) return [];
     const lost = before.flatMap((old) => {
+      if (role !== 'output' && needsExperimental(old)) return [];
       if (role !== 'input' && (old.kind === 'null' || old.kind === 'undefined')) return [];
       const [closest] = after
         .filter(
@@ -72,34 +96,43 @@ export function breakingChanges(released: Api, present: Api): string[] {
         )
         .map((variant) => compareVariants(old, variant, old.isSealed && role === 'input' ? 'output' : role))
         .sort((a, b) => a.length - b.length);
-      return closest ?? [` can no longer be ${old.literal ?? old.kind}`];
+      return (
+        closest ?? [{ text: ` can no longer be ${old.literal ?? old.kind}`, name: old.literal?.match(/^"(.+)"$/)?.[1] }]
+      );
     });
     const gained = role === 'output' ? after.filter(({ kind }) => !has(before, kind)) : [];
-    return [...new Set([...lost, ...gained.map(({ kind }) => ` can now be ${kind}`)])];
+    const changes = [...lost, ...gained.map(({ kind }) => ({ text: ` can now be ${kind}` }))];
+    return [...new Map(changes.map((change) => [change.text, change])).values()];
   }
 
   /** Compares each pair once. A recursive type finds the empty result of its own comparison. */
-  function compareVariants(old: Variant, now: Variant, role: Role): string[] {
+  function compareVariants(old: Variant, now: Variant, role: Role): Break[] {
     if (!old.fields && !now.fields && !old.limits && !now.limits) return [];
-    const pairs = results.get(old) ?? new Map<Variant, Partial<Record<Role, string[]>>>();
+    const pairs = results.get(old) ?? new Map<Variant, Partial<Record<Role, Break[]>>>();
     const known = pairs.get(now) ?? {};
     results.set(old, pairs.set(now, known));
     if (known[role]) return known[role];
     known[role] = [];
     const [before, after] = [fieldsOf(old), fieldsOf(now)];
-    const changes = [...new Set([...before.keys(), ...after.keys()])].flatMap((name) => {
+    const changes = [...new Set([...before.keys(), ...after.keys()])].flatMap((name): Break[] => {
       const [was, is] = [before.get(name), after.get(name)];
       const fieldRole = name.startsWith('type ') ? 'type' : name.startsWith('(') ? OPPOSITE[role] : role;
-      const found = was && is ? compareShapes(was.shape, is.shape, fieldRole) : [];
-      if (is === undefined) found.push(' was removed');
-      else if (fieldRole === 'input' && !is.isOptional && (was?.isOptional ?? true)) found.push(' is now required');
-      else if (fieldRole === 'output' && is.isOptional && was?.isOptional === false) found.push(' can now be absent');
-      return found.map((change) => ` > ${name}${change}`);
+      const found: Break[] = [];
+      if (was && !was.isExperimental) {
+        if (is === undefined) found.push({ text: ' was removed' });
+        else if (is.isExperimental) found.push({ text: ' is now experimental' });
+        else found.push(...compareShapes(was.shape, is.shape, fieldRole));
+        if (fieldRole === 'output' && is?.isOptional && !was.isOptional) found.push({ text: ' can now be absent' });
+      }
+      if (fieldRole === 'input' && is?.isOptional === false && (was?.isOptional ?? true))
+        found.push({ text: ' is now required' });
+      return found.map((change) => ({ text: ` > ${name}${change.text}`, name: change.name ?? publicName(old, name) }));
     });
-    if (role === 'input') changes.push(...tightenedLimits(old, now).map((keyword) => ` has a changed ${keyword}`));
+    if (role === 'input')
+      changes.push(...tightenedLimits(old, now).map((keyword) => ({ text: ` has a changed ${keyword}` })));
     known[role] = changes;
     return changes;
   }
 
-  return compareShapes(['#'], ['#'], 'output').map((change) => change.replace(/^ > /, ''));
+  return compareShapes(['#'], ['#'], 'output').map((change) => ({ ...change, text: change.text.replace(/^ > /, '') }));
 }

@@ -59,6 +59,8 @@ const SERVICES = /Client$|^Prover$|^ProofVerifier$/;
 
 const LITERALS_MAX = 16;
 
+const EXPERIMENTAL_LINK = '[Experimental](../guides/upgrade.md#experimental-features)';
+
 /** The fields of the syntax nodes that this script reads. Which of them exist depends on the node's kind. */
 interface Declaration extends Node {
   readonly name?: Node;
@@ -232,7 +234,8 @@ function docOf(node: Node): string {
   // A module's comment is separated from the first declaration by an empty line.
   const comment = /\/\*\*((?:(?!\*\/)[\s\S])*)\*\/\n *$/.exec(trivia)?.[1] ?? '';
   const [prose = '', ...examples] = comment.replaceAll(/^ *\* ?/gm, '').split('@example');
-  return [prose.trim(), ...examples.map((example) => `Example:\n\n${fenced(example.trim())}`)].join('\n\n');
+  const text = prose.replace(/\s*@experimental/, `\n\n**${EXPERIMENTAL_LINK}.**`);
+  return [text.trim(), ...examples.map((example) => `Example:\n\n${fenced(example.trim())}`)].join('\n\n');
 }
 
 const fenced = (code: string): string => `\`\`\`ts\n${code}\n\`\`\``;
@@ -300,6 +303,7 @@ export function sdkPage(): string {
     'Requests and results of the client are the JSON of the [HTTP API](http.md), in snake_case. Options that only the library',
     'interprets are in camelCase. Responses give field elements as decimal strings, and times in RFC 3339. Failures are',
     `reported as a ${link('ZkraftError')}, whose \`code\` is one of the [error codes](errors.md). The ${link('Types')} are at the end.`,
+    `${EXPERIMENTAL_LINK} declarations have the tag \`@experimental\`, and can change in any release.`,
     'For examples, see [Submit tasks](../guides/submit.md#from-typescript).',
     '',
     blocks.filter((block) => block !== '').join('\n\n'),

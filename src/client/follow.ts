@@ -38,7 +38,10 @@ export type FollowOptions = TreeSource & {
   readonly rpcUrl: string;
   /** Replacement for the global `fetch` in the calls to the node, for example to use a proxy. */
   readonly fetch?: typeof globalThis.fetch | undefined;
-  /** Replacement for the `hashLeaf` that a mapping receives, such as the faster `createLeafHash()` of `zkraft/prover`. */
+  /**
+   * Replacement for the `hashLeaf` that a mapping receives, such as the faster `createLeafHash()` of `zkraft/prover`.
+   * @experimental
+   */
   readonly hashLeaf?: MappingTools['hashLeaf'] | undefined;
   /** The most blocks in one request for logs. By default, the follower finds the provider's limit. */
   readonly blockRange?: number | undefined;

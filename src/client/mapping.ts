@@ -2,13 +2,17 @@
 import { hashLeaf, messageOf, parseElement, toBytesBE, ZkraftError } from '../common/core/index.ts';
 import type { Log, LogFilter } from './evm-node.ts';
 
-/** An element of the BN254 scalar field: a bigint, a safe integer, or a decimal or `0x` string. */
+/**
+ * An element of the BN254 scalar field: a bigint, a safe integer, or a decimal or `0x` string.
+ * @experimental
+ */
 export type MappedValue = bigint | number | string;
 
 /**
  * One change of a tree. `{ leaf }` appends. `{ index, leaf }` appends if `index` is the tree's size, and replaces a leaf if
  * it is less. In a sparse tree, `{ key, value }` sets an entry, or deletes it if `value` is null. `root` is the contract's
  * root after the change; `{ root }` alone only compares it.
+ * @experimental
  */
 export type MappedChange = (
   | { readonly leaf: MappedValue; readonly index?: MappedValue }
@@ -16,6 +20,7 @@ export type MappedChange = (
   | { readonly root: MappedValue }
 ) & { readonly root?: MappedValue | undefined };
 
+/** @experimental */
 export interface MappedEvent {
   readonly name: string;
   /**
@@ -26,6 +31,7 @@ export interface MappedEvent {
   readonly args: Readonly<Record<string, any>>;
 }
 
+/** @experimental */
 export interface MappingTools {
   /** Returns the Poseidon hash of 1 to 16 field elements. */
   hashLeaf(values: readonly MappedValue[]): bigint;
@@ -37,6 +43,7 @@ export interface MappingTools {
 
 /**
  * Describes how a contract's events change its tree.
+ * @experimental
  *
  * @example
  * const mapping: Mapping = {
@@ -81,7 +88,14 @@ export interface ContractEvent {
 }
 
 /** A contract, the events that change its tree, and the source of its roots. */
-export type TreeSource = ({ readonly mapping: Mapping } | SemaphoreGroup | ContractEvent) & {
+export type TreeSource = (
+  | {
+      /** @experimental */
+      readonly mapping: Mapping;
+    }
+  | SemaphoreGroup
+  | ContractEvent
+) & {
   /** The contract's address. */
   readonly address: string;
   /** A view function without arguments that returns the contract's root, such as `root()`. It replaces that of a mapping. */

@@ -36,7 +36,7 @@ export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
   readonly slots: number;
   readonly memory_bytes: number;
   readonly reports_pending: number;
-  /** The part of `proofs_completed` that the GPU proved. Present only with the `webgpu` backend. */
+  /** The part of `proofs_completed` that the GPU proved. Present only with the experimental `webgpu` backend. */
   readonly proofs_on_gpu?: number;
 }
 

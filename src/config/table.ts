@@ -446,7 +446,7 @@ export const SETTINGS = {
   'zkp.backend': setting(
     oneOf(...BACKEND_CHOICES),
     'auto',
-    'Backend that creates proofs. The value auto means wasm, webgpu adds a GPU to the threads, and command runs zkp.command. A backend that cannot run on this machine is an error. Coordinators verify with wasm unless the value is snarkjs.',
+    'Backend that creates proofs. The value auto means wasm, webgpu (experimental) adds a GPU to the threads, and command runs zkp.command. A backend that cannot run on this machine is an error. Coordinators verify with wasm unless the value is snarkjs.',
   ),
   'zkp.command': setting(
     list(),
@@ -456,7 +456,7 @@ export const SETTINGS = {
   'zkp.gpu_adapter': setting(
     text(256),
     '',
-    'The GPU to use. One or two digits are an index in the list of zkraft info --gpu-test; any other value, such as 4090, is part of a name. If empty, zkraft requests the high-performance WebGPU adapter.',
+    'The GPU to use (experimental). One or two digits are an index in the list of zkraft info --gpu-test; any other value, such as 4090, is part of a name. If empty, zkraft requests the high-performance WebGPU adapter.',
   ),
   'zkp.kernel': setting(
     oneOf('auto', 'fma2', 'int2'),

@@ -132,6 +132,7 @@ export class MerkleTree {
   /**
    * The backend that the last successful build or append used. It is `wasm` even though `webgpu` was requested if the
    * GPU failed, or if the new leaves included no complete block of 4,096.
+   * @experimental
    */
   get backend(): 'wasm' | 'webgpu' {
     return this.#backend;

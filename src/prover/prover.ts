@@ -73,7 +73,10 @@ const QUEUE_MAX = 1024;
 const VERIFY_TIMEOUT_MS = 60_000;
 
 export interface ProverConfig extends ProverSettings {
-  /** Default: `auto`, which means `wasm`. The prover never substitutes another backend for one that cannot start. */
+  /**
+   * Default: `auto`, which means `wasm`. The prover never substitutes another backend for one that cannot start.
+   * `webgpu` is experimental.
+   */
   readonly backend?: BackendChoice;
 }
 

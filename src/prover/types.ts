@@ -314,7 +314,10 @@ export interface Prover extends AsyncDisposable {
   readonly slots: number;
   /** @internal */
   readonly usage: ProverUsage;
-  /** Human-readable name of the device on which the backend computes, such as a GPU. Undefined for the CPU. */
+  /**
+   * Human-readable name of the device on which the backend computes, such as a GPU. Undefined for the CPU.
+   * @experimental
+   */
   readonly device?: string | undefined;
   /**
    * Digests of the circuits whose keys are loaded, least recently used first. Undefined for the `snarkjs` backend.

@@ -57,7 +57,8 @@ function run(name: string, flags: Record<string, string>): Promise<unknown> {
     signal: new AbortController().signal,
     onProgress,
   };
-  const benchmark = [...BENCHMARKS, ...KERNEL_BENCHMARKS].find((candidate) => candidate.name === name) ?? assert.fail(name);
+  const benchmark =
+    [...BENCHMARKS, ...KERNEL_BENCHMARKS].find((candidate) => candidate.name === name) ?? assert.fail(name);
   return benchmark.run(flags, environment, async () => {});
 }
 

@@ -1,10 +1,20 @@
 import assert from 'node:assert/strict';
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { httpApi, type OpenApi } from '../../scripts/api-baseline/http.ts';
-import { changesSinceRelease } from '../../scripts/api-baseline/main.ts';
-import { breakingChanges } from '../../scripts/api-baseline/shapes.ts';
+import { BASELINE_DIRECTORY, breaksSince, buf, describeBuild, record } from '../../scripts/api-baseline/main.ts';
+import { refusal, releaseOf, summarize } from '../../scripts/api-baseline/policy.ts';
+import { type Api, type Break, breakingChanges, EXPERIMENTAL, type Shape } from '../../scripts/api-baseline/shapes.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+const build = await describeBuild();
+
+const objectOf = (fields: Record<string, Shape>): Shape => [{ kind: 'object', fields }];
 
 describe('compatibility with the last release (see CONTRIBUTING.md)', () => {
+  const breaks = breaksSince(BASELINE_DIRECTORY, build);
   const parts = {
     http: 'the HTTP API',
     exports: 'the exported types',
@@ -12,9 +22,11 @@ describe('compatibility with the last release (see CONTRIBUTING.md)', () => {
     proto: 'the protobuf definitions',
   } as const;
   for (const part of ['http', 'exports', 'stored', 'proto'] as const) {
-    it(`there is no breaking change to ${parts[part]}`, async () => {
-      const changes = await changesSinceRelease(part);
-      assert.ok(changes.length === 0, `${changes.length} breaking changes:\n${changes.slice(0, 20).join('\n')}`);
+    it(`there is no breaking change to ${parts[part]}`, () => {
+      assert.ok(
+        breaks[part].length === 0,
+        `Undo these changes, or run npm run release:baseline:\n${summarize(breaks[part])}`,
+      );
     });
   }
 });
@@ -57,16 +69,137 @@ describe('the rules for breaking changes', () => {
 
   for (const [title, was, is, request, response] of cases) {
     it(`${title} ${request ? 'breaks' : 'keeps'} requests and ${response ? 'breaks' : 'keeps'} responses`, () => {
-      const ending = (changes: string[], expected: string | null) =>
-        changes.at(-1)?.slice(-(expected?.length ?? 0)) ?? null;
+      const ending = (changes: Break[], expected: string | null) =>
+        changes.at(-1)?.text.slice(-(expected?.length ?? 0)) ?? null;
       assert.equal(ending(breakingChanges(api(was, text), api(is, text)), request), request);
       assert.equal(ending(breakingChanges(api(text, was), api(text, is)), response), response);
     });
   }
 
+  it('a change is named after its value, its innermost field or its route', () => {
+    const nameOf = (was: object, is: object) => breakingChanges(api(was, text), api(is, text))[0]?.name;
+    const nested = (items: object) => object({ a: object({ b: { type: 'array', items } }) });
+    assert.equal(nameOf(nested({ enum: ['c', 'd'] }), nested({ enum: ['d'] })), 'c');
+    assert.equal(nameOf(nested(text), nested({ type: 'integer' })), 'b');
+    assert.equal(nameOf(text, { type: 'integer' }), 'POST /a');
+  });
+
   it('a removed route or error code is reported, and an added one is not', () => {
     const [none, one] = [httpApi({ paths: {}, components: {} }), api(text, text, ['gone'])];
-    assert.deepEqual(breakingChanges(one, none), ['error 404 gone was removed', 'POST /a was removed']);
+    assert.deepEqual(breakingChanges(one, none), [
+      { text: 'error 404 gone was removed', name: 'gone' },
+      { text: 'POST /a was removed', name: 'POST /a' },
+    ]);
     assert.deepEqual(breakingChanges(none, one), []);
+  });
+});
+
+describe('experimental declarations', () => {
+  const [experimental, text] = [[EXPERIMENTAL], ['string']];
+  const changes = (key: string, was: Shape, is: Shape): string =>
+    breakingChanges({ '#': objectOf({ [key]: was }) }, { '#': objectOf({ [key]: is }) })
+      .map((change) => change.text)
+      .join();
+
+  it('may change or disappear, and so may an alternative that requires one', () => {
+    for (const is of [objectOf({}), objectOf({ 'a?': text })]) {
+      assert.equal(changes('result', objectOf({ a: experimental }), is), '');
+      assert.equal(changes('(input)', objectOf({ 'a?': experimental }), is), '');
+    }
+    const stable = objectOf({ b: text });
+    assert.equal(changes('(input)', [...objectOf({ a: experimental }), ...stable], stable), '');
+  });
+
+  it('do not exempt stable members', () => {
+    const optional = objectOf({ 'a?': experimental });
+    assert.match(changes('result', objectOf({ 'a?': text }), optional), /a is now experimental$/);
+    assert.match(changes('result', objectOf({ a: experimental, b: text }), optional), /b was removed$/);
+    assert.match(changes('(input)', optional, objectOf({ a: experimental })), /a is now required$/);
+  });
+
+  it('are recognized in the built declarations', () => {
+    const exports = JSON.stringify(build.exports);
+    for (const name of ['type Mapping', 'mapping', 'gpuAdapter?', 'onFallback?', 'backend'])
+      assert.ok(exports.includes(`"${name}":["${EXPERIMENTAL}"]`), name);
+    assert.deepEqual(exports.match(/webgpu|#Mapp\w+/g), null);
+  });
+});
+
+describe('recording a baseline', () => {
+  const none = { http: [], exports: [], stored: [], proto: [] };
+  const removed = (name: string): Break[] => [{ name, text: `${name} was removed` }];
+  const release = (version: string, ...entries: string[]) => ({ version, entries });
+
+  for (const [from, to, mayBreak] of [
+    ['1.0.0-rc.1', '1.0.0-rc.2', true],
+    ['1.0.0-rc.2', '1.0.0-rc.2', true],
+    ['1.0.0-rc.2', '1.0.0', false],
+    ['1.0.0', '1.0.1-rc.1', false],
+    ['1.0.0', '1.1.0-rc.1', false],
+    ['1.1.0-rc.1', '1.1.0-rc.2', false],
+    ['1.1.0', '2.0.0-rc.1', true],
+    ['1.1.0', '2.0.0', true],
+  ] as const) {
+    it(`${to} after ${from} ${mayBreak ? 'may' : 'may not'} break the API, and may not break data or protocols`, () => {
+      const allows = (part: string, ...entries: string[]): boolean =>
+        refusal(release(from), release(to, ...entries), { ...none, [part]: removed('a') }) === undefined;
+      assert.equal(refusal(release(from), release(to), none), undefined);
+      for (const part of ['http', 'exports']) assert.deepEqual([allows(part, '`a`'), allows(part)], [mayBreak, false]);
+      for (const part of ['stored', 'proto']) assert.equal(allows(part, '`a`'), false);
+    });
+  }
+
+  it('the version may not decrease', () => {
+    assert.match(`${refusal(release('1.0.0'), release('1.0.0-rc.3'), none)}`, /raise the version/);
+  });
+
+  it("each break must be named under the version's own heading for breaking changes", () => {
+    const changelog = [
+      '# Changelog',
+      '## 1.0.0-rc.20\n### Breaking changes\n- `b`',
+      '## 1.0.0-rc.2\n### Breaking changes\n- First,\n  `a`.\n- c and `cc`\n### Changes\n- `d`',
+      '## 1.0.0-rc.1\n### Breaking changes\n- `e`',
+    ].join('\n\n');
+    const breaks = { ...none, http: [...'abcde'].flatMap(removed) };
+    const reason = refusal(release('1.0.0-rc.1'), releaseOf('1.0.0-rc.2', changelog), breaks);
+    assert.deepEqual(reason?.match(/(?<=^`)\w/gm), [...'bcde']);
+  });
+
+  const version = '1.0.0-rc.2';
+  const api: Api = { '#': objectOf({ a: objectOf({ a: [] }) }) };
+  const small = { http: api, exports: api, stored: api };
+  const contents = (directory: string) => readdirSync(directory).map((file) => readFileSync(join(directory, file)));
+
+  function smallBaseline(): string {
+    const directory = temporaryDirectory('baseline');
+    cpSync(join(BASELINE_DIRECTORY, 'proto.binpb'), join(directory, 'proto.binpb'));
+    for (const [name, value] of Object.entries({ ...small, release: release('1.0.0-rc.1') }))
+      writeFileSync(join(directory, `${name}.json`), JSON.stringify(value));
+    return directory;
+  }
+
+  it('a second recording of one pre-release needs a new entry for a new break', () => {
+    const directory = smallBaseline();
+    const first = { ...small, exports: { '#': objectOf({ a: objectOf({}) }) } };
+    const second = { ...small, exports: { '#': objectOf({}) } };
+    assert.equal(record(directory, release(version, 'inner `a`'), first), undefined);
+    assert.match(`${record(directory, release(version, 'inner `a`'), second)}`, /^`a`: a was removed\n.*CHANGELOG/);
+    assert.equal(record(directory, release(version, 'inner `a`', 'outer `a`'), second), undefined);
+    assert.deepEqual(breaksSince(directory, second), none);
+  });
+
+  it('a removed stored field or method of the worker or Raft protocol is refused, and nothing is written', () => {
+    const [directory, proto] = [smallBaseline(), temporaryDirectory('proto')];
+    cpSync(join(PACKAGE_ROOT, 'proto'), proto, { recursive: true });
+    for (const file of ['v1/worker.proto', 'raft/v1/raft.proto']) {
+      const path = join(proto, 'zkraft', file);
+      writeFileSync(path, readFileSync(path, 'utf8').replace(/^ {2}rpc \w+(.*)/m, '$& rpc Old$1'));
+    }
+    assert.ok(buf('build', proto, '--output', join(directory, 'proto.binpb')).isOk);
+    const before = contents(directory);
+    const reason = record(directory, release(version, '`a`, `Old`'), { ...small, stored: { '#': objectOf({}) } });
+    for (const expected of [/a was removed/, /worker\.proto.*"Old"/, /raft\.proto.*"Old"/])
+      assert.match(`${reason}`, expected);
+    assert.deepEqual(contents(directory), before);
   });
 });

@@ -165,7 +165,10 @@ describe('imports', () => {
     for (const directory of ['bench/kernels', 'bench/simulations']) {
       assert.ok(JSON.parse(read('package.json')).files.includes(`!dist/${directory}`), directory);
       const importers = files.filter(({ imports }) => imports.some(({ target }) => target?.startsWith(directory)));
-      assert.deepEqual(importers.map(({ path }) => path).filter((path) => !path.startsWith(directory)), []);
+      assert.deepEqual(
+        importers.map(({ path }) => path).filter((path) => !path.startsWith(directory)),
+        [],
+      );
     }
   });
 

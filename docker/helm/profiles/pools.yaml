@@ -1,4 +1,4 @@
-# An example of autoscaled pools. It needs KEDA and the Prometheus operator. Change the node labels to yours.
+# An example of autoscaled pools (experimental). It needs KEDA and the Prometheus operator. Change the node labels to yours.
 monitoring:
   prometheusUrl: http://prometheus-operated.monitoring:9090
   serviceMonitor: { enabled: true }
@@ -11,7 +11,7 @@ pools:
     nodeSelector: { example.com/pool: compute }
     autoscaling: { enabled: true, minReplicas: 0, maxReplicas: 50 }
 
-  # Proves only the tasks of the owner acme. This pool has not run on a hardware GPU.
+  # Proves only the tasks of the owner acme. The webgpu backend is experimental, and has not run on a hardware GPU.
   gpu:
     backend: webgpu
     owners: [acme]

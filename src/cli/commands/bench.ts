@@ -26,7 +26,7 @@ export const bench: CommandModule = {
       .option('json', JSON_OPTION)
       .demandCommand(1, `name a benchmark: ${BENCHMARKS.map(({ name }) => name).join(', ')}`)
       .example('$0 bench worker --circuits rsa', "Choose a worker's threads and backend")
-      .example('$0 bench worker --backends wasm,webgpu', 'Test a GPU, and compare it with the CPU')
+      .example('$0 bench worker --backends wasm,webgpu', 'Test a GPU (experimental), and compare it with the CPU')
       .example('$0 bench prove --depth 20', 'Compare one proof with snarkjs')
       .example('$0 bench batch --html report.html', 'Also write a report with charts');
   },

@@ -13,7 +13,10 @@ export const info = defineCommand(
   'Show versions, available backends and local circuits',
   (yargs) =>
     settingsFlags(yargs, ['data', 'zkp'], ['data.dir', 'zkp.gpu_adapter'])
-      .option('gpu-test', { type: 'boolean', describe: 'List the GPUs, and measure and test the selected one' })
+      .option('gpu-test', {
+        type: 'boolean',
+        describe: 'List the GPUs, and measure and test the selected one (experimental)',
+      })
       .option('json', JSON_OPTION)
       .example('$0 info --json', 'Collect details for a bug report')
       .example('$0 info --gpu-test --zkp-gpu-adapter nvidia', 'Check a GPU after a driver update'),

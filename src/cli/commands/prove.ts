@@ -56,7 +56,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('out', requiredOption('Output directory for the proof and verification key'))
     .option('backend', {
       choices: BACKEND_CHOICES,
-      describe: 'Prover backend; auto means wasm [default: the setting zkp.backend]',
+      describe: 'Prover backend; auto means wasm, and webgpu is experimental [default: the setting zkp.backend]',
     })
     .option('timeout', stringOption('Time limit, such as 5m. Key generation counts only with --indices and --items'))
     .option('index', stringOption('Zero-based index of the leaf to prove'))

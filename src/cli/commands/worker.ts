@@ -38,7 +38,7 @@ export const worker = serviceCommand({
       })
       .option('backend', {
         ...stringOption(
-          'Prove on the CPU (wasm, which auto selects), on the CPU and a GPU together (webgpu), or with another prover; sets zkp.backend [default: auto]',
+          'Prove on the CPU (wasm, which auto selects), on the CPU and a GPU together (webgpu, experimental), or with another prover; sets zkp.backend [default: auto]',
         ),
         choices: BACKEND_CHOICES,
         conflicts: 'zkp-backend',

@@ -91,11 +91,13 @@ export interface ProverSettings {
   /**
    * The GPU of the `webgpu` backend. One or two digits are an index in the list of `zkraft info --gpu-test`; any other
    * value is part of a name. Default: a high-performance adapter.
+   * @experimental
    */
   readonly gpuAdapter?: string;
   /**
    * If true, the `webgpu` backend sends every proof to the GPU, and the threads prove only after a failure. By default,
    * the GPU and the threads share the proofs according to their measured speeds.
+   * @experimental
    */
   readonly forceGpu?: boolean;
   /**

@@ -14,6 +14,7 @@ const BACKENDS = {
   command: () => import('./command/backend.ts'),
 } satisfies Record<string, () => Promise<BackendModule<ThreadCalls>>>;
 
+/** The name of a backend. `webgpu` is experimental. */
 export type BackendName = keyof typeof BACKENDS;
 /** The name of a backend, or `auto`, which means `wasm`. */
 export type BackendChoice = 'auto' | BackendName;

@@ -22,6 +22,7 @@ export interface GpuOptions {
   /**
    * With `webgpu`, a GPU hashes the complete blocks of 4,096 leaves, and the CPU hashes all other nodes. With `wasm` and
    * `auto` (the default), the CPU hashes everything.
+   * @experimental
    */
   readonly backend?: 'auto' | 'wasm' | 'webgpu';
   /**
@@ -29,7 +30,10 @@ export interface GpuOptions {
    * @internal
    */
   readonly gpu?: GpuHost;
-  /** Called when hashing falls back to the CPU because the GPU failed or returned a wrong result. */
+  /**
+   * Called when hashing falls back to the CPU because the GPU failed or returned a wrong result.
+   * @experimental
+   */
   readonly onFallback?: (reason: ZkraftError) => void;
   /** Aborting this signal stops the build or append, which then rejects with `cancelled`. */
   readonly signal?: AbortSignal | undefined;
