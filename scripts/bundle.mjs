@@ -2,10 +2,9 @@
  * Bundles the compiled entry points in `dist/src`, and the sources of the console, into `dist/bundles`. See
  * docs/design/build.md.
  */
-import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join, relative } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { build, transform } from 'esbuild';
 
 /** The bundles that start threads or read the package's files, and therefore run only from their installed location. */
 const INSTALLED_BUNDLES = {
@@ -35,9 +34,6 @@ const WEB_COPIES = {
   'swagger-ui-bundle.js.LICENSE.txt': 'node_modules/swagger-ui-dist/swagger-ui-bundle.js.LICENSE.txt',
   'swagger-ui.css': 'node_modules/swagger-ui-dist/swagger-ui.css',
 };
-
-/** The subsystems whose type declarations the libraries use. */
-const DECLARED_SUBSYSTEMS = ['client', 'common', 'prover'];
 
 /** What an installed bundle does inside an application's bundle. The drop-in must work wherever snarkjs does. */
 const IF_BUNDLED = {
@@ -73,11 +69,13 @@ const __urlOf = (path) => new URL(path, require('node:url').pathToFileURL(__file
  * relative URLs refer to the same files with and without bundling.
  */
 function preserveModuleUrls(outdir) {
-  async function load({ path }) {
+  function load({ path }) {
     const source = readFileSync(path, 'utf8');
-    if (!source.includes('import.meta')) return undefined;
-    const { code } = await transform(source, { define: { 'import.meta.url': '__moduleUrl' } });
-    return { contents: `const __moduleUrl = __urlOf(${JSON.stringify(relative(outdir, path))});\n${code}` };
+    if (!source.includes('import.meta.url')) return undefined;
+    // The code keeps its lines and columns, so that the module's source map remains valid.
+    const code = source.replaceAll('import.meta.url', '__urlOfModule()');
+    const url = `__urlOf(${JSON.stringify(relative(outdir, path))})`;
+    return { contents: `${code}\nfunction __urlOfModule() { return ${url}; }` };
   }
   return { name: 'preserve-module-urls', setup: (plugin) => plugin.onLoad({ filter: /\.js$/ }, load) };
 }
@@ -94,16 +92,23 @@ export function licenceNotices(root, paths) {
   return ['The files in this directory include the following packages.', ...notices].join(`\n\n${'-'.repeat(80)}\n`);
 }
 
-/** Writes the files that the gateway serves at `/assets` to `outdir`. */
-async function bundleWeb(root, outdir) {
-  const { metafile } = await build({
-    absWorkingDir: root,
+/** Runs esbuild, and returns the files that it has read and written, relative to `root`. */
+async function build(root, options) {
+  const esbuild = await import('esbuild');
+  const common = { absWorkingDir: root, bundle: true, metafile: true, sourcemap: true, sourcesContent: false };
+  const { metafile } = await esbuild.build({ ...common, ...options });
+  return { inputs: Object.keys(metafile.inputs), outputs: Object.keys(metafile.outputs) };
+}
+
+/** Writes the files that the gateway serves at `/assets`. */
+async function bundleWeb(root) {
+  const outdir = 'dist/bundles/web';
+  const { inputs, outputs } = await build(root, {
     entryPoints: [
       { in: 'src/console/main.tsx', out: 'console' },
       { in: 'src/console/console.css', out: 'console' },
     ],
     outdir,
-    bundle: true,
     alias: { 'csv-parse': 'csv-parse/browser/esm' },
     splitting: true,
     minify: true,
@@ -111,19 +116,26 @@ async function bundleWeb(root, outdir) {
     target: 'es2023',
     legalComments: 'none',
     banner: { js: '/*! Third-party licences: licences.txt */' },
-    metafile: true,
   });
-  for (const [name, path] of Object.entries(WEB_COPIES)) cpSync(join(root, path), join(outdir, name));
-  const sources = [...Object.keys(metafile.inputs), ...Object.values(WEB_COPIES)];
-  writeFileSync(join(outdir, 'licences.txt'), `${licenceNotices(root, sources)}\n`);
+  function write(name, contents) {
+    writeFileSync(join(root, outdir, name), contents);
+    outputs.push(`${outdir}/${name}`);
+  }
+  for (const [name, path] of Object.entries(WEB_COPIES)) {
+    const bytes = readFileSync(join(root, path));
+    // The source map of Swagger UI's style sheet is not copied.
+    write(name, name.endsWith('.css') ? String(bytes).replace(/\/\*# sourceMappingURL=.*/, '') : bytes);
+    inputs.push(path);
+  }
+  write('licences.txt', `${licenceNotices(root, inputs)}\n`);
+  return { inputs: [...inputs, 'src/console/tsconfig.json'], outputs };
 }
 
 /** Inlines @noble/hashes into the module that imports it, because browsers load `zkraft/verifier` from `dist/src`. */
-async function inlineKeccak(root, dist) {
-  await build({
-    entryPoints: [join(root, 'src/prover/circuits/transition/keccak.ts')],
-    outfile: join(dist, 'src/prover/circuits/transition/keccak.js'),
-    bundle: true,
+function inlineKeccak(root) {
+  return build(root, {
+    entryPoints: ['src/prover/circuits/transition/keccak.ts'],
+    outfile: 'dist/src/prover/circuits/transition/keccak.js',
     format: 'esm',
     banner: {
       js: `/*! Includes @noble/hashes.\n\n${readFileSync(join(root, 'node_modules/@noble/hashes/LICENSE'))}\n*/`,
@@ -132,39 +144,42 @@ async function inlineKeccak(root, dist) {
 }
 
 /** Writes the verifier for edge runtimes, and the kernel module that it imports. */
-async function bundleEdge(dist, outdir) {
-  const { withoutSharing } = await import(pathToFileURL(join(dist, 'src/prover/kernels/unshared.js')));
-  const kernel = withoutSharing(readFileSync(join(dist, 'src/prover/kernels/binaries/int2.wasm')));
-  writeFileSync(join(outdir, 'int2-unshared.wasm'), kernel);
-  await build({
-    entryPoints: [join(dist, 'src/prover/verifier/edge.js')],
-    outfile: join(outdir, 'verifier-edge.mjs'),
-    bundle: true,
+async function bundleEdge(root) {
+  const { inputs, outputs } = await build(root, {
+    entryPoints: ['dist/src/prover/verifier/edge.js'],
+    outfile: 'dist/bundles/verifier-edge.mjs',
     format: 'esm',
     external: ['*.wasm?module'],
   });
+  const [converter, kernel] = ['unshared.js', 'binaries/int2.wasm'].map((path) => `dist/src/prover/kernels/${path}`);
+  const unshared = 'dist/bundles/int2-unshared.wasm';
+  const { withoutSharing } = await import(pathToFileURL(join(root, converter)));
+  writeFileSync(join(root, unshared), withoutSharing(readFileSync(join(root, kernel))));
+  return { inputs: [...inputs, converter, kernel], outputs: [...outputs, unshared] };
 }
 
-/** Replaces the `bundles` directory in `dist`. `dist` must be an absolute path. */
-export async function bundle(dist) {
-  await inlineKeccak(dirname(dist), dist);
-  const outdir = join(dist, 'bundles');
-  rmSync(outdir, { recursive: true, force: true });
-  const options = {
-    absWorkingDir: dist,
-    outdir,
-    outExtension: { '.js': '.cjs' },
-    bundle: true,
-    format: 'cjs',
-    platform: 'node',
-    target: 'node20.19',
-    packages: 'external',
-    logOverride: { 'empty-import-meta': 'error' },
-  };
+/**
+ * Brings `dist/bundles` up to date. `step(name, run)` calls `run` unless the `inputs` that it last returned are
+ * unchanged, and its `outputs` exist. The build deletes the files that no step lists as outputs.
+ */
+export async function bundle(root, step) {
+  await step('keccak', () => inlineKeccak(root));
+  const outdir = join(root, 'dist/bundles');
+  const forNode = (name, entry, options) =>
+    step(name, () =>
+      build(root, {
+        entryPoints: [`dist/${entry}`],
+        outfile: join(outdir, `${name}.cjs`),
+        format: 'cjs',
+        platform: 'node',
+        target: 'node20.19',
+        packages: 'external',
+        logOverride: { 'empty-import-meta': 'error' },
+        ...options,
+      }),
+    );
   for (const [name, entry] of Object.entries(INSTALLED_BUNDLES)) {
-    await build({
-      ...options,
-      entryPoints: { [name]: entry },
+    await forNode(name, entry, {
       banner: { js: prologue(name) },
       // For `require`, lru-cache exports an ES module, which the VM pools of Vitest cannot load.
       alias: { 'lru-cache': fileURLToPath(import.meta.resolve('lru-cache')) },
@@ -172,19 +187,10 @@ export async function bundle(dist) {
       plugins: [preserveModuleUrls(outdir)],
     });
   }
-  await build({
-    ...options,
-    entryPoints: PORTABLE_BUNDLES,
-    loader: { '.wasm': 'binary' },
+  for (const [name, entry] of Object.entries(PORTABLE_BUNDLES)) {
     // The embedded verifier never evaluates the default kernel URLs, which are the only use of import.meta.url.
-    define: { 'import.meta.url': 'undefined' },
-  });
-  await bundleEdge(dist, outdir);
-  await bundleWeb(dirname(dist), join(outdir, 'web'));
-  // TypeScript takes the module format of a declaration file from the nearest package.json.
-  const filter = (path) => path.endsWith('.d.ts') || statSync(path).isDirectory();
-  for (const name of DECLARED_SUBSYSTEMS) {
-    cpSync(join(dist, 'src', name), join(outdir, 'types', name), { recursive: true, filter });
+    await forNode(name, entry, { loader: { '.wasm': 'binary' }, define: { 'import.meta.url': 'undefined' } });
   }
-  writeFileSync(join(outdir, 'types/package.json'), '{ "type": "commonjs" }\n');
+  await step('verifier-edge', () => bundleEdge(root));
+  await step('web', () => bundleWeb(root));
 }

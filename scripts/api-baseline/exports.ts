@@ -1,4 +1,4 @@
-/** Describes the built declarations of the package's entry points, and of the types that are stored, as shapes. */
+/** Describes the built declarations of the package's entry points, and the types that are stored, as shapes. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Node } from 'typescript/unstable/ast';
@@ -176,7 +176,7 @@ export function exportsApi(): Api {
 
 /** Describes each stored type as both an output and an input, because an older release may be its reader or its writer. */
 export function storedApi(): Api {
-  const fileOf = (module: string): string => `dist/src/${module}.d.ts`;
+  const fileOf = (module: string): string => `src/${module}.ts`;
   return withProject(Object.keys(STORED).map(fileOf), ({ checker, program }) => {
     const describer = new Describer(checker, { isStored: true });
     const fields: Record<string, Shape> = {};

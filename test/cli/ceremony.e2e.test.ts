@@ -14,7 +14,6 @@ import { describeSetup } from '../../src/prover/validation/key-origin.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { MAIN, start, zkraft } from '../support/cli.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -30,7 +29,7 @@ const write = (name: string, bytes: Uint8Array | string): void => writeFileSync(
 /** Runs the CLI in the test's directory. `command` is split at spaces. */
 const run = (command: string, env?: NodeJS.ProcessEnv) => zkraft(command.split(' '), env, dir);
 
-const ptau = await cachedFixture(['ptau', 4], () => smallPtau(4));
+const ptau = await smallPtau(4);
 write('pot.ptau', ptau);
 write('c.r1cs', chainCircuit(6).r1cs);
 write('other.r1cs', chainCircuit(7).r1cs);

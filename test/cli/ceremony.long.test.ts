@@ -11,7 +11,6 @@ import { type Client, createClient, proveItems, type Task } from '../../src/clie
 import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, loadSnarkjs, smallPtau, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 
 const CIRCUIT = 'merkle-1';
@@ -61,7 +60,7 @@ describe('the production keys guide', () => {
     network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [1]);
     client = createClient({ url: network.gatewayUrl });
     const { power } = (await client.getCircuit(CIRCUIT)).ceremony_ptau;
-    writeFileSync(join(dir, 'download'), await cachedFixture(['ptau', power], () => smallPtau(power)));
+    writeFileSync(join(dir, 'download'), await smallPtau(power));
   });
   after(async () => {
     await network?.stop();

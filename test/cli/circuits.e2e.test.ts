@@ -20,7 +20,6 @@ import { writeR1cs } from '../support/chain-circuit.ts';
 import { circom1Circuit } from '../support/circom1.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
 import { writeChunks } from '../support/packed-keys.ts';
 import { FULL_SIZE } from '../support/scale.ts';
@@ -307,7 +306,7 @@ describe('registered circuits', () => {
 
   it('a ceremony key from an unrecognized ptau file is marked wherever its setup status appears', async () => {
     const [ptau, zkey] = [join(dir, 'own.ptau'), join(dir, 'ceremony.zkey')];
-    writeFileSync(ptau, await cachedFixture(['ptau', 4], () => smallPtau(4)));
+    writeFileSync(ptau, await smallPtau(4));
     await initCeremony({ r1cs: files.r1cs, ptau, out: zkey }, { threads: 0 });
     for (const name of ['first', 'second']) await contributeToKey({ zkey, out: zkey, name }, { threads: 0 });
     const circuit = await client.addCircuit({ circuit_id: 'own', zkey, ptau, wasm: files.wasm, r1cs: files.r1cs });

@@ -7,7 +7,6 @@ import { after, it } from 'node:test';
 import { createClient } from '../../src/client/node.ts';
 import { circuitFromFiles, createProver, MerkleTree, proveTransition } from '../../src/prover/index.ts';
 import { startDev, zkraft } from '../support/cli.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
 
 const CIRCUIT = 'merkle-append-1-1';
@@ -54,7 +53,7 @@ it('a chain that is proved in two runs verifies with the published key, but only
 
 it('set-key installs a ceremony key, which accepts new proofs and rejects those of the development key', async () => {
   const { zKey } = await loadSnarkjs();
-  const ptau = await cachedFixture(['ptau', 9], () => smallPtau(9));
+  const ptau = await smallPtau(9);
   let key = inMemory();
   await zKey.newZKey(inMemory(readFileSync(at('old/circuit.r1cs'))), inMemory(ptau), key);
   for (const name of ['first', 'second']) {

@@ -16,7 +16,7 @@ import {
 } from '../../src/prover/internal.ts';
 import type { ScheduledVersion } from '../../src/store/index.ts';
 import type { MerklePayload } from '../../src/tasks/index.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
+import { cachedFixture, codeDigest } from '../support/fixture-cache.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { MemoryLog } from '../support/single-node-log.ts';
 import { type FakeRow, FakeStore } from './fake-store.ts';
@@ -43,7 +43,8 @@ export async function makeProofs(): Promise<Proofs> {
   const verifier = await createProver({ backend: 'wasm', threads: 1 });
   const circuit = keys.circuits.get(DEPTH);
   if (circuit === undefined) throw new Error(`no keys were generated for depth ${DEPTH}`);
-  const result = await cachedFixture(['coordinator proof', circuit.digest, String(LEAVES)], () =>
+  const key = [circuit.digest, String(LEAVES), await codeDigest('src/prover/prover.ts')];
+  const result = await cachedFixture(key, () =>
     verifier.proveMerkle(circuit, { leaves: LEAVES, leafIndex: 1, depth: DEPTH, externalHash: 0n }),
   );
   return {

@@ -3,22 +3,19 @@ import { execFile } from 'node:child_process';
 import {
   chmodSync,
   cpSync,
-  existsSync,
+  mkdirSync,
   mkdtempSync,
-  readdirSync,
   readFileSync,
   realpathSync,
-  renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, relative } from 'node:path';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { listTestFiles } from '../runner/run-file.ts';
-import { fixtureDirectory } from '../support/fixture-cache.ts';
 
 export interface Edit {
   readonly file: string;
@@ -48,7 +45,7 @@ const COPIED = [
   'tsconfig.build.json',
 ];
 
-const BUNDLE = "import { bundle } from './scripts/bundle.mjs'; await bundle(process.cwd() + '/dist');";
+const BUILD = "import { build } from './scripts/build.mjs'; await build({ declarations: false });";
 
 let testSources: readonly (readonly [path: string, text: string])[] | undefined;
 
@@ -73,63 +70,33 @@ export function testFileOf({ id }: Mutant): string {
 /** A built copy of the repository, which is deleted when the process exits. */
 export class MutantCheckout {
   readonly root = realpathSync(mkdtempSync(join(tmpdir(), 'zkraft-mutant-')));
-  /** The text of the bundles, in which a comment names each included module. */
-  readonly #bundles: string;
 
   constructor() {
     process.on('exit', () => rmSync(this.root, { recursive: true, force: true }));
     chmodSync(this.root, 0o755);
     for (const path of COPIED) cpSync(join(PACKAGE_ROOT, path), this.#path(path), { recursive: true });
-    // Fixtures that mutated code creates must stay out of the working tree's cache, so this one is a copy.
-    cpSync(fixtureDirectory(), this.#path(relative(PACKAGE_ROOT, fixtureDirectory())), { recursive: true });
-    for (const path of ['node_modules', '.cache/postgresql', '.cache/seaweedfs'])
+    // The fixtures can be shared, because the key of each includes the code that makes it.
+    for (const path of [this.#path('.cache'), join(PACKAGE_ROOT, '.cache/fixtures')]) mkdirSync(path, { recursive: true });
+    for (const path of ['node_modules', '.cache/fixtures', '.cache/postgresql', '.cache/seaweedfs'])
       symlinkSync(join(PACKAGE_ROOT, path), this.#path(path));
-    this.#bundles = readdirSync(this.#path('dist/bundles'))
-      .filter((name) => name.endsWith('.cjs'))
-      .map((name) => readFileSync(this.#path(`dist/bundles/${name}`), 'utf8'))
-      .join('');
   }
 
-  /** Calls `use` while the mutant is applied. Only the edited files are compiled, and bundled if a bundle has them. */
+  /** Calls `use` while the mutant is applied and built. */
   async withMutant<T>({ edits }: Mutant, use: () => Promise<T>): Promise<T> {
-    const files = [...new Set(edits.map(({ file }) => file))];
-    const modules = files.filter((file) => file.endsWith('.ts'));
-    const compiled = modules.map((file) => file.replace(/\.ts$/, '.js'));
-    const assets = files.filter((file) => !modules.includes(file) && existsSync(this.#path(`dist/${file}`)));
-    const isBundled = compiled.some((file) => this.#bundles.includes(`// ${file}\n`));
-    const outputs = [...compiled, ...compiled.map((file) => `${file}.map`), ...assets].map((file) => `dist/${file}`);
-    const originals = new Map([...files, ...outputs].map((path) => [path, readFileSync(this.#path(path))]));
-    const restore = (paths: Iterable<string>): void => {
-      for (const path of paths) writeFileSync(this.#path(path), originals.get(path) as Buffer);
-    };
-    if (isBundled) renameSync(this.#path('dist/bundles'), this.#path('bundles'));
+    const originals = new Map(edits.map(({ file }) => [file, readFileSync(this.#path(file))]));
     try {
       for (const edit of edits)
         writeFileSync(this.#path(edit.file), applyEdit(readFileSync(this.#path(edit.file), 'utf8'), edit));
-      for (const file of assets) cpSync(this.#path(file), this.#path(`dist/${file}`));
-      if (modules.length > 0) await this.#compile(modules);
-      if (isBundled) await this.#node('--input-type=module', '--eval', BUNDLE);
-      // Only the compiled modules run. With their sources restored, the cached keys and circuits remain valid.
-      restore(modules);
+      await this.#build();
       return await use();
     } finally {
-      restore(originals.keys());
-      if (isBundled) {
-        rmSync(this.#path('dist/bundles'), { recursive: true, force: true });
-        renameSync(this.#path('bundles'), this.#path('dist/bundles'));
-      }
+      for (const [file, contents] of originals) writeFileSync(this.#path(file), contents);
+      await this.#build();
     }
   }
 
-  async #compile(files: readonly string[]): Promise<void> {
-    const compilerOptions = { noResolve: true, incremental: false, declaration: false, types: [] };
-    const project = { extends: './tsconfig.build.json', compilerOptions, files, include: [] };
-    writeFileSync(this.#path('tsconfig.mutant.json'), JSON.stringify(project));
-    await this.#node('node_modules/typescript/bin/tsc', '--project', 'tsconfig.mutant.json');
-  }
-
-  async #node(...args: string[]): Promise<void> {
-    await promisify(execFile)(process.execPath, args, { cwd: this.root });
+  async #build(): Promise<void> {
+    await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', BUILD], { cwd: this.root });
   }
 
   #path(path: string): string {

@@ -3,12 +3,10 @@ import { execFile } from 'node:child_process';
 import {
   chmodSync,
   copyFileSync,
-  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
-  renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
@@ -17,6 +15,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
+import { makeOnce } from '../support/fixture-cache.ts';
 
 /** Time after which a process is assumed to hang. */
 const HANG_TIMEOUT_MS = 480_000;
@@ -129,25 +128,19 @@ export class Application {
     this.write('package.json', JSON.stringify({ dependencies, overrides }));
   }
 
-  /** Runs the command that packs `names`, unless an earlier test of this run has left their tarballs. */
+  /** Runs the command that packs `names`, once for all tests of this run. */
   async #packOnce(names: readonly PackageName[], command: string, args: readonly string[]): Promise<void> {
     const runDir = process.env.ZKRAFT_TEST_RUN_DIR;
     if (runDir === undefined) return void (await this.run(command, args));
-    const files = names.map((name) => ({ own: this.path(tarballOf(name)), shared: join(runDir, tarballOf(name)) }));
-    if (files.every(({ shared }) => existsSync(shared))) {
-      for (const { own, shared } of files) copyFileSync(shared, own);
-      return;
-    }
-    await this.run(command, args);
-    for (const { own, shared } of files) {
-      copyFileSync(own, `${shared}.${process.pid}`);
-      renameSync(`${shared}.${process.pid}`, shared);
-    }
+    const shared = await makeOnce(join(runDir, names.map(tarballOf).join()), (directory) =>
+      this.#execute(command, args, directory),
+    );
+    for (const file of names.map(tarballOf)) copyFileSync(join(shared, file), this.path(file));
   }
 
-  #execute(command: string, args: readonly string[]) {
+  #execute(command: string, args: readonly string[], cwd = this.directory) {
     const env = { ...process.env, ZKRAFT_THREADS: '2', FORCE_COLOR: '0' };
-    const options = { cwd: this.directory, env, timeout: HANG_TIMEOUT_MS };
+    const options = { cwd, env, timeout: HANG_TIMEOUT_MS };
     return promisify(execFile)(command, args, options).catch((error) => {
       throw new Error(`${error.message}${error.stdout}`);
     });

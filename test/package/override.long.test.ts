@@ -8,7 +8,6 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
 import { Application } from './application.ts';
 
@@ -50,8 +49,8 @@ describe('an application that overrides snarkjs, and also installs zkraft', () =
     const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
     const { zkey, verificationKey } = await cachedSetup(r1cs);
     app.write('square.circom', SQUARE_CIRCUIT.text as string);
-    app.write('bn128.ptau', await cachedFixture(['ptau', 7], () => smallPtau(7)));
-    app.write('bls12381.ptau', await cachedFixture(['ptau', 2, 'bls12381'], () => smallPtau(2, 'bls12381')));
+    app.write('bn128.ptau', await smallPtau(7));
+    app.write('bls12381.ptau', await smallPtau(2, 'bls12381'));
     for (const [file, contents] of Object.entries({ r1cs, wasm, zkey, vkey: JSON.stringify(verificationKey) })) {
       app.write(`square.${file}`, contents);
     }

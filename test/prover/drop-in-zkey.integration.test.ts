@@ -7,13 +7,12 @@ import { after, it } from 'node:test';
 import { zKey } from '../../src/prover/drop-in/index.ts';
 import { foldKey } from '../../src/prover/internal.ts';
 import { chainCircuit, writeR1cs } from '../support/chain-circuit.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { BLS12_381_R, closeSnarkjs, inMemory, loadSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const snarkjs = (await loadSnarkjs()).zKey as unknown as typeof zKey;
 const { r1cs } = chainCircuit(6);
-const ptau = (await cachedFixture(['ptau', 4], () => smallPtau(4))).slice();
+const ptau = await smallPtau(4);
 const directory = temporaryDirectory('drop-in-zkey');
 const [initial, contributed] = [inMemory(), inMemory()];
 await snarkjs.newZKey(r1cs, ptau, initial);
@@ -100,7 +99,7 @@ it('verifyFromInit accepts a folded key, and the original snarkjs handles bigMem
   const x = [[2, 1n]] as const;
   const sizes = { wires: 3, outputs: 1, publicInputs: 0, privateInputs: 1 };
   const blsR1cs = writeR1cs({ ...sizes, prime: BLS12_381_R, rows: [[x, x, [[1, 1n]]]] });
-  const blsPtau = (await cachedFixture(['ptau', 2, 'bls12381'], () => smallPtau(2, 'bls12381'))).slice();
+  const blsPtau = await smallPtau(2, 'bls12381');
   const [first, second] = [inMemory(), inMemory()];
   await zKey.newZKey(blsR1cs, blsPtau, first);
   await zKey.contribute(first, second, 'name', 'entropy');

@@ -10,7 +10,6 @@ import dropIn, { groth16, type ZKArtifact } from '../../src/prover/drop-in/index
 import { singlePartySetup, type VerificationKey } from '../../src/prover/internal.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../../src/prover/types.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -156,7 +155,7 @@ it('cachedCircuit reuses a loaded circuit, and evicts that circuit after DEFAULT
 
 it('zkraft/snarkjs rejects a key that has no phase 2 contribution, and ZKRAFT_ALLOW_INSECURE_KEY=1 turns the error into a single warning', async (t) => {
   const file = inMemory();
-  await zKey.newZKey(inMemory(r1cs), inMemory(await cachedFixture(['ptau', 2], () => smallPtau(2))), file);
+  await zKey.newZKey(inMemory(r1cs), inMemory(await smallPtau(2)), file);
   const key = await zKey.exportVerificationKey(file);
   const { mock: warnings } = t.mock.method(process, 'emitWarning', () => {});
   process.env.ZKRAFT_ALLOW_INSECURE_KEY = '1';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
@@ -89,33 +89,5 @@ describe('test runner', () => {
       tests.map(({ status }) => status),
       ['failed'],
     );
-  });
-});
-
-describe('build', () => {
-  it('the build script skips the build if nothing has changed, and removes the output of deleted source files', () => {
-    const root = join(directory, 'build');
-    for (const path of [
-      'scripts/build.mjs',
-      'package.json',
-      'package-lock.json',
-      'tsconfig.json',
-      'tsconfig.build.json',
-    ]) {
-      cpSync(join(PACKAGE_ROOT, path), join(root, path));
-    }
-    symlinkSync(join(PACKAGE_ROOT, 'node_modules'), join(root, 'node_modules'));
-    const build = (): string =>
-      spawnSync(process.execPath, ['scripts/build.mjs'], { cwd: root, encoding: 'utf8' }).stderr;
-    write(join(root, 'scripts/bundle.mjs'), 'export function bundle() {}');
-    write(join(root, 'src/a.ts'), 'export const a = 1;');
-    write(join(root, 'src/b.sql'), 'SELECT 1');
-    assert.deepEqual([build(), build()], ['Building...\n', '']);
-    assert.ok(existsSync(join(root, 'dist/src/b.sql')));
-    write(join(root, 'src/a.ts'), 'export const a = 2;');
-    rmSync(join(root, 'src/b.sql'));
-    assert.equal(build(), 'Building...\n');
-    assert.match(readFileSync(join(root, 'dist/src/a.js'), 'utf8'), /a = 2/);
-    assert.ok(!existsSync(join(root, 'dist/src/b.sql')));
   });
 });

@@ -1,4 +1,5 @@
 /** A test circuit that computes area = w * h. snarkjs generates its keys and a sample witness. */
+import { sha256Hex } from '../../src/common/index.ts';
 import { cachedCompile } from './compiled-circuits.ts';
 import { cachedFixture } from './fixture-cache.ts';
 import { inMemory, loadSnarkjs, smallPtau, snarkjsWtns } from './snarkjs-oracle.ts';
@@ -8,10 +9,10 @@ template Area() { signal input w; signal input h; signal output area; area <== w
 component main = Area();`;
 
 /** Returns the circuit's files. `input` and `wtns` give the public signal 42. The caller must call `closeSnarkjs`. */
-export function areaCircuit() {
+export async function areaCircuit() {
   const input = { w: '6', h: '7' };
-  return cachedFixture(['area', AREA_SOURCE, input], async () => {
-    const { r1cs, wasm } = await cachedCompile({ text: AREA_SOURCE });
+  const { r1cs, wasm } = await cachedCompile({ text: AREA_SOURCE });
+  return await cachedFixture([sha256Hex(r1cs), sha256Hex(wasm), input], async () => {
     const { zKey } = await loadSnarkjs();
     const [uncontributed, contributed] = [inMemory(), inMemory()];
     await zKey.newZKey(inMemory(r1cs), inMemory(await smallPtau(3)), uncontributed);

@@ -8,7 +8,7 @@ import {
   type SetupResult,
   singlePartySetup,
 } from '../../src/prover/setup/index.ts';
-import { cachedFixture } from './fixture-cache.ts';
+import { cachedFixture, circuitsDigest, codeDigest } from './fixture-cache.ts';
 
 export const merkleSource = (depth: number): CircomSource => builtInSource(`merkle-${depth}`);
 
@@ -22,7 +22,9 @@ export const SQUARE_CIRCUIT: CircomSource = {
  * circomlib and circuits/, because changes to other files do not invalidate the cache.
  */
 export async function cachedCompile(source: Omit<CircomSource, 'file'>): Promise<CompiledCircuit> {
-  const key = ['compile', source.text, source.poseidonInputs, source.simplification];
+  const { text, main, poseidonInputs, simplification = 2 } = source;
+  const templates = text?.includes('include') && circuitsDigest();
+  const key = [text, main, poseidonInputs, simplification, templates, await codeDigest('src/prover/setup/compile.ts')];
   const { r1cs, wasm, symbols } = await cachedFixture(key, () => compileCircuit(source));
   // Copy the arrays, because those read from the cache are views of one buffer and may be unaligned.
   return { r1cs: r1cs.slice(), wasm: wasm.slice(), symbols };
@@ -30,6 +32,7 @@ export async function cachedCompile(source: Omit<CircomSource, 'file'>): Promise
 
 /** Returns the proving and verification keys for `r1cs`. Runs a single-party setup on a cache miss. */
 export async function cachedSetup(r1cs: Uint8Array): Promise<SetupResult> {
-  const result = await cachedFixture(['setup', sha256Hex(r1cs)], () => singlePartySetup(r1cs, { threads: 0 }));
+  const key = [sha256Hex(r1cs), await codeDigest('src/prover/setup/single-party.ts')];
+  const result = await cachedFixture(key, () => singlePartySetup(r1cs, { threads: 0 }));
   return { ...result, zkey: result.zkey.slice() };
 }

@@ -5,11 +5,11 @@
  * is fetched by exact version, checked against its SHA-512 and cached under node_modules/.cache.
  */
 
-import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type PinnedPackage, unpackPackage } from '../../bench/circuits/npm-package.ts';
 import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { makeOnce, withLock } from './fixture-cache.ts';
 
 export const UNIREP: PinnedPackage = {
   name: '@unirep/circuits',
@@ -33,6 +33,7 @@ export const HYDRA_S3: PinnedPackage = {
 };
 
 const CACHE = join(PACKAGE_ROOT, 'node_modules/.cache/zkraft-foreign-keys');
+const SEMAPHORE_CACHE = join(PACKAGE_ROOT, '.cache', 'semaphore');
 
 /** A package download failed, for example because the npm registry could not be reached. */
 export class RegistryUnavailable extends Error {
@@ -55,26 +56,17 @@ export function isRegistryUnavailable(error: unknown): boolean {
 export async function foreignPackage(pinned: PinnedPackage): Promise<string> {
   const { name, version } = pinned;
   const destination = join(CACHE, `${name.replaceAll(/[@/]+/g, '-').slice(1)}-${version}`);
-  const directory = join(destination, 'package');
-  if ((await readdir(directory).catch(() => [])).length > 0) return directory;
-  await mkdir(CACHE, { recursive: true });
-  const staging = await mkdtemp(join(CACHE, 'fetching-'));
   try {
-    await mkdir(join(staging, 'package'));
-    await unpackPackage(pinned, join(staging, 'package'));
-    await rename(staging, destination);
-    return directory;
+    return await makeOnce(destination, (directory) => unpackPackage(pinned, directory));
   } catch (error) {
     if (!isRegistryUnavailable(error)) throw error;
     throw new RegistryUnavailable(`npm pack ${name}@${version} failed`, { cause: error });
-  } finally {
-    await rm(staging, { recursive: true, force: true });
   }
 }
 
 /** Returns the paths of Semaphore's ceremony key and witness calculator. Rejects like `foreignPackage`. */
 export const semaphoreKeys = () =>
-  downloadSemaphore(join(PACKAGE_ROOT, '.cache', 'semaphore')).catch((cause) => {
+  withLock(SEMAPHORE_CACHE, () => downloadSemaphore(SEMAPHORE_CACHE)).catch((cause) => {
     throw isRegistryUnavailable(cause)
       ? new RegistryUnavailable('the Semaphore key was not downloaded', { cause })
       : cause;

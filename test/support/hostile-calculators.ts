@@ -5,6 +5,7 @@
  */
 import type { CircuitManifest } from '../../src/prover/artifacts/types.ts';
 import { fnv1a64 } from '../../src/prover/witness/input.ts';
+import { sha256Hex } from '../../src/common/index.ts';
 import { cachedCompile, cachedSetup } from './compiled-circuits.ts';
 import { cachedFixture } from './fixture-cache.ts';
 
@@ -36,7 +37,7 @@ export async function hostileCircuit(behaviour: Behaviour) {
   const { r1cs, wasm } = await cachedCompile({ text: PRODUCT_SOURCE });
   const { zkey, verificationKey } = await cachedSetup(r1cs);
   if (behaviour === 'honest') return { r1cs, wasm, zkey, verificationKey };
-  const modified = await cachedFixture([PRODUCT_SOURCE, behaviour, String(modify)], () => modify(wasm, behaviour));
+  const modified = await cachedFixture([sha256Hex(wasm), behaviour, String(modify)], () => modify(wasm, behaviour));
   return { r1cs, wasm: Uint8Array.from(modified), zkey, verificationKey };
 }
 

@@ -1,7 +1,7 @@
 /** Merkle circuits with cached keys, and a naive tree over circomlibjs's Poseidon as a test oracle. */
 import { rm } from 'node:fs/promises';
 import { type ArtifactStore, type CircuitArtifacts, loadCircuit, merkleCircuitId } from '../../src/prover/internal.ts';
-import { cachedFixture } from './fixture-cache.ts';
+import { cachedFixture, codeDigest } from './fixture-cache.ts';
 import { putMerkleKeys } from './shared-keys.ts';
 import { temporaryDirectory } from './temporary-directory.ts';
 
@@ -33,7 +33,7 @@ async function loadCached(store: ArtifactStore, digest: string): Promise<MerkleC
     wasm,
     wireMap: map,
     ...rest
-  } = await cachedFixture(['loadCircuit', digest], () => loadCircuit(store, digest));
+  } = await cachedFixture([digest, await codeDigest('src/prover/artifacts/load.ts')], () => loadCircuit(store, digest));
   // Copy the cached arrays. They are views of one large buffer, and sending a view to a thread clones the whole buffer.
   return {
     ...rest,

@@ -4,8 +4,7 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { chmodSync, cpSync, existsSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
-import { rename } from 'node:fs/promises';
+import { chmodSync, cpSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +12,7 @@ import { Client } from 'pg';
 import { installServer } from '../../src/deploy/postgres-programs.ts';
 import { startEmbeddedPostgres, startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 import { migrate } from '../../src/store/migrations/index.ts';
-import { fixtureDirectory } from './fixture-cache.ts';
+import { cachedDirectory, codeDigest } from './fixture-cache.ts';
 import { removePrivatePostgres } from './remove-postgres.ts';
 
 export interface TestPostgres {
@@ -82,13 +81,8 @@ function embeddedDatabases(root: string): TestPostgres {
 
 /** Copies a cached, empty embedded database to `dir`, which saves several seconds of initdb. */
 export async function putEmbeddedDatabase(dir: string): Promise<void> {
-  const template = join(fixtureDirectory(), 'embedded-database');
-  if (!existsSync(template)) {
-    const fresh = mkdtempSync(`${template}-`);
-    await (await startEmbeddedPostgres({ dir: fresh })).stop();
-    // Another test file may have been faster.
-    await rename(fresh, template).catch(() => rmSync(fresh, { recursive: true }));
-  }
+  const key = [String(startEmbeddedPostgres), await codeDigest('src/dev/postgres/embedded-thread.ts')];
+  const template = await cachedDirectory(key, async (dir) => (await startEmbeddedPostgres({ dir })).stop());
   cpSync(template, dir, { recursive: true });
 }
 

@@ -202,7 +202,7 @@ async function deploy(chain: Chain, qualifiedName: string, ...args: readonly unk
 }
 
 function build(qualifiedName: string) {
-  return cachedFixture([qualifiedName, SOURCE, SOLIDITY_PACKAGES], async () => {
+  return cachedFixture([qualifiedName, SOURCE, SOLIDITY_PACKAGES, String(compile)], async () => {
     const precompiled = (code: string) => ({ abi: [], bytecode: code.slice(2) });
     if (qualifiedName === POSEIDON_SOLIDITY) return precompiled(require('poseidon-solidity').PoseidonT3.bytecode);
     const inputs = POSEIDONS[qualifiedName];

@@ -1,5 +1,4 @@
 /** Keys of built-in circuits from the fixture cache. The keys of each circuit are generated on first use. */
-import { join } from 'node:path';
 import {
   type ArtifactStore,
   merkleCircuitId,
@@ -8,7 +7,7 @@ import {
   publishCircuit,
   setUpCircuit,
 } from '../../src/prover/internal.ts';
-import { fixtureDirectory } from './fixture-cache.ts';
+import { cachedDirectory, circuitsDigest, codeDigest } from './fixture-cache.ts';
 
 /** Fills the artifact directory `dir` as `zkraft setup` would for these depths. */
 export async function putMerkleKeys(dir: string, depths: readonly number[]): Promise<ArtifactStore> {
@@ -19,7 +18,9 @@ export async function putMerkleKeys(dir: string, depths: readonly number[]): Pro
 
 /** Adds a built-in circuit to `store` as `zkraft setup --circuit` would. */
 export async function putBuiltInKeys(store: ArtifactStore, circuitId: string): Promise<PinnedCircuit> {
-  const cache = await openDirectoryArtifacts(join(fixtureDirectory(), 'merkle'));
-  await setUpCircuit({ circuitId, artifacts: cache });
-  return await publishCircuit(cache, store, circuitId);
+  const key = [circuitId, circuitsDigest(), await codeDigest('src/prover/setup/circuit-setup.ts')];
+  const cache = await cachedDirectory(key, async (directory) =>
+    setUpCircuit({ circuitId, artifacts: await openDirectoryArtifacts(directory) }),
+  );
+  return await publishCircuit(await openDirectoryArtifacts(cache), store, circuitId);
 }

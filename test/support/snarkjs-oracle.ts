@@ -4,6 +4,7 @@
  * Call `closeSnarkjs` in an `after` hook, because snarkjs's threads otherwise keep the process alive.
  */
 import type { Groth16Proof, VerificationKey } from '../../src/prover/formats/index.ts';
+import { cachedFixture } from './fixture-cache.ts';
 
 /** The scalar field modulus of BLS12-381, which snarkjs supports and zkraft does not. */
 export const BLS12_381_R = 0x73eda753299d7d483339d80809a1d80553bda402fffe5bfeffffffff00000001n;
@@ -87,8 +88,9 @@ export async function snarkjsVerify(key: VerificationKey, signals: readonly stri
   return groth16.verify(key, signals, proof);
 }
 
-/** Generates an insecure, prepared powers-of-tau file with one contribution, for domains up to 2^power. */
+/** Returns a cached, insecure, prepared powers-of-tau file with one contribution, for domains up to 2^power. */
 export async function smallPtau(power: number, curve = 'bn128'): Promise<Uint8Array> {
+  const ptau = await cachedFixture([power, curve], async () => {
   const { powersOfTau, curves } = await loadSnarkjs();
   const files = [inMemory(), inMemory(), inMemory()] as const;
   await powersOfTau.newAccumulator(await curves.getCurveFromName(curve), power, files[0]);
@@ -96,6 +98,8 @@ export async function smallPtau(power: number, curve = 'bn128'): Promise<Uint8Ar
   await powersOfTau.preparePhase2(files[1], files[2]);
   if (files[2].data === undefined) throw new Error('snarkjs wrote no ptau');
   return files[2].data;
+});
+return ptau.slice();
 }
 
 /** Computes a .wtns file with snarkjs. */

@@ -15,7 +15,6 @@ import { deriveBinding, type SignalNames } from '../../src/prover/validation/bin
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { circuitTask, encodeSignals, inputLength, listInputs } from '../../src/tasks/index.ts';
 import { COMPILERS, compile } from '../prover/witness/compilers.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 
 /** The optimizer removes `unused`. */
@@ -54,15 +53,8 @@ function manifestOf(calculator: WitnessCalculator, publics: number, names?: Sign
 }
 
 async function open(compiler: string, source: string) {
-  const { wasm, r1cs, symbols } = await cachedFixture(['signals', compiler, source], async () => {
-    // circom 2.0.3 has --O2 as its default.
-    const { generated: _, ...files } = await compile(
-      compiler,
-      source,
-      ...(compiler === 'circom2-v2.0' ? [] : ['--O2']),
-    );
-    return files;
-  });
+  // circom 2.0.3 has --O2 as its default.
+  const { wasm, r1cs, symbols } = await compile(compiler, source, ...(compiler === 'circom2-v2.0' ? [] : ['--O2']));
   const [calculator, { publics }] = [new WitnessCalculator(wasm), parseR1cs(r1cs)];
   const describeWith = (names?: SignalNames) => manifestOf(calculator, publics, names);
   return { calculator, describeWith, declarations: await declarationsOf(symbols) };

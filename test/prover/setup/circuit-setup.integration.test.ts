@@ -20,7 +20,6 @@ import {
 } from '../../../src/prover/internal.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
-import { cachedFixture } from '../../support/fixture-cache.ts';
 import { FULL_SIZE } from '../../support/scale.ts';
 import { closeSnarkjs, smallPtau } from '../../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
@@ -71,7 +70,7 @@ describe('circuit setup', () => {
   it('setUpCircuit records whether it recognized the ptau file', async () => {
     const { dir, store: artifacts } = await freshStore();
     const ptauPath = join(dir, 'powersOfTau28_hez_final_08.ptau');
-    await writeFile(ptauPath, await cachedFixture(['ptau', 4], () => smallPtau(4)).finally(closeSnarkjs));
+    await writeFile(ptauPath, await smallPtau(4).finally(closeSnarkjs));
     const source = await cachedCompile(SQUARE_CIRCUIT);
     const { manifest } = await setUpCircuit({ circuitId: 'square', source, artifacts, ptauPath, threads: 0 });
     assert.deepEqual([manifest.ptauFile, pinned.manifest.ptauFile], ['unrecognized', undefined]);

@@ -1,13 +1,13 @@
 /** Compiles circuits with several circom releases, and compares input tables with circom's symbol files. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseR1cs } from '../../../src/prover/formats/index.ts';
 import { deriveBinding } from '../../../src/prover/validation/binding.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
+import { cachedDirectory } from '../../support/fixture-cache.ts';
 
 const require = createRequire(import.meta.url);
 export const COMPILERS = { '2.0.3': 'circom2-v2.0', '2.1.6': 'circom2-v2.1', '2.2': 'circom2' };
@@ -21,8 +21,7 @@ export interface Compiled {
 }
 
 export async function compile(compiler: string, text: string, ...flags: string[]): Promise<Compiled> {
-  const cwd = mkdtempSync(join(tmpdir(), 'zkraft-circom-'));
-  try {
+  const directory = await cachedDirectory([compiler, text, flags], async (cwd) => {
     writeFileSync(join(cwd, 'c.circom'), text);
     const command = [
       '--liftoff-only',
@@ -34,14 +33,12 @@ export async function compile(compiler: string, text: string, ...flags: string[]
       ...flags,
     ];
     execFileSync(process.execPath, command, { cwd, stdio: 'pipe' });
-    const wasm = readFileSync(join(cwd, 'c_js/c.wasm'));
     renameSync(join(cwd, 'c_js/witness_calculator.js'), join(cwd, 'calculator.cjs'));
-    const build = require(join(cwd, 'calculator.cjs'));
-    const [r1cs, symbols] = [readFileSync(join(cwd, 'c.r1cs')), readFileSync(join(cwd, 'c.sym'), 'utf8')];
-    return { wasm, r1cs, symbols, generated: async (input) => (await build(wasm)).calculateWTNSBin(input, true) };
-  } finally {
-    rmSync(cwd, { recursive: true, force: true });
-  }
+  });
+  const read = (path: string) => readFileSync(join(directory, path));
+  const [wasm, r1cs, symbols] = [read('c_js/c.wasm'), read('c.r1cs'), String(read('c.sym'))];
+  const build = require(join(directory, 'calculator.cjs'));
+  return { wasm, r1cs, symbols, generated: async (input) => (await build(wasm)).calculateWTNSBin(input, true) };
 }
 
 /**
