@@ -15,12 +15,14 @@ concurrency:
 
 jobs:
   linux:
-    name: Node ${{ matrix.node }}, PostgreSQL ${{ matrix.postgres }}
+    name: ${{ matrix.checks }} (Node ${{ matrix.node }}, PostgreSQL ${{ matrix.postgres }})
     runs-on: ubuntu-latest
     timeout-minutes: 40
     strategy:
       fail-fast: false
       matrix:
+        checks: [lint fast demo, integration, e2e]
+        node: [20, 24]
         # The oldest supported version of each, with the version of the other that the images have.
         include:
           - { node: 20, postgres: 18 }
@@ -38,7 +40,7 @@ jobs:
           # The link takes the place of the download of `npm run postgres`. PATH is for the tests of the installed package.
           ln -s /opt/postgresql .cache/postgresql
           echo /opt/postgresql/bin >> "$GITHUB_PATH"
-      - run: bash .ci/run
+      - run: bash .ci/run ${{ matrix.checks }}
 
   # Many tests of the slower tiers need Linux's /proc or its loopback addresses, and the GPU adapters need Debian 12.
   platforms:

@@ -20,6 +20,12 @@ it('the nightly workflow runs every group that a hosted runner can run', () => {
   assert.deepEqual(jobs.long.strategy.matrix.group.toSorted(), hosted.toSorted());
 });
 
+it('the jobs of the CI workflow together run every check of .ci/run once', () => {
+  const { jobs } = parse(readFileSync('.github/workflows/ci.yml', 'utf8'));
+  const all = /^all='(.*)'$/m.exec(readFileSync('.ci/run', 'utf8'))?.[1];
+  assert.deepEqual(jobs.linux.strategy.matrix.checks.join(' ').split(' ').sort(), all?.split(' ').sort());
+});
+
 it('test/README.md says which changes need each group', () => {
   const [, section = ''] = readFileSync('test/README.md', 'utf8').split('\n## The long tier\n');
   const listed = section.split('\n#')[0]?.match(/(?<=^\| `)\w+/gm) ?? [];

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { describe, it } from 'node:test';
+import { describe, it, type TestContext } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { runFile } from '../runner/run-file.ts';
+import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const directory = realpathSync(temporaryDirectory('scripts'));
@@ -33,11 +34,20 @@ describe('test runner', () => {
     write(join(root, `dist/test/${name}.test.js`), `import { after, describe, it } from 'node:test';\n${body}`);
   }
   write(join(root, 'test/runner/long-durations.json'), '{ "test/hanging.long.test.ts": 100 }');
-  const run = (...args: string[]) =>
-    spawnSync(process.execPath, [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), '--database=embedded', ...args], {
-      cwd: root,
-      encoding: 'utf8',
-    });
+  const runner = [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), '--database=embedded'];
+  const from = (path: string) => ({ cwd: root, env: { ...process.env, INIT_CWD: join(root, path) } });
+  const runFrom = (path: string, ...args: string[]) =>
+    spawnSync(process.execPath, [...runner, ...args], { ...from(path), encoding: 'utf8' });
+  const run = (...args: string[]) => runFrom('.', ...args);
+
+  /** Starts the runner, and returns a function that waits until its output matches. */
+  function start(t: TestContext, ...args: string[]) {
+    const child = spawn(process.execPath, [...runner, ...args], from('.'));
+    t.after(() => child.kill());
+    const chunks: Buffer[] = [];
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => chunks.push(chunk));
+    return (pattern: RegExp) => until(() => pattern.test(chunks.join('')), `the runner prints ${pattern}`);
+  }
 
   it('the test runner exits with code 0 if no test fails, and prints the reason for a skipped test', () => {
     const { status, stdout } = run('passing');
@@ -53,6 +63,43 @@ describe('test runner', () => {
 
   it('the test runner selects only the fast tier by default', () => {
     assert.equal(run('--list').stdout, 'test/failing.test.ts\ntest/passing.test.ts\n');
+  });
+
+  it('the test runner accepts every form of the path of a file', () => {
+    symlinkSync(root, join(directory, 'link'));
+    const file = 'test/passing.test.ts';
+    const forms = [file, `./${file}`, '../passing.test.ts', `${file}:3`, `${root}/${file}:3:14`];
+    forms.push(`${directory}/link/${file}`, '../../dist/test/passing.test.js', `file://${root}/dist/test/passing.test.js:1:1`);
+    // The runner fails if any argument selects nothing.
+    assert.equal(runFrom('test/raft', '--list', ...forms).stdout, `${file}\n`);
+  });
+
+  it('a directory selects the files below it, and the path of a long file selects the long tier', () => {
+    assert.match(runFrom('test/raft', '.', '--tier=long', '--list').stdout, /\n\nraft: 2 files.*\n$/);
+    assert.match(run('./test/tool.long.test.ts', '--list').stdout, /\n\ncommands: 1 files.*\n$/);
+  });
+
+  it('files without a recorded duration start first, then the slowest, and --record saves those that pass', () => {
+    const path = join(root, 'test/runner/durations.json');
+    write(path, '{ "test/failing.test.ts": 900, "test/passing.test.ts": 901, "test/deleted.test.ts": 1 }');
+    const { stdout } = run('--tier=fast,integration', '--jobs=1', '--record');
+    assert.deepEqual(stdout.match(/(?<=\d\/3 .*test\/)\w+/g), ['hook', 'passing', 'failing']);
+    const { 'test/passing.test.ts': seconds, ...others } = JSON.parse(readFileSync(path, 'utf8'));
+    assert.ok(seconds > 0 && seconds !== 901);
+    assert.deepEqual(others, { 'test/failing.test.ts': 900 });
+  });
+
+  it('--watch builds and runs again after an edit, also if the last build failed', async (t) => {
+    write(join(root, 'src/deep/edited.js'), 'not JavaScript');
+    write(join(root, 'scripts/run.mjs'), `import '../src/deep/edited.js'; process.argv.splice(2, 1); await import('${runner[0]}');`);
+    const printed = start(t, '--watch', 'passing');
+    await printed(/SyntaxError.*Waiting/s);
+    write(join(root, 'src/deep/edited.js'), '');
+    await printed(/Waiting.*1 passed.*Waiting/s);
+  });
+
+  it('--inspect prints the address at which the test process waits for a debugger', async (t) => {
+    await start(t, '--inspect', 'passing', '--inspect-port=0')(/Debugger listening on ws:\/\/127\.0\.0\.1:\d+/);
   });
 
   it('the test runner fails if no file or no test matches the filter', () => {

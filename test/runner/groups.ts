@@ -1,5 +1,6 @@
-/** The groups of the long tier, and the recorded durations of its files. See test/README.md. */
+/** The groups of the long tier. See test/README.md. */
 import { readFileSync } from 'node:fs';
+import { readDurations } from './durations.ts';
 import { listTestFiles } from './run-file.ts';
 
 export interface Group {
@@ -51,13 +52,6 @@ export const GROUPS: readonly Group[] = [
   { name: 'commands', paths: /^/, needs: ['browser', 'openssl'] },
 ];
 
-/** The seconds that each file of the long tier took when it last passed with `--record`. */
-export const DURATIONS_FILE = 'test/runner/long-durations.json';
-
-export function readDurations(): Record<string, number> {
-  return JSON.parse(readFileSync(DURATIONS_FILE, 'utf8'));
-}
-
 /** Returns the files of the long tier: the long tests, and the other tests that have a full size. */
 export function listLongFiles(): string[] {
   const hasFullSize = (path: string) => /^import .*\/(scale|fast-check)\.ts';$/m.test(readFileSync(path, 'utf8'));
@@ -70,7 +64,7 @@ export function groupOf(path: string): Group {
 
 /** Estimates how long the files take, `jobs` at a time. A file without a recorded duration counts as 0. */
 export function minutesOf(paths: readonly string[], jobs = 1): number {
-  const durations = readDurations();
+  const durations = readDurations(true);
   const seconds = paths.map((path) => durations[path] ?? 0);
   return Math.ceil(Math.max(seconds.reduce((sum, each) => sum + each, 0) / jobs, ...seconds) / 60);
 }

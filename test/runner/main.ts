@@ -1,16 +1,18 @@
 /** The test runner behind `npm test`, `npm run test:integration` and `npm run test:long`. See test/README.md. */
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import yargs from 'yargs';
 import { ensurePostgres } from '../../scripts/setup/postgres.ts';
 import { describePostgresBinaries } from '../../src/dev/postgres/index.ts';
-import { startDedicatedPostgres } from '../support/postgres.ts';
-import { DURATIONS_FILE, GROUPS, groupOf, listLongFiles, minutesOf, readDurations } from './groups.ts';
+import { readDurations, recordDuration, slowestFirst } from './durations.ts';
+import { GROUPS, groupOf, listLongFiles, minutesOf } from './groups.ts';
 import { NO_REASON, type TestResult } from './reporter.ts';
 import { exitOnSignals, type FileResult, listTestFiles, runFile } from './run-file.ts';
+import { withSourcePositions } from './source-maps.ts';
+import { watchTests } from './watch.ts';
 
-/** The test tiers, slowest first. Test files are queued in this order, so that the slowest ones start early. */
 const TIERS = ['long', 'e2e', 'integration', 'fast'];
 const FILE_TIMEOUT_MS = 10 * 60_000;
 const LONG_FILE_TIMEOUT_MS = 120 * 60_000;
@@ -18,11 +20,11 @@ const SLOWEST_FILES_SHOWN = 10;
 
 const options = await yargs(process.argv.slice(2))
   .scriptName('npm test --')
-  .usage('$0 [WORD...]\n\nRuns the test files whose path contains one of the words.')
+  .usage('$0 [PATH | WORD...]\n\nRuns the given test files and directories, and the files whose path contains a word.')
   .option('tier', {
     type: 'string',
     describe: `Comma-separated tiers: ${TIERS.join(', ')}`,
-    defaultDescription: 'fast; with a WORD, all except long',
+    defaultDescription: 'fast; with a PATH or WORD, all except long; long if only long files are given',
   })
   .option('group', {
     type: 'string',
@@ -40,20 +42,26 @@ const options = await yargs(process.argv.slice(2))
     type: 'boolean',
     describe: 'List the selected files without running them; long ones by group, with durations',
   })
-  .option('record', { type: 'boolean', describe: 'Save the durations of the long files that pass, for --list' })
+  .option('record', { type: 'boolean', describe: 'Save the durations of the files that pass, so that the slowest start first' })
   .option('skip', {
     type: 'boolean',
     describe: 'Skip a test whose tool is missing. With --no-skip, such a test fails',
     defaultDescription: 'true, except for long tests that a WORD or --group selects',
   })
   .option('verbose', { type: 'boolean', describe: 'Print every test with its duration, and all output' })
+  .option('watch', { type: 'boolean', conflicts: 'record', describe: 'Build and run again after every edit' })
+  .option('inspect', { type: 'boolean', conflicts: 'record', describe: 'Run one file, which waits for a debugger' })
+  .option('inspect-port', { type: 'string', default: '9229', describe: 'The [HOST:]PORT for --inspect' })
   .parserConfiguration({ 'duplicate-arguments-array': false })
   .version(false)
   .strictOptions()
   .parseAsync();
 
 const words = options._.map(String);
-const tiers = (options.tier ?? (words.length > 0 ? 'fast,integration,e2e' : 'fast')).split(',');
+const paths = new Map(words.map((word) => [word, testPathOf(word)]));
+const namesLongFiles = words.every((word) => paths.get(word)?.endsWith('.long.test.ts'));
+const selectedTiers = namesLongFiles ? 'long' : 'fast,integration,e2e';
+const tiers = (options.tier ?? (words.length > 0 ? selectedTiers : 'fast')).split(',');
 const isLong = tiers.includes('long');
 const group = GROUPS.find(({ name }) => name === options.group);
 // By default, the number of concurrent files is the number of cores plus one, up to 8, because many tests spend time
@@ -63,29 +71,31 @@ const maySkip = options.skip ?? !(isLong && (words.length > 0 || group !== undef
 if (!tiers.every((tier) => TIERS.includes(tier))) usageError(`--tier must be a list of ${TIERS.join(', ')}.`);
 if (group !== undefined && !isLong)
   usageError('Groups belong to the long tier. Use npm run test:long -- --group NAME.');
-if (options.record && (!isLong || options.grep)) usageError('--record requires whole files of the long tier.');
+if (options.record && options.grep) usageError('--record requires whole files. Omit --grep.');
 if (!Number.isInteger(jobs) || jobs < 1) usageError('--jobs must be a positive integer.');
 
 const tierOf = (path: string): string => TIERS.find((tier) => path.endsWith(`.${tier}.test.ts`)) ?? 'fast';
 const mayDownload = (path: string): boolean => isLong || readFileSync(path, 'utf8').includes('/support/foreign-');
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(6)} s`;
-const indent = (text: string): string => text.trimEnd().replaceAll(/^/gm, '    ');
+const indent = (text: string): string => withSourcePositions(text).trimEnd().replaceAll(/^/gm, '    ');
 
 const longFiles = isLong ? listLongFiles() : [];
 const files = listTestFiles('.')
-  .filter((path) => words.length === 0 || words.some((word) => path.includes(word)))
+  .filter((path) => words.length === 0 || words.some((word) => selects(word, path)))
   .filter((path) => tiers.includes(tierOf(path)) || longFiles.includes(path))
   .filter((path) => group === undefined || groupOf(path) === group);
-const unmatched = words.filter((word) => !files.some((path) => path.includes(word)));
+const unmatched = words.filter((word) => !files.some((path) => selects(word, path)));
 if (files.length === 0 || unmatched.length > 0) {
   usageError(
     `No test file matches "${unmatched.join(' ')}" in ${group ? `the group ${group.name}` : `these tiers: ${tiers.join(', ')}. For long tests, use npm run test:long`}.`,
   );
 }
+if (options.inspect && files.length > 1) usageError(`--inspect requires one file. Choose from:\n${files.join('\n')}`);
 /** Whether each test is printed as it ends, so that an interrupted file has still shown its results. */
-const isLive = options.verbose && Math.min(jobs, files.length) === 1;
+const isLive = (options.verbose || options.inspect) && Math.min(jobs, files.length) === 1;
 const reported = new Set<TestResult>();
 if (options.list) console.log((isLong ? listGroups() : files).join('\n'));
+else if (options.watch) await watchTests([...process.argv.slice(2), '--no-watch']);
 else summarize(await runAll());
 
 function usageError(message: string): never {
@@ -93,8 +103,26 @@ function usageError(message: string): never {
   process.exit(2);
 }
 
+/**
+ * Returns the file or directory in `test/` that an argument names, if any. The argument can be absolute, or relative to
+ * the directory in which npm was called or to the root. It can name the compiled form, and end with `:LINE[:COLUMN]`.
+ */
+function testPathOf(argument: string): string | undefined {
+  const given = argument.startsWith('file://') ? fileURLToPath(argument) : argument;
+  return [process.env.INIT_CWD ?? '.', '.']
+    .map((base) => resolve(base, given.replace(/(:\d+){1,2}$/, '')))
+    .filter((path) => existsSync(path))
+    .map((path) => relative('.', realpathSync(path)).replace(/^dist\//, '').replace(/\.js$/, '.ts') || 'test')
+    .find((path) => `${path}/`.startsWith('test/'));
+}
+
+function selects(word: string, file: string): boolean {
+  const path = paths.get(word);
+  return path === undefined ? file.includes(word) : `${file}/`.startsWith(`${path}/`);
+}
+
 function listGroups(): string[] {
-  const durations = readDurations();
+  const durations = readDurations(true);
   const lines: string[] = [];
   const headings: string[] = [];
   for (const each of GROUPS) {
@@ -112,23 +140,9 @@ function listGroups(): string[] {
   return [...lines, '', ...headings];
 }
 
-/** Orders the files so that a run does not end with one slow file. Size stands in for an unrecorded duration. */
-function slowestFirst(): string[] {
-  if (isLong) {
-    const durations = readDurations();
-    return files.toSorted((a, b) => (durations[b] ?? 1e9) - (durations[a] ?? 1e9));
-  }
-  return files.toSorted(
-    (a, b) => TIERS.indexOf(tierOf(a)) - TIERS.indexOf(tierOf(b)) || statSync(b).size - statSync(a).size,
-  );
-}
-
-/** Saves the duration of a file that passed in full, and forgets the files that no longer exist. */
-function recordDuration({ path, durationMs, tests }: FileResult): void {
-  if (tests.some(({ status, detail }) => status === 'failed' || (status === 'skipped' && detail !== NO_REASON))) return;
-  const durations = { ...readDurations(), [path]: Math.ceil(durationMs / 1000) };
-  const entries = longFiles.flatMap((file) => (file in durations ? [[file, durations[file]]] : []));
-  writeFileSync(DURATIONS_FILE, `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`);
+/** Returns whether a run shows how long its file takes. In the long tier, a skipped test can be most of that time. */
+function isRepresentative(result: FileResult): boolean {
+  return (isLong ? failSkipped(result) : result).tests.every(({ status }) => status !== 'failed');
 }
 
 /** Turns skipped tests into failures. A test that is skipped without a reason is for another platform, and stays so. */
@@ -155,7 +169,7 @@ async function runAll(): Promise<FileResult[]> {
   const postgres = isEmbedded
     ? undefined
     : await ensurePostgres()
-        .then(() => (files.length > 1 ? startDedicatedPostgres() : undefined))
+        .then(async () => (files.length > 1 ? (await import('../support/postgres.ts')).startDedicatedPostgres() : undefined))
         .catch((error: Error) => void console.error(error.message));
   const server = isEmbedded ? undefined : await describePostgresBinaries();
   const database = server ? `PostgreSQL ${server.version} from ${server.source}` : 'no PostgreSQL server';
@@ -163,6 +177,7 @@ async function runAll(): Promise<FileResult[]> {
   const run = {
     root: process.cwd(),
     timeoutMs: isLong ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS,
+    inspect: options.inspect ? options.inspectPort : undefined,
     titlePattern: options.grep,
     env: {
       ZKRAFT_TEST_RUN_DIR: runDir,
@@ -171,19 +186,18 @@ async function runAll(): Promise<FileResult[]> {
       ZKRAFT_FULL: isLong ? '1' : undefined,
     },
   };
-  const queue = slowestFirst();
+  const queue = slowestFirst(isLong, files);
   const results: FileResult[] = [];
   const runQueue = async (job: number): Promise<void> => {
     while (queue.length > 0) {
-      // Odd-numbered jobs prefer the fastest tier, so that fewer multi-process clusters run at the same time.
-      const lastTier = tierOf(queue.at(-1) as string);
-      const next = job % 2 === 0 || isLong ? 0 : queue.findIndex((path) => tierOf(path) === lastTier);
-      const [path] = queue.splice(next, 1) as [string];
+      // Odd-numbered jobs leave end-to-end files for last, so that fewer multi-process clusters run at the same time.
+      const next = job % 2 === 0 || isLong ? 0 : queue.findIndex((path) => tierOf(path) !== 'e2e');
+      const [path] = queue.splice(Math.max(next, 0), 1) as [string];
       // Node parses the extra CA certificates whenever a process starts, and the tests start hundreds of processes.
       const env = mayDownload(path) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
       const outcome = await runFile(path, { ...run, env, onTest: isLive ? reportTest : undefined });
       const result = maySkip ? outcome : failSkipped(outcome);
-      if (options.record) recordDuration(result);
+      if (options.record && isRepresentative(result)) recordDuration(isLong, path, result.durationMs);
       results.push(result);
       report(result, results.length);
     }

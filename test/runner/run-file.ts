@@ -16,6 +16,8 @@ export interface RunOptions {
   /** Root directory of the checkout that contains the test file. The checkout must already be built. */
   readonly root: string;
   readonly timeoutMs: number;
+  /** The `[HOST:]PORT` on which the process waits for a debugger. It then has no timeout, and shares standard error. */
+  readonly inspect?: string;
   /** A regular expression. Tests whose title does not match are not run or reported. */
   readonly titlePattern?: string;
   readonly env?: NodeJS.ProcessEnv;
@@ -53,11 +55,12 @@ export function listTestFiles(root: string): string[] {
 }
 
 export async function runFile(path: string, options: RunOptions): Promise<FileResult> {
-  const { root, timeoutMs, titlePattern, env, onTest } = options;
+  const { root, timeoutMs, inspect, titlePattern, env, onTest } = options;
   const startedMs = performance.now();
   const filter = titlePattern === undefined ? [] : [`--test-name-pattern=${titlePattern}`];
+  const debug = inspect === undefined ? [] : [`--inspect-brk=${inspect}`, '--enable-source-maps'];
   const compiled = join(root, 'dist', path.replace(/\.ts$/, '.js'));
-  const child = spawn(process.execPath, ['--enable-source-maps', `--test-reporter=${REPORTER}`, ...filter, compiled], {
+  const child = spawn(process.execPath, [...debug, `--test-reporter=${REPORTER}`, ...filter, compiled], {
     cwd: root,
     detached: true,
     env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env },
@@ -65,7 +68,8 @@ export async function runFile(path: string, options: RunOptions): Promise<FileRe
   });
   const tests: TestResult[] = [];
   let output = '';
-  for (const input of [child.stdout, child.stderr]) {
+  if (inspect !== undefined) child.stderr.pipe(process.stderr);
+  for (const input of inspect === undefined ? [child.stdout, child.stderr] : [child.stdout]) {
     createInterface({ input }).on('line', (line) => {
       const [text, json] = line.split(RESULT_PREFIX);
       if (text) output = `${output}${text}\n`.slice(-OUTPUT_CHARS_MAX);
@@ -85,7 +89,7 @@ export async function runFile(path: string, options: RunOptions): Promise<FileRe
     }
   };
   running.add(killGroup);
-  const timer = setTimeout(killGroup, timeoutMs);
+  const timer = inspect === undefined ? setTimeout(killGroup, timeoutMs) : undefined;
   const closed = once(child, 'close');
   const [code, signal] = await once(child, 'exit');
   clearTimeout(timer);
