@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import {
   chmodSync,
   copyFileSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -81,6 +82,17 @@ export class Application {
       .filter((path) => /^(.*node_modules\/)?[^/]+\/package\.json$/.test(path))
       .filter((path) => JSON.parse(readFileSync(this.path(`node_modules/${path}`), 'utf8')).name === 'snarkjs')
       .map(dirname);
+  }
+
+  /** Returns the files in `dist/` of the tarballs that refer to a source map which the package lacks. */
+  filesWithoutTheirMaps(): string[] {
+    return Object.keys(this.#own)
+      .map((name) => this.path(`node_modules/${name}/dist`))
+      .flatMap((dist) => readdirSync(dist, { recursive: true, encoding: 'utf8' }).map((path) => join(dist, path)))
+      .filter((path) => {
+        const map = /\.([cm]?js|css)$/.test(path) && /# sourceMappingURL=([\w.-]+)/.exec(readFileSync(path, 'utf8'))?.[1];
+        return map && !existsSync(join(dirname(path), map));
+      });
   }
 
   path(name: string): string {

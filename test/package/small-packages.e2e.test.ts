@@ -35,6 +35,10 @@ for (const name of ['@zkraft/client', '@zkraft/snarkjs'] as const) {
   });
 }
 
+it('no file refers to a missing source map', () => {
+ assert.deepEqual(app.filesWithoutTheirMaps(), []);
+});
+
 for (const [file, imports] of Object.entries({
   'prove.mjs': `import snarkjs, { groth16 } from 'snarkjs';
     import { createClient } from '@zkraft/client';

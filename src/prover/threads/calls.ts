@@ -10,7 +10,8 @@
  * const sum = await pool.run({ kind: 'add', a: 1, b: 2 }, options); // pool is a ThreadPool<typeof handlers>
  */
 import { parentPort, workerData } from 'node:worker_threads';
-import { type ErrorJson, invariant, ZkraftError } from '../../common/core/index.ts';
+import { invariant } from '../../common/core/index.ts';
+import { type PackedError, packError } from './stacks.ts';
 
 type ArgumentsOf<Handler> = Handler extends (args: infer Args, emit: never) => unknown ? Args : never;
 
@@ -53,7 +54,7 @@ export interface CallRequest<Calls> {
  * The thread's response. `events` repeats all events that the handler emitted. The response uses a different message
  * port and may overtake those events, in which case the pool delivers the missing events from this list.
  */
-export type CallResponse<Event> = ({ readonly ok: unknown } | { readonly error: ErrorJson }) & {
+export type CallResponse<Event> = ({ readonly ok: unknown } | { readonly error: PackedError }) & {
   readonly events?: readonly Event[];
 };
 
@@ -86,7 +87,7 @@ export function serveCalls<Calls, Data>(
       handlers ??= create(workerData, shared);
       return { ok: await handleCall<Calls, Call<Calls>>(await handlers, call, emit), events };
     } catch (error) {
-      return { error: ZkraftError.from(error).toJSON(), events };
+      return { error: packError(error), events };
     }
   };
 }

@@ -1,8 +1,9 @@
 /** Entry point of a `runInChild` thread or process. Runs one call and sends the outcome; the parent then kills it. */
 import { once } from 'node:events';
 import { parentPort, workerData } from 'node:worker_threads';
-import { invariant, ZkraftError } from '../../common/core/index.ts';
+import { invariant } from '../../common/core/index.ts';
 import type { ChildCall, ChildFunction, ChildMessage } from './child.ts';
+import { packError } from './stacks.ts';
 
 type Run = ChildFunction<unknown, unknown>;
 
@@ -34,5 +35,5 @@ try {
   invariant(typeof run === 'function', `${moduleUrl} must export the function ${exportName}`);
   send({ kind: 'done', result: await run(args, (progress) => send({ kind: 'progress', progress })) });
 } catch (error) {
-  send({ kind: 'failed', error: ZkraftError.from(error).toJSON() });
+  send({ kind: 'failed', error: packError(error) });
 }

@@ -10,7 +10,8 @@ import type { EventEmitter } from 'node:events';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import { type ErrorJson, timerMs, ZkraftError } from '../../common/core/index.ts';
+import { timerMs, ZkraftError } from '../../common/core/index.ts';
+import { type PackedError, sourceMapFlags, unpackError } from './stacks.ts';
 
 /** A function that a child can run. It may call `report` with progress for the caller's `onProgress`. */
 export type ChildFunction<Args = never, Progress = never, Result = unknown> = (
@@ -51,7 +52,7 @@ export interface ChildOptions<Progress> {
 export type ChildMessage =
   | { readonly kind: 'progress'; readonly progress: unknown }
   | { readonly kind: 'done'; readonly result: unknown }
-  | { readonly kind: 'failed'; readonly error: ErrorJson };
+  | { readonly kind: 'failed'; readonly error: PackedError };
 
 interface Child {
   /** Emits `message` and `error`. */
@@ -90,7 +91,7 @@ export async function runInChild<F extends AnyChildFunction>(
   child.events.on('message', (message: ChildMessage) => {
     try {
       if (message.kind === 'done') finish(message);
-      else if (message.kind === 'failed') finish(ZkraftError.fromJSON(message.error));
+      else if (message.kind === 'failed') finish(unpackError(message.error));
       else if (outcome === undefined) onProgress?.(message.progress as ProgressOf<F>);
     } catch (error) {
       finish(ZkraftError.from(error));
@@ -110,13 +111,13 @@ export async function runInChild<F extends AnyChildFunction>(
 }
 
 function startThread(call: object): Child {
-  const worker = new Worker(ENTRY, { workerData: call, execArgv: [] });
+  const worker = new Worker(ENTRY, { workerData: call, execArgv: sourceMapFlags() });
   const exited = new Promise<string>((resolve) => worker.on('exit', (code) => resolve(`code ${code}`)));
   return { events: worker, exited, kill: () => void worker.terminate() };
 }
 
 function startProcess(call: object, isIsolated: boolean): Child {
-  const file = fileURLToPath(ENTRY);
+  const args = [...sourceMapFlags(), fileURLToPath(ENTRY)];
   const options: SpawnOptions = {
     ...(isIsolated ? { env: {} } : {}),
     stdio: ['ignore', 'ignore', isIsolated ? 'ignore' : 'pipe', 'ipc'],
@@ -125,8 +126,8 @@ function startProcess(call: object, isIsolated: boolean): Child {
   // Node cannot set resource limits, so a shell disables core dumps.
   const child =
     isIsolated && existsSync('/bin/sh')
-      ? spawn('/bin/sh', ['-c', 'ulimit -c 0; exec "$0" "$1"', process.execPath, file], options)
-      : spawn(process.execPath, [file], options);
+      ? spawn('/bin/sh', ['-c', 'ulimit -c 0; exec "$0" "$@"', process.execPath, ...args], options)
+      : spawn(process.execPath, args, options);
   let stderr = '';
   child.stderr?.on('data', (chunk: Buffer) => {
     stderr = (stderr + chunk.toString()).slice(-STDERR_CHARS_MAX);

@@ -3,6 +3,7 @@
 import { setMaxListeners } from 'node:events';
 import { untilAborted, ZkraftError } from '../../common/core/index.ts';
 import { type Call, type CallResult, handleCall } from './calls.ts';
+import { packError, unpackError } from './stacks.ts';
 
 export interface CallOptions<Event = never> {
   readonly signal?: AbortSignal | undefined;
@@ -115,7 +116,7 @@ export class InlineExecutor<Calls, Event = never> implements Executor<Calls, Eve
       onStart?.(waitedMs);
       const result = await handleCall<Calls, C>(this.#options.handlers, call, onEvent).catch((error: unknown) => {
         // Report the error as a thread would, without its cause.
-        throw signal?.aborted ? abortedError() : ZkraftError.fromJSON(ZkraftError.from(error).toJSON());
+        throw signal?.aborted ? abortedError() : unpackError(packError(error));
       });
       if (signal?.aborted) throw abortedError();
       return result;

@@ -22,6 +22,7 @@ import {
   queueFullError,
   timeoutError,
 } from './executor.ts';
+import { sourceMapFlags, unpackError } from './stacks.ts';
 
 /**
  * Node flags for the threads. The threads do not inherit the flags of the process, because Node rejects some flags,
@@ -106,7 +107,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       minThreads: Math.min(options.threads, options.threadsMin ?? options.threads),
       idleTimeout: hasNodeTimers() ? IDLE_MS : Number.POSITIVE_INFINITY,
       maxThreads: options.threads,
-      execArgv: THREAD_EXEC_ARGV,
+      execArgv: [...THREAD_EXEC_ARGV, ...sourceMapFlags()],
       recordTiming: false,
       ...(options.workerData === undefined ? {} : { workerData: options.workerData }),
     });
@@ -242,7 +243,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
             this.#running.delete(next.id);
             try {
               for (const event of response.events?.slice(next.eventsDelivered) ?? []) deliverEvent(next, event);
-              next.settle('ok' in response ? response : { error: ZkraftError.fromJSON(response.error) });
+              next.settle('ok' in response ? response : { error: unpackError(response.error) });
             } catch (error) {
               // An exception from the caller's event listener fails the call.
               next.settle({ error: ZkraftError.from(error) });

@@ -21,6 +21,7 @@ import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
 import type { Space } from './memories.ts';
 import type { SliceItem, SliceOutcome } from './slice.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
+import { packError, unpackError } from '../../threads/stacks.ts';
 
 /**
  * Maximum number of items in a slice. Larger slices delay results, and smaller slices share less work between proofs.
@@ -253,7 +254,7 @@ export class BatchRun {
         for (const item of slice) await this.#prove([item], loop);
         return;
       }
-      outcomes = slice.map(({ position }) => ({ position, error: error.toJSON() }));
+      outcomes = slice.map(({ position }) => ({ position, error: packError(error) }));
     }
     this.#pending.unshift(...slice.slice(outcomes.length));
     for (const [i, outcome] of outcomes.entries()) {
@@ -296,7 +297,7 @@ export class BatchRun {
 }
 
 function toBatchItem(outcome: SliceOutcome): BatchItem {
-  if ('error' in outcome) return { position: outcome.position, error: ZkraftError.fromJSON(outcome.error) };
+  if ('error' in outcome) return { position: outcome.position, error: unpackError(outcome.error) };
   const { position, proof, publicSignals, sharing, ...timings } = outcome;
   return { position, result: { proof, publicSignals, backend: 'wasm', timings: { queueMs: 0, ...timings }, sharing } };
 }

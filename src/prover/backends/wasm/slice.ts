@@ -7,13 +7,14 @@
  */
 
 import { readFileSync } from 'node:fs';
-import { type ErrorJson, ZkraftError } from '../../../common/core/index.ts';
+import { ZkraftError } from '../../../common/core/index.ts';
 import type { Witness } from '../../formats/index.ts';
 import type { Sharing } from '../../types.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, selfCheckError, type TimedProof, witnessesOf } from '../proof-steps.ts';
 import { publicSignalsOf } from './groth16/index.ts';
 import type { LoadedCircuit, WasmThread } from './thread.ts';
+import { type PackedError, packError } from '../../threads/stacks.ts';
 
 export interface SliceItem {
   /** Position in the batch, which the item's outcome repeats. */
@@ -34,7 +35,7 @@ interface ProvedItem extends TimedProof {
   readonly sharing: Sharing;
 }
 
-export type SliceOutcome = Pick<SliceItem, 'position'> & (ProvedItem | { readonly error: ErrorJson });
+export type SliceOutcome = Pick<SliceItem, 'position'> & (ProvedItem | { readonly error: PackedError });
 
 /** Returns a proof or an error for each item, in order. A `witness_timeout` can end the list early. */
 export async function proveSlice(
@@ -107,7 +108,7 @@ export async function proveSlice(
   }
   return items.slice(0, results.size).map(({ position }, i) => {
     const result = results.get(i) as ProvedItem | ZkraftError;
-    return result instanceof ZkraftError ? { position, error: result.toJSON() } : { position, ...result };
+    return result instanceof ZkraftError ? { position, error: packError(result) } : { position, ...result };
   });
 }
 

@@ -2,7 +2,7 @@
  * The calls that a proving thread serves for the `webgpu` backend: generating witnesses before the GPU computes the
  * MSMs, and blinding and verifying the proofs afterwards.
  */
-import { type ErrorJson, viewOf, ZkraftError } from '../../../common/core/index.ts';
+import { viewOf, ZkraftError } from '../../../common/core/index.ts';
 import type { G1Point, G2Point } from '../../bn254/index.ts';
 import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, type Witness } from '../../formats/index.ts';
 import type { PlainPoint } from '../../msm/index.ts';
@@ -10,6 +10,7 @@ import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, type TimedProof, witnessesOf } from '../proof-steps.ts';
 import type { WasmCalls } from '../wasm/calls.ts';
 import { type LoadedCircuit, type ProofFinisher, publicSignalsOf, type WitnessMsms } from '../wasm/index.ts';
+import { type PackedError, packError } from '../../threads/stacks.ts';
 
 /** Size of the MSM results for one witness: the points A, B2 and C + H, in zkey encoding. */
 export const MSM_RESULT_BYTES = 2 * G1_BYTES + G2_BYTES;
@@ -35,7 +36,7 @@ type BlindSlice = {
 export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider) => ({
   /** Generates and concatenates witnesses. An input that fails gets an error entry and adds no witness bytes. */
   async 'witness-slice'({ circuit, inputs, target }: WitnessSlice) {
-    const generated: (WitnessItem | { readonly error: ErrorJson })[] = [];
+    const generated: (WitnessItem | { readonly error: PackedError })[] = [];
     let at = 0;
     try {
       for (const create of witnessesOf(witnesses, circuit, inputs)) {
@@ -50,7 +51,7 @@ export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider
         } catch (error) {
           // Fail the whole slice, so that it is retried on the CPU, where each timeout is reported immediately.
           if (ZkraftError.from(error).code === 'witness_timeout') throw error;
-          generated.push({ error: ZkraftError.from(error).toJSON() });
+          generated.push({ error: packError(error) });
         } finally {
           witness?.values.fill(0);
         }

@@ -4,7 +4,7 @@
  * reach the caller as invalid proofs.
  */
 import { randomFillSync } from 'node:crypto';
-import { type ErrorJson, ZkraftError } from '../../../common/core/index.ts';
+import { ZkraftError } from '../../../common/core/index.ts';
 import { G1_BYTES, G2_BYTES, isOnDisk } from '../../formats/index.ts';
 import { runUntilReleased } from '../../threads/executor.ts';
 import type { ProveResult } from '../../types.ts';
@@ -16,6 +16,7 @@ import type { LoadedCircuit } from '../wasm/index.ts';
 import type { AssistedCalls } from './assist-calls.ts';
 import { MSM_RESULT_BYTES, type WitnessItem } from './assist-calls.ts';
 import type { GpuHost } from './host/index.ts';
+import { type PackedError, unpackError } from '../../threads/stacks.ts';
 
 /** Maximum number of inputs in one call to a thread, so that other requests do not wait long. */
 const SLICE_ITEMS = 16;
@@ -72,7 +73,7 @@ export async function proveWithGpu(
       track(runUntilReleased(threads, call, limits)),
     );
   });
-  let generated: (WitnessItem | { readonly error: ErrorJson })[];
+  let generated: (WitnessItem | { readonly error: PackedError })[];
   let valid: WitnessItem[];
   let computed = { msms: new Uint8Array() as Uint8Array, ms: 0 };
   try {
@@ -103,7 +104,7 @@ export async function proveWithGpu(
   });
   const proofs = (await Promise.all(blinding)).flat();
   return generated.map((item) => {
-    if (!hasWitness(item)) return ZkraftError.fromJSON(item.error);
+    if (!hasWitness(item)) return unpackError(item.error);
     const proved = proofs.shift();
     if (proved === undefined) return undefined;
     const { proof, publicSignals, ...timings } = proved;
@@ -111,7 +112,7 @@ export async function proveWithGpu(
   });
 }
 
-const hasWitness = (item: WitnessItem | { readonly error: ErrorJson }): item is WitnessItem => !('error' in item);
+const hasWitness = (item: WitnessItem | { readonly error: PackedError }): item is WitnessItem => !('error' in item);
 
 /** Order and sizes of the points in the MSM result of one witness. */
 const MSM_LAYOUT = [

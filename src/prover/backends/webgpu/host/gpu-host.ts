@@ -13,6 +13,7 @@ import { type BackoffOptions, backoffMs, ZkraftError } from '../../../../common/
 import type { AdapterReport } from '../device/index.ts';
 import type { CallShapes, FromGpuProcess, GpuCalls } from './protocol.ts';
 import { SupervisedProcess } from './supervised-process.ts';
+import { unpackError } from '../../../threads/stacks.ts';
 
 export interface GpuHostOptions {
   /** Index or part of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
@@ -258,7 +259,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
         this.#crashes = 0;
         this.#backoff = undefined;
         entry.settle({ ok: message.result });
-      } else if (message.type === 'failed') entry.settle({ error: ZkraftError.fromJSON(message.error) });
+      } else if (message.type === 'failed') entry.settle({ error: unpackError(message.error) });
     }
     this.#dispatch();
   }

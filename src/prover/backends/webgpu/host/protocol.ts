@@ -8,12 +8,12 @@
  * with R = 2^256, as in a zkey; witness values are canonical.
  */
 
-import type { ErrorJson } from '../../../../common/core/index.ts';
 import type { BinaryFile } from '../../../formats/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
 import type { KeyMsms } from '../groth16/resident-key.ts';
 import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
+import { type PackedError } from '../../../threads/stacks.ts';
 
 /** File descriptor of the pipe for payloads in the GPU process. */
 export const PAYLOAD_FD = 4;
@@ -111,6 +111,6 @@ export type FromGpuProcess =
   /** Heartbeat during a call: the GPU has completed its submitted work or is compiling a shader. */
   | { readonly type: 'alive' }
   | { readonly type: 'done'; readonly id: number; readonly result: unknown }
-  | { readonly type: 'failed'; readonly id: number; readonly error: ErrorJson }
+  | { readonly type: 'failed'; readonly id: number; readonly error: PackedError }
   /** Fatal error: the device could not be opened or was lost. */
-  | { readonly type: 'broken'; readonly error: ErrorJson };
+  | { readonly type: 'broken'; readonly error: PackedError };

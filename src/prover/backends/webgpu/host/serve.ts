@@ -22,6 +22,7 @@ import {
   PAYLOAD_FD,
   type ToGpuProcess,
 } from './protocol.ts';
+import { packError } from '../../../threads/stacks.ts';
 
 const HEARTBEAT_INTERVAL_MS = 500;
 
@@ -46,7 +47,7 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
   try {
     gpu = await open();
   } catch (thrown) {
-    await send({ type: 'broken', error: ZkraftError.from(thrown).toJSON() });
+    await send({ type: 'broken', error: packError(thrown) });
     killSelf();
     return;
   }
@@ -117,7 +118,7 @@ async function runCall(handlers: Loaders, { id, kind, args }: CallMessage, conte
     const result = await handler(args, context);
     await send({ type: 'done', id, result });
   } catch (thrown) {
-    await send({ type: 'failed', id, error: ZkraftError.from(thrown).toJSON() });
+    await send({ type: 'failed', id, error: packError(thrown) });
   } finally {
     payload.fill(0);
     finished.abort();

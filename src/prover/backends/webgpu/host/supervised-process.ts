@@ -9,6 +9,7 @@ import type { Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../../../common/core/index.ts';
 import { type FromGpuProcess, type GpuProcessOptions, PAYLOAD_FD, type ToGpuProcess } from './protocol.ts';
+import { sourceMapFlags, unpackError } from '../../../threads/stacks.ts';
 
 /** Startup timeout. Opening a device normally takes less than a second; the rest is a margin for loaded machines. */
 const START_MS_MAX = 60_000;
@@ -44,7 +45,7 @@ export class SupervisedProcess {
     // that `StderrFilter` accepted is added to the error.
     this.#stderr = new StderrFilter((line) => this.#isReady && options.onWarning(line));
     this.#child = fork(fileURLToPath(file), [JSON.stringify(selection)], {
-      execArgv: [],
+      execArgv: sourceMapFlags(),
       stdio: ['ignore', 'ignore', 'pipe', 'ipc', 'pipe'],
       serialization: 'advanced',
     });
@@ -107,7 +108,7 @@ export class SupervisedProcess {
     if (this.#hasEnded) return;
     if (message.type === 'broken') {
       // Defer `onEnd` to the 'close' event, so that the error can include the driver's last output.
-      this.#broken = ZkraftError.fromJSON(message.error);
+      this.#broken = unpackError(message.error);
       this.#child.kill('SIGKILL');
       return;
     }
