@@ -116,7 +116,8 @@ export async function build({ declarations = true } = {}) {
     (path) => state.sources[path] !== digests[path] || outputsOf(path).some(isMissing),
   );
   const affected = changed.flatMap((path) => [path, ...outputsOf(path)]);
-  const isAffected = (input) => affected.some((path) => (input.endsWith('/') ? path.startsWith(input) : path === input));
+  const isAffected = (input) =>
+    affected.some((path) => (input.endsWith('/') ? path.startsWith(input) : path === input));
   const outdated = Object.entries(state.steps).filter(
     ([, { inputs, outputs }]) => inputs.some(isAffected) || outputs.some(isMissing),
   );

@@ -76,7 +76,8 @@ export class MutantCheckout {
     chmodSync(this.root, 0o755);
     for (const path of COPIED) cpSync(join(PACKAGE_ROOT, path), this.#path(path), { recursive: true });
     // The fixtures can be shared, because the key of each includes the code that makes it.
-    for (const path of [this.#path('.cache'), join(PACKAGE_ROOT, '.cache/fixtures')]) mkdirSync(path, { recursive: true });
+    for (const path of [this.#path('.cache'), join(PACKAGE_ROOT, '.cache/fixtures')])
+      mkdirSync(path, { recursive: true });
     for (const path of ['node_modules', '.cache/fixtures', '.cache/postgresql', '.cache/seaweedfs'])
       symlinkSync(join(PACKAGE_ROOT, path), this.#path(path));
   }

@@ -90,7 +90,8 @@ export class Application {
       .map((name) => this.path(`node_modules/${name}/dist`))
       .flatMap((dist) => readdirSync(dist, { recursive: true, encoding: 'utf8' }).map((path) => join(dist, path)))
       .filter((path) => {
-        const map = /\.([cm]?js|css)$/.test(path) && /# sourceMappingURL=([\w.-]+)/.exec(readFileSync(path, 'utf8'))?.[1];
+        const map =
+          /\.([cm]?js|css)$/.test(path) && /# sourceMappingURL=([\w.-]+)/.exec(readFileSync(path, 'utf8'))?.[1];
         return map && !existsSync(join(dirname(path), map));
       });
   }

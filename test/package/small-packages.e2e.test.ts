@@ -36,7 +36,7 @@ for (const name of ['@zkraft/client', '@zkraft/snarkjs'] as const) {
 }
 
 it('no file refers to a missing source map', () => {
- assert.deepEqual(app.filesWithoutTheirMaps(), []);
+  assert.deepEqual(app.filesWithoutTheirMaps(), []);
 });
 
 for (const [file, imports] of Object.entries({

@@ -127,9 +127,9 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
     assert.match(await app.check('publint', 'zkraft', '--strict'), /All good/);
   });
 
-it('no file refers to a missing source map', () => {
- assert.deepEqual(app.filesWithoutTheirMaps(), []);
-});
+  it('no file refers to a missing source map', () => {
+    assert.deepEqual(app.filesWithoutTheirMaps(), []);
+  });
 
   it('every relative link in a Markdown file of the package points to a file of the package', () => {
     const root = app.path('node_modules/zkraft');

@@ -69,7 +69,11 @@ describe('test runner', () => {
     symlinkSync(root, join(directory, 'link'));
     const file = 'test/passing.test.ts';
     const forms = [file, `./${file}`, '../passing.test.ts', `${file}:3`, `${root}/${file}:3:14`];
-    forms.push(`${directory}/link/${file}`, '../../dist/test/passing.test.js', `file://${root}/dist/test/passing.test.js:1:1`);
+    forms.push(
+      `${directory}/link/${file}`,
+      '../../dist/test/passing.test.js',
+      `file://${root}/dist/test/passing.test.js:1:1`,
+    );
     // The runner fails if any argument selects nothing.
     assert.equal(runFrom('test/raft', '--list', ...forms).stdout, `${file}\n`);
   });
@@ -91,7 +95,10 @@ describe('test runner', () => {
 
   it('--watch builds and runs again after an edit, also if the last build failed', async (t) => {
     write(join(root, 'src/deep/edited.js'), 'not JavaScript');
-    write(join(root, 'scripts/run.mjs'), `import '../src/deep/edited.js'; process.argv.splice(2, 1); await import('${runner[0]}');`);
+    write(
+      join(root, 'scripts/run.mjs'),
+      `import '../src/deep/edited.js'; process.argv.splice(2, 1); await import('${runner[0]}');`,
+    );
     const printed = start(t, '--watch', 'passing');
     await printed(/SyntaxError.*Waiting/s);
     write(join(root, 'src/deep/edited.js'), '');

@@ -42,7 +42,10 @@ const options = await yargs(process.argv.slice(2))
     type: 'boolean',
     describe: 'List the selected files without running them; long ones by group, with durations',
   })
-  .option('record', { type: 'boolean', describe: 'Save the durations of the files that pass, so that the slowest start first' })
+  .option('record', {
+    type: 'boolean',
+    describe: 'Save the durations of the files that pass, so that the slowest start first',
+  })
   .option('skip', {
     type: 'boolean',
     describe: 'Skip a test whose tool is missing. With --no-skip, such a test fails',
@@ -112,7 +115,12 @@ function testPathOf(argument: string): string | undefined {
   return [process.env.INIT_CWD ?? '.', '.']
     .map((base) => resolve(base, given.replace(/(:\d+){1,2}$/, '')))
     .filter((path) => existsSync(path))
-    .map((path) => relative('.', realpathSync(path)).replace(/^dist\//, '').replace(/\.js$/, '.ts') || 'test')
+    .map(
+      (path) =>
+        relative('.', realpathSync(path))
+          .replace(/^dist\//, '')
+          .replace(/\.js$/, '.ts') || 'test',
+    )
     .find((path) => `${path}/`.startsWith('test/'));
 }
 
@@ -169,7 +177,9 @@ async function runAll(): Promise<FileResult[]> {
   const postgres = isEmbedded
     ? undefined
     : await ensurePostgres()
-        .then(async () => (files.length > 1 ? (await import('../support/postgres.ts')).startDedicatedPostgres() : undefined))
+        .then(async () =>
+          files.length > 1 ? (await import('../support/postgres.ts')).startDedicatedPostgres() : undefined,
+        )
         .catch((error: Error) => void console.error(error.message));
   const server = isEmbedded ? undefined : await describePostgresBinaries();
   const database = server ? `PostgreSQL ${server.version} from ${server.source}` : 'no PostgreSQL server';

@@ -37,7 +37,9 @@ function digestOf(parts: readonly (string | Uint8Array)[]): string {
 }
 
 const digestFiles = (paths: readonly string[]): string =>
-  digestOf(paths.map((path) => resolve(PACKAGE_ROOT, path)).map((path) => (existsSync(path) ? readFileSync(path) : '')));
+  digestOf(
+    paths.map((path) => resolve(PACKAGE_ROOT, path)).map((path) => (existsSync(path) ? readFileSync(path) : '')),
+  );
 
 /**
  * Calls `use` while no other caller, in any process, holds the lock of `directory`. The lock of a killed process is

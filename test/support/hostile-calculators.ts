@@ -3,9 +3,10 @@
  *
  * All are modified copies of circom's calculator for out = a * b, whose public signals are [out, a].
  */
+
+import { sha256Hex } from '../../src/common/index.ts';
 import type { CircuitManifest } from '../../src/prover/artifacts/types.ts';
 import { fnv1a64 } from '../../src/prover/witness/input.ts';
-import { sha256Hex } from '../../src/common/index.ts';
 import { cachedCompile, cachedSetup } from './compiled-circuits.ts';
 import { cachedFixture } from './fixture-cache.ts';
 

@@ -45,5 +45,8 @@ contract Pool {
 }`;
 
 export async function deployPool(chain: Chain): Promise<Contract> {
-  return await deployWithPoseidon(chain, await cachedFixture([SOURCE, String(compile)], async () => compile(SOURCE, 'Pool')));
+  return await deployWithPoseidon(
+    chain,
+    await cachedFixture([SOURCE, String(compile)], async () => compile(SOURCE, 'Pool')),
+  );
 }

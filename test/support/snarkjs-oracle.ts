@@ -91,15 +91,15 @@ export async function snarkjsVerify(key: VerificationKey, signals: readonly stri
 /** Returns a cached, insecure, prepared powers-of-tau file with one contribution, for domains up to 2^power. */
 export async function smallPtau(power: number, curve = 'bn128'): Promise<Uint8Array> {
   const ptau = await cachedFixture([power, curve], async () => {
-  const { powersOfTau, curves } = await loadSnarkjs();
-  const files = [inMemory(), inMemory(), inMemory()] as const;
-  await powersOfTau.newAccumulator(await curves.getCurveFromName(curve), power, files[0]);
-  await powersOfTau.contribute(files[0], files[1], 'test', 'entropy of a test');
-  await powersOfTau.preparePhase2(files[1], files[2]);
-  if (files[2].data === undefined) throw new Error('snarkjs wrote no ptau');
-  return files[2].data;
-});
-return ptau.slice();
+    const { powersOfTau, curves } = await loadSnarkjs();
+    const files = [inMemory(), inMemory(), inMemory()] as const;
+    await powersOfTau.newAccumulator(await curves.getCurveFromName(curve), power, files[0]);
+    await powersOfTau.contribute(files[0], files[1], 'test', 'entropy of a test');
+    await powersOfTau.preparePhase2(files[1], files[2]);
+    if (files[2].data === undefined) throw new Error('snarkjs wrote no ptau');
+    return files[2].data;
+  });
+  return ptau.slice();
 }
 
 /** Computes a .wtns file with snarkjs. */

@@ -9,7 +9,12 @@ export interface PackedError extends ErrorJson {
 function framesOf(thrown: unknown): string {
   const { stack, message } = Object(thrown);
   // A message can contain lines that look like frames.
-  return String(stack).replace(message, '').match(/\n {4}at .*/g)?.join('') ?? '';
+  return (
+    String(stack)
+      .replace(message, '')
+      .match(/\n {4}at .*/g)
+      ?.join('') ?? ''
+  );
 }
 
 /** Converts any thrown value to a message. The causes of an error are omitted, because they can quote private input. */

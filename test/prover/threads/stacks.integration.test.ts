@@ -30,12 +30,12 @@ async function provingThreadStack(): Promise<string> {
 
 it('the test runner translates an exception in a proving thread to its TypeScript line', async () => {
   process.setSourceMapsEnabled(false);
-  assert.match(firstSourceLine(withSourcePositions(await provingThreadStack())), /\bitems\./);
+  assert.match(firstSourceLine(withSourcePositions(await provingThreadStack())), /= items;$/);
 });
 
 it('with source maps enabled, an exception in a proving thread shows its TypeScript line', async () => {
   process.setSourceMapsEnabled(true);
-  assert.match(firstSourceLine(await provingThreadStack()), /\bitems\./);
+  assert.match(firstSourceLine(await provingThreadStack()), /= items;$/);
 });
 
 for (const child of ['thread', 'process', 'isolated process'] as const) {

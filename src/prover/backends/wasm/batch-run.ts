@@ -11,6 +11,7 @@
  */
 import { invariant, ZkraftError } from '../../../common/core/index.ts';
 import { abortedError, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
+import { packError, unpackError } from '../../threads/stacks.ts';
 import type { BatchItem, BatchOptions } from '../../types.ts';
 import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS } from '../backend.ts';
 import { usefulThreads } from '../policy.ts';
@@ -21,7 +22,6 @@ import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
 import type { Space } from './memories.ts';
 import type { SliceItem, SliceOutcome } from './slice.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
-import { packError, unpackError } from '../../threads/stacks.ts';
 
 /**
  * Maximum number of items in a slice. Larger slices delay results, and smaller slices share less work between proofs.

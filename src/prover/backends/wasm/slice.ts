@@ -9,12 +9,12 @@
 import { readFileSync } from 'node:fs';
 import { ZkraftError } from '../../../common/core/index.ts';
 import type { Witness } from '../../formats/index.ts';
+import { type PackedError, packError } from '../../threads/stacks.ts';
 import type { Sharing } from '../../types.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, selfCheckError, type TimedProof, witnessesOf } from '../proof-steps.ts';
 import { publicSignalsOf } from './groth16/index.ts';
 import type { LoadedCircuit, WasmThread } from './thread.ts';
-import { type PackedError, packError } from '../../threads/stacks.ts';
 
 export interface SliceItem {
   /** Position in the batch, which the item's outcome repeats. */

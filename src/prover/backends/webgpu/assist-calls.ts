@@ -6,11 +6,11 @@ import { viewOf, ZkraftError } from '../../../common/core/index.ts';
 import type { G1Point, G2Point } from '../../bn254/index.ts';
 import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, type Witness } from '../../formats/index.ts';
 import type { PlainPoint } from '../../msm/index.ts';
+import { type PackedError, packError } from '../../threads/stacks.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, type TimedProof, witnessesOf } from '../proof-steps.ts';
 import type { WasmCalls } from '../wasm/calls.ts';
 import { type LoadedCircuit, type ProofFinisher, publicSignalsOf, type WitnessMsms } from '../wasm/index.ts';
-import { type PackedError, packError } from '../../threads/stacks.ts';
 
 /** Size of the MSM results for one witness: the points A, B2 and C + H, in zkey encoding. */
 export const MSM_RESULT_BYTES = 2 * G1_BYTES + G2_BYTES;

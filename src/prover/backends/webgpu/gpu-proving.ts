@@ -4,9 +4,10 @@
  * reach the caller as invalid proofs.
  */
 import { randomFillSync } from 'node:crypto';
-import { ZkraftError } from '../../../common/core/index.ts';
+import type { ZkraftError } from '../../../common/core/index.ts';
 import { G1_BYTES, G2_BYTES, isOnDisk } from '../../formats/index.ts';
 import { runUntilReleased } from '../../threads/executor.ts';
+import { type PackedError, unpackError } from '../../threads/stacks.ts';
 import type { ProveResult } from '../../types.ts';
 import { divide, PROVE_TIMEOUT_MS, type ProvingThreads } from '../backend.ts';
 import type { ProofInput } from '../proof-steps.ts';
@@ -16,7 +17,6 @@ import type { LoadedCircuit } from '../wasm/index.ts';
 import type { AssistedCalls } from './assist-calls.ts';
 import { MSM_RESULT_BYTES, type WitnessItem } from './assist-calls.ts';
 import type { GpuHost } from './host/index.ts';
-import { type PackedError, unpackError } from '../../threads/stacks.ts';
 
 /** Maximum number of inputs in one call to a thread, so that other requests do not wait long. */
 const SLICE_ITEMS = 16;

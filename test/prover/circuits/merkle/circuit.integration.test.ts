@@ -12,7 +12,7 @@ import {
   STANDARD_DEPTHS,
 } from '../../../../src/prover/circuits/merkle/index.ts';
 import { parseR1cs, visitTerms } from '../../../../src/prover/formats/index.ts';
-import { type CompiledCircuit, compileCircuit } from '../../../../src/prover/setup/index.ts';
+import type { CompiledCircuit } from '../../../../src/prover/setup/index.ts';
 import type { CircuitInput } from '../../../../src/prover/types.ts';
 import { WitnessCalculator } from '../../../../src/prover/witness/index.ts';
 import { isCodedError, thrownCode } from '../../../support/coded-errors.ts';
@@ -28,7 +28,7 @@ let real: CompiledCircuit;
 
 before(async () => {
   hash = poseidon2Reference;
-  real = await compileCircuit(merkleSource(DEPTH));
+  real = await cachedCompile(merkleSource(DEPTH));
 });
 
 /**

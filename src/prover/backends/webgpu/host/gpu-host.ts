@@ -10,10 +10,10 @@
  */
 import { setTimeout as wait } from 'node:timers/promises';
 import { type BackoffOptions, backoffMs, ZkraftError } from '../../../../common/core/index.ts';
+import { unpackError } from '../../../threads/stacks.ts';
 import type { AdapterReport } from '../device/index.ts';
 import type { CallShapes, FromGpuProcess, GpuCalls } from './protocol.ts';
 import { SupervisedProcess } from './supervised-process.ts';
-import { unpackError } from '../../../threads/stacks.ts';
 
 export interface GpuHostOptions {
   /** Index or part of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */

@@ -9,11 +9,11 @@
  */
 
 import type { BinaryFile } from '../../../formats/index.ts';
+import type { PackedError } from '../../../threads/stacks.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
 import type { KeyMsms } from '../groth16/resident-key.ts';
 import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
-import { type PackedError } from '../../../threads/stacks.ts';
 
 /** File descriptor of the pipe for payloads in the GPU process. */
 export const PAYLOAD_FD = 4;

@@ -11,6 +11,7 @@ import { Socket } from 'node:net';
 import { setTimeout as wait } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { ZkraftError } from '../../../../common/core/index.ts';
+import { packError } from '../../../threads/stacks.ts';
 import type { Gpu } from '../device/index.ts';
 import {
   type CallContext,
@@ -22,7 +23,6 @@ import {
   PAYLOAD_FD,
   type ToGpuProcess,
 } from './protocol.ts';
-import { packError } from '../../../threads/stacks.ts';
 
 const HEARTBEAT_INTERVAL_MS = 500;
 

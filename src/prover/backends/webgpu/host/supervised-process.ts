@@ -8,8 +8,8 @@ import { type ChildProcess, fork } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../../../common/core/index.ts';
-import { type FromGpuProcess, type GpuProcessOptions, PAYLOAD_FD, type ToGpuProcess } from './protocol.ts';
 import { sourceMapFlags, unpackError } from '../../../threads/stacks.ts';
+import { type FromGpuProcess, type GpuProcessOptions, PAYLOAD_FD, type ToGpuProcess } from './protocol.ts';
 
 /** Startup timeout. Opening a device normally takes less than a second; the rest is a margin for loaded machines. */
 const START_MS_MAX = 60_000;
