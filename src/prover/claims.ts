@@ -21,8 +21,8 @@ export interface BadProof {
   /** The parse error of a malformed item. Absent if the proof is well-formed but invalid. */
   readonly error?: ZkraftError;
   /**
-   * False if only the fast verifier rejected the proof. The slower reference verifier rechecks at most four rejections
-   * in each group of 64 proofs; call `verify` to confirm the remaining rejections.
+   * Whether the rejection is final. Always true for an application: only a network's leader has rejections that await a
+   * second verifier.
    */
   readonly confirmed: boolean;
 }

@@ -362,7 +362,12 @@ export class PooledProver implements Prover {
         const slice = items.slice(from, from + BATCH_SLICE);
         // Only the batch's first call is subject to the queue limit.
         const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS, accepted: from > 0 };
-        const call = { kind: 'verify-batch', verificationKey, items: slice } as const;
+        const call = {
+          kind: 'verify-batch',
+          verificationKey,
+          items: slice,
+          recheck: options.recheck ?? false,
+        } as const;
         const response = await this.#threads.run(call, limits);
         for (const { index, error, confirmed } of response) {
           const item = { index: from + index, confirmed };

@@ -34,6 +34,7 @@ async function advance(ms: number): Promise<void> {
 interface DispatchedBatch {
   readonly names: readonly string[];
   readonly key: string;
+  readonly recheck: boolean | undefined;
   settled: boolean;
   settle(bad?: readonly BadProof[]): Promise<void>;
   fail(error: Error): Promise<void>;
@@ -46,10 +47,15 @@ class QueueFixture {
   readonly unwanted = new Set<string>();
 
   constructor(threads = 1, queueMax = 1_000) {
-    const verifyBatch = (key: VerificationKey, items: readonly ProofClaim[]): Promise<readonly BadProof[]> =>
+    const verifyBatch = (
+      key: VerificationKey,
+      items: readonly ProofClaim[],
+      options?: { recheck?: boolean },
+    ): Promise<readonly BadProof[]> =>
       new Promise((resolve, reject) => {
         const batch: DispatchedBatch = {
           settled: false,
+          recheck: options?.recheck,
           names: items.map(({ publicSignals }) => publicSignals[0] as string),
           key: (key as unknown as { name: string }).name,
           settle: async (bad = []) => {
@@ -301,6 +307,7 @@ describe('verification of a batch that contains invalid proofs', () => {
     assert.deepEqual([...fixture.outcomes], [['a.1', 'bad']]);
     assert.deepEqual(await fixture.drain((name) => name === 'a.3'), [['a.2'], ['a.3']]);
     assert.deepEqual(Object.fromEntries(fixture.outcomes), { 'a.1': 'bad', 'a.2': 'good', 'a.3': 'bad' });
+    assert.ok(fixture.batches.every(({ recheck }) => recheck));
   });
 
   it('after a verifier crash, the queue retries each proof individually and fails only the proof that causes another crash', async () => {

@@ -277,7 +277,9 @@ export class VerificationQueue {
       const { verifier, timeoutMs, onBatch } = this.#options;
       onBatch?.(batch.length);
       const claims = batch.map(({ claim }) => claim);
-      const bad = await verifier.verifyBatch(first.verificationKey, claims, { signal: AbortSignal.timeout(timeoutMs) });
+      // An invalid proof counts against its worker, so a second implementation must agree.
+      const options = { signal: AbortSignal.timeout(timeoutMs), recheck: true };
+      const bad = await verifier.verifyBatch(first.verificationKey, claims, options);
       this.#settle(batch, bad);
     } catch (error) {
       if (batch.length === 1) first.reject(error);

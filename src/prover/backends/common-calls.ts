@@ -1,6 +1,7 @@
 /** The calls that a proving thread serves with every backend: warming up and verifying. */
-import type { VerificationKey } from '../formats/index.ts';
-import type { ProofClaim, UncheckedClaim } from '../types.ts';
+import { verifyGroth16Reference } from '../bn254/index.ts';
+import { parseProof, parsePublicSignals, parseVerificationKey, type VerificationKey } from '../formats/index.ts';
+import type { BadProof, ProofClaim, UncheckedClaim } from '../types.ts';
 import type { WitnessProvider } from '../witness/provider.ts';
 import { type OnStage, selfCheck, type ThreadVerifier } from './proof-steps.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
@@ -15,6 +16,29 @@ export interface WithKey {
   readonly verificationKey: VerificationKey;
 }
 
+export interface BatchCall extends WithKey {
+  readonly items: readonly UncheckedClaim[];
+  readonly recheck: boolean;
+}
+
+/** Maximum number of rechecks per call, which limits the CPU time that invalid proofs can consume. */
+export const RECHECKS_MAX = 4;
+
+/**
+ * Returns the rejected items, except those that the BigInt verifier accepts. Malformed items are not rechecked. Of the
+ * others, those after the first RECHECKS_MAX are returned as unconfirmed.
+ */
+function recheck({ verificationKey, items }: BatchCall, rejected: readonly BadProof[]): BadProof[] {
+  let rechecks = 0;
+  return rejected.flatMap((item) => {
+    if (item.error !== undefined) return [item];
+    if (++rechecks > RECHECKS_MAX) return [{ index: item.index, confirmed: false }];
+    const { proof, publicSignals } = items[item.index] as UncheckedClaim;
+    const key = parseVerificationKey(verificationKey);
+    return verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic)) ? [] : [item];
+  });
+}
+
 export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider) => ({
   async warm({ verificationKey, circuit }: WarmTarget) {
     await verifier.warm(verificationKey);
@@ -24,8 +48,9 @@ export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider
   verify: (call: WithKey & UncheckedClaim) => verifier.verify(call.verificationKey, call.proof, call.publicSignals),
 
   /** Returns the items that failed verification, with serialized errors. */
-  async 'verify-batch'({ verificationKey, items }: WithKey & { readonly items: readonly UncheckedClaim[] }) {
-    const bad = await verifier.verifyBatch(verificationKey, items);
+  async 'verify-batch'(call: BatchCall) {
+    const rejected = await verifier.verifyBatch(call.verificationKey, call.items);
+    const bad = call.recheck ? recheck(call, rejected) : rejected;
     return bad.map(({ index, confirmed, error }) => ({ index, confirmed, error: error?.toJSON() }));
   },
 

@@ -1,5 +1,5 @@
 /**
- * A BigInt Groth16 verifier (eprint 2016/260), which rechecks proofs that the WebAssembly verifier rejects.
+ * A BigInt Groth16 verifier (eprint 2016/260), which rechecks proofs that the leader's WebAssembly verifier rejects.
  *
  *   e(A, B) = e(alpha, beta) e(IC_0 + sum of s_i IC_i, gamma) e(C, delta)
  *

@@ -1,19 +1,12 @@
 /**
- * A single-threaded Groth16 verifier with a cache of prepared keys, and the BigInt recheck of rejected proofs.
+ * A single-threaded Groth16 verifier with a cache of prepared keys.
  *
  * The verifier has its own memory and its own kernel instance, so it shares no state with the prover whose output it
  * checks. The verifier also provides the prover's variable-base G1 multiplication.
  */
 import { ZkraftError } from '../../common/core/index.ts';
-import { type G1Point, type G2Point, verifyGroth16Reference } from '../bn254/core.ts';
-import type { BadProof, UncheckedClaim } from '../claims.ts';
-import {
-  isMalformedClaim,
-  normalizeVerificationKey,
-  parseProof,
-  parsePublicSignals,
-  parseVerificationKey,
-} from '../formats/core.ts';
+import type { G1Point, G2Point } from '../bn254/core.ts';
+import { isMalformedClaim, normalizeVerificationKey } from '../formats/core.ts';
 import {
   createKernelMemory,
   instantiateKernels,
@@ -164,51 +157,4 @@ export class Verifier {
       throw error;
     }
   }
-}
-
-/**
- * Maximum number of rejected proofs per batch that the slow BigInt verifier checks again. This limits the CPU time that
- * invalid proofs can consume.
- */
-export const RECHECKS_MAX = 4;
-
-/**
- * Verifies a proof with the function `first`, and returns false only if the BigInt reference verifier also rejects the
- * proof. Both verifiers must agree, because an invalid proof counts against the worker that produced it. Errors from
- * `first` propagate without a recheck.
- */
-export function verifyWithRecheck(
-  first: (verificationKey: unknown, proof: unknown, publicSignals: unknown) => boolean,
-  verificationKey: unknown,
-  proof: unknown,
-  publicSignals: unknown,
-): boolean {
-  return first(verificationKey, proof, publicSignals) || recheck(verificationKey, { proof, publicSignals });
-}
-
-/**
- * Verifies a batch with the function `first`. Returns the rejected items, except those that the BigInt reference
- * verifier accepts. Malformed items are not rechecked. Up to RECHECKS_MAX other rejected items are rechecked, and the
- * rest are returned with `confirmed: false`. Errors from `first` propagate.
- */
-export function verifyBatchWithRecheck(
-  first: (
-    verificationKey: unknown,
-    items: readonly UncheckedClaim[],
-  ) => readonly { readonly index: number; readonly error?: ZkraftError }[],
-  verificationKey: unknown,
-  items: readonly UncheckedClaim[],
-): BadProof[] {
-  let rechecks = 0;
-  return first(verificationKey, items).flatMap(({ index, error }): BadProof[] => {
-    if (error !== undefined) return [{ index, error, confirmed: true }];
-    if (rechecks === RECHECKS_MAX) return [{ index, confirmed: false }];
-    rechecks += 1;
-    return recheck(verificationKey, items[index] as UncheckedClaim) ? [] : [{ index, confirmed: true }];
-  });
-}
-
-function recheck(verificationKey: unknown, { proof, publicSignals }: UncheckedClaim): boolean {
-  const key = parseVerificationKey(verificationKey);
-  return verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic));
 }

@@ -1,6 +1,5 @@
 /**
- * A verifier that runs on the caller's thread. It returns the same results as `Prover.verify` and `Prover.verifyBatch`,
- * including the BigInt recheck of rejected proofs.
+ * A verifier that runs on the caller's thread. It returns the same results as `Prover.verify` and `Prover.verifyBatch`.
  */
 import { ZkraftError } from '../../common/core/index.ts';
 import {
@@ -14,7 +13,6 @@ import {
 } from '../claims.ts';
 import { admitVerificationKey } from '../formats/verification-key.ts';
 import type { Verifier } from '../pairing/verifier.ts';
-import { verifyBatchWithRecheck, verifyWithRecheck } from '../pairing/verifier.ts';
 import {
   type ProofVerifier,
   VERIFIER_KERNELS,
@@ -42,7 +40,7 @@ export class ThreadlessVerifier implements ProofVerifier {
   ): Promise<boolean> {
     const verifier = this.#open();
     const verificationKey = admitVerificationKey(key, options);
-    return verifyWithRecheck((...claim) => verifier.verify(...claim), verificationKey, proof, publicSignals);
+    return verifier.verify(verificationKey, proof, publicSignals);
   }
 
   async verifyBatch(
@@ -57,8 +55,8 @@ export class ThreadlessVerifier implements ProofVerifier {
       if (from > 0) await new Promise((resolve) => setTimeout(resolve));
       const verifier = this.#open();
       const slice = items.slice(from, from + BATCH_SLICE);
-      const found = verifyBatchWithRecheck((...claims) => verifier.verifyBatch(...claims), verificationKey, slice);
-      invalid.push(...found.map((item) => ({ ...item, index: from + item.index })));
+      const found = verifier.verifyBatch(verificationKey, slice);
+      invalid.push(...found.map((item) => ({ ...item, index: from + item.index, confirmed: true })));
     }
     return invalid;
   }

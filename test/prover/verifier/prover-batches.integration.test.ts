@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
 import type { Backend, ProvingThreads } from '../../../src/prover/backends/backend.ts';
+import { RECHECKS_MAX } from '../../../src/prover/backends/common-calls.ts';
 import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
 import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../../src/prover/internal.ts';
-import { RECHECKS_MAX } from '../../../src/prover/pairing/verifier.ts';
 import { PooledProver } from '../../../src/prover/prover.ts';
 import type { CallOptions } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
@@ -139,13 +139,17 @@ describe('Prover.verifyBatch admission', () => {
 });
 
 describe('Prover.verifyBatch rechecks', () => {
-  it('verifyBatch confirms the first four invalid items with a second verification, and reports the rest as unconfirmed', async () => {
+  it('only with recheck, verifyBatch confirms the first four invalid items with a second verification, and reports the rest as unconfirmed', async () => {
     const prover = await createProver({ backend: 'wasm', threads: 0 });
     try {
       const items = withBad(8, Object.fromEntries([0, 1, 2, 3, 5, 6].map((i) => [i, 'C from another proof'])));
       assert.deepEqual(
-        await prover.verifyBatch(key, items),
+        await prover.verifyBatch(key, items, { recheck: true }),
         [0, 1, 2, 3, 5, 6].map((index, i) => ({ index, confirmed: i < RECHECKS_MAX })),
+      );
+      assert.deepEqual(
+        await prover.verifyBatch(key, items),
+        [0, 1, 2, 3, 5, 6].map((index) => ({ index, confirmed: true })),
       );
     } finally {
       await prover.close();

@@ -4,7 +4,7 @@
  */
 import type { Groth16Proof, VerificationKey, Witness } from '../../formats/index.ts';
 import { instantiateKernels, type KernelModule, type Kernels } from '../../kernels/index.ts';
-import { Verifier, verifyBatchWithRecheck, verifyWithRecheck } from '../../pairing/verifier.ts';
+import { Verifier } from '../../pairing/verifier.ts';
 import { handleCall } from '../../threads/calls.ts';
 import type { BadProof, UncheckedClaim } from '../../types.ts';
 import type { ThreadVerifier } from '../proof-steps.ts';
@@ -48,11 +48,11 @@ export class ProofFinisher implements ThreadVerifier {
   }
 
   async verify(verificationKey: unknown, proof: unknown, publicSignals: unknown): Promise<boolean> {
-    return verifyWithRecheck((...claim) => this.verifier.verify(...claim), verificationKey, proof, publicSignals);
+    return this.verifier.verify(verificationKey, proof, publicSignals);
   }
 
   async verifyBatch(verificationKey: unknown, items: readonly UncheckedClaim[]): Promise<BadProof[]> {
-    return verifyBatchWithRecheck((...claims) => this.verifier.verifyBatch(...claims), verificationKey, items);
+    return this.verifier.verifyBatch(verificationKey, items).map((item) => ({ confirmed: true, ...item }));
   }
 }
 
