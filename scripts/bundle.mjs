@@ -14,6 +14,7 @@ const INSTALLED_BUNDLES = {
   'proving-thread': 'src/prover/proving-thread.js',
   'setup-thread': 'src/prover/setup/setup-thread.js',
   snarkjs: 'src/prover/drop-in/index.js',
+  'snarkjs-command': 'src/prover/drop-in/command.js',
   verifier: 'src/prover/verifier/node.js',
 };
 

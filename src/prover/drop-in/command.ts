@@ -1,0 +1,177 @@
+/**
+ * The `snarkjs` command of `@zkraft/snarkjs`. It runs the operations that the library implements, with the arguments,
+ * files, exit codes and result lines of snarkjs 0.7.6. The original command handles everything else, including help and
+ * usage errors.
+ */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { describeJsonError, ZkraftError } from '../../common/core/index.ts';
+import { findSnarkjs } from '../backends/snarkjs/locate.ts';
+import { fflonk, groth16, plonk, zKey } from './index.ts';
+
+const args = process.argv.slice(2);
+const words = args.filter((arg) => !arg.startsWith('-'));
+while (words.at(-1) === '') words.pop();
+
+/** Returns an option that has any number of dashes, and its name or initial. A value must follow an equals sign. */
+function option(name: string): string | undefined {
+  const [long, short] = [name, name[0]].map((key) => {
+    const match = args.map((arg) => new RegExp(`^-+${key}(?:=(.*))?$`, 's').exec(arg)).findLast(Boolean);
+    return match && (match[1] ?? 'true');
+  });
+  return long || short || undefined;
+}
+
+const LEVELS = ['DEBUG', 'INFO', 'WARN', 'ERROR', 'NONE'];
+const threshold = LEVELS.indexOf(process.env.LOG?.toUpperCase() || (option('verbose') ? 'DEBUG' : 'INFO'));
+
+const print = (line: string): boolean => process.stdout.write(`${line}\n`);
+
+/** snarkjs writes every level to standard output, and uses colours even in a pipe. */
+const printer = (level: string, colour: number) => (message: string) => {
+  if (LEVELS.indexOf(level) < threshold) return;
+  print(`\x1b[${colour};22m${`[${level}]`.padEnd(8)}\x1b[39;1msnarkJS\x1b[0m: ${message}`);
+};
+const logger = { debug: printer('DEBUG', 36), info: printer('INFO', 32), error: printer('ERROR', 31) };
+
+function readJson(path: string) {
+  const text = readFileSync(path, 'utf8');
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    // The parser's message quotes the text, which can be private.
+    throw new SyntaxError(`${path} is not valid JSON: ${describeJsonError(error)}`);
+  }
+}
+
+function writeProof(result: { proof: object; publicSignals: string[] }, proofPath: string, publicPath: string): true {
+  writeFileSync(proofPath, JSON.stringify(result.proof, null, 1));
+  // snarkjs writes an empty array on two lines.
+  writeFileSync(publicPath, JSON.stringify(result.publicSignals, null, 1).replace('[]', '[\n]'));
+  return true;
+}
+
+/** Prompts until a line has text. If the input ends first, the contribution uses only the system's randomness. */
+async function askForEntropy(): Promise<string> {
+  const prompt = (): boolean => process.stdout.write('Enter a random text. (Entropy): ');
+  prompt();
+  for await (const line of createInterface({ input: process.stdin })) {
+    if (line !== '') return line;
+    prompt();
+  }
+  return '';
+}
+
+interface Operation {
+  readonly names: readonly string[];
+  /** The default of each parameter, or '' if the parameter is required. */
+  readonly defaults: readonly string[];
+  /** Resolves to false for exit code 1. */
+  run(...parameters: string[]): Promise<boolean>;
+}
+
+const [R1CS, PTAU] = ['circuit.r1cs', 'powersoftau.ptau'];
+const [INITIAL_KEY, FINAL_KEY] = ['circuit_0000.zkey', 'circuit_final.zkey'];
+const [PROOF, PUBLIC] = ['proof.json', 'public.json'];
+
+const OPERATIONS: readonly Operation[] = [
+  {
+    names: ['groth16 setup', 'g16s', 'zkn', 'zkey new'],
+    defaults: [R1CS, PTAU, INITIAL_KEY],
+    // For an unsuitable ptau file, snarkjs exits with 0, but destroys an earlier key, so that the next step fails.
+    // zkraft keeps that key, and must therefore stop the script here.
+    run: async (r1cs, ptau, out) => (await zKey.newZKey(r1cs, ptau, out, logger)) !== -1 || !existsSync(out),
+  },
+  {
+    names: ['zkey contribute', 'zkc'],
+    defaults: ['', ''],
+    async run(zkey, out) {
+      // Report a mistyped path without asking first.
+      const entropy = option('entropy') ?? (existsSync(zkey) ? await askForEntropy() : '');
+      await zKey.contribute(zkey, out, option('name'), entropy, logger);
+      return true;
+    },
+  },
+  {
+    names: ['zkey beacon', 'zkb'],
+    defaults: ['', '', '', ''],
+    async run(zkey, out, hash, exponent) {
+      // snarkjs exits with 0 even if it rejects the hash or the exponent.
+      await zKey.beacon(zkey, out, option('name'), hash, exponent, logger);
+      return true;
+    },
+  },
+  {
+    // The help of snarkjs also lists `zkey verify r1cs` and `zkey verify init`, but it takes their last word for a file.
+    names: ['zkey verify', 'zkv', 'zkvr'],
+    defaults: [R1CS, PTAU, FINAL_KEY],
+    run: (...files) => zKey.verifyFromR1cs(...files, logger),
+  },
+  {
+    names: ['zkvi'],
+    defaults: [INITIAL_KEY, PTAU, FINAL_KEY],
+    run: (...files) => zKey.verifyFromInit(...files, logger),
+  },
+  {
+    names: ['groth16 prove', 'g16p', 'zpw', 'zksnark proof', 'proof'],
+    defaults: [FINAL_KEY, 'witness.wtns', PROOF, PUBLIC],
+    run: async (zkey, wtns, proof, signals) => writeProof(await groth16.prove(zkey, wtns, logger), proof, signals),
+  },
+  {
+    names: ['groth16 fullprove', 'g16f', 'g16i'],
+    defaults: ['input.json', 'circuit.wasm', FINAL_KEY, PROOF, PUBLIC],
+    run: async (input, wasm, zkey, proof, signals) =>
+      writeProof(await groth16.fullProve(readJson(input), wasm, zkey, logger), proof, signals),
+  },
+  {
+    names: ['groth16 verify', 'g16v', 'verify'],
+    defaults: ['verification_key.json', PUBLIC, PROOF],
+    run: (key, signals, proof) => groth16.verify(readJson(key), readJson(signals), readJson(proof), logger),
+  },
+  {
+    names: ['zkey export soliditycalldata', 'zkesc', 'generatecall'],
+    defaults: [PUBLIC, PROOF],
+    async run(...files) {
+      const [signals, proof] = files.map(readJson);
+      if (proof?.protocol === 'groth16') print(await groth16.exportSolidityCallData(proof, signals));
+      else if (proof?.protocol === 'plonk') print(await plonk.exportSolidityCallData(proof, signals));
+      else if (proof?.protocol === 'fflonk') print(await fflonk.exportSolidityCallData(signals, proof));
+      else throw new Error(`Invalid Protocol\nthe protocol in ${files[1]} must be groth16, plonk or fflonk`);
+      return true;
+    },
+  },
+];
+
+/** Returns the call that the arguments request, or undefined unless they are a valid use of one of the operations. */
+function parse(): (() => Promise<boolean>) | undefined {
+  for (const { names, defaults, run } of OPERATIONS) {
+    const name = names
+      .map((each) => each.split(' '))
+      .find((parts) => parts.every((part, i) => part === words[i]?.toLowerCase()));
+    if (name === undefined) continue;
+    const given = words.slice(name.length);
+    const parameters = [...given, ...defaults.slice(given.length)];
+    if (option('help') || given.length > defaults.length || parameters.includes('')) return undefined;
+    return () => run(...parameters);
+  }
+  return undefined;
+}
+
+async function runAndExit(call: () => Promise<boolean>): Promise<void> {
+  // A reader such as `grep -q` can close the pipe before the operation ends.
+  process.stdout.on('error', () => {});
+  let isSuccess = false;
+  try {
+    isSuccess = await call();
+  } catch (error) {
+    logger.error(error instanceof ZkraftError ? `Error: ${error.message} [${error.code}]` : String(error));
+  }
+  // An open standard input, or the threads of a forwarded call, would keep the process alive.
+  process.stdout.write('', () => process.exit(isSuccess ? 0 : 1));
+}
+
+const call = parse();
+if (call) void runAndExit(call);
+else createRequire(import.meta.url)(join(findSnarkjs().file, '../cli.cjs'));
