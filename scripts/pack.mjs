@@ -53,7 +53,12 @@ const PACKAGES = {
     // Libraries locate the templates relative to the main file, which must therefore be where snarkjs has it.
     main: './build/main.cjs',
     // Deno resolves package.json from the location of package.js only if that directory exists.
-    modules: ['dist/bundles/proving-thread.cjs', 'dist/bundles/setup-thread.cjs', 'dist/bundles/snarkjs-command.cjs', 'dist/src/common/node/package.js'],
+    modules: [
+      'dist/bundles/proving-thread.cjs',
+      'dist/bundles/setup-thread.cjs',
+      'dist/bundles/snarkjs-command.cjs',
+      'dist/src/common/node/package.js',
+    ],
     copies: Object.fromEntries(
       ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
     ),

@@ -36,7 +36,7 @@ function shell(side: Side, script: string, directory: string = side) {
 
 const onBothSides = (script: string) => Promise.all([shell('zkraft', script), shell('original', script)]);
 const read = (path: string): string => readFileSync(app.path(path), 'latin1');
-const maskRandom = (text: string): string => text.replace(/(?<=Contribution Hash: )[\s\da-f]{156}|\d{60,}/g, '*');
+const maskRandom = (text: string): string => text.replace(/(?<=Contribution Hash: )[\s\da-f]{152}|\d{60,}/g, '*');
 
 function assertSameFiles(...names: string[]): void {
   for (const name of names) assert.equal(maskRandom(read(`zkraft/${name}`)), maskRandom(read(`original/${name}`)));

@@ -1,8 +1,8 @@
 /** Gives snarkjs and `zkraft/snarkjs` each kind of bad input, and compares what they report. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { promises, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, it } from 'node:test';
+import { after, it, mock } from 'node:test';
 import { inspect } from 'node:util';
 import { R, ZkraftError } from '../../src/common/index.ts';
 import dropIn from '../../src/prover/drop-in/index.ts';
@@ -33,7 +33,12 @@ const input = { a: SECRET, pair: [SECRET, SECRET], divisor: 1 };
 
 process.env.ZKRAFT_THREADS = '1';
 delete process.env.ZKRAFT_CIRCUIT_LOG;
-after(closeSnarkjs);
+// snarkjs leaves its files open when it throws, and Node reports a handle that the garbage collector closes.
+const opened = mock.method(promises, 'open').mock;
+after(async () => {
+  await Promise.allSettled(opened.calls.map(async ({ result }) => (await result)?.close()));
+  await closeSnarkjs();
+});
 const snarkjs = (await loadSnarkjs()) as unknown as typeof dropIn;
 const directory = temporaryDirectory('drop-in-errors');
 let files = 0;
@@ -99,7 +104,7 @@ const CASES: Record<string, Call | [Call, RegExp]> = {
   'the calculator of another circuit': fullProve({ a: SECRET }, square.wasm, zkey),
   'a missing calculator': fullProve(input, missing, zkey),
   'text as the calculator': [fullProve(input, text, zkey), /^WebAssembly.compile\(\): expected magic word/],
-  'a truncated calculator': [fullProve(input, wasm.slice(0, 999), zkey), /^WebAssembly.compile\(\)/],
+  'a truncated calculator': [fullProve(input, wasm.slice(0, 999), zkey), /extends past end of the module/],
   'a missing key': fullProve(input, wasm, missing),
   'text as the key': fullProve(input, wasm, text),
   'a key of a later version': prove(write(zkey, { 4: 9 }), wtns),
@@ -117,9 +122,13 @@ const CASES: Record<string, Call | [Call, RegExp]> = {
   'a false proof': verify(key, publicSignals, { ...proof, pi_a: proof.pi_c }),
   'a point off the curve': verify(key, publicSignals, { ...proof, pi_a: ['1', '3', '1'] }),
   'an unknown curve': [verify({ ...key, curve: 'other' }, publicSignals, proof), /^Curve not supported/],
+  'a missing initial key': call('zKey', 'verifyFromInit')(missing, ptau, write(zkey)),
   'a missing r1cs file': newZKey(missing, ptau, inMemory()),
   'text as the ptau file': newZKey(r1cs, text, inMemory()),
-  'a small ptau file': [newZKey(chainCircuit(20).r1cs, ptau, inMemory()), /^circuit too big for this power of tau ceremony\./],
+  'a small ptau file': [
+    newZKey(chainCircuit(20).r1cs, ptau, inMemory()),
+    /^circuit too big for this power of tau ceremony\./,
+  ],
   'an unprepared ptau file': newZKey(r1cs, unprepared, inMemory()),
   'a ptau file of another curve': newZKey(r1cs, blsPtau, inMemory()),
   'a missing output directory': [newZKey(r1cs, ptau, join(missing, 'key')), /ENOENT: no such file or directory, open/],
@@ -133,7 +142,10 @@ const CASES: Record<string, Call | [Call, RegExp]> = {
 };
 
 /** Returns the result of a call, its error, and the message that it threw or logged. */
-async function observe(library: typeof dropIn, run: Call): Promise<{ result: unknown; message: string; error?: Error }> {
+async function observe(
+  library: typeof dropIn,
+  run: Call,
+): Promise<{ result: unknown; message: string; error?: Error }> {
   const logged: string[] = [];
   return await run(library, { debug() {}, info() {}, error: (line: string) => logged.push(line) }).then(
     (result) => ({ result, message: logged.join('\n') }),
@@ -167,6 +179,9 @@ it('with ZKRAFT_CIRCUIT_LOG=1, fullProve prints the lines of log() as snarkjs do
     mock.resetCalls();
     assert.equal((await observe(library, withInput({ a: 5 }))).message, '');
     assert.match((await observe(library, withInput({ a: 7, divisor: 2 }))).message, /Assert Failed/);
-    assert.deepEqual(mock.calls.map((each) => each.arguments), [['a is 5'], ['a is 7']]);
+    assert.deepEqual(
+      mock.calls.map((each) => each.arguments),
+      [['a is 5'], ['a is 7']],
+    );
   }
 });

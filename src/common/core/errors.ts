@@ -14,6 +14,13 @@ export interface TemplateLine {
   readonly line: number;
 }
 
+const REASONS = [
+  // An input is not an object, has a wrong total number of values, has such a value, or causes a division by zero.
+  ...(['shape', 'total', 'null', 'undefined', 'text', 'fraction', 'division'] as const),
+  // A file is wrong in this respect. With `wires`, `expected` is the key's number of wires, and `given` the file's.
+  ...(['signature', 'version', 'truncated', 'curve', 'wires', 'small', 'unprepared'] as const),
+];
+
 /** Facts about an error. Each is present only if it is known, and none holds a private value. */
 export interface ErrorDetails {
   /** `invalid_input`: the number of values that the circuit expects for `field`, or 0 if it has no such input. */
@@ -28,6 +35,10 @@ export interface ErrorDetails {
   readonly conflict?: string;
   /** `worker_quarantined`: the worker ID or the identity that an operator must release. */
   readonly worker?: string;
+  /** @internal Distinguishes the faults that share a code, but for which snarkjs has different messages. */
+  readonly reason?: (typeof REASONS)[number];
+  /** @internal circom's instance number for each template of `chain`. */
+  readonly instances?: readonly number[];
 }
 
 const isCount = (value: unknown): boolean => typeof value === 'number' && value === value >>> 0;
@@ -41,6 +52,8 @@ const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boo
   expected: isCount,
   given: isCount,
   position: isCount,
+  reason: (value) => REASONS.some((reason) => reason === value),
+  instances: (value) => Array.isArray(value) && value.length <= 33 && value.every(isCount),
   chain: (value) => Array.isArray(value) && value.length <= 33 && value.every(isLine),
   conflict: matches(/^[\w.[\]]{1,128}$/),
   worker: matches(/^[\w.-]{1,128}$/),

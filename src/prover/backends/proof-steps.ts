@@ -121,7 +121,8 @@ function readWitness(wtns: BinaryFile, { key: { header } }: SharedCircuit): Witn
     const witness = parseWtns(bytes);
     if (witness.wires === header.wires) return witness;
     const message = `the witness has ${witness.wires} wires, but the zkey has ${header.wires}; use a witness and a zkey of the same circuit`;
-    throw new ZkraftError('wtns_invalid', message, { field: 'wtns' });
+    const details = { reason: 'wires', expected: header.wires, given: witness.wires } as const;
+    throw new ZkraftError('wtns_invalid', message, { field: 'wtns', details });
   } catch (error) {
     bytes.fill(0);
     throw error;

@@ -14,10 +14,12 @@ import {
 import { checkVerificationKey } from '../formats/verification-key.ts';
 import { createProver } from '../prover.ts';
 import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKeyLike } from '../types.ts';
+import { runWithLog } from '../validation/circuit-log.ts';
 import { createVerifier } from '../verifier/node.ts';
 import { cloneableInput } from '../witness/input.ts';
 import { cachedCircuit, toFileSource, type ZKArtifact } from './circuit-cache.ts';
 import { defineCurve, forward } from './original.ts';
+import { withPhrase } from './phrases.ts';
 import { threadSetting } from './thread-setting.ts';
 
 /** A proof in snarkjs JSON format. Coordinates are decimal strings. */
@@ -63,15 +65,13 @@ function lazily<T>(create: () => Promise<T>): () => Promise<T> {
   };
 }
 
+const isEnabled = (name: string): boolean => ['1', 'true'].includes(process.env[name] ?? '');
+const rewritesCalculators = (): boolean => !['0', 'false'].includes(process.env.ZKRAFT_ZKP_REWRITE_CALCULATORS ?? '');
+
 const sharedVerifier = lazily(createVerifier);
-const sharedProver = lazily(async () => {
-  const { ZKRAFT_ZKP_REWRITE_CALCULATORS: rewrite = '' } = process.env;
-  return await createProver({
-    queueMax: QUEUE_MAX,
-    rewriteCalculators: !['0', 'false'].includes(rewrite),
-    ...threadSetting(),
-  });
-});
+const sharedProver = lazily(async () =>
+  createProver({ queueMax: QUEUE_MAX, rewriteCalculators: rewritesCalculators(), ...threadSetting() }),
+);
 
 const original = {
   ...forward('groth16', ['fullProve', 'prove', 'verify', 'exportSolidityCallData']),
@@ -103,7 +103,7 @@ function applyKeyPolicy(key: VerificationKey): void {
     checkVerificationKey(key);
   } catch {
     const problem = 'the key has no phase 2 contribution, so anyone can forge proofs';
-    if (!['1', 'true'].includes(process.env.ZKRAFT_ALLOW_INSECURE_KEY ?? '')) {
+    if (!isEnabled('ZKRAFT_ALLOW_INSECURE_KEY')) {
       const remedy = 'run snarkjs zkey contribute first, or set ZKRAFT_ALLOW_INSECURE_KEY=1 for local development';
       throw new ZkraftError('key_refused', `${problem}; ${remedy}`, { field: 'delta' });
     }
@@ -136,12 +136,18 @@ export async function fullProve(
 ): Promise<ProofWithSignals> {
   // Copy the input before the first `await`, as snarkjs does, so that the caller can reuse the object immediately.
   const signals = cloneableInput(input);
-  const ready = await prepare(zkeyFile, wasmFile);
-  if (!ready) return await original.fullProve(signals, wasmFile, zkeyFile, logger, witnessOptions, proverOptions);
   try {
+    const ready = await prepare(zkeyFile, wasmFile);
+    if (!ready) return await original.fullProve(signals, wasmFile, zkeyFile, logger, witnessOptions, proverOptions);
+    const { wasm } = ready.circuit;
+    if (wasm && isEnabled('ZKRAFT_CIRCUIT_LOG')) {
+      // biome-ignore lint/suspicious/noConsole: tests that were written for snarkjs intercept `console.log`.
+      await runWithLog({ wasm, input: signals, rewrite: rewritesCalculators() }, (line) => console.log(line));
+    }
     return copyResult(await ready.prover.prove(ready.circuit, signals, proveOptions(logger)));
   } catch (error) {
-    if (!(error instanceof ZkraftError && error.code === 'circuit_wasm_outdated')) throw error;
+    const isCircom1 = error instanceof ZkraftError && error.code === 'circuit_wasm_outdated';
+    if (!isCircom1) throw withPhrase(error, { wasm: wasmFile, zkey: zkeyFile });
   }
   const witness: { type: string; data?: Uint8Array } = { type: 'mem' };
   try {
@@ -159,13 +165,16 @@ export async function prove(
   logger?: Logger | null,
   options?: unknown,
 ): Promise<ProofWithSignals> {
-  // Copy an in-memory witness before the first `await`, so that the caller can reuse the buffer immediately.
-  const file = openFile(toFileSource(witnessFile), 'wtns');
-  const wtns = isOnDisk(file) ? file.path : file.slice();
+  let wtns: string | Uint8Array = '';
   try {
+    // Copy an in-memory witness before the first `await`, so that the caller can reuse the buffer immediately.
+    const file = openFile(toFileSource(witnessFile), 'wtns');
+    wtns = isOnDisk(file) ? file.path : file.slice();
     const ready = await prepare(zkeyFile);
     if (!ready) return await original.prove(zkeyFile, wtns, logger, options);
     return copyResult(await ready.prover.proveWitness(ready.circuit, wtns, proveOptions(logger)));
+  } catch (error) {
+    throw withPhrase(error, { wtns: witnessFile, zkey: zkeyFile });
   } finally {
     if (typeof wtns !== 'string') wtns.fill(0);
   }
@@ -184,11 +193,11 @@ export async function verify(
 ): Promise<boolean> {
   if (isBls(verificationKey)) return await original.verify(verificationKey, publicSignals, proof, logger);
   defineCurve();
-  const key = normalizeVerificationKey(verificationKey);
-  applyKeyPolicy(key);
-  // Copy the arguments before the first `await`, so that the result describes their values at the time of the call.
-  const claim = cloneableInput({ proof, publicSignals }) as { proof: ProofLike; publicSignals: IntegerLike[] };
   try {
+    const key = normalizeVerificationKey(verificationKey);
+    applyKeyPolicy(key);
+    // Copy the arguments before the first `await`, so that the result describes their values at the time of the call.
+    const claim = cloneableInput({ proof, publicSignals }) as { proof: ProofLike; publicSignals: IntegerLike[] };
     const verifier = await sharedVerifier();
     if (await verifier.verify(key, claim.proof, claim.publicSignals, { allowInsecureKey: true })) {
       logger?.info?.('OK!');
@@ -196,8 +205,8 @@ export async function verify(
     }
     logger?.error?.('Invalid proof');
   } catch (error) {
-    if (!(error instanceof ZkraftError && isMalformedClaim(error))) throw error;
-    logger?.error?.(error.message);
+    if (!(error instanceof ZkraftError && isMalformedClaim(error))) throw withPhrase(error);
+    logger?.error?.(withPhrase(error).message);
   }
   return false;
 }

@@ -20,6 +20,7 @@ import {
 import { toFileSource, type ZKArtifact } from './circuit-cache.ts';
 import type { Logger } from './groth16.ts';
 import { defineCurve, type Forwarded, forward } from './original.ts';
+import { beaconPhrase, withPhrase } from './phrases.ts';
 import { threadSetting } from './thread-setting.ts';
 
 const original = forward('zKey', ['beacon', 'contribute', 'newZKey', 'verifyFromInit', 'verifyFromR1cs']);
@@ -27,15 +28,22 @@ const original = forward('zKey', ['beacon', 'contribute', 'newZKey', 'verifyFrom
 /** The result of an operation that only the original snarkjs supports. */
 const UNSUPPORTED = Symbol();
 
-/** Returns a function that runs `operation`, or the function of the original snarkjs where that is needed. */
+/**
+ * Returns a function that runs `operation`, or the function of the original snarkjs where that is needed.
+ * `kinds` names the leading arguments that are input files.
+ */
 function withFallback<Args extends unknown[]>(
   name: keyof typeof original,
+  kinds: string[],
   operation: (...args: Args) => Promise<unknown>,
 ): Forwarded {
   return async (...args) => {
     if (args.some((arg) => arg?.type === 'bigMem')) return await original[name](...args);
+    const files = Object.fromEntries(kinds.map((kind, i) => [kind, args[i]]));
     const result = await operation(...(args as Args)).catch((error: ZkraftError) =>
-      ['zkey_curve_unsupported', 'circuit_too_large'].includes(error.code) ? UNSUPPORTED : Promise.reject(error),
+      ['zkey_curve_unsupported', 'circuit_too_large'].includes(error.code)
+        ? UNSUPPORTED
+        : Promise.reject(withPhrase(error, files)),
     );
     defineCurve();
     return result === UNSUPPORTED ? await original[name](...args) : result;
@@ -83,6 +91,7 @@ function reportContribution({ contributions }: Transcript, logger?: Logger | nul
 /** Writes the initial key. Resolves to the circuit hash, or to -1 if the ptau file does not suit the circuit. */
 export const newZKey = withFallback(
   'newZKey',
+  ['r1cs', 'ptau'],
   async (r1cs: ZKArtifact, ptau: ZKArtifact, out: ZKArtifact, logger?: Logger | null) => {
     if (hasOtherField(r1cs)) return UNSUPPORTED;
     try {
@@ -93,7 +102,7 @@ export const newZKey = withFallback(
     } catch (error) {
       // Any other fault rejects, because callers often ignore the -1.
       if (!(error instanceof ZkraftError && error.code === 'ptau_unsuitable')) throw error;
-      logger?.error?.(error.message);
+      logger?.error?.(withPhrase(error).message);
       return -1;
     }
   },
@@ -102,6 +111,7 @@ export const newZKey = withFallback(
 /** Adds a secret contribution, and resolves to its hash. `entropy` is optional, and supplements the system's. */
 export const contribute = withFallback(
   'contribute',
+  ['zkey'],
   async (zkey: ZKArtifact, out: ZKArtifact, name?: string | null, entropy?: unknown, logger?: Logger | null) => {
     const transcript = await contributeToKey(
       { zkey: toFileSource(zkey), out: toOutput(out), name: toName(name), entropy: String(entropy ?? '') },
@@ -115,6 +125,7 @@ export const contribute = withFallback(
 /** Applies a beacon. Resolves to the contribution's hash, or to false if `hex` or `exponent` is invalid. */
 export const beacon = withFallback(
   'beacon',
+  ['zkey'],
   async (zkey: ZKArtifact, out: ZKArtifact, name: string | null, hex: string, exponent: unknown, logger?: Logger) => {
     // The empty hash that replaces malformed text is rejected below.
     const hash = fromHex(/^([\da-f]{2})+$/i.test(hex) ? hex : '');
@@ -124,7 +135,7 @@ export const beacon = withFallback(
       return reportContribution(await applyBeacon(request, optionsFor(logger)), logger);
     } catch (error) {
       if (!(error instanceof ZkraftError && error.code === 'invalid_input')) throw error;
-      logger?.error?.(error.message);
+      logger?.error?.(`${beaconPhrase(error, hash.length)}\n${error.message}`);
       return false;
     }
   },
@@ -150,7 +161,7 @@ async function verify(files: VerificationRequest, logger?: Logger | null): Promi
     return true;
   } catch (error) {
     if (!(error instanceof ZkraftError && ['key_refused', 'zkey_invalid'].includes(error.code))) throw error;
-    logger?.error?.(error.message);
+    logger?.error?.(`INVALID:  ${withPhrase(error, files).message}`);
     return false;
   }
 }
@@ -158,6 +169,7 @@ async function verify(files: VerificationRequest, logger?: Logger | null): Promi
 /** Resolves to whether a key descends from a circuit and a ptau file. */
 export const verifyFromR1cs = withFallback(
   'verifyFromR1cs',
+  ['r1cs', 'ptau', 'zkey'],
   async (r1cs: ZKArtifact, ptau: ZKArtifact, zkey: ZKArtifact, logger?: Logger | null) =>
     hasOtherField(r1cs)
       ? UNSUPPORTED
@@ -167,6 +179,10 @@ export const verifyFromR1cs = withFallback(
 /** Resolves to whether a key descends from an initial key. Folded points cannot be checked without the circuit. */
 export const verifyFromInit = withFallback(
   'verifyFromInit',
-  async (initial: ZKArtifact, ptau: ZKArtifact, zkey: ZKArtifact, logger?: Logger | null) =>
-    await verify({ initial: toFileSource(initial), ptau: toFileSource(ptau), zkey: toFileSource(zkey) }, logger),
+  ['initial', 'ptau', 'zkey'],
+  async (initial: ZKArtifact, ptau: ZKArtifact, zkey: ZKArtifact, logger?: Logger | null) => {
+    // Both keys are otherwise reported under the field `zkey`, and a missing initial key would get the other's path.
+    openFile(toFileSource(initial), 'initial');
+    return await verify({ initial: toFileSource(initial), ptau: toFileSource(ptau), zkey: toFileSource(zkey) }, logger);
+  },
 );

@@ -10,7 +10,14 @@
  * The reader checks every length against the input and returns views without copying. Unlike snarkjs, the reader
  * rejects duplicate sections, unknown sections and trailing bytes, which different tools could interpret differently.
  */
-import { describeFormat, type ErrorCode, FILE_HEAD_BYTES, viewOf, ZkraftError } from '../../common/core/index.ts';
+import {
+  describeFormat,
+  type ErrorCode,
+  type ErrorDetails,
+  FILE_HEAD_BYTES,
+  viewOf,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import { type BinaryFile, type ByteRange, readRange } from './binary-file.ts';
 
 export interface ContainerFormat {
@@ -28,8 +35,11 @@ const SECTION_HEADER_BYTES = 12;
 const SECTIONS_MAX = 32;
 const COPY_AGAIN = 'download or generate it again';
 
-function fail(format: ContainerFormat, reason: string): never {
-  throw new ZkraftError(format.code, `the .${format.magic} file ${reason}`, { field: format.magic });
+function fail(format: ContainerFormat, problem: string, reason?: ErrorDetails['reason']): never {
+  throw new ZkraftError(format.code, `the .${format.magic} file ${problem}`, {
+    field: format.magic,
+    details: reason && { reason },
+  });
 }
 
 /** Returns the section payloads by ID, as views of `bytes`. */
@@ -42,16 +52,17 @@ export function readContainer(bytes: Uint8Array, format: ContainerFormat): Reado
 /** Returns the location of each section's payload by ID, including unknown IDs. Reads only the section headers. */
 export function locateSections(file: BinaryFile, format: ContainerFormat): ReadonlyMap<number, ByteRange> {
   const total = file.length;
-  if (total < HEADER_BYTES) fail(format, `has ${total} bytes: too short for a header; ${COPY_AGAIN}`);
+  if (total < HEADER_BYTES) fail(format, `has ${total} bytes: too short for a header; ${COPY_AGAIN}`, 'signature');
   const header = readRange(file, { offset: 0, length: HEADER_BYTES });
   const magic = String.fromCharCode(...header.subarray(0, 4));
   if (magic !== format.magic) {
     // Do not quote unrecognized bytes: the caller may have passed a file of private inputs by mistake.
     const actual = describeFormat(readRange(file, { offset: 0, length: Math.min(total, FILE_HEAD_BYTES) }));
-    fail(format, actual ? `is actually ${actual}` : `does not begin with the signature "${format.magic}"`);
+    fail(format, actual ? `is actually ${actual}` : `does not begin with the signature "${format.magic}"`, 'signature');
   }
   const version = viewOf(header).getUint32(4, true);
-  if (version !== format.version) fail(format, `has version ${version}; only ${format.version} is supported`);
+  if (version !== format.version)
+    fail(format, `has version ${version}; only ${format.version} is supported`, 'version');
   const count = viewOf(header).getUint32(8, true);
   if (count > SECTIONS_MAX) fail(format, `declares ${count} sections; at most ${SECTIONS_MAX} are allowed`);
 
@@ -59,7 +70,7 @@ export function locateSections(file: BinaryFile, format: ContainerFormat): Reado
   let at = HEADER_BYTES;
   for (let i = 0; i < count; i++) {
     if (total - at < SECTION_HEADER_BYTES)
-      fail(format, `is truncated in the header of section ${i + 1} of ${count}; ${COPY_AGAIN}`);
+      fail(format, `is truncated in the header of section ${i + 1} of ${count}; ${COPY_AGAIN}`, 'truncated');
     const view = viewOf(readRange(file, { offset: at, length: SECTION_HEADER_BYTES }));
     const id = view.getUint32(0, true);
     const size = view.getBigUint64(4, true);
@@ -71,6 +82,7 @@ export function locateSections(file: BinaryFile, format: ContainerFormat): Reado
       fail(
         format,
         `is truncated: it declares ${size} bytes for section ${id} (${name}), but only ${remaining} follow; ${COPY_AGAIN}`,
+        'truncated',
       );
     sections.set(id, { offset: at, length: Number(size) });
     at += Number(size);
@@ -165,9 +177,10 @@ export class SectionReader {
     if (this.remaining !== 0) this.fail('has unexpected trailing bytes');
   }
 
-  fail(reason: string, code: ErrorCode = this.#format.code): never {
+  fail(reason: string, code: ErrorCode = this.#format.code, details?: ErrorDetails): never {
     throw new ZkraftError(code, `the "${this.#name}" section of the .${this.#format.magic} file ${reason}`, {
       field: this.#name,
+      details,
     });
   }
 

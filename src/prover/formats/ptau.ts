@@ -5,7 +5,7 @@
  * beta * tau^k. Preparation for phase 2 adds the same arrays in the Lagrange basis of every domain size, from 1 upwards.
  * The basis of size n therefore starts at point n - 1.
  */
-import { type ErrorCode, Q, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
+import { type ErrorCode, type ErrorDetails, Q, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { G1, type G1Point, type G2Point, isInG2 } from '../bn254/index.ts';
 import { type BinaryFile, readRange } from './binary-file.ts';
 import { type ContainerFormat, locateSections, prefixReader, requireSection } from './container.ts';
@@ -45,8 +45,8 @@ export interface PtauFile {
 }
 
 /** Throws `code`. `reason` completes the sentence "the .ptau file ...". */
-export function rejectPtau(reason: string, code: ErrorCode = 'ptau_invalid'): never {
-  throw new ZkraftError(code, `the .ptau file ${reason}`, { field: 'ptau' });
+export function rejectPtau(reason: string, code: ErrorCode = 'ptau_invalid', details?: ErrorDetails): never {
+  throw new ZkraftError(code, `the .ptau file ${reason}`, { field: 'ptau', details });
 }
 
 /**
@@ -56,18 +56,22 @@ export function rejectPtau(reason: string, code: ErrorCode = 'ptau_invalid'): ne
  * Files reach 288 GB, so this function reads only the headers and four points. It does not verify phase 1.
  */
 export function openPtau(file: BinaryFile, domainSize: number, suitable: string): PtauFile {
-  const unsuitable = (reason: string): never => rejectPtau(reason, 'ptau_unsuitable');
+  const unsuitable = (reason: ErrorDetails['reason'], problem: string): never =>
+    rejectPtau(problem, 'ptau_unsuitable', { reason });
   const sections = locateSections(file, PTAU_FORMAT);
   const header = prefixReader(file, sections, 1, PTAU_FORMAT);
   if (header.u32() !== SCALAR_BYTES || readInteger(viewOf(header.take(SCALAR_BYTES)), 0) !== Q) {
-    unsuitable(`does not use the BN254 curve (bn128 in snarkjs); use a file such as ${suitable}`);
+    unsuitable('curve', `does not use the BN254 curve (bn128 in snarkjs); use a file such as ${suitable}`);
   }
   const [power, needed] = [header.u32(), Math.log2(domainSize)];
   if (power < needed) {
-    unsuitable(`has 2^${power} powers, but this circuit needs 2^${needed}; use a larger file, such as ${suitable}`);
+    unsuitable(
+      'small',
+      `has 2^${power} powers, but this circuit needs 2^${needed}; use a larger file, such as ${suitable}`,
+    );
   }
   if (!sections.has(ARRAYS.lagrangeG1[0])) {
-    unsuitable(`is not prepared for phase 2; run snarkjs powersoftau prepare phase2, or use ${suitable}`);
+    unsuitable('unprepared', `is not prepared for phase 2; run snarkjs powersoftau prepare phase2, or use ${suitable}`);
   }
   const offsets = Object.fromEntries(
     Object.entries(ARRAYS).map(([name, [id, bytesFor]]) => {

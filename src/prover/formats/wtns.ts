@@ -27,9 +27,10 @@ export interface Witness {
 export function parseWtns(bytes: Uint8Array): Witness {
   const sections = readContainer(bytes, WTNS_FORMAT);
   const header = new SectionReader(sections, 1, WTNS_FORMAT);
+  const otherField = (problem: string): never => header.fail(problem, 'wtns_invalid', { reason: 'curve' });
   const scalarBytes = header.u32();
-  if (scalarBytes !== SCALAR_BYTES) header.fail(`has field elements of ${scalarBytes} bytes; BN254 has 32`);
-  if (readInteger(viewOf(header.take(SCALAR_BYTES)), 0) !== R) header.fail('does not use the BN254 scalar field');
+  if (scalarBytes !== SCALAR_BYTES) otherField(`has field elements of ${scalarBytes} bytes; BN254 has 32`);
+  if (readInteger(viewOf(header.take(SCALAR_BYTES)), 0) !== R) otherField('does not use the BN254 scalar field');
   const wires = header.u32();
   header.end();
   const reader = new SectionReader(sections, 2, WTNS_FORMAT);

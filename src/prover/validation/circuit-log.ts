@@ -1,4 +1,4 @@
-/** Reads the output of a circuit's `log()` calls, for `zkraft prove --debug`. No service uses this module. */
+/** Reads the output of a circuit's `log()` calls, for `zkraft prove --debug` and the drop-in. No service uses this module. */
 import { runInChild } from '../threads/child.ts';
 import type { CircuitInput } from '../types.ts';
 import { WitnessCalculator } from '../witness/index.ts';
@@ -32,9 +32,13 @@ export async function readCircuitLog(
   );
 }
 
-/** Implements `readCircuitLog` inside its thread. */
+/** Like `readCircuitLog`, on the calling thread. */
 export async function runWithLog(
-  { wasm, input }: { readonly wasm: Uint8Array; readonly input: CircuitInput },
+  {
+    wasm,
+    input,
+    rewrite = true,
+  }: { readonly wasm: Uint8Array; readonly input: CircuitInput; readonly rewrite?: boolean },
   report: (line: string) => void,
 ): Promise<void> {
   let [line, lines, chars, isFull] = ['', 0, 0, false];
@@ -49,5 +53,5 @@ export async function runWithLog(
       [line, lines] = ['', lines + 1];
     }
   };
-  new WitnessCalculator(wasm).run(input, { onLog }).values.fill(0);
+  new WitnessCalculator(wasm, undefined, { rewrite }).run(input, { onLog }).values.fill(0);
 }

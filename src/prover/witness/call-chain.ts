@@ -7,6 +7,11 @@ import type { TemplateLine } from '../../common/core/index.ts';
 
 export type { TemplateLine };
 
+/** A line as a calculator reports it, with circom's number for the template and its parameters. */
+export interface InstanceLine extends TemplateLine {
+  readonly instance: number;
+}
+
 export const TEMPLATE_NAME = /^[A-Za-z_$][\w$]{0,63}$/;
 const TEMPLATE_CHARS_MAX = 64;
 const CALLERS_MAX = 32;
@@ -17,11 +22,11 @@ const OMITTED = '...';
  * calculator reports the constraint first, and then each caller. A long chain loses its innermost callers, because the
  * outermost ones are the author's own templates.
  */
-export function extendChain(chain: TemplateLine[], message: string): void {
-  const [, name, line] = /template ([A-Za-z_$][\w$]*?)(?:_\d+)? line: (\d{1,7})\b/.exec(message) ?? [];
+export function extendChain(chain: InstanceLine[], message: string): void {
+  const [, name, instance = 0, line] = /template ([A-Za-z_$][\w$]*?)(?:_(\d+))? line: (\d{1,7})\b/.exec(message) ?? [];
   if (name === undefined) return;
-  chain.push({ template: name.slice(0, TEMPLATE_CHARS_MAX), line: Number(line) });
-  if (chain.length > 1 + CALLERS_MAX) chain.splice(1, 2, { template: '', line: 0 });
+  chain.push({ template: name.slice(0, TEMPLATE_CHARS_MAX), line: Number(line), instance: Number(instance) });
+  if (chain.length > 1 + CALLERS_MAX) chain.splice(1, 2, { template: '', line: 0, instance: 0 });
 }
 
 /**

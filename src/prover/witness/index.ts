@@ -15,7 +15,7 @@
 import { allocationError, messageOf, R, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES, type Witness, witnessValue } from '../formats/index.ts';
 import type { CircuitInput, InputSignal, WitnessLimits } from '../types.ts';
-import { describeCallers, extendChain, type TemplateLine } from './call-chain.ts';
+import { describeCallers, extendChain, type InstanceLine, type TemplateLine } from './call-chain.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, collectGarbage, memoryExceeded, withDeadline } from './limits.ts';
@@ -97,13 +97,14 @@ const printable = (text: string): string => text.slice(0, 300).replace(/[^ -~]/g
 
 const integerOf = (words: Uint32Array): bigint => words.reduceRight((high, word) => (high << 32n) | BigInt(word), 0n);
 
-const invalidCalculator = (reason: string, cause?: unknown): ZkraftError =>
+const invalidCalculator = (reason: string, cause?: unknown, details?: ZkraftError['details']): ZkraftError =>
   new ZkraftError(
     'circuit_wasm_invalid',
     `the wasm file is not a valid circom 2 witness calculator for BN254: ${printable(reason)}`,
     {
       field: 'wasm',
       cause,
+      details,
     },
   );
 
@@ -142,7 +143,11 @@ export class WitnessCalculator {
     // Check the signature before compiling, because V8's error would quote the first bytes of the file, which could be
     // a private input passed by mistake.
     if (String.fromCharCode(...wasm.subarray(0, 4)) !== '\0asm') {
-      throw invalidCalculator('it is not a WebAssembly module; use the .wasm file that circom --wasm writes');
+      throw invalidCalculator(
+        'it is not a WebAssembly module; use the .wasm file that circom --wasm writes',
+        undefined,
+        { reason: 'signature' },
+      );
     }
     try {
       const rewritten = rewrite ? rewriteCalculator(wasm) : undefined;
@@ -264,7 +269,7 @@ class CalculatorInstance {
   readonly #exports: CalculatorExports;
   readonly #limits: WitnessLimits | undefined;
   /** The failed constraint, followed by its callers. */
-  readonly #chain: TemplateLine[] = [];
+  readonly #chain: InstanceLine[] = [];
   #onLog: RunOptions['onLog'];
   #isInLogLine = false;
 
@@ -423,7 +428,7 @@ class CalculatorInstance {
     throw inputError(
       'input',
       `has ${given} values, but the circuit expects ${expected}: ${problem} (given: ${names})`,
-      { expected, given },
+      { expected, given, reason: 'total' },
     );
   }
 
@@ -460,7 +465,8 @@ class CalculatorInstance {
   /** Returns a coded error for an exception that the calculator threw while the signal `name` was being set. */
   #explain(error: unknown, name: string, options: RunOptions): ZkraftError {
     if (!(error instanceof CalculatorException)) {
-      if (/(divide|remainder) by zero/.test(String(error))) return unsatisfied(': the circuit divides by zero');
+      if (/(divide|remainder) by zero/.test(String(error)))
+        return unsatisfied(': the circuit divides by zero', { reason: 'division' });
       return new ZkraftError(
         'circuit_wasm_invalid',
         `the witness calculator crashed (${printable(String(error))}); either the wasm file is damaged, or the circuit derives an ` +
@@ -473,7 +479,9 @@ class CalculatorInstance {
         return unknownSignal(name);
       case TOO_MANY_VALUES:
       case SIGNAL_ALREADY_SET:
-        return inputError('input', `has more values than the circuit expects, in or before the signal ${name}`);
+        return inputError('input', `has more values than the circuit expects, in or before the signal ${name}`, {
+          reason: 'total',
+        });
       case OUT_OF_MEMORY:
         if (this.#limits) return memoryExceeded(this.#limits.memoryBytes);
         return new ZkraftError(
@@ -482,13 +490,13 @@ class CalculatorInstance {
             "compute a .wtns file with circom's C++ witness generator and pass that file with --wtns",
         );
       case ASSERT_FAILED: {
-        const [failed, ...callers] = this.#chain;
+        const [failed, ...callers] = this.#chain.map(({ template, line }) => ({ template, line }));
         if (failed === undefined) return unsatisfied('');
         return (
           options.explain?.(failed) ??
           unsatisfied(
             `: the constraint in template ${failed.template}, line ${failed.line}, fails${describeCallers(callers)}`,
-            { chain: [failed, ...callers] },
+            { chain: [failed, ...callers], instances: this.#chain.map(({ instance }) => instance) },
           )
         );
       }
@@ -513,6 +521,6 @@ export function requireSameCircuit(calculator: WitnessCalculator, key: { readonl
   throw new ZkraftError(
     'circuit_wasm_invalid',
     `the witness calculator and the zkey belong to different circuits: they have ${calculator.wires} and ${key.wires} wires; use the two files from the same compilation, because --O0, --O1 and --O2 give different wires`,
-    { field: 'wasm' },
+    { field: 'wasm', details: { reason: 'wires', expected: key.wires, given: calculator.wires } },
   );
 }

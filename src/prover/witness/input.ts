@@ -83,7 +83,7 @@ export interface FlatSignal {
 /** Yields the signals of an input that consists of plain data, such as parsed JSON. Throws `invalid_input`. */
 export function* flattenSignals(input: unknown): Generator<FlatSignal> {
   if (!isObject(input) || Array.isArray(input)) {
-    throw inputError('input', 'must be an object that maps signal names to values');
+    throw inputError('input', 'must be an object that maps signal names to values', { reason: 'shape' });
   }
   for (const [name, value] of Object.entries(input)) yield* flattenSignal(name, value);
 }
@@ -117,7 +117,8 @@ const startsWithBus = (value: unknown): value is object =>
 
 function readValue(value: unknown, name: string): bigint {
   if (typeof value === 'number' && !Number.isSafeInteger(value)) {
-    throw inputError(name, 'is a number but not a safe integer; write an integer of 2^53 or more as a string');
+    const details = Number.isInteger(value) ? {} : ({ reason: 'fraction' } as const);
+    throw inputError(name, 'is a number but not a safe integer; write an integer of 2^53 or more as a string', details);
   }
   if (typeof value === 'string' && value.length > TEXT_CHARS_MAX) {
     throw inputError(name, `is longer than ${TEXT_CHARS_MAX} characters`);
@@ -126,8 +127,11 @@ function readValue(value: unknown, name: string): bigint {
   try {
     integer = BigInt(value as string);
   } catch {
+    const reason = value === null ? 'null' : value === undefined ? 'undefined' : 'text';
     // The error from `BigInt` quotes the value, so do not attach that error as the cause.
-    throw inputError(name, 'is not an integer; use a bigint, a number, a boolean or a string such as "7" or "0x1f"');
+    throw inputError(name, 'is not an integer; use a bigint, a number, a boolean or a string such as "7" or "0x1f"', {
+      reason,
+    });
   }
   if (integer >= R || integer <= -R) {
     throw inputError(
