@@ -75,10 +75,10 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
         if (rival) steps[steps.indexOf(rival)] = measured.shift() as Step;
         steps.push(...measured);
       } catch (cause) {
-        const { code, message, field } = ZkraftError.from(cause);
+        const { code, message, field, ...quotes } = ZkraftError.from(cause);
         const text = `${facts.circuit} failed with ${nameOf(setup)}: ${message}`;
         steps.splice(0, steps.length, ...steps.filter((step) => step.backend !== backend));
-        if (steps.length === 0 || signal.aborted) throw new ZkraftError(code, text, { field, cause });
+        if (steps.length === 0 || signal.aborted) throw new ZkraftError(code, text, { field, cause, quotes });
         failures.add(text);
         dropped.add(backend);
       }
@@ -118,21 +118,20 @@ export function planSteps(
   const selected = requested && names(described.map(({ name }) => name))(requested, 'backends');
   const notes: string[] = [];
   let device: string | undefined;
-  const setups = described.flatMap(({ name: backend, available, detail }): Setup[] => {
+  const setups = described.flatMap(({ name: backend, available, detail, code, device: name = 'unknown' }): Setup[] => {
     const all = counts.map((threads) => ({ backend, threads }));
     if (selected && !selected.includes(backend)) {
       // The GPU is always compared with the CPU.
       return backend === 'wasm' && selected.includes('webgpu') ? all.slice(-1) : [];
     }
     // A driver that crashes belongs in the report, to which the test of the GPU adds it.
-    if (!available && !detail.startsWith('the GPU process died')) {
+    if (!available && code !== 'prover_crashed') {
       const message = `${backend} is not available: ${detail}`;
       if (selected) throw new ZkraftError('backend_unavailable', message, { field: 'backends' });
       notes.push(`Backend ${backend} is not available; zkraft info gives the reason.`);
       return [];
     }
     if (backend === 'webgpu') {
-      const [name] = available ? detail.split(';') : ['unknown'];
       if (!selected && isEmulated(name)) {
         notes.push(
           'Backend webgpu is left out, because its adapter only emulates a GPU. To measure it, add --backends wasm,webgpu.',

@@ -19,8 +19,7 @@ export interface ProverRequest {
 
 /** Number of recent proofs of each backend that are kept for an independent verification. */
 const PROOFS_KEPT = 4;
-/** A warning about the GPU means that it failed, unless it only passes on a line of the driver's output. */
-const GPU_FAILURE = /^(?!GPU process: ).*\bGPU\b/;
+
 
 let prover: Prover;
 let run: () => Promise<string>;
@@ -31,12 +30,11 @@ const methods = {
   /** Sends each warning of the prover as a notification. A GPU failure, which the prover survives, fails a later call. */
   async start({ flags, paths, witnessLimits, forceGpu }: ProverRequest & { forceGpu: boolean }): Promise<void> {
     let gpuFailure: string | undefined;
-    const warn = (message: string): void => {
-      if (GPU_FAILURE.test(message)) gpuFailure ??= message;
-      else notify(message);
-    };
-    const logger = Object.assign(createLogger({ level: 'warn', format: 'json', output: 'stderr' }), { warn });
-    prover = await createWorkerProver(loadConfig({ flags }), logger, undefined, { forceGpu });
+    const onGpuFailure = (message: string): void => {
+gpuFailure ??= message;
+};
+    const logger = Object.assign(createLogger({ level: 'warn', format: 'json', output: 'stderr' }), { warn: notify });
+    prover = await createWorkerProver(loadConfig({ flags }), logger, undefined, { forceGpu, onGpuFailure });
     // The proofs are discarded, so a development key is harmless.
     const circuit = await circuitFromFiles({ zkey: paths.zkey, wasm: paths.wasm, allowInsecureKey: true });
     const signals = JSON.parse(await readFile(paths.input, 'utf8'));

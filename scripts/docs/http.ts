@@ -1,5 +1,5 @@
 /** Generates the HTTP reference from the gateway's OpenAPI document. */
-import { ERROR_TABLE, type ErrorCode } from '../../src/common/index.ts';
+import { explainCode, type ErrorCode } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
 import { page, table } from './page.ts';
@@ -86,7 +86,7 @@ export async function fetchInlined(url: string) {
 /** Returns the description of a response. If that only lists error codes, adds their explanations. */
 function meaningOf({ description, 'x-error-codes': codes }: Response): string {
   if (description !== codes?.join(', ')) return description;
-  return codes.map((code) => `${code}: ${ERROR_TABLE[code].text}`).join(' ');
+  return codes.map((code) => `${code}: ${explainCode(code)}`).join(' ');
 }
 
 function section(path: string, method: string, operation: Operation): string[] {

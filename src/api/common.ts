@@ -9,7 +9,7 @@
  * comments. `x-sdk-type` overrides the type of a value, and `variants` makes the type of an object a union.
  */
 import Type, { type TObject, type TObjectOptions, type TProperties, type TSchema } from 'typebox';
-import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
+import { explainCode,ERROR_TABLE, type ErrorCode } from '../common/index.ts';
 
 /**
  * Pattern of a field element: a decimal or 0x hexadecimal integer. The range check against the BN254 scalar field is in
@@ -181,12 +181,26 @@ export const successBody = <T extends object>(request: { readonly id: string }, 
 /** Builds the error response schemas of a route under /api/v1 that can also return `codes`. */
 export const apiErrorResponses = (...codes: ErrorCode[]) => errorResponses([...new Set([...API_ERRORS, ...codes])]);
 
+export const errorRemedy = Type.Optional(Type.String({ description: 'what to do, for people' }));
+
+const errorDetails = Type.Partial(
+  Type.Object({
+    expected: Type.Integer({ description: 'number of values that the circuit expects for the field; 0 if it has no such input' }),
+    given: Type.Integer({ description: 'number of values that the field has' }),
+    position: Type.Integer({ description: 'position of the public signal, from 0' }),
+    conflict: Type.String({ description: 'the other field with which the field disagrees' }),
+  }),
+  { description: 'facts about the error, for programs' },
+);
+
 /** Builds the fields of an error response. */
 export const errorFields = (code: TSchema) => ({
   success: Type.Literal(false),
   error: Type.String({ description: 'human-readable description of the error' }),
   code,
   field: Type.Optional(Type.String({ description: 'the part of the request that caused the error' })),
+ remedy: errorRemedy,
+ details: Type.Optional(errorDetails),
   request_id: requestId,
 });
 
@@ -201,7 +215,7 @@ export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObj
     Object.entries(byStatus).map(([http, list]) => [
       http,
       Type.Object(errorFields(Type.Enum(list, { description: 'machine-readable error code' })), {
-        description: list.map((code) => `${code}: ${ERROR_TABLE[code].text}`).join(' '),
+        description: list.map((code) => `${code}: ${explainCode(code)}`).join(' '),
       }),
     ]),
   );

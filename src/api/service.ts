@@ -1,6 +1,6 @@
 /** Response schemas of the routes that need no authentication: /, /livez, /health and /ready. */
 import Type from 'typebox';
-import { flag, requestId, text } from './common.ts';
+import { errorRemedy, flag, requestId, text } from './common.ts';
 
 export const problem = Type.Object(
   {
@@ -62,6 +62,7 @@ export const unavailableResponse = Type.Object(
   {
     success: Type.Literal(false),
     error: Type.String(),
+ remedy: errorRemedy,
     code: Type.Enum([
       'database_unavailable',
       'schema_outdated',

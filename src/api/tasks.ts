@@ -1,10 +1,10 @@
 /** Request and response schemas of the routes under /api/v1/tasks. submissions.ts has the bodies of submissions. */
 import Type, { type Static } from 'typebox';
-import { ERROR_TABLE, type ErrorCode } from '../common/index.ts';
+import { explainCode, type ErrorCode } from '../common/index.ts';
 import type { TransitionLink } from '../prover/internal.ts';
 import { TASK_STATUSES } from '../store/index.ts';
 import { FAULTS } from '../tasks/index.ts';
-import {
+import { errorRemedy,
   closed,
   DECIMAL,
   decimal,
@@ -155,14 +155,15 @@ export const statusConflictResponse = (code: ErrorCode, others: readonly ErrorCo
     {
       success: Type.Literal(false),
       error: Type.String(),
+ remedy: errorRemedy,
       code: Type.Enum([code, ...others]),
       status: others.length > 0 ? Type.Optional(status) : status,
       request_id: requestId,
     },
     {
       description: [
-        `${code}: ${ERROR_TABLE[code].text} The status field gives the current status of the task.`,
-        ...others.map((other) => `${other}: ${ERROR_TABLE[other].text}`),
+        `${code}: ${explainCode(code)} The status field gives the current status of the task.`,
+        ...others.map((other) => `${other}: ${explainCode(other)}`),
       ].join(' '),
     },
   );

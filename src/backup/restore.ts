@@ -57,6 +57,8 @@ export interface RestoreBackupOptions {
   readonly assignTo?: string | undefined;
   /** Name of the target database, as confirmation that its contents may be replaced. */
   readonly replaceDatabase?: string | undefined;
+/** Says, for messages, how the user sets `replaceDatabase`. Default: with `--replace-database`. */
+readonly replaceOption?: (database: string) => string;
   /** Path of the target Raft directory, as confirmation that its contents may be moved aside. */
   readonly replaceRaftDir?: string | undefined;
   /** Number of entries in `coordinator.raft.peers`. Both 0 and 1 mean a single-node cluster. */
@@ -223,11 +225,11 @@ async function checkDatabase(
       { field: 'database' },
     );
   }
-  const { replaceDatabase } = options;
+  const { replaceDatabase, replaceOption = (database) => `--replace-database ${database}` } = options;
   if (replaceDatabase !== undefined && replaceDatabase !== name) {
     throw new ZkraftError(
       'usage',
-      `--replace-database ${replaceDatabase} does not match the configured database ${name}; correct the flag or DATABASE_URL`,
+      `${replaceOption(replaceDatabase)} does not match the configured database ${name}; correct the flag or DATABASE_URL`,
       {
         field: 'replace-database',
       },
@@ -237,7 +239,7 @@ async function checkDatabase(
   if (replaceDatabase === undefined) {
     throw new ZkraftError(
       'target_not_empty',
-      `the schema zkraft of database ${name} is not empty; use an empty database, or replace the schema's contents with --replace-database ${name}`,
+      `the schema zkraft of database ${name} is not empty; use an empty database, or replace the schema's contents with ${replaceOption(name)}`,
       { field: 'replace-database' },
     );
   }

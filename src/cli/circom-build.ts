@@ -103,7 +103,7 @@ export class CircomBuild {
       const [, remedy] = REMEDIES.find(([pattern]) => pattern.test(error.message)) ?? [];
       throw remedy === undefined
         ? error
-        : new ZkraftError(error.code, `${error.message}\n${remedy}`, { field: 'main' });
+        : new ZkraftError(error.code, `${error.message}\n${remedy}`, { field: 'main', quotes: { remedy } });
     });
     for (const { file: path, line, message } of warnings.slice(0, WARNINGS_SHOWN_MAX)) {
       terminal.warn(`${relative('.', path)}:${line}: ${message}`);

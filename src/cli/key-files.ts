@@ -67,13 +67,13 @@ export async function runOnKey<T>(
   try {
     return await operation({ threads, signal, onProgress: (stage, fraction) => progress.update(fraction, stage) });
   } catch (cause) {
-    const { code, message, field } = ZkraftError.from(cause);
+    const { code, message, field, ...quotes } = ZkraftError.from(cause);
     const atFault = FILE_AT_FAULT[code];
     if (atFault === undefined) throw cause;
     const names = Object.entries(files).flatMap(([kind, name]) =>
-      name !== undefined && (kind === atFault || message.includes(`${kind} file`)) ? [name] : [],
+      name !== undefined && (kind === atFault || kind === quotes.details.conflict) ? [name] : [],
     );
-    throw new ZkraftError(code, `${names.join(' and ') || files.zkey}: ${message}`, { field, cause });
+    throw new ZkraftError(code, `${names.join(' and ') || files.zkey}: ${message}`, { field, cause, quotes });
   } finally {
     progress.stop();
   }

@@ -496,8 +496,7 @@ class Follower {
     if (!(error instanceof RpcError) || error.reason !== 'rejected' || !isOld) throw error;
     const remedy =
       this.#cursor === undefined ? "set fromBlock (--from-block) to the block of the contract's deployment, or " : '';
-    error.message += `; if it has pruned block ${this.#nextBlock()}, ${remedy}use a node that has the history`;
-    throw error;
+    throw error.withRemedy(`if it has pruned block ${this.#nextBlock()}, ${remedy}use a node that has the history`);
   }
 
   async #readBlock(): Promise<void> {
@@ -829,7 +828,7 @@ const explainMissingState =
   ({ number }: BlockId) =>
   (error: unknown): never => {
     if (error instanceof RpcError && error.reason === 'rejected') {
-      error.message += `; if it no longer has the state at block ${number}, lower confirmations (--confirmations) or use an archive node`;
+      throw error.withRemedy(`if it no longer has the state at block ${number}, lower confirmations (--confirmations) or use an archive node`);
     }
     throw error;
   };

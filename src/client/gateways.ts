@@ -117,11 +117,8 @@ export class GatewaySelector {
     await Promise.all(probes);
     const gateway = healthy ?? responsive;
     if (gateway !== undefined) return { gateway, isHealthy: healthy !== undefined };
-    // Each message has the form "problem; remedy".
-    const parts = errors.map(({ message }) => message.split('; '));
-    const sentences = new Set([...parts.map(([problem]) => problem), ...parts.flatMap((part) => part.slice(1))]);
-    const message = `no gateway responds: ${[...sentences].join('; ')}`;
-    throw new ZkraftError('gateway_unavailable', message, { field: 'url', cause: errors.at(-1)?.cause });
+    const all = (part: 'problem' | 'remedy') => [...new Set(errors.flatMap((error) => error[part] ?? []))].join('; ');
+throw new ZkraftError('gateway_unavailable', `no gateway responds: ${all('problem')}`, { field: 'url', cause: errors.at(-1)?.cause, remedy: all('remedy') });
   }
 }
 

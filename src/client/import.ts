@@ -14,7 +14,7 @@
  */
 
 import { hashRowsInBigInt, parseElement, plural, ZkraftError } from '../common/core/index.ts';
-import {
+import { FLAG_WORDING, type Wording,
   checkEntryCount,
   checkExportedShape,
   checkRoot,
@@ -79,7 +79,7 @@ export async function importLeaves(
   source: LeafSource | LeafReader,
   options: ImportOptions,
 ): Promise<ImportResult> {
-  const { start = 0, appendLeavesMax = APPEND_LEAVES, resulting_root: given, onProgress } = options;
+  const { start = 0, appendLeavesMax = APPEND_LEAVES, resulting_root: given, onProgress, wording = FLAG_WORDING } = options;
   checkInteger(appendLeavesMax, 'appendLeavesMax', 1, APPEND_LEAVES_MAX);
   let root = given === undefined ? undefined : parseElement(given, 'resulting_root', 'invalid_request');
   // The first request does not use `OUTAGE_RETRIES`, so that a wrong URL is reported promptly.
@@ -99,7 +99,7 @@ export async function importLeaves(
   const comparing = { ...call, onCompare: options.onCompare };
   const checkNew =
     existing && start > 0 && !options.allowDuplicates
-      ? await duplicateCheck(target, existing, start, comparing)
+      ? await duplicateCheck(target, existing, start, comparing, wording)
       : undefined;
   if (leaves) count = await checkLeaves(target, existing, shape, leaves, root, checkNew, options);
   root ??= leaves?.exported.root;
@@ -121,7 +121,7 @@ export async function importLeaves(
           'the tree lost leaves during the import, through a rollback, a sync or a database restore; run the import again',
         );
       }
-      if (present > 0) await compare(target, tree, lines.slice(0, present), start, offset, call);
+      if (present > 0) await compare(target, tree, lines.slice(0, present), start, offset, call, wording);
       skipped += present;
       lines = lines.slice(present);
       if (lines.length === 0) break;
@@ -164,7 +164,7 @@ export async function importLeaves(
   }
   if (later > 0 && !options.merge) {
     const problem = `the tree has ${plural(later, 'more leaf', 'more leaves')} after the source's last leaf`;
-    throw differs(tree, problem, 'To keep the tree as it is, pass --merge');
+    throw differs(tree, problem, wording, wording.canMerge && `To keep the tree as it is, ${passing('merge', wording)}`);
   }
   return { tree, appended, skipped };
 }
@@ -197,22 +197,21 @@ function checkMode(tree: Tree | undefined, destination: string | NewTree, { sync
     throw new ZkraftError('invalid_request', `the tree cannot be synced, because ${obstacle}`, { field: 'sync' });
 }
 
+const passing = (flag: string, { pass, option }: Wording): string => `${pass} ${option(flag)}`;
+
 /** Returns the error for a source that is not just an addition to the tree. */
-function differs(tree: Tree, problem: string, alternative: string): ZkraftError {
-  const obstacle = syncObstacle(tree);
-  const remedy = obstacle
-    ? `The tree cannot be synced, because ${obstacle}`
-    : 'If the source is the complete list, import it with --sync';
-  return new ZkraftError('tree_version_conflict', `${problem}. ${remedy}. ${alternative}`, { field: 'sync' });
+function differs(tree: Tree, problem: string, { sync }: Wording, alternative: string | false): ZkraftError {
+const obstacle = syncObstacle(tree);
+const syncing = obstacle ? `the tree cannot be synced, because ${obstacle}. ` : `if the source is the complete list, ${sync}`;
+const remedy = `${syncing}${alternative || ''}`.trimEnd();
+return new ZkraftError('tree_version_conflict', problem, { field: 'sync', remedy });
 }
 
-/** Returns an error handler that names the flag with which an import needs no comparison. */
-const orWithout = (flag: string) => (thrown: unknown) => {
-  if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
-  throw new ZkraftError(
-    'forbidden',
-    `comparing the source with the tree requires the leaves scope; use an API key that has it, or pass ${flag}`,
-  );
+/** Returns an error handler that names the `alternative`, if any, with which an import needs no comparison. */
+const orWithout = (alternative: string | false) => (thrown: unknown) => {
+if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
+const remedy = `use an API key that has it${alternative ? `, or ${alternative}` : ''}`;
+throw new ZkraftError('forbidden', 'comparing the source with the tree requires the leaves scope', { remedy });
 };
 
 /** Throws if the tree has one of some leaves before the source's start. `offset` is their position in the source. */
@@ -223,8 +222,9 @@ async function duplicateCheck(
   tree: Tree,
   start: number,
   options: CompareOptions,
-): Promise<DuplicateCheck> {
-  const find = await duplicateFinder(client, tree, start, options).catch(orWithout('--allow-duplicates'));
+wording: Wording): Promise<DuplicateCheck> {
+const allow = passing('allow-duplicates', wording);
+  const find = await duplicateFinder(client, tree, start, options).catch(orWithout(allow));
   return async (leaves, offset) => {
     const found = await find(leaves);
     if (found === undefined) return;
@@ -232,7 +232,7 @@ async function duplicateCheck(
     throw differs(
       tree,
       problem,
-      'Otherwise remove the rows that the tree has or, to store them twice, pass --allow-duplicates',
+      wording, `Otherwise remove the rows that the tree has or, to store them twice, ${allow}`,
     );
   };
 }
@@ -298,7 +298,7 @@ async function runSync<Diff extends { changes: SyncChanges }>(
       throw thrown;
     }
     const remedy = `The sync is unfinished; run it again, or undo it with zkraft trees rollback ${tree.name ?? id} --to-version ${base.version}`;
-    throw new ZkraftError(code, `${message}. ${remedy}`, { field, cause: thrown });
+    throw new ZkraftError(code, `${message}. ${remedy}`, { field, cause: thrown, quotes: { remedy } });
   } finally {
     await steps.return?.();
   }
@@ -403,7 +403,7 @@ async function addEntries(
   root: bigint | undefined,
   options: EntryImportOptions,
 ) {
-  const { merge, onCompare, onProgress } = options;
+  const { merge, onCompare, onProgress, wording = FLAG_WORDING } = options;
   let tree = first;
   const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
   const isCompared = !merge || tree.size <= DOWNLOADS_PER_ENTRY * Math.max(entries.size, CHANGE_ROWS);
@@ -411,7 +411,7 @@ async function addEntries(
     client,
     isCompared ? tree : { ...tree, size: 0 },
     entries,
-    { ...call, onCompare },
+    { ...call, onCompare }, wording,
   );
   const skipped = entries.size - missing.length;
   onProgress?.({ imported: skipped, count: entries.size, tree });
@@ -426,14 +426,14 @@ async function addEntries(
       const resulting = to === missing.length ? { resulting_root: root } : {};
       tree = await client.changeEntries(tree.tree_id, { set }, { ...call, ...resulting });
     } catch (thrown) {
-      const { code, message, field } = entries.locateIn(ZkraftError.from(thrown), (i) => missing[from + i] as number);
+      const { code, message, field, ...quotes } = entries.locateIn(ZkraftError.from(thrown), (i) => missing[from + i] as number);
       if (!REFUSALS.includes(code)) throw thrown;
       const undo = () => client.rollbackTree(tree.tree_id, base, { ...call, expected_version: base + changes });
       const failure = changes === 0 ? undefined : await undo().then(() => undefined, ZkraftError.from);
       const outcome = failure
         ? `The import's changes after version ${base} remain, because the rollback failed with ${failure.code}`
         : 'The tree has the same entries as before the import';
-      throw new ZkraftError(code, `${message}. ${outcome}`, { field });
+      throw new ZkraftError(code, `${message}. ${outcome}`, { field, quotes });
     }
     if (changes++ === 0) base = tree.version - 1;
     onProgress?.({ imported: skipped + to, count: entries.size, tree });
@@ -467,12 +467,13 @@ async function missingEntries(client: TreeClient, tree: Tree, entries: SortedEnt
 }
 
 /** Returns the positions of the entries that the tree lacks. Throws if the tree has any entry that the source lacks. */
-async function newEntries(client: TreeClient, tree: Tree, entries: SortedEntries, options: CompareOptions) {
-  const { missing, changes } = await diffEntries(client, tree, entries, false, options).catch(orWithout('--merge'));
+async function newEntries(client: TreeClient, tree: Tree, entries: SortedEntries, options: CompareOptions, wording: Wording) {
+const merge = wording.canMerge && passing('merge', wording);
+  const { missing, changes } = await diffEntries(client, tree, entries, false, options).catch(orWithout(merge));
   const { removed, changed } = changes;
   if (removed + changed === 0) return missing;
   const problem = `the tree has ${plural(removed, 'key')} that the source lacks and ${changed} with another value, so nothing was imported`;
-  throw differs(tree, problem, "To set the source's entries and keep all others, pass --merge");
+  throw differs(tree, problem, wording, merge && `To set the source's entries and keep all others, ${merge}`);
 }
 
 function shapeOf({ kind = 'fixed', depth, zero_value = 0n }: NewTree | Tree): Shape {
@@ -488,7 +489,7 @@ async function findTree(target: Pick<TreeClient, 'getTree'>, destination: string
     if (ZkraftError.from(error).code !== 'tree_not_found') throw error;
   });
   if (!tree || !shapesDiffer(shapeOf(tree), shapeOf(destination))) return tree ?? undefined;
-  const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree))}); choose another name, or delete the tree with zkraft trees rm ${destination.name}`;
+  const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree), options.wording)}); choose another name, or delete the tree with zkraft trees rm ${destination.name}`;
   throw new ZkraftError('invalid_request', message, { field: 'name' });
 }
 
@@ -509,7 +510,7 @@ async function checkLeaves(
   checkNew: DuplicateCheck | undefined,
   { start = 0, ...options }: ImportOptions,
 ): Promise<number> {
-  checkExportedShape(leaves, shape);
+  checkExportedShape(leaves, shape, options.wording);
   let builder = (resultingRoot ?? leaves.exported.root) === undefined ? undefined : new RootBuilder(leaves.hashRows);
   if (builder && tree && start > 0) {
     // The left siblings of the preceding leaf stand for all leaves before it.
@@ -526,7 +527,7 @@ async function checkLeaves(
     await builder?.add(batch);
   }
   checkCapacity(shape, start, count);
-  if (builder) checkRoot(leaves, { ...shape, root: await builder.root(shape), size: start + count }, resultingRoot);
+  if (builder) checkRoot(leaves, { ...shape, root: await builder.root(shape), size: start + count }, resultingRoot, options.wording);
   return count;
 }
 
@@ -551,7 +552,7 @@ async function compare(
   lines: readonly string[],
   start: number,
   offset: number,
-  call: CallOptions,
+  call: CallOptions, wording: Wording,
 ): Promise<void> {
   const { tree_id, version, size } = tree;
   let i = 0;
@@ -562,7 +563,7 @@ async function compare(
         throw differs(
           tree,
           `leaves[${offset + i}] differs from the leaf that the tree already has at index ${start + offset + i}, so the import stopped`,
-          `To add only new leaves, put them in a source of their own and pass --start ${size}`,
+          wording, `To add only new leaves, put them in a source of their own and ${passing('start', wording)} ${size}`,
         );
       }
       i += 1;

@@ -93,8 +93,8 @@ export async function checkRows<Item>(
         if (hasDollar(row.value)) throw dollarError(table, row);
         convert(row);
       } catch (thrown) {
-        const { code, message } = ZkraftError.from(thrown);
-        throw new ZkraftError(code, `row ${row.number} (${table.locate(row)}): ${message}`, { field });
+        const { code, message, ...quotes } = ZkraftError.from(thrown);
+        throw new ZkraftError(code, `row ${row.number} (${table.locate(row)}): ${message}`, { field, quotes });
       }
     }
     hash.update(batch.map(({ value }) => `${JSON.stringify(value)}\n`).join(''));

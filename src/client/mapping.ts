@@ -207,8 +207,7 @@ function explained<T>(context: string, compute: () => T): T {
   } catch (error) {
     // The message can quote a string from a log.
     const message = messageOf(error)
-      .replace(/\p{Cc}/gu, ' ')
-      .replace(/is not a field element \(got type undefined\).*/, 'is undefined; check the names of the arguments');
+      .replace(/\p{Cc}/gu, ' ');
     throw new Error(`${context}: ${message.slice(0, QUOTED_CHARS_MAX)}`);
   }
 }
@@ -307,8 +306,10 @@ function checkMapping(mapping: Mapping): void {
 
 function parseChange(given: unknown, name: string, kind: string, keepsRoot: boolean): Change {
   const { root: givenRoot, ...fields } = Object(given);
-  const element = (value: unknown, field: string): bigint =>
-    parseElement(Number.isSafeInteger(value) ? String(value) : value, `${name}.${field}`);
+  const element = (value: unknown, field: string): bigint => {
+if (value === undefined) throw new Error(`${name}.${field} is undefined; check the names of the arguments`);
+return parseElement(Number.isSafeInteger(value) ? String(value) : value, `${name}.${field}`);
+};
   const root = givenRoot === undefined || !keepsRoot ? undefined : element(givenRoot, 'root');
   const shape = Object.keys(fields).sort().join();
   if (shape === '' && givenRoot !== undefined) return { root };

@@ -21,8 +21,7 @@ const STRAGGLER_MS = 2_000;
 /** The only problem that the gateway cannot diagnose itself. */
 function gatewayProblem(error: ZkraftError): Problem {
   const fault = certificateFault(error);
-  const [detail] = error.message.split('; ');
-  const base = { code: 'gateway_unavailable', severity: 'error', detail: `${detail}.` } as const;
+  const base = { code: 'gateway_unavailable', severity: 'error', detail: `${error.problem}.` } as const;
   if (fault === 'untrusted') {
     const remedy = "Log in to this URL with the CA's certificate. A Node.js program reads it from NODE_EXTRA_CA_CERTS.";
     const command = 'zkraft login URL --ca-file FILE';

@@ -8,7 +8,7 @@
  * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.
  */
-import {
+import { readErrorData,
   backoffMs,
   certificateFault,
   type ErrorCode,
@@ -465,11 +465,10 @@ export function noResponse({ origin }: URL, cause: unknown, isTimeout: boolean):
     const message = `${origin} did not send a complete response before the request timed out; check the gateway and the network, then retry`;
     return new ZkraftError('request_timeout', message, { cause });
   }
-  const message =
-    certificateFault({ cause }) === 'untrusted'
-      ? `the certificate of ${origin} is not from a trusted CA, or the CA does not permit that name${reasonOf(cause)}; give the current CA certificate to zkraft login --ca-file, or to a Node.js program in NODE_EXTRA_CA_CERTS`
-      : `${origin} cannot be reached or the connection was lost${reasonOf(cause)}; check that the gateway is running there`;
-  return new ZkraftError('gateway_unavailable', message, { field: 'url', cause });
+  const [problem, remedy] = certificateFault({ cause }) === 'untrusted'
+ ? [`the certificate of ${origin} is not from a trusted CA, or the CA does not permit that name`, 'give the current CA certificate to zkraft login --ca-file, or to a Node.js program in NODE_EXTRA_CA_CERTS']
+ : [`${origin} cannot be reached or the connection was lost`, 'check that the gateway is running there'];
+return new ZkraftError('gateway_unavailable', problem + reasonOf(cause), { field: 'url', cause, remedy });
 }
 
 /** Returns whether the connection or tunnel was refused, so that the request cannot have arrived. Browsers do not tell. */
@@ -479,8 +478,8 @@ const wasRefused = ({ cause }: ZkraftError): boolean =>
 /** Returns the error of a request that is not idempotent. */
 function notRepeated({ error, isGatewayFault }: Failure): ZkraftError {
   if (!isGatewayFault) return error;
-  const message = `${error.message} (the request may have taken effect, so check that before you repeat it)`;
-  return new ZkraftError(error.code, message, { cause: error.cause });
+  const remedy = 'the request may have taken effect, so check that before you repeat it';
+return new ZkraftError(error.code, error.message, { cause: error.cause, remedy });
 }
 
 export function parseObject<T = Record<string, unknown>>(text: string): T | undefined {
@@ -499,12 +498,13 @@ function failureOf(response: Response, body: Record<string, unknown> | undefined
   if (typeof code === 'string' && typeof body?.error === 'string') {
     const requestId = typeof body.request_id === 'string' ? ` (request ${body.request_id})` : '';
     const message = `${body.error.slice(0, MESSAGE_CHARS_MAX)}${code === 'internal' ? requestId : ''}`;
-    if (isErrorCode(code)) {
-      const error = new ZkraftError(code, message, typeof body.field === 'string' ? { field: body.field } : {});
+    const options = { field: typeof body.field === 'string' ? body.field : undefined, quotes: readErrorData(body) };
+if (isErrorCode(code)) {
+const error = new ZkraftError(code, message, options);
       return new Failure(error, error.retryable, afterMs);
     }
     // A newer gateway can send a code that this client does not know. Fall back to the HTTP status.
-    return new Failure(new ZkraftError(codeOfStatus(status), `${code}: ${message}`), status === 503, afterMs);
+    return new Failure(new ZkraftError(codeOfStatus(status), `${code}: ${message}`, options), status === 503, afterMs);
   }
   if (status === 0 || (status >= 300 && status < 400)) {
     const message = `${base.href} redirects, and this client does not follow redirects; use the target URL instead`;

@@ -5,7 +5,7 @@
  * interprets, such as `signal` and `timeoutMs`, are in camelCase.
  */
 import type { Calldata, VerificationKey, ZkraftError } from '../common/core/index.ts';
-import type { EntrySource, LeafReader } from '../common/inputs/core.ts';
+import type { EntrySource, LeafReader, Wording } from '../common/inputs/core.ts';
 import type {
   AddCircuitBody,
   ApiKey,
@@ -507,6 +507,8 @@ export interface SyncResult extends SyncChanges {
 }
 
 export interface ImportOptions extends CallOptions {
+/** @internal */
+readonly wording?: Wording;
   /**
    * Make the tree equal to the source, with the root and the size of a new import. Leaves must be an array or a
    * `LeafFile`. Until the last change, the tree's new versions reject tasks and other changes with `tree_syncing`; after a
@@ -565,6 +567,8 @@ export interface ImportResult {
 export interface EntryImportOptions
   extends CallOptions,
     Pick<ImportOptions, 'mustCreate' | 'sync' | 'confirm' | 'merge' | 'onCompare' | 'onProgress'> {
+/** @internal */
+readonly wording?: Wording;
   /** The root that the tree must have after the import. The gateway checks it at the last change. */
   readonly resulting_root?: FieldElement | undefined;
 }

@@ -24,6 +24,13 @@ export interface HttpProxy {
 /** A failure to open a tunnel. The message is a clause that names the proxy, its variable and the problem. */
 export class ProxyError extends Error {
   override readonly name = 'ProxyError';
+/** What the proxy did, such as "requires valid credentials (HTTP 407)". */
+readonly problem: string;
+
+constructor({ label }: HttpProxy, problem: string) {
+super(`${label} ${problem}`);
+this.problem = problem;
+}
 }
 
 /** The variables for each protocol, in order of precedence. gRPC libraries use this order with and without TLS. */
@@ -103,7 +110,7 @@ export function openTunnel(
     const fail = (problem: string): void => {
       clearTimeout(timer);
       socket.destroy();
-      reject(new ProxyError(`${proxy.label} ${problem}`));
+      reject(new ProxyError(proxy, problem));
     };
     const timer = setTimeout(fail, TUNNEL_MS, `did not open a tunnel within ${TUNNEL_MS / 1000} s`);
     const headers = { host: address, connection: 'keep-alive', ...proxy.headers() };

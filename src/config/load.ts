@@ -33,6 +33,8 @@ export interface ConfigSources {
   readonly env?: Readonly<Record<string, string | undefined>>;
   /** Path of a YAML file. */
   readonly file?: string | undefined;
+/** The contents of `file`, which is then only a name for messages. */
+readonly text?: string;
 }
 
 export interface Config {
@@ -59,7 +61,7 @@ export function loadConfig(sources: ConfigSources = {}): Config {
     const message = `the environment variable ${unknown} names no setting; correct its name or unset it (docs/reference/settings.md lists the variables)`;
     throw new ZkraftError('config_invalid', message, { field: unknown });
   }
-  const file = sources.file === undefined ? new Map<SettingKey, unknown>() : readConfigFile(sources.file);
+  const file = sources.file === undefined ? new Map<SettingKey, unknown>() : readConfigFile(sources.file, sources.text);
   const values = new Map<SettingKey, unknown>();
   const origins = new Map<SettingKey, string>();
   for (const key of SETTING_KEYS) {
@@ -177,18 +179,20 @@ function splitList(part: string): unknown[] {
   return trimmed.split(',').map((item) => item.trim());
 }
 
-function readConfigFile(path: string): Map<SettingKey, unknown> {
-  let text: string;
+function readText(path: string): string {
   try {
     if (statSync(path).size > FILE_BYTES_MAX) throw new Error(`larger than ${FILE_BYTES_MAX} bytes`);
-    text = readFileSync(path, 'utf8');
+    return readFileSync(path, 'utf8');
   } catch (cause) {
     throw new ZkraftError('file_not_found', `--config ${path} cannot be read: ${(cause as Error).message}`, {
       field: 'config',
       cause,
     });
   }
-  const document = yaml().parseDocument(text, { uniqueKeys: true });
+  }
+
+function readConfigFile(path: string, text = readText(path)): Map<SettingKey, unknown> {
+const document = yaml().parseDocument(text, { uniqueKeys: true });
   const problem = document.errors[0];
   if (problem)
     throw new ZkraftError('config_invalid', `${path} is not valid YAML: ${problem.message}`, { field: 'config' });

@@ -6,6 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
+import { quarantineError } from '../common/rpc/index.ts';
 import { capacityKey, type DatabaseClock, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
 import { Backlog } from './backlog.ts';
@@ -383,10 +384,7 @@ export class Leader {
         if (event.to === 'quarantined') {
           streams.end(
             event.workerId,
-            new ZkraftError(
-              'worker_quarantined',
-              `this worker is quarantined and receives no tasks; to release it, run zkraft admin workers release ${event.workerId}`,
-            ),
+            quarantineError(event.workerId),
           );
         }
         for (const id of replica.state.identities.get(identityOf(replica.state, event.workerId)) ?? [event.workerId]) {
@@ -469,7 +467,7 @@ export class Leader {
 
   #warnOfVersion(workerId: string): void {
     const worker = this.#options.replica.state.workers.get(workerId);
-    const problem = worker && this.policy.versionProblem(worker);
+    const problem = worker && this.policy.versionProblem(worker)?.join('; ');
     if (problem !== undefined)
       this.#options.logger.warn({ worker_id: workerId }, `worker will not be assigned tasks: ${problem}`);
   }

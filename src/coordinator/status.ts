@@ -193,7 +193,7 @@ export class StatusPublisher {
       return { state: 'quarantined', ...quarantineAdvice(standing.quarantined ? identity : workerId) };
     const versionProblem = worker && policy.versionProblem(worker);
     if (versionProblem !== undefined) {
-      const [problem, remedy] = versionProblem.split(/; (?=[^;]*$)/);
+      const [problem, remedy] = versionProblem;
       return { state: 'incompatible', ...workerAdvice(`The ${problem}.`, `To receive tasks, ${remedy}.`) };
     }
     if (isDrained(state, workerId)) {
@@ -252,7 +252,7 @@ export class StatusPublisher {
             `ejected after repeated failures${scope && ` from the circuits of owner ${scope}`}, for another ${Math.ceil(remainingMs / 1_000)} s`,
         ),
       worker?.draining && 'stopping',
-      worker && policy.versionProblem(worker),
+      worker && policy.versionProblem(worker)?.join('; '),
     ];
     const { circuitDigest = '', proofsByWindow = [] } = this.#outputs.get(workerId) ?? {};
     const recent = [...proofsByWindow].filter(([window]) => window > this.#window() - WINDOWS);

@@ -191,9 +191,9 @@ function choose(given: InitOptions['choices'], previous: Choices | undefined): C
 
 function serversOf(databaseUrl: string): string[] {
   try {
-    return parseDatabaseOptions({ connectionString: databaseUrl }).hosts.map(({ host }) => host);
+    return parseDatabaseOptions({ connectionString: databaseUrl }, '--database-url').hosts.map(({ host }) => host);
   } catch (error) {
-    throw usage('database-url', messageOf(error).replace(/^DATABASE_URL /, ''));
+    throw new ZkraftError('usage', messageOf(error), { field: 'database-url' });
   }
 }
 

@@ -56,10 +56,9 @@ export async function startLocalDatabase(
 /** The URL is not saved, so that the files of a cloned project cannot direct private inputs to another machine. */
 async function openExternal(dir: string, connectionString: string): Promise<LocalDatabase> {
   try {
-    parseDatabaseOptions({ connectionString });
+    parseDatabaseOptions({ connectionString }, '--database-url');
   } catch (error) {
-    throw new ZkraftError('usage', messageOf(error).replace('DATABASE_URL', '--database-url'), {
-      field: 'database-url',
+    throw new ZkraftError('usage', messageOf(error), {field: 'database-url',
     });
   }
   const lock = await lockDir(openDir(postgresDir(dir)), LOCK);

@@ -59,7 +59,7 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
         version: VERSION,
         description:
           'Submit proving tasks and fetch Groth16 proofs over BN254. Every error response has the form ' +
-          '{success: false, error, code, field?, request_id}, even if the request is not valid HTTP.',
+          '{success: false, error, code, field?, remedy?, details?, request_id}, even if the request is not valid HTTP.',
         license: { name: 'MIT', identifier: 'MIT' },
       },
       servers: [{ url: '/' }],

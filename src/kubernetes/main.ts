@@ -53,7 +53,7 @@ interface Restore {
 
 /** Runs before Helm changes anything: checks the values and the database, provides the Secrets and migrates the schema. */
 async function prepare({ settings, databaseSecret, isTrial, s3Secret, restore }: Preparation): Promise<void> {
-  for (const [path, values] of settings) await checkSettings(path, values);
+  for (const [path, values] of settings) checkSettings(path, values);
   if (s3Secret) await requireSecret('s3.secret', s3Secret, ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY']);
   if (!isTrial) await requireSecret('database.secret', databaseSecret, ['url']);
   const found = await inspectDatabase(databaseSecret).catch((thrown: unknown) => {
@@ -107,16 +107,14 @@ async function inspectDatabase(secretName: string) {
   });
 }
 
-/** Rejects with `config_invalid`, and names the value, if a service would reject the settings or they contain a secret. */
-async function checkSettings(path: string, values: object): Promise<void> {
-  const file = join(tmpdir(), 'settings.json');
-  await writeFile(file, JSON.stringify(values));
-  try {
-    const config = loadConfig({ file });
+/** Throws `config_invalid`, and names the value, if a service would reject the settings or they contain a secret. */
+function checkSettings(path: string, values: object): void {
+try {
+    const config = loadConfig({ file: 'values', text: JSON.stringify(values) });
     const secret = SETTING_KEYS.find((key) => 'secret' in SETTINGS[key] && config.sourceOf(key) !== 'default');
     if (secret !== undefined) throw new Error(`${secret} is a secret, which values must not contain; remove it`);
   } catch (error) {
-    throw new ZkraftError('config_invalid', `${path}: ${messageOf(error).replaceAll(file, 'values')}`);
+    throw new ZkraftError('config_invalid', `${path}: ${messageOf(error)}`);
   }
 }
 
@@ -169,6 +167,7 @@ async function restore({ from, replaceDatabase }: Restore): Promise<void> {
         s3: s3OptionsOf(config),
         raftDir: undefined,
         replaceDatabase: replaceDatabase || undefined,
+replaceOption: (database) => `restore.replaceDatabase=${database}`,
         forceNewCluster: true,
         env: process.env,
         signal,
@@ -177,7 +176,7 @@ async function restore({ from, replaceDatabase }: Restore): Promise<void> {
     } catch (thrown) {
       const { code, message } = ZkraftError.from(thrown);
       if (!['already_running', 'database_unavailable'].includes(code) || performance.now() > endMs)
-        throw new ZkraftError(code, message.replaceAll('--replace-database ', 'restore.replaceDatabase='));
+        throw thrown;
       logger.info(`waiting: ${message}`);
     }
   }
@@ -188,7 +187,11 @@ async function test({ url, depth }: { url: string; depth: number }): Promise<voi
   const client = createClient({ url, apiKey: process.env.ZKRAFT_API_KEY?.trim() });
   const externalHash = String(Math.floor(Math.random() * 2 ** 52));
   const request = { leaves: ['1', '2'], leaf_index: 1, depth, external_hash: externalHash };
-  const { task_id: id } = await client.submitMerkleTask(request, { signal });
+  const { task_id: id } = await client.submitMerkleTask(request, { signal }).catch((error: ZkraftError) => {
+if (error.code !== 'single_party_key') throw error;
+const remedy = `install a ceremony key with zkraft circuits set-key merkle-${depth} --zkey FILE --ptau FILE, or set the value allowSinglePartyKeys to true if every verifier trusts that party`;
+throw new ZkraftError(error.code, error.problem, { remedy });
+});
   logger.info({ task_id: id }, 'waiting for the proof');
   const task = await client.waitForTask(id, { signal, timeoutMs: TEST_WAIT_MS });
   if (task.status !== 'completed') throw new Error(`the task is ${task.status}; run zkraft tasks show ${id}`);
@@ -204,6 +207,6 @@ const [program, values = ''] = process.argv.slice(2);
 try {
   await PROGRAMS[program as keyof typeof PROGRAMS](JSON.parse(values));
 } catch (error) {
-  logger.error(messageOf(error).replace('circuits.allow_single_party_keys', 'the value allowSinglePartyKeys'));
+  logger.error(messageOf(error));
   process.exitCode = 1;
 }

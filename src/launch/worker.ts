@@ -19,7 +19,7 @@ import {
 } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
-import {
+import { type ProverOptions,
   circuitFromFiles,
   compileCircuit,
   createProver,
@@ -243,7 +243,7 @@ export async function createWorkerProver(
   config: Config,
   logger: Logger,
   signal: AbortSignal = new AbortController().signal,
-  { forceGpu = false } = {},
+  gpu: Pick<ProverOptions, 'forceGpu' | 'onGpuFailure'> = {},
 ): Promise<Prover> {
   requireDeadlines();
   const [configuredMb, offeredMb] = [config.get('worker.memory_mb'), Math.floor(memoryBytesOf(config) / 2 ** 20)];
@@ -257,8 +257,8 @@ export async function createWorkerProver(
     kernel: config.get('zkp.kernel'),
     rewriteCalculators: config.get('zkp.rewrite_calculators'),
     gpuAdapter: config.get('zkp.gpu_adapter'),
-    forceGpu,
-    command: config.get('zkp.command'),
+    ...gpu,
+command: config.get('zkp.command'),
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: threadsOf(config),
     hasSpareThread: config.get('zkp.backend') !== 'command',
@@ -293,10 +293,12 @@ async function proveTestCircuit(prover: Prover, signal: AbortSignal): Promise<vo
     const options = { signal: AbortSignal.any([signal, flooded.signal]), timeoutMs: TEST_TIMEOUT_MS, onOutput };
     await prover.prove(await circuitFromFiles({ zkey, wasm }), { x: 3 }, options);
   } catch (cause) {
-    const problem = flooded.signal.aborted
+    const error = ZkraftError.from(cause);
+// The remedy for a failed program is to get its output, which this error includes.
+const reason = error.code === 'prover_crashed' ? error.problem : error.message;
+const problem = flooded.signal.aborted
       ? `the program of zkp.command printed more than ${TEST_OUTPUT_MIB_MAX} MiB; if it reads commands from standard input, it needs a wrapper (see docs/guides/gpu.md)`
-      : // This error's remedy says that the output is discarded.
-        messageOf(cause).replace(/; zkraft discards.*/, '');
+      : reason;
     const lines = stripVTControlCharacters(tail.toString())
       .split(/[\r\n]+/)
       .filter((line) => line.trim() !== '')

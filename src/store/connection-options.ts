@@ -46,9 +46,9 @@ export interface Target {
   readonly config: ClientConfig;
 }
 
-/** Throws `config_invalid` for an invalid URL or TLS mode, without quoting the URL. */
-export function parseDatabaseOptions(options: DatabaseOptions): Target {
-  if (options.connectionString !== undefined) return parseUrl(options.connectionString);
+/** Throws `config_invalid` for an invalid URL or TLS mode, without quoting the URL, which it calls `urlName`. */
+export function parseDatabaseOptions(options: DatabaseOptions, urlName = 'DATABASE_URL'): Target {
+  if (options.connectionString !== undefined) return parseUrl(options.connectionString, urlName);
   const host = options.host ?? DEFAULT_SETTINGS['database.host'];
   const port = options.port ?? DEFAULT_SETTINGS['database.port'];
   const config = {
@@ -62,10 +62,8 @@ export function parseDatabaseOptions(options: DatabaseOptions): Target {
   return { hosts: [{ host, port }], needsPrimary: false, config };
 }
 
-const invalidUrl = (problem: string) =>
-  new ZkraftError('config_invalid', `DATABASE_URL ${problem}`, { field: 'database.url' });
-
-function parseUrl(url: string): Target {
+function parseUrl(url: string, name: string): Target {
+const invalidUrl = (problem: string) => new ZkraftError('config_invalid', `${name} ${problem}`, { field: 'database.url' });
   const parts = /^(postgres(?:ql)?:\/\/(?:[^/?]*@)?)([^/?]*)([^?]*\??(.*))$/s.exec(url);
   if (parts === null) throw invalidUrl('must begin with postgresql:// or postgres://');
   const [, start, authority = '', rest, search] = parts;
@@ -77,7 +75,7 @@ function parseUrl(url: string): Target {
     );
   }
   const mode = query.get('sslmode');
-  if (mode !== null) sslOf(mode, 'sslmode in DATABASE_URL');
+  if (mode !== null) sslOf(mode, `sslmode in ${name}`);
   // The TLS modes of `pg` differ from those of libpq by default.
   const compatibility = mode === null || query.has('uselibpqcompat') ? '' : '&uselibpqcompat=true';
   // `pg` reads only one host.

@@ -1,5 +1,5 @@
 /** Checks the names and lengths of a task's input signals against the inputs that a circuit's manifest records. */
-import { plural, ZkraftError } from '../common/index.ts';
+import { type ErrorOptions, plural, ZkraftError } from '../common/index.ts';
 import type { CircuitManifest } from '../prover/artifacts/types.ts';
 import { publicInputsOf, signalNameHash } from '../prover/internal.ts';
 import type { InputSignal } from '../prover/types.ts';
@@ -51,8 +51,8 @@ export const listInputs = (manifest: CircuitManifest): readonly InputSignal[] | 
   manifest.privateInputs && indexOf(manifest).listed;
 
 /** Creates an `invalid_input` error about the signal `name` of a task's input. */
-export const signalError = (name: string, problem: string): ZkraftError =>
-  new ZkraftError('invalid_input', `input.${name} ${problem}`, { field: `input.${name}` });
+export const signalError = (name: string, problem: string, options?: ErrorOptions): ZkraftError =>
+  new ZkraftError('invalid_input', `input.${name} ${problem}`, { field: `input.${name}`, ...options });
 
 /**
  * Returns the position of each signal, in ascending order. Throws `invalid_input` unless the signals give every value
@@ -68,7 +68,7 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
       // A circuit can declare an empty array, which the manifest omits.
       if (manifest.privateInputs && signal.length > 0) unknown ??= signal.name;
     } else if (input.length === signal.length) located.push({ position: input.position, signal });
-    else throw signalError(signal.name, `has ${plural(signal.length, 'value')}; the circuit expects ${input.length}`);
+    else throw signalError(signal.name, `has ${plural(signal.length, 'value')}; the circuit expects ${input.length}`, { details: { expected: input.length, given: signal.length } });
   }
   located.sort((a, b) => a.position - b.position);
 
@@ -95,11 +95,11 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
     : "compare the names with the circuit's source, or register them with --sym or --sample-input of zkraft circuits add";
   if (unknown !== undefined) {
     const nearest = nearestName(unknown, missing);
-    throw signalError(unknown, `is not an input of this circuit; ${nearest ? `did you mean ${nearest}?` : remedy}`);
+    throw signalError(unknown, 'is not an input of this circuit', { remedy: nearest ? `did you mean ${nearest}?` : remedy, details: { expected: 0 } });
   }
   const [first] = missing;
   if (first === undefined) return located;
-  if (first.name !== undefined) throw signalError(first.name, `is missing; ${remedy}`);
+  if (first.name !== undefined) throw signalError(first.name, 'is missing', { remedy, details: { expected: first.length, given: 0 } });
   throw new ZkraftError(
     'invalid_input',
     `a signal with ${plural(first.length, 'value')} is missing; the circuit was registered without its name, which zkraft circuits add learns from --sym or --sample-input`,

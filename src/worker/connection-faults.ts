@@ -24,7 +24,7 @@ const TRANSPORT_FAULTS: readonly (readonly [RegExp, string, string])[] = [
     'Check DNS, or correct worker.coordinator_address.',
   ],
   [/EHOSTUNREACH|ENETUNREACH/, 'is unreachable', CHECK_NETWORK],
-  [/ETIMEDOUT|Deadline exceeded|did not finish in time/, 'does not respond', CHECK_NETWORK],
+  [/ETIMEDOUT|Deadline exceeded/, 'does not respond', CHECK_NETWORK],
   [
     /certificate (has expired|is not yet valid)/,
     'has a certificate that is not valid at this time',
@@ -48,7 +48,7 @@ const TRANSPORT_FAULTS: readonly (readonly [RegExp, string, string])[] = [
  */
 export function describeFault(address: string, error: RemoteError, usesTls?: boolean): Fault {
   const proxy = error.isTyped ? undefined : proxyFor('grpc', address);
-  const proxyProblem = proxy && proxyProblemIn(error.message);
+  const proxyProblem = proxy && proxyProblemIn(error);
   if (proxy && proxyProblem)
     return { problem: `${address} is behind ${proxy.label}, which ${proxyProblem}`, remedy: CHECK_PROXY };
   const subject = proxy ? `${address}, through ${proxy.label},` : address;
@@ -99,11 +99,7 @@ export class ConnectionFaults {
     const [first] = faults;
     if (first === undefined) return { state, ...workerAdvice('The worker is looking for the leader.') };
     const quarantine = faults.find(({ error }) => error.code === 'worker_quarantined');
-    if (quarantine !== undefined) {
-      // The leader's message ends with the name to release, which can be the worker's identity.
-      const [, name = workerId] = /release ([\w.-]+)$/.exec(quarantine.error.message) ?? [];
-      return { state: 'quarantined', ...quarantineAdvice(name) };
-    }
+    if (quarantine !== undefined) return { state: 'quarantined', ...quarantineAdvice(quarantine.error.details.worker ?? workerId) };
     const deferred = faults.find(({ error }) => error.code === 'join_deferred');
     if (deferred !== undefined) {
       const reason = `The leader has forgotten the worker, and ${printable(deferred.error.message)}.`;

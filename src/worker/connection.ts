@@ -18,7 +18,7 @@ import {
 } from '@grpc/grpc-js';
 import { fromHex } from '../common/index.ts';
 import {
-  type ChannelSockets,
+  type ProxiedChannel,
   type CircuitRef,
   CoordinatorServiceClient,
   type FetchArtifactResponse,
@@ -82,7 +82,7 @@ export class Connection {
   readonly #token: string | undefined;
   readonly #key: string;
   readonly #client: CoordinatorServiceClient;
-  readonly #sockets: ChannelSockets;
+  readonly #channel: ProxiedChannel;
   readonly #cancels = new Set<() => void>();
   readonly #reports = new ReportStream(() => this.#client.sendReports(this.#metadata()));
   #closeReason: RemoteError | undefined;
@@ -97,7 +97,7 @@ export class Connection {
       this.#resolveEnded = resolve;
     });
     const channel = proxiedChannel(options.address, options.credentials ?? ChannelCredentials.createInsecure());
-    this.#sockets = channel;
+    this.#channel = channel;
     this.#client = new CoordinatorServiceClient(channel.target, channel.credentials, {
       ...channel.options,
       // Disable gRPC's automatic retries and the message buffering that they need. Callers do their own retries.
@@ -115,7 +115,7 @@ export class Connection {
     this.#cancels.clear();
     this.#reports.end(untyped(reason));
     this.#client.close();
-    this.#sockets.end();
+    this.#channel.end();
     this.#resolveEnded(reason);
   }
 
@@ -165,7 +165,7 @@ export class Connection {
     const stream = this.#client.receiveTasks({ workerId: this.#workerId, sessionId: this.sessionId }, this.#metadata());
     this.#track(stream);
     stream.on('data', onMessage);
-    stream.on('error', (error) => this.end(fromServiceError(error)));
+    stream.on('error', (error) => this.end(this.#channel.errorOf(error)));
     stream.on('end', () =>
       this.end(new RemoteError('coordinator_unavailable', 'the coordinator closed the task stream')),
     );
@@ -219,8 +219,8 @@ export class Connection {
   }
 
   #handleError(thrown: unknown): RemoteError {
-    const error = fromServiceError(thrown);
-    if (CLOSING_CODES.has(error.code)) this.end(error);
+    const error = this.#channel.errorOf(thrown);
+if (CLOSING_CODES.has(error.code)) this.end(error);
     return error;
   }
 
@@ -236,7 +236,7 @@ export class Connection {
  * Copies an error without `isTyped`, the flag that marks an error as a coordinator's own response. With the flag, the
  * error that closed a connection could be mistaken for a permanent rejection of a report.
  */
-const untyped = ({ code, message }: RemoteError): RemoteError => new RemoteError(code, message);
+const untyped = (error: RemoteError): RemoteError => new RemoteError(error.code, error.message, { quotes: error });
 
 type ReportsCall = ClientDuplexStream<SendReportsRequest, SendReportsResponse>;
 

@@ -352,7 +352,7 @@ async function discoverCa(address: string, fingerprint: string, signal: AbortSig
   const proxy = proxyFor('grpc', address);
   const route = proxy === undefined ? { host, port } : { socket: await openTunnel(proxy, address, { signal }) };
   const socket = connect({ ...route, ...servername, rejectUnauthorized: false, ALPNProtocols: ['h2'] });
-  const cancel = (): void => void socket.destroy(new Error('the TLS handshake did not finish in time'));
+  const cancel = (): void => void socket.destroy(Object.assign(new Error('the TLS handshake did not finish in time'), { code: 'ETIMEDOUT' }));
   const timer = setTimeout(cancel, CALL_MS);
   signal.addEventListener('abort', cancel);
   return await new Promise<string>((resolve, reject) => {
@@ -422,9 +422,9 @@ function request<Response>(
     const call = start(client, { deadline: Date.now() + CALL_MS }, (error, response) => {
       signal.removeEventListener('abort', cancel);
       if (error === null) resolve(response);
-      else reject(error);
-    });
-    signal.addEventListener('abort', cancel);
+      else reject(channel.errorOf(error));
+});
+signal.addEventListener('abort', cancel);
   }).finally(() => {
     client.close();
     channel.end();

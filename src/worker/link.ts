@@ -257,9 +257,9 @@ export class Link {
     try {
       return (await this.#options.rejoin?.(address, this.#stop.signal)) ? undefined : error;
     } catch (thrown) {
-      const { code, message } = ZkraftError.from(thrown);
-      if (code !== 'join_token_rejected') return new RemoteError(code, message, { isTyped: true });
-      return new RemoteError('worker_revoked', `this worker was revoked or forgotten, and ${message}`);
+      const { code, message, ...quotes } = ZkraftError.from(thrown);
+      if (code !== 'join_token_rejected') return new RemoteError(code, message, { isTyped: true, quotes });
+      return new RemoteError('worker_revoked', `this worker was revoked or forgotten, and ${message}`, { quotes });
     }
   }
 

@@ -86,7 +86,7 @@ describe('scheduling policy', () => {
     for (const softwareVersion of ['0.1.0', '1.0.0-rc.1', '1.3.0', '7.0.0', 'nightly']) {
       assert.equal(policy.versionProblem({ softwareVersion, protocol: 1 }), undefined);
       assert.match(
-        policy.versionProblem({ softwareVersion, protocol: 2 }) ?? '',
+        policy.versionProblem({ softwareVersion, protocol: 2 })?.join('; ') ?? '',
         /speaks protocol 2.*upgrade the coord/,
       );
     }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
+import { createClient } from '../../src/client/index.ts';
 import { R, toHex, WITNESS_WIRES_MAX, witnessLimitText } from '../../src/common/index.ts';
 import { inputValuesMax, parseProveRequest } from '../../src/gateway/tasks/prove-request.ts';
 import type { Submitter } from '../../src/gateway/tasks/submission.ts';
@@ -94,13 +95,20 @@ describe('POST /tasks/prove', () => {
     assert.match(witnessLimitText(), /32768 wires by default/);
   });
 
-  it('the error for an invalid request states the reason and quotes no input values', async () => {
+  it("the SDK's error has the gateway's remedy and details", async () => {
+const client = createClient({ url: gateway.url });
+await assert.rejects(client.submitProof({ circuit_id: 'product', inputs: [input, { a: [1, 2] }] }), { field: 'inputs[1].a', details: { expected: 1, given: 2 } });
+await assert.rejects(client.submitProof({ circuit_id: 'product', input, expected_public_signals: [null, '5'] }), { details: { position: 1 } });
+await assert.rejects(client.submitProof({ circuit_id: 'merkle-8', input }), { problem: 'merkle-8 takes its input from a tree', remedy: /^use POST/ });
+});
+
+it('the error for an invalid request states the reason and quotes no input values', async () => {
     for (const [body, code, message] of [
       [{}, 'invalid_request', /exactly one of input/],
       [{ input, inputs: [input] }, 'invalid_request', /exactly one of input/],
       [{ input: [SECRET] }, 'invalid_input', /object/],
       [{ input: { b: SECRET } }, 'invalid_input', /^input.a is missing/],
-      [{ inputs: [input, { a: [1, 2] }] }, 'invalid_input', /^inputs\[1\]: a has 2 values/],
+      [{ inputs: [input, { a: [1, 2] }] }, 'invalid_input', /^inputs\[1\]\.a has 2 values/],
       [{ input: { a: 1, b: 2 ** 53 } }, 'invalid_input', /not a safe integer/],
       [{ input: { a: 1, b: `${SECRET}x` } }, 'invalid_input', /b is not an integer/],
       [{ input: { a: String(R) } }, 'invalid_input', /not below r/],

@@ -242,11 +242,7 @@ const setKey = gatewayCommand(
       register(context, circuitId, (options) =>
         context.client.setCircuitKey({ circuit_id: circuitId, zkey: path, ptau, stage }, options),
       ),
-    ).catch((error: ZkraftError) => {
-      if (error.code !== 'zkey_invalid' || !error.message.includes('another circuit')) throw error;
-      const remedy = `set-key checks the key against the default version; if you have changed the circuit, run zkraft circuits add ${circuitId} --circom FILE --zkey ${zkey} --ptau ${ptau}`;
-      throw new ZkraftError(error.code, `${error.message}. ${remedy}`, { field: error.field });
-    });
+    );
   },
 );
 

@@ -11,7 +11,7 @@ import type {
   Tree,
   TreeVersion,
 } from '../../client/index.ts';
-import { checkSynced, parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import { FLAG_WORDING, checkSynced, parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
@@ -221,6 +221,7 @@ const importFile = gatewayCommand(
       resulting_root: resultingRootOf(argv),
       sync: argv.sync,
       merge: argv.merge,
+wording: { ...FLAG_WORDING, sync: `run:\n  ${syncCommand()}\n` },
       confirm: argv.yes ? undefined : (changes) => confirmSync(changes, context),
       signal,
       onCompare: (compared, total) => report('Comparing', compared, total),
@@ -239,10 +240,6 @@ const importFile = gatewayCommand(
           });
     const { tree, ...counts } = await importing.catch((error) => {
       if (signal.aborted) throw new ZkraftError('cancelled', 'interrupted; run the same command to resume the import');
-      if (error?.field === 'sync') {
-        const message = error.message.replace('import it with --sync. ', () => `run:\n  ${syncCommand()}\n`);
-        throw new ZkraftError(error.code, message, { field: error.field });
-      }
       if (error?.code !== 'tree_not_found' || stage !== 'Validating') throw error;
       const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
       throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add ${flags}`);

@@ -2,7 +2,7 @@
  * The table of all error codes. docs/reference/errors.md is generated from this table.
  *
  * Each row gives the HTTP status, the gRPC status, whether an unchanged request can succeed later (`retryable`), the
- * CLI exit code and a description.
+ * CLI exit code, a description and, if there is general advice, a remedy.
  *
  * Exit codes: 1 general failure, 2 invalid input or usage, 3 negative result (a proof does not verify), 4 a required
  * service or resource is unavailable, 130 interrupted.
@@ -33,97 +33,98 @@ export type GrpcCode =
   | 'UNIMPLEMENTED'
   | 'INTERNAL';
 
-const row = (http: number, grpc: GrpcCode, retryable: boolean, exit: number, text: string): ErrorRow => ({
+const row = (http: number, grpc: GrpcCode, retryable: boolean, exit: number, text: string, remedy?: string): ErrorRow => ({
   http,
   grpc,
   retryable,
   exit,
   text,
+  remedy,
 });
 
 // The most common classes of error.
-const badInput = (text: string) => row(400, 'INVALID_ARGUMENT', false, 2, text);
-const notFound = (text: string) => row(404, 'NOT_FOUND', false, 2, text);
-const wrongState = (text: string) => row(409, 'FAILED_PRECONDITION', false, 2, text);
-const unavailable = (text: string) => row(503, 'UNAVAILABLE', true, 4, text);
-const failure = (text: string) => row(500, 'INTERNAL', false, 1, text);
+const badInput = (text: string, remedy?: string) => row(400, 'INVALID_ARGUMENT', false, 2, text, remedy);
+const notFound = (text: string, remedy?: string) => row(404, 'NOT_FOUND', false, 2, text, remedy);
+const wrongState = (text: string, remedy?: string) => row(409, 'FAILED_PRECONDITION', false, 2, text, remedy);
+const unavailable = (text: string, remedy?: string) => row(503, 'UNAVAILABLE', true, 4, text, remedy);
+const failure = (text: string, remedy?: string) => row(500, 'INTERNAL', false, 1, text, remedy);
 
 export const ERROR_TABLE = {
   // Client requests.
-  invalid_json: badInput('The request body is not valid JSON.'),
+  invalid_json: badInput('The request body is not valid JSON.', "send one JSON object in UTF-8"),
   invalid_request: badInput(
-    'The request is malformed, or one of its fields, headers or arguments is missing, unknown or invalid.',
+    'The request is malformed, or one of its fields, headers or arguments is missing, unknown or invalid.', "correct the named field; docs/reference/http.md describes the requests",
   ),
-  invalid_leaves: badInput('The leaves must be a list of 1 to 1000 strings (up to 2^24 for a tree built locally).'),
+  invalid_leaves: badInput('The leaves must be a list of 1 to 1000 strings (up to 2^24 for a tree built locally).', "correct the list, or import a longer one into a stored tree"),
   invalid_leaf: badInput(
-    'Each leaf must be a decimal or 0x string whose value is less than the order of the BN254 scalar field. A leaf whose value is zero cannot be proved.',
+    'Each leaf must be a decimal or 0x string whose value is less than the order of the BN254 scalar field. A leaf whose value is zero cannot be proved.', "correct the named leaf",
   ),
   invalid_leaf_index: badInput(
-    'A leaf index is not an integer from 0 to the number of leaves minus 1, or a batch does not have 1 to 1000 indices.',
+    'A leaf index is not an integer from 0 to the number of leaves minus 1, or a batch does not have 1 to 1000 indices.', "use the index of an existing leaf",
   ),
   invalid_depth: badInput(
-    'The depth of a fixed tree must be from 1 to 32 and large enough to hold the leaves. The depth of a sparse tree must be from 2 to 254.',
+    'The depth of a fixed tree must be from 1 to 32 and large enough to hold the leaves. The depth of a sparse tree must be from 2 to 254.', "choose a depth in the allowed range",
   ),
   invalid_entry: badInput(
-    'Each key and value of a sparse tree must be a decimal or 0x string whose value is less than the order of the BN254 scalar field. A change may name each key only once.',
+    'Each key and value of a sparse tree must be a decimal or 0x string whose value is less than the order of the BN254 scalar field. A change may name each key only once.', "correct the named entry",
   ),
   wrong_tree_kind: badInput(
-    'The operation is for another kind of tree. A sparse tree has entries, which keys select. A fixed or lean tree has leaves, which indices select.',
+    'The operation is for another kind of tree. A sparse tree has entries, which keys select. A fixed or lean tree has leaves, which indices select.', "check the kind of the tree with zkraft trees show TREE",
   ),
-  invalid_priority: badInput('The priority must be an integer from 0 to 9.'),
+  invalid_priority: badInput('The priority must be an integer from 0 to 9.', "correct or omit the priority"),
   invalid_external_hash: badInput(
-    'The external hash must be a decimal or 0x string whose value is less than the order of the BN254 scalar field.',
+    'The external hash must be a decimal or 0x string whose value is less than the order of the BN254 scalar field.', "hash a larger value to a field element first",
   ),
   invalid_idempotency_key: badInput(
-    'The Idempotency-Key header must be sent at most once, with 1 to 128 printable ASCII characters.',
+    'The Idempotency-Key header must be sent at most once, with 1 to 128 printable ASCII characters.', "send one key, such as a UUID",
   ),
   idempotency_conflict: row(
     409,
     'ALREADY_EXISTS',
     false,
     2,
-    'The idempotency key was already used for a different request. Use a new key.',
+    'The idempotency key was already used for a different request.', "use a new key",
   ),
-  invalid_task_id: badInput('The task ID is not a UUID, or an abbreviated ID is too short or ambiguous.'),
-  task_not_found: notFound('The task does not exist or belongs to another owner.'),
-  key_not_found: notFound('No API key has this ID. Run zkraft admin keys ls to list the keys.'),
+  invalid_task_id: badInput('The task ID is not a UUID, or an abbreviated ID is too short or ambiguous.', "use the complete ID"),
+  task_not_found: notFound('The task does not exist or belongs to another owner.', "check the ID and the API key"),
+  key_not_found: notFound('No API key has this ID.', "run zkraft admin keys ls to list the keys"),
   cancellation_pending: row(
     503,
     'ABORTED',
     true,
     4,
-    'An identical task is being cancelled. Retry shortly to create a new task.',
+    'An identical task is being cancelled.', "retry shortly to create a new task",
   ),
   task_ended: row(409, 'FAILED_PRECONDITION', false, 1, 'The task has already finished and cannot be cancelled.'),
-  task_not_completed: wrongState('The task has no proof, because it is not completed.'),
+  task_not_completed: wrongState('The task has no proof, because it is not completed.', "wait for the task, or resubmit it if it has failed"),
   task_not_failed: wrongState('Only a failed or cancelled task can be resubmitted.'),
-  task_not_finished: wrongState('Only a finished task or batch can be deleted.'),
+  task_not_finished: wrongState('Only a finished task or batch can be deleted.', "wait for it or cancel it first"),
   task_input_erased: row(
     410,
     'FAILED_PRECONDITION',
     false,
     2,
-    'The private input of the task was erased, so the task cannot be resubmitted.',
+    'The private input of the task was erased, so the task cannot be resubmitted.', "submit the original request again",
   ),
   circuit_not_found: notFound(
-    'The circuit or version does not exist, or belongs to another owner. Register a circuit with zkraft circuits add CIRCUIT --zkey FILE --wasm FILE, or generate the keys of a built-in circuit with zkraft setup.',
+    'The circuit or version does not exist, or belongs to another owner.', "register a circuit with zkraft circuits add CIRCUIT --zkey FILE --wasm FILE, or generate the keys of a built-in circuit with zkraft setup",
   ),
   circuit_suspended: row(
     409,
     'FAILED_PRECONDITION',
     false,
     4,
-    'The circuit was suspended by its owner, by an administrator or after repeated circuit faults. Add a corrected version, or run zkraft circuits resume CIRCUIT.',
+    'The circuit was suspended by its owner, by an administrator or after repeated circuit faults.', "add a corrected version, or run zkraft circuits resume CIRCUIT",
   ),
   circuit_retired: row(
     410,
     'FAILED_PRECONDITION',
     false,
     2,
-    'The circuit version is retired and accepts no new tasks. Its verification key remains available. Use another version.',
+    'The circuit version is retired and accepts no new tasks. Its verification key remains available.', "use another version",
   ),
   circuit_in_use: wrongState(
-    'The default version of a circuit cannot be retired, and a built-in circuit cannot be removed. Activate another version, or suspend the circuit.',
+    'The default version of a circuit cannot be retired, and a built-in circuit cannot be removed.', "activate another version, or suspend the circuit",
   ),
   circuit_limit_exceeded: row(
     429,
@@ -137,16 +138,16 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     4,
-    'One party generated the keys of the circuit and could forge proofs, and the gateway is reachable beyond loopback. Install a ceremony key with zkraft circuits set-key CIRCUIT --zkey FILE --ptau FILE, or set circuits.allow_single_party_keys.',
+    'One party generated the keys of the circuit and could forge proofs, and the gateway is reachable beyond loopback.', "install a ceremony key with zkraft circuits set-key CIRCUIT --zkey FILE --ptau FILE, or set circuits.allow_single_party_keys",
   ),
   registration_not_found: notFound(
-    'The circuit registration does not exist, belongs to another owner, or finished more than a day ago.',
+    'The circuit registration does not exist, belongs to another owner, or finished more than a day ago.', "check the ID and the API key",
   ),
   validation_failed: failure(
-    'No gateway could finish validating the circuit, although its files may be valid. Check the gateway logs, and register the files again.',
+    'No gateway could finish validating the circuit, although its files may be valid.', "check the gateway logs, and register the files again",
   ),
   circuit_preparing: unavailable(
-    'The development network is generating the keys of a circuit for its first use. Retry shortly.',
+    'The development network is generating the keys of a circuit for its first use.', "retry shortly",
   ),
   verifier_unavailable: wrongState(
     'The Solidity verifier of the circuit could not be compiled or deployed, because of its number of public signals.',
@@ -156,35 +157,35 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     4,
-    'No usable keys are published for the required circuit. Run zkraft setup with --publish for the tree depth, or choose another depth.',
+    'No usable keys are published for the required circuit.', "run zkraft setup with --publish for the tree depth, or choose another depth",
   ),
   events_expired: row(
     410,
     'FAILED_PRECONDITION',
     false,
     2,
-    'The event stream cannot resume at this ID, because the event is older than 24 hours or the database was restored. Open a new stream, then read the status of your unfinished tasks.',
+    'The event stream cannot resume at this ID, because the event is older than 24 hours or the database was restored.', "open a new stream, then read the status of your unfinished tasks",
   ),
-  webhook_not_found: notFound('The webhook does not exist or belongs to another owner.'),
-  webhook_disabled: wrongState('The webhook is disabled. Enable it first.'),
+  webhook_not_found: notFound('The webhook does not exist or belongs to another owner.', "run zkraft webhooks ls to list the webhooks"),
+  webhook_disabled: wrongState('The webhook is disabled.', "enable it first"),
   delivery_not_found: notFound("The delivery is not in the webhook's delivery log."),
-  tree_not_found: notFound('The tree does not exist or belongs to another owner.'),
+  tree_not_found: notFound('The tree does not exist or belongs to another owner.', "run zkraft trees ls to list the trees"),
   tree_version_not_found: notFound(
-    'The version with this number or root does not exist yet or is no longer retained (see trees.version_retention).',
+    'The version with this number or root does not exist yet or is no longer retained (see trees.version_retention).', "use a retained version, or the latest one",
   ),
   tree_version_conflict: row(
     409,
     'ABORTED',
     false,
     2,
-    'The tree does not have the expected_version or the expected_root. Read the tree again before changing it. In an import, the tree differs from the file; --sync makes them equal.',
+    'The tree does not have the expected_version or the expected_root.', "read the tree again before changing it. In an import, the tree differs from the file; --sync makes them equal",
   ),
   tree_root_mismatch: row(
     422,
     'FAILED_PRECONDITION',
     false,
     2,
-    'The change would not give the tree the resulting_root, so nothing was changed.',
+    'The change would not give the tree the resulting_root, so nothing was changed.', "check the data, its order and the tree's shape",
   ),
   tree_diverged: row(
     409,
@@ -194,33 +195,33 @@ export const ERROR_TABLE = {
     'The tree cannot follow its contract: the roots differ, an event does not fit the tree, the mapping fails, another client changed the tree, or a reorganization is older than the retained versions. The message says where.',
   ),
   tree_syncing: wrongState(
-    'The version is an intermediate state of zkraft trees import --sync, so it has no paths and accepts no other change. Wait for the sync, repeat it if it was interrupted, or roll the tree back to its sync_base.',
+    'The version is an intermediate state of zkraft trees import --sync, so it has no paths and accepts no other change.', "wait for the sync, repeat it if it was interrupted, or roll the tree back to its sync_base",
   ),
-  tree_name_taken: row(409, 'ALREADY_EXISTS', false, 2, 'The owner already has a tree with this name.'),
+  tree_name_taken: row(409, 'ALREADY_EXISTS', false, 2, 'The owner already has a tree with this name.', "choose another name"),
   tree_full: wrongState(
-    'The leaves do not fit. A tree holds at most 2^24 leaves, and a fixed tree also holds at most 2^depth. A sparse tree holds at most 2^22 entries.',
+    'The leaves do not fit. A tree holds at most 2^24 leaves, and a fixed tree also holds at most 2^depth. A sparse tree holds at most 2^22 entries.', "use a deeper tree, or divide the data among several trees",
   ),
   key_collision: wrongState(
-    'Two keys are equal in their low depth - 1 bits, so the sparse tree cannot hold both. Nothing was changed. Use a deeper tree.',
+    'Two keys are equal in their low depth - 1 bits, so the sparse tree cannot hold both. Nothing was changed.', "use a deeper tree",
   ),
   chain_too_long: badInput(
-    'The transition chain would cover too many versions or leaves, or have too many links. Prove a shorter range, make smaller changes or publish a larger circuit.',
+    'The transition chain would cover too many versions or leaves, or have too many links.', "prove a shorter range, make smaller changes or publish a larger circuit",
   ),
   tree_busy: row(
     429,
     'ABORTED',
     true,
     4,
-    'Another change holds the lock of the tree, possibly on a gateway that has stopped responding. Retry later.',
+    'Another change holds the lock of the tree, possibly on a gateway that has stopped responding.', "retry later",
   ),
-  tree_in_use: wrongState('The tree has unfinished tasks. Wait for the tasks or cancel them before deleting the tree.'),
-  leaf_not_found: notFound('The selected version of the tree does not contain the leaf.'),
+  tree_in_use: wrongState('The tree has unfinished tasks.', "wait for the tasks or cancel them before deleting the tree"),
+  leaf_not_found: notFound('The selected version of the tree does not contain the leaf.', "check the leaf, the tree and the version"),
   storage_quota_exceeded: row(
     429,
     'RESOURCE_EXHAUSTED',
     false,
     2,
-    "The request would exceed the owner's storage quota (server.storage_bytes_max), or its limit on trees, uploads, webhooks or pending deliveries. Delete data, or wait for it to expire.",
+    "The request would exceed the owner's storage quota (server.storage_bytes_max), or its limit on trees, uploads, webhooks or pending deliveries.", "delete data, or wait for it to expire",
   ),
   route_not_found: notFound('The route does not exist. A gateway lists its routes at /openapi.json.'),
   method_not_allowed: row(
@@ -242,99 +243,99 @@ export const ERROR_TABLE = {
     'INVALID_ARGUMENT',
     false,
     2,
-    'The HTTP request body or gRPC message exceeds its size limit (server.body_limit_bytes for most gateway routes), or an append to a tree has too many lines.',
+    'The HTTP request body or gRPC message exceeds its size limit (server.body_limit_bytes for most gateway routes), or an append to a tree has too many lines.', "send the data in smaller requests",
   ),
-  header_too_large: row(431, 'INVALID_ARGUMENT', false, 2, 'The request headers exceed the limit of 16 KiB.'),
+  header_too_large: row(431, 'INVALID_ARGUMENT', false, 2, 'The request headers exceed the limit of 16 KiB.', "send fewer or shorter headers"),
   request_timeout: row(
     408,
     'DEADLINE_EXCEEDED',
     true,
     4,
-    'A timeout expired while receiving a request, waiting for a response or waiting for an operation to finish.',
+    'A timeout expired while receiving a request, waiting for a response or waiting for an operation to finish.', "check the connection and the service, then retry",
   ),
   rate_limited: row(
     429,
     'RESOURCE_EXHAUSTED',
     true,
     4,
-    'The client has exceeded its request rate or its share of a resource of the gateway, which the message names. Retry after the delay in the Retry-After header.',
+    'The client has exceeded its request rate or its share of a resource of the gateway, which the message names.', "retry after the delay in the Retry-After header",
   ),
   backlog_full: row(
     429,
     'RESOURCE_EXHAUSTED',
     true,
     4,
-    "The submission would exceed the owner's limit on pending proofs (server.pending_tasks_max, or zkraft admin owners set). Retry later.",
+    "The submission would exceed the owner's limit on pending proofs (server.pending_tasks_max, or zkraft admin owners set).", "retry later",
   ),
   proof_quota_exceeded: row(
     429,
     'RESOURCE_EXHAUSTED',
     false,
     4,
-    "The submission would exceed the owner's limit on proofs per day (server.daily_proofs_max, or zkraft admin owners set). Retry after midnight UTC.",
+    "The submission would exceed the owner's limit on proofs per day (server.daily_proofs_max, or zkraft admin owners set).", "retry after midnight UTC",
   ),
   unauthenticated: row(
     401,
     'UNAUTHENTICATED',
     false,
     2,
-    'The API key or token is missing or invalid. Send it as Authorization: Bearer KEY.',
+    'The API key or token is missing or invalid.', "send it as Authorization: Bearer KEY",
   ),
   host_not_allowed: row(
     421,
     'PERMISSION_DENIED',
     false,
     2,
-    'A server that listens on loopback without authentication accepts only loopback names in the Host header. Use localhost or, on a gateway, enable authentication.',
+    'A server that listens on loopback without authentication accepts only loopback names in the Host header.', "use localhost or, on a gateway, enable authentication",
   ),
-  forbidden: row(403, 'PERMISSION_DENIED', false, 2, 'The caller does not have permission for this operation.'),
+  forbidden: row(403, 'PERMISSION_DENIED', false, 2, 'The caller does not have permission for this operation.', "use an API key or a certificate that has the permission"),
 
   // Service availability.
   database_unavailable: unavailable(
-    'PostgreSQL is unreachable, read-only or too slow, or concurrent changes prevented the operation. Retry later.',
+    'PostgreSQL is unreachable, read-only or too slow, or concurrent changes prevented the operation.', "retry later",
   ),
   encryption_key_missing: unavailable(
-    'The process has no master key for private data. The operator must set encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE) on every gateway and coordinator.',
+    'The process has no master key for private data.', "the operator must set encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE) on every gateway and coordinator",
   ),
   encryption_key_wrong: unavailable(
-    'The database or backup requires a master key that is not in encryption.key. The operator must add that key; zkraft admin encryption status lists the key IDs.',
+    'The database or backup requires a master key that is not in encryption.key.', "the operator must add that key; zkraft admin encryption status lists the key IDs",
   ),
   data_corrupt: row(
     500,
     'DATA_LOSS',
     false,
     1,
-    'An encrypted record in the database is damaged or was modified. Restore the database from a backup.',
+    'An encrypted record in the database is damaged or was modified.', "restore the database from a backup",
   ),
   overloaded: row(
     503,
     'RESOURCE_EXHAUSTED',
     true,
     4,
-    'The service or prover has reached a capacity limit, such as a full queue. Retry later.',
+    'The service or prover has reached a capacity limit, such as a full queue.', "retry later",
   ),
-  shutting_down: unavailable('The service is shutting down, or the prover or verifier has been closed.'),
+  shutting_down: unavailable('The service is shutting down, or the prover or verifier has been closed.', "retry with a running instance"),
   coordinator_unavailable: unavailable(
-    'The coordinator is unreachable, the connection was lost, or a worker used all its registration attempts (worker.register_retries).',
+    'The coordinator is unreachable, the connection was lost, or a worker used all its registration attempts (worker.register_retries).', "check the address and that the coordinators are running",
   ),
   gateway_unavailable: unavailable(
-    'The gateway cannot be reached, or the connection was lost. Check the gateway URL and that the gateway is running.',
+    'The gateway cannot be reached, or the connection was lost.', "check the gateway URL and that the gateway is running",
   ),
   rpc_unavailable: unavailable(
-    'The JSON-RPC node of the chain that a tree follows is unreachable, is behind, or rejects requests. Check the RPC URL and the limits of its provider.',
+    'The JSON-RPC node of the chain that a tree follows is unreachable, is behind, or rejects requests.', "check the RPC URL and the limits of its provider",
   ),
   not_leader: row(
     503,
     'FAILED_PRECONDITION',
     true,
     4,
-    'This coordinator is not the leader. The error detail identifies the leader, if known.',
+    'This coordinator is not the leader. The error detail identifies the leader, if known.', "send the request to the leader",
   ),
   clock_skew: unavailable(
-    "The clock of a zkraft process differs from the database's clock by more than 5 minutes. Correct the wrong clock, then retry.",
+    "The clock of a zkraft process differs from the database's clock by more than 5 minutes.", "correct the wrong clock, then retry",
   ),
   no_leader: unavailable(
-    'No leader of the coordinator cluster is currently known. Retry later, and check that a majority of the coordinators is running.',
+    'No leader of the coordinator cluster is currently known.', "retry later, and check that a majority of the coordinators is running",
   ),
 
   outcome_unknown: row(
@@ -347,14 +348,14 @@ export const ERROR_TABLE = {
 
   // Cluster membership.
   peer_not_found: notFound(
-    'No member of the Raft cluster has this name. Run zkraft admin raft list-peers to list the members.',
+    'No member of the Raft cluster has this name.', "run zkraft admin raft list-peers to list the members",
   ),
   membership_busy: row(
     409,
     'ABORTED',
     true,
     4,
-    'Another membership change is in progress, or the leader has not yet committed an entry in its term. Retry later.',
+    'Another membership change is in progress, or the leader has not yet committed an entry in its term.', "retry later",
   ),
   membership_refused: row(
     409,
@@ -371,7 +372,7 @@ export const ERROR_TABLE = {
     'A Raft connection was rejected because one side is not a cluster member or has an unexpected cluster ID, node identity, certificate or protocol version. The message gives the reason.',
   ),
   peer_unreachable: unavailable(
-    'The connection to the Raft address of a node failed, was closed by that node or timed out. Check the address and that the node is running.',
+    'The connection to the Raft address of a node failed, was closed by that node or timed out.', "check the address and that the node is running",
   ),
   transfer_failed: row(
     503,
@@ -389,13 +390,13 @@ export const ERROR_TABLE = {
     4,
     'The worker session is not registered. The worker must register again.',
   ),
-  worker_not_found: notFound('No worker with this ID is registered. Run zkraft admin workers ls to list the workers.'),
+  worker_not_found: notFound('No worker with this ID is registered.', "run zkraft admin workers ls to list the workers"),
   worker_id_taken: row(
     409,
     'ALREADY_EXISTS',
     true,
     4,
-    'Another worker is registered with this ID. Give each worker a unique ID.',
+    'Another worker is registered with this ID.', "give each worker a unique ID",
   ),
   invalid_worker_id: badInput('The worker ID must be 1 to 128 characters from [A-Za-z0-9._-].'),
   worker_quarantined: row(
@@ -403,28 +404,28 @@ export const ERROR_TABLE = {
     'PERMISSION_DENIED',
     false,
     1,
-    'The worker is quarantined and receives no tasks. Run zkraft admin workers release WORKER to return it to service.',
+    'The worker is quarantined and receives no tasks.', "run zkraft admin workers release WORKER to return it to service",
   ),
   worker_revoked: row(
     403,
     'PERMISSION_DENIED',
     false,
     2,
-    "The worker's certificate was revoked. Join again with a new token from zkraft admin workers invite.",
+    "The worker's certificate was revoked.", "join again with a new token from zkraft admin workers invite",
   ),
   join_token_rejected: row(
     401,
     'UNAUTHENTICATED',
     false,
     2,
-    'The join token has expired, is used up, was cancelled or is unknown. Create another with zkraft admin workers invite.',
+    'The join token has expired, is used up, was cancelled or is unknown.', "create another with zkraft admin workers invite",
   ),
   join_ca_mismatch: row(
     401,
     'UNAUTHENTICATED',
     false,
     2,
-    'The server does not use the CA that the join token names, so the worker did not send the secret. Check that the token is for this cluster.',
+    'The server does not use the CA that the join token names, so the worker did not send the secret.', "check that the token is for this cluster",
   ),
   join_deferred: row(
     503,
@@ -437,7 +438,7 @@ export const ERROR_TABLE = {
     'Workers cannot join with a token, because the coordinators have no worker CA (coordinator.worker_ca_cert_file).',
   ),
   invitation_not_found: notFound(
-    'No invitation has this ID. Run zkraft admin workers invitations to list the invitations.',
+    'No invitation has this ID.', "run zkraft admin workers invitations to list the invitations",
   ),
   stale_lease: row(
     409,
@@ -474,46 +475,46 @@ export const ERROR_TABLE = {
     1,
     'The worker returned the task because another task of the same assignment timed out.',
   ),
-  attempts_exhausted: row(500, 'ABORTED', false, 1, 'The task failed on every allowed attempt.'),
+  attempts_exhausted: row(500, 'ABORTED', false, 1, 'The task failed on every allowed attempt.', "correct the cause of the last error, then resubmit the task"),
   task_cancelled: row(409, 'CANCELLED', false, 1, 'The task was cancelled.'),
 
   // Proving.
   invalid_input: badInput(
-    'A circuit input or a field of a task assignment is missing, unknown, malformed or out of range, or has the wrong number of values.',
+    'A circuit input or a field of a task assignment is missing, unknown, malformed or out of range, or has the wrong number of values.', "compare the input with the signals of the circuit's main component",
   ),
   wrong_path: badInput(
-    'The root computed from the leaves, or from a leaf and its Merkle path, differs from the given root, so membership cannot be proved.',
+    'The root computed from the leaves, or from a leaf and its Merkle path, differs from the given root, so membership cannot be proved.', "take the leaf, the path and the root from the same version of the tree",
   ),
-  unsatisfied_constraint: badInput('The inputs do not satisfy the circuit.'),
-  public_signals_mismatch: badInput('A public signal differs from its value in expected_public_signals.'),
+  unsatisfied_constraint: badInput('The inputs do not satisfy the circuit.', "check the input against the failed constraint"),
+  public_signals_mismatch: badInput('A public signal differs from its value in expected_public_signals.', "correct the input or the expected value"),
   public_inputs_changed: row(
     422,
     'FAILED_PRECONDITION',
     false,
     2,
-    'The witness calculator produced a witness for other public inputs than the submitted ones.',
+    'The witness calculator produced a witness for other public inputs than the submitted ones.', "use the unmodified wasm file from circom",
   ),
-  witness_timeout: row(422, 'FAILED_PRECONDITION', false, 2, 'The witness calculator exceeded its time limit.'),
+  witness_timeout: row(422, 'FAILED_PRECONDITION', false, 2, 'The witness calculator exceeded its time limit.', "check the input, or compute the witness locally and prove that"),
   witness_memory_exceeded: row(
     422,
     'FAILED_PRECONDITION',
     false,
     2,
-    'The witness calculator exceeded its memory limit.',
+    'The witness calculator exceeded its memory limit.', "check the input, or compute the witness locally and prove that",
   ),
-  proof_invalid: row(422, 'INVALID_ARGUMENT', false, 3, 'The proof does not verify for these public signals and key.'),
+  proof_invalid: row(422, 'INVALID_ARGUMENT', false, 3, 'The proof does not verify for these public signals and key.', "check that the proof, the public signals and the key belong together"),
   transition_invalid: row(
     422,
     'INVALID_ARGUMENT',
     false,
     3,
-    "A link of a tree transition is malformed, does not continue the verifier's state, or has an invalid proof. Apply each link once, in order.",
+    "A link of a tree transition is malformed, does not continue the verifier's state, or has an invalid proof.", "apply each link once, in order",
   ),
   proof_malformed: badInput(
-    'The proof is not a well-formed BN254 Groth16 proof: its encoding or one of its points is invalid.',
+    'The proof is not a well-formed BN254 Groth16 proof: its encoding or one of its points is invalid.', "use the proof as the prover wrote it",
   ),
   public_signals_malformed: badInput(
-    'The public signals are not a list of the expected number of BN254 scalar field elements.',
+    'The public signals are not a list of the expected number of BN254 scalar field elements.', "use the public signals as the prover wrote them",
   ),
   prover_timeout: row(
     504,
@@ -549,7 +550,7 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     4,
-    'The selected prover backend or kernel cannot run on this machine, or failed a correctness check. Select another backend or kernel with zkp.backend or zkp.kernel.',
+    'The selected prover backend or kernel cannot run on this machine, or failed a correctness check.', "select another backend or kernel with zkp.backend or zkp.kernel",
   ),
 
   // Keys, circuits and files.
@@ -558,39 +559,39 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     false,
     1,
-    'Proving the circuit needs more memory than the prover can use. Add memory or, above the 4 GiB that WebAssembly can address, prove with the command backend (zkp.backend and zkp.command).',
+    'Proving the circuit needs more memory than the prover can use.', "add memory or, above the 4 GiB that WebAssembly can address, prove with the command backend (zkp.backend and zkp.command)",
   ),
-  zkey_invalid: badInput('The file is not a valid BN254 Groth16 proving key.'),
-  zkey_chunks_mismatch: badInput('The chunks NAME.zkeyb to NAME.zkeyk are not all from the same proving key.'),
+  zkey_invalid: badInput('The file is not a valid BN254 Groth16 proving key.', "check the path, or get the key again"),
+  zkey_chunks_mismatch: badInput('The chunks NAME.zkeyb to NAME.zkeyk are not all from the same proving key.', "download all chunks again"),
   zkey_curve_unsupported: badInput('The proving key is for BLS12-381. zkraft supports only BN254.'),
   r1cs_invalid: badInput(
-    'The file is not a valid BN254 R1CS file, or its circuit is too large for key generation without a powers-of-tau file.',
+    'The file is not a valid BN254 R1CS file, or its circuit is too large for key generation without a powers-of-tau file.', "use the file that circom --r1cs writes",
   ),
   ptau_invalid: badInput(
-    'The powers-of-tau file is malformed, damaged or has no contribution. Download a public file again.',
+    'The powers-of-tau file is malformed, damaged or has no contribution.', "download a public file again",
   ),
   ptau_unsuitable: badInput(
     'The powers-of-tau file uses another curve, is too small for this circuit or has not been prepared for phase 2. The message names a suitable file.',
   ),
   wtns_invalid: badInput(
-    'The witness does not satisfy the constraints of the proving key, or is not a usable .wtns file. To find a violated constraint, run snarkjs wtns check with the r1cs file of that key.',
+    'The witness does not satisfy the constraints of the proving key, or is not a usable .wtns file.', "to find a violated constraint, run snarkjs wtns check with the r1cs file of that key",
   ),
   circuit_wasm_invalid: badInput(
-    'The file is not a valid circom 2 witness calculator, or it belongs to a different circuit than the proving key.',
+    'The file is not a valid circom 2 witness calculator, or it belongs to a different circuit than the proving key.', "use the wasm file and the key of one compilation",
   ),
   circuit_wasm_outdated: badInput(
-    'The witness calculator was compiled by circom 1. Compile the circuit with circom 2, or prove from a witness file; a network takes one for a circuit that was added without a calculator.',
+    'The witness calculator was compiled by circom 1.', "compile the circuit with circom 2, or prove from a witness file; a network takes one for a circuit that was added without a calculator",
   ),
-  vkey_invalid: badInput('The verification key is not a valid BN254 Groth16 key.'),
+  vkey_invalid: badInput('The verification key is not a valid BN254 Groth16 key.', "export it again from the proving key"),
   key_refused: row(
     400,
     'FAILED_PRECONDITION',
     false,
     2,
-    'The proving or verification key is well-formed but unsafe to use: it allows forged proofs, or its components are inconsistent.',
+    'The proving or verification key is well-formed but unsafe to use: it allows forged proofs, or its components are inconsistent.', "use a key from a verified ceremony",
   ),
   compile_failed: badInput(
-    'The circom compiler could not compile the circuit. The message contains the compiler output.',
+    'The circom compiler could not compile the circuit. The message contains the compiler output.', "correct the source or the include paths",
   ),
   artifact_not_found: row(
     404,
@@ -606,10 +607,10 @@ export const ERROR_TABLE = {
     1,
     'A stored or downloaded circuit file is missing, incomplete or malformed, or a file failed an integrity check.',
   ),
-  upload_not_found: notFound('The upload does not exist, has expired or belongs to another owner.'),
-  upload_incomplete: wrongState('Some parts of the upload have not been sent.'),
+  upload_not_found: notFound('The upload does not exist, has expired or belongs to another owner.', "start the upload again"),
+  upload_incomplete: wrongState('Some parts of the upload have not been sent.', "send the missing parts"),
   upload_digest_mismatch: badInput(
-    'The uploaded content does not match the declared SHA-256 digest, so the upload was discarded.',
+    'The uploaded content does not match the declared SHA-256 digest, so the upload was discarded.', "compute the digest again, and repeat the upload",
   ),
   storage_unavailable: unavailable(
     'The S3 bucket or local directory for circuit files is unreachable or misconfigured.',
@@ -624,69 +625,69 @@ export const ERROR_TABLE = {
     2,
     'A circuit file or a Raft snapshot exceeds its size limit, or a compressed file expands beyond its limit.',
   ),
-  file_not_found: row(400, 'NOT_FOUND', false, 2, 'A required file or directory does not exist or cannot be accessed.'),
-  file_corrupt: badInput('A compressed file, or a chunk of a proving key, is truncated or damaged. Download it again.'),
-  file_invalid: badInput('An input or output path has the wrong file type, size or contents, or cannot be written.'),
+  file_not_found: row(400, 'NOT_FOUND', false, 2, 'A required file or directory does not exist or cannot be accessed.', "check the path and its permissions"),
+  file_corrupt: badInput('A compressed file, or a chunk of a proving key, is truncated or damaged.', "download it again"),
+  file_invalid: badInput('An input or output path has the wrong file type, size or contents, or cannot be written.', "check the path and the contents of the file"),
 
   // Startup and operations.
-  usage: badInput('A command-line argument or an option of a library call is missing or invalid.'),
+  usage: badInput('A command-line argument or an option of a library call is missing or invalid.', "correct the named argument or option"),
   config_invalid: row(
     500,
     'FAILED_PRECONDITION',
     false,
     2,
-    'A setting is unknown, invalid or in conflict with another setting, or the setting names a file or directory that cannot be used.',
+    'A setting is unknown, invalid or in conflict with another setting, or the setting names a file or directory that cannot be used.', "correct the named setting; docs/reference/settings.md describes the settings",
   ),
   bind_unauthenticated: row(
     500,
     'FAILED_PRECONDITION',
     false,
     2,
-    'A service is configured to listen on a non-loopback address without authentication. Enable authentication or use a loopback address.',
+    'A service is configured to listen on a non-loopback address without authentication.', "enable authentication or use a loopback address",
   ),
   port_in_use: row(
     500,
     'FAILED_PRECONDITION',
     false,
     4,
-    'A port that zkraft needs to listen on is already in use. Stop the process that uses the port, or choose another port.',
+    'A port that zkraft needs to listen on is already in use.', "stop the process that uses the port, or choose another port",
   ),
   already_set_up: wrongState(
-    'The circuit already has keys. Existing keys are never overwritten. Use those keys, or choose another data directory or database.',
+    'The circuit already has keys. Existing keys are never overwritten.', "use those keys, or choose another data directory or database",
   ),
   already_running: row(
     500,
     'FAILED_PRECONDITION',
     false,
     4,
-    'Another process is using the data directory, Raft directory or database, or is already running the same operation. Stop that process or wait for it to finish.',
+    'Another process is using the data directory, Raft directory or database, or is already running the same operation.', "stop that process or wait for it to finish",
   ),
   postgres_missing: row(
     500,
     'FAILED_PRECONDITION',
     false,
     4,
-    'No usable PostgreSQL binaries of the required version were found, the command does not support the embedded database, or zkraft cannot start a database on this platform. Install PostgreSQL or use an existing server.',
+    'No usable PostgreSQL binaries of the required version were found, the command does not support the embedded database, or zkraft cannot start a database on this platform.', "install PostgreSQL or use an existing server",
   ),
   postgres_failed: failure(
     'The embedded database or local PostgreSQL server that zkraft manages could not be set up or started, or exited unexpectedly.',
   ),
   cluster_failed: failure(
-    'A process of the local cluster failed to start or could not be stopped, or the coordinators did not form a cluster. See the logs in the cluster directory.',
+    'A process of the local cluster failed to start or could not be stopped, or the coordinators did not form a cluster.', "see the logs in the cluster directory",
   ),
   network_not_found: row(
     500,
     'FAILED_PRECONDITION',
     false,
     4,
-    'The command found no running network. Start one with zkraft dev or zkraft cluster up, or name one with --url, --dir or zkraft login.',
+    'The command found no running network.', "start one with zkraft dev or zkraft cluster up, or name one with --url, --dir or zkraft login",
   ),
   schema_outdated: row(
     503,
     'FAILED_PRECONDITION',
     true,
     4,
-    'The database schema is missing or incompatible with this release. Run zkraft admin migrate up, or upgrade zkraft if the schema is newer.',
+    'The database schema is missing or incompatible with this release.', "run zkraft admin migrate up, or upgrade zkraft if the schema is newer",
   ),
   migration_failed: failure(
     'A migration failed and was rolled back, or the migration files are invalid or do not match the migrations already applied.',
@@ -696,21 +697,21 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     1,
-    'The database and the Raft log belong to different clusters, so the database was not modified. Check the database settings and the Raft directory.',
+    'The database and the Raft log belong to different clusters, so the database was not modified.', "check the database settings and the Raft directory",
   ),
   upgrade_needed: row(
     500,
     'FAILED_PRECONDITION',
     false,
     1,
-    'The Raft log or snapshot contains a state version, command or task kind that this release does not support. Upgrade zkraft.',
+    'The Raft log or snapshot contains a state version, command or task kind that this release does not support.', "upgrade zkraft",
   ),
   upgrade_pending: row(
     503,
     'FAILED_PRECONDITION',
     true,
     1,
-    'Some coordinators run a release that does not support this operation. Upgrade all coordinators, then retry.',
+    'Some coordinators run a release that does not support this operation.', "upgrade all coordinators, then retry",
   ),
   log_corrupt: row(
     500,
@@ -727,7 +728,7 @@ export const ERROR_TABLE = {
     'RESOURCE_EXHAUSTED',
     true,
     4,
-    'The disk is full or nearly full, so the write was rejected. Free some space and retry.',
+    'The disk is full or nearly full, so the write was rejected.', "free some space and retry",
   ),
   backup_failed: row(500, 'INTERNAL', true, 1, 'The backup failed and its partial output was removed.'),
   backup_invalid: row(
@@ -745,21 +746,21 @@ export const ERROR_TABLE = {
     'ALREADY_EXISTS',
     false,
     2,
-    'The restore target already contains data and was not overwritten. Use an empty target, or replace existing zkraft data with --replace-database or --replace-raft-dir.',
+    'The restore target already contains data and was not overwritten.', "use an empty target, or replace existing zkraft data with --replace-database or --replace-raft-dir",
   ),
   file_exists: row(
     409,
     'ALREADY_EXISTS',
     false,
     2,
-    'The output file already exists, or the output directory is not empty. Nothing was overwritten. Choose another output path.',
+    'The output file already exists, or the output directory is not empty. Nothing was overwritten.', "choose another output path",
   ),
   job_outdated: row(
     409,
     'FAILED_PRECONDITION',
     false,
     2,
-    "The proofs in a job's directory are for a circuit version or a tree that has since changed. They were kept. Add --restart to prove every row with the current versions.",
+    "The proofs in a job's directory are for a circuit version or a tree that has since changed. They were kept.", "add --restart to prove every row with the current versions",
   ),
   bench_failed: failure(
     'A benchmark could not be completed, for example because a process crashed, tasks failed or the compared implementations produced different results.',
@@ -770,10 +771,16 @@ export const ERROR_TABLE = {
     'INTERNAL',
     true,
     1,
-    'An unexpected error occurred. If a server returned the error, search the log of that server for the request ID.',
+    'An unexpected error occurred.', "if a server returned the error, search the log of that server for the request ID",
   ),
 } as const satisfies Record<string, ErrorRow>;
 
 export type ErrorCode = keyof typeof ERROR_TABLE;
 
 export const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(ERROR_TABLE, code);
+
+/** Returns the description and the remedy of a code, as sentences. */
+export function explainCode(code: ErrorCode): string {
+  const { text, remedy } = ERROR_TABLE[code];
+  return remedy === undefined ? text : `${text} ${remedy.charAt(0).toUpperCase()}${remedy.slice(1)}.`;
+}

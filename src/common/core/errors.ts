@@ -133,6 +133,16 @@ export class ZkraftError extends Error {
     return this.message.endsWith(suffix) ? this.message.slice(0, -suffix.length) : this.message;
   }
 
+  /**
+   * Returns this error for a caller that knows `field` by another name. The message starts with that name.
+   * @internal
+   */
+  withField(field: string): ZkraftError {
+    const { code, message, field: own } = this;
+    const rest = own && message.startsWith(own) ? message.slice(own.length) : `: ${message}`;
+    return new ZkraftError(code, field + rest, { field, quotes: this });
+  }
+
   /** @internal */
   get row(): ErrorRow {
     return ERROR_TABLE[this.code];

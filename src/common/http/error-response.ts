@@ -1,5 +1,5 @@
 /**
- * Converts errors to the HTTP error response, `{success: false, error, code, field?, request_id}`.
+ * Converts errors to the HTTP error response, `{success: false, error, code, field?, remedy?, details?, request_id}`.
  *
  * The status comes from the error table. Fastify, Ajv and socket errors are mapped to error codes. Any other exception
  * without a known code becomes `internal`, with a generic message that reveals no details.
@@ -13,7 +13,7 @@ import { type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifySchemaValidationError } from 'fastify';
 import { type ErrorCode, isErrorCode } from '../core/error-table.ts';
-import { ZkraftError } from '../core/errors.ts';
+import { type ErrorDetails, ZkraftError } from '../core/errors.ts';
 import type { Logger } from '../logging/index.ts';
 
 export interface ErrorResponse {
@@ -22,13 +22,16 @@ export interface ErrorResponse {
   readonly code: string;
   /** The part of the request that caused the error, such as `items[3].leaf_index`. */
   readonly field?: string;
+ readonly remedy?: string;
+ readonly details?: ErrorDetails;
   readonly request_id: string;
 }
 
 export function errorResponse(error: ZkraftError, requestId: string): ErrorResponse {
-  // Only client errors (4xx) include `field`, because in a server error `field` can reveal a setting or file name.
-  const field = error.row.http < 500 ? error.field : undefined;
-  return { success: false, error: error.message, code: error.code, ...(field && { field }), request_id: requestId };
+  const { code, message, field, remedy, details } = error.toJSON();
+  // Only client errors (4xx) include `field` and `details`, which in a server error can reveal a setting or file name.
+  const facts = error.row.http < 500 && { field: field || undefined, details };
+  return { success: false, error: message, code, remedy, request_id: requestId, ...facts };
 }
 
 interface FrameworkError {

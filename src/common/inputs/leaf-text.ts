@@ -7,7 +7,7 @@ import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
 import { type HashRows, POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { type OnWarning, withAddressCheck } from './addresses.ts';
-import type { OpenLeaves } from './leaf-checks.ts';
+import { FLAG_WORDING, type OpenLeaves, type Wording } from './leaf-checks.ts';
 import {
   columnLabel,
   isRecord,
@@ -58,6 +58,8 @@ export interface LeafOptions {
    * import before the first change. Default for a `LeafFile` or an `EntryFile`: `process.emitWarning`.
    */
   readonly onWarning?: OnWarning | undefined;
+/** @internal */
+readonly wording?: Wording;
 }
 
 /** Reads the start of a file of leaves. Throws `usage`, `file_invalid` or an error of `RowFile.chunks`. */
@@ -67,27 +69,28 @@ export async function openLeaves(
   start: number,
   hashRows: HashRows,
 ): Promise<OpenLeaves> {
-  checkOptions(options);
-  const { column, hashColumns, indexColumn, onRead } = options;
+  const { column, hashColumns, indexColumn, onRead, wording = FLAG_WORDING } = options;
+const { option } = wording;
+checkOptions(options, wording);
   const { table, exported, warning } = await readLeafTable(file, options);
   if ((column ?? hashColumns) === undefined && (table.columns.length > 1 || warning)) {
-    const message = `${table.summary}; select the leaves with --column, or hash several columns with --hash-columns`;
+    const message = `${table.summary}; select the leaves with ${option('column')}, or hash several columns with ${option('hash-columns')}`;
     throw new ZkraftError('file_invalid', message, { field: 'column' });
   }
   if (String(column).includes(',') && !table.columns.includes(String(column))) {
-    const message = `--column takes one column; to hash several, use --hash-columns ${column}; ${table.summary}`;
+    const message = `${option('column')} takes one column; to hash several, use ${option('hash-columns')} ${column}; ${table.summary}`;
     throw new ZkraftError('file_invalid', message, { field: 'column' });
   }
   const selectors = (hashColumns ?? [column ?? 1]).map(String);
   const checked = withAddressCheck(table, options.onWarning);
   const cells = selectors.map((selector) =>
-    elementReader(checked, selector, hashColumns ? '--hash-columns' : '--column'),
+    elementReader(checked, selector, hashColumns ? 'hash-columns' : 'column', wording),
   );
-  const indexOf = indexColumn === undefined ? undefined : table.column(indexColumn, '--index-column');
+  const indexOf = indexColumn === undefined ? undefined : table.column(indexColumn, option('index-column'));
 
   async function* read(): AsyncGenerator<bigint[], void> {
-    const sorter = indexOf && new LeafSorter(table, indexOf, options.firstIndex, start);
-    const guard = sorter || options.fileOrder ? undefined : new OrderGuard(table, selectors, start);
+    const sorter = indexOf && new LeafSorter(table, indexOf, options.firstIndex, start, wording);
+    const guard = sorter || options.fileOrder ? undefined : new OrderGuard(table, selectors, start, wording);
     for await (const rows of checked.batches(onRead)) {
       const values: bigint[] = [];
       for (const row of rows) for (const cell of cells) values.push(cell(row));
@@ -114,18 +117,18 @@ export async function openLeaves(
   return { name: file.name, exported: options.leavesOnly ? {} : exported, warning, hashRows, batches };
 }
 
-function checkOptions({ format, column, hashColumns, indexColumn, firstIndex, fileOrder }: LeafOptions): void {
+function checkOptions({ format, column, hashColumns, indexColumn, firstIndex, fileOrder }: LeafOptions, { option }: Wording): void {
   const arity = hashColumns?.length ?? 1;
   const rules: readonly (readonly [isBroken: unknown, field: string, problem: string])[] = [
-    [hashColumns && column !== undefined, 'column', 'cannot be used with --hash-columns'],
+    [hashColumns && column !== undefined, 'column', `cannot be used with ${option('hash-columns')}`],
     [arity < 1 || arity > POSEIDON_INPUTS_MAX, 'hash-columns', `takes 1 to ${POSEIDON_INPUTS_MAX} columns`],
-    [firstIndex !== undefined && indexColumn === undefined, 'first-index', 'requires --index-column'],
+    [firstIndex !== undefined && indexColumn === undefined, 'first-index', `requires ${option('index-column')}`],
     [firstIndex && firstIndex !== 1, 'first-index', 'must be 0 or 1'],
-    [fileOrder && indexColumn !== undefined, 'file-order', 'cannot be used with --index-column'],
+    [fileOrder && indexColumn !== undefined, 'file-order', `cannot be used with ${option('index-column')}`],
     [format === 'lines' && (column ?? indexColumn) !== undefined, 'format', 'lines has no columns'],
   ];
   const [, field, problem] = rules.find(([isBroken]) => isBroken) ?? [];
-  if (field !== undefined) throw new ZkraftError('usage', `--${field} ${problem}`, { field });
+  if (field !== undefined) throw new ZkraftError('usage', `${option(field)} ${problem}`, { field });
 }
 
 export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning'> {
@@ -136,29 +139,32 @@ export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'o
   readonly keyColumn?: string | number | undefined;
   /** The column that holds the values. Requires `keyColumn`. Default: every value is 1. */
   readonly valueColumn?: string | number | undefined;
+/** @internal */
+readonly wording?: Wording;
 }
 
-const SELECT_COLUMNS = 'select the keys with --key-column, and the values with --value-column unless every value is 1';
+
 
 /** Reads the start of a file of entries. Throws `file_invalid` or an error of `RowFile.chunks`. */
 export async function openEntries(file: RowFile, options: EntryOptions = {}): Promise<OpenEntries> {
-  const { format, keyColumn, valueColumn } = options;
+  const { format, keyColumn, valueColumn, wording = FLAG_WORDING } = options;
+const { option, pass } = wording;
+const selectColumns = `select the keys with ${option('key-column')}, and the values with ${option('value-column')} unless every value is 1`;
   const hasColumns = (keyColumn ?? valueColumn) !== undefined;
   const table = withAddressCheck(await readRows(file, { format, hasColumns }), options.onWarning);
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
-  const invalid = (problem: string) =>
-    new ZkraftError('file_invalid', `${table.summary}; ${problem}`, { field: 'key-column' });
-  if (keys === undefined) throw invalid(SELECT_COLUMNS);
+  const invalid = (remedy: string) => new ZkraftError('file_invalid', table.summary, { field: 'key-column', remedy });
+  if (keys === undefined) throw invalid(selectColumns);
   // A stray character makes a key look like a header, and the key would then be missing from the tree.
   if (/0x[0-9a-f]{8}|\d{10}/i.test(table.columns[Number(keys) - 1] ?? '')) {
     throw invalid('the name of the key column, in the first row, looks like a malformed key; correct or remove it');
   }
   const reader = (selector: string | number, part: 'key' | 'value') =>
-    elementReader(table, String(selector), `--${part}-column`, part);
+    elementReader(table, String(selector), `${part}-column`, wording, part);
   const keyOf = reader(keys, 'key');
   function one(row: Row): bigint {
     if (hasColumns || !isRecord(row.value) || Object.keys(row.value).length < 2) return 1n;
-    throw invalid(`${table.locate(row)} has more columns, so ${SELECT_COLUMNS}`);
+    throw invalid(`${table.locate(row)} has more columns, so ${selectColumns}`);
   }
   const valueIn = values === undefined ? one : reader(values, 'value');
   const ignored = values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== keys);
@@ -166,8 +172,8 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
   return {
     warning: [
       table.first === undefined && `${file.name} has no entries`,
-      ignored && `every value will be 1; to use the column ${ignored}, pass --value-column ${ignored}`,
-      mayCountRows && 'column 1 is read as the keys; if it numbers the rows, pass --key-column 2',
+      ignored && `every value will be 1; to use the column ${ignored}, ${pass} ${option('value-column')} ${ignored}`,
+      mayCountRows && `column 1 is read as the keys; if it numbers the rows, ${pass} ${option('key-column')} 2`,
     ].find((text) => typeof text === 'string'),
     locate: (place) => table.locate({ value: undefined, number: place, line: table.first?.line && place }),
     async *batches() {
@@ -247,8 +253,8 @@ function describeLevels(levels: readonly unknown[][], zeros: unknown, name: stri
 }
 
 /** Returns a function that parses a column, and throws `invalid_leaf` or, for a `part` of an entry, `invalid_entry`. */
-function elementReader(table: RowTable, selector: string, flag: string, part?: 'key' | 'value'): (row: Row) => bigint {
-  const cell = table.column(selector, flag);
+function elementReader(table: RowTable, selector: string, flag: string, { option, pass }: Wording, part?: 'key' | 'value'): (row: Row) => bigint {
+  const cell = table.column(selector, option(flag));
   return (row) => {
     const value = cell(row);
     try {
@@ -256,7 +262,7 @@ function elementReader(table: RowTable, selector: string, flag: string, part?: '
     } catch (error) {
       const field = part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`;
       const [column, summary] = table.columns.length > 1 ? [`column ${selector} of `, `; ${table.summary}`] : ['', ''];
-      const remedy = part === 'value' ? '; to give every key the value 1, pass only --key-column' : '';
+      const remedy = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
       const message = `${column}${field} (${table.locate(row)})${diagnose(value) ?? (error as Error).message}${summary}${remedy}`;
       throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', message, { field });
     }
@@ -281,6 +287,7 @@ const indexIn = (cell: unknown): number =>
 
 /** Orders leaves by their index column. A leaf is held in memory only until all earlier leaves have arrived. */
 class LeafSorter {
+readonly #wording: Wording;
   readonly #table: RowTable;
   readonly #indexOf: (row: Row) => unknown;
   readonly #firstIndex: number | undefined;
@@ -291,7 +298,8 @@ class LeafSorter {
   #yielded = 0;
   #lowest = Number.POSITIVE_INFINITY;
 
-  constructor(table: RowTable, indexOf: (row: Row) => unknown, firstIndex: number | undefined, start: number) {
+  constructor(table: RowTable, indexOf: (row: Row) => unknown, firstIndex: number | undefined, start: number, wording: Wording) {
+this.#wording = wording;
     this.#table = table;
     this.#indexOf = indexOf;
     this.#firstIndex = firstIndex;
@@ -316,10 +324,11 @@ class LeafSorter {
   }
 
   #put(row: Row, leaf: bigint): void {
+const { option } = this.#wording;
     const position = indexIn(this.#indexOf(row)) - this.#base;
     const fail = (problem: string) => this.#invalid(`the index in ${this.#table.locate(row)} ${problem}`);
     if (!(position < LEAVES_MAX)) throw fail(`is not an integer from 0 to ${LEAVES_MAX}; ${this.#table.summary}`);
-    if (position < 0) throw fail(`is below ${this.#base}, the sum of --first-index and --start`);
+    if (position < 0) throw fail(`is below ${this.#base}, the sum of ${option('first-index')} and ${option('start')}`);
     const number = Math.floor(position / PAGE_LEAVES);
     const at = position % PAGE_LEAVES;
     let page = this.#pages.get(number);
@@ -337,11 +346,12 @@ class LeafSorter {
   /** Throws if the indices have a gap. */
   finish(): void {
     if (this.#yielded === this.#added) return;
+const { option, pass } = this.#wording;
     let remedy = 'export the missing rows too';
     if (this.#lowest === 1 && this.#firstIndex === undefined)
-      remedy = 'if the indices count from 1, pass --first-index 1';
-    else if (this.#lowest > 0) remedy += ', or import the file with --start if it continues a stored tree';
-    throw this.#invalid(`--index-column has a gap: no row has the index ${this.#base + this.#yielded}; ${remedy}`);
+      remedy = `if the indices count from 1, ${pass} ${option('first-index')} 1`;
+    else if (this.#lowest > 0) remedy += `, or import the file with ${option('start')} if it continues a stored tree`;
+    throw this.#invalid(`${option('index-column')} has a gap: no row has the index ${this.#base + this.#yielded}; ${remedy}`);
   }
 
   #invalid(message: string): ZkraftError {
@@ -355,19 +365,21 @@ class LeafSorter {
  * range and sum show.
  */
 class OrderGuard {
+readonly #wording: Wording;
   readonly #table: RowTable;
   readonly #firsts: readonly number[];
   #columns;
   #rows = 0;
 
-  constructor(table: RowTable, selected: readonly string[], start: number) {
+  constructor(table: RowTable, selected: readonly string[], start: number, wording: Wording) {
+this.#wording = wording;
     this.#table = table;
     this.#firsts = [0, 1, start, start + 1];
     this.#columns = table.columns.slice(0, table.columns.length > 1 ? WATCHED_COLUMNS_MAX : 0).flatMap((name, i) => {
       const isNamed = INDEX_NAME.test(name);
       const isSelected = selected.includes(name) || selected.includes(String(i + 1));
       if (isSelected && !isNamed) return [];
-      const cell = table.column(name, '--index-column');
+      const cell = table.column(name, wording.option('index-column'));
       return [{ name, isNamed, cell, offset: Number.NaN, counts: true, min: LEAVES_MAX, max: 0, sum: 0 }];
     });
   }
@@ -396,9 +408,10 @@ class OrderGuard {
     );
     const suspect = (named.length > 0 ? named : permuted).find(({ counts }) => !counts);
     if (suspect === undefined) return;
+const { option, pass } = this.#wording;
     const label = columnLabel(this.#table, suspect.name);
-    const flags = `--index-column ${label.includes(' ') ? `"${label}"` : label}${suspect.min === 1 ? ' --first-index 1' : ''}`;
-    const message = `column ${label} looks like the index of each leaf, but does not match the order of the rows; pass ${flags} to order the leaves by it, or --file-order to keep the order of the file; ${this.#table.summary}`;
+    const flags = `${option('index-column')} ${label.includes(' ') ? `"${label}"` : label}${suspect.min === 1 ? ` ${option('first-index')} 1` : ''}`;
+    const message = `column ${label} looks like the index of each leaf, but does not match the order of the rows; ${pass} ${flags} to order the leaves by it, or ${option('file-order')} to keep the order of the file; ${this.#table.summary}`;
     throw new ZkraftError('file_invalid', message, { field: 'index-column' });
   }
 }

@@ -93,12 +93,11 @@ export class SortedEntries {
 
   /** Makes the error of a change name the source's places. `positionOf` returns the position of the change's `set[i]`. */
   locateIn(error: ZkraftError, positionOf: (i: number) => number): ZkraftError {
-    if (!error.field?.startsWith('set')) return error;
-    const message = error.message.replaceAll(
-      /set\[(\d+)\]\.key/g,
-      (_, i) => `the key of ${this.locate(positionOf(Number(i)))}`,
-    );
-    return new ZkraftError(error.code, message, { field: 'entries' });
+const [isOfSet, i] = /^set(?:\[(\d+)\]\.key)?/.exec(error.field ?? '') ?? [];
+if (!isOfSet) return error;
+// The source's keys are known to fit together, so the error names at most one of them.
+const { message } = i === undefined ? error : error.withField(`the key of ${this.locate(positionOf(Number(i)))}`);
+return new ZkraftError(error.code, message, { field: 'entries', quotes: error });
   }
 
   #block(record: number): DataView {

@@ -2,7 +2,8 @@
 import { isIP, type Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import type { ChannelCredentials, ChannelOptions } from '@grpc/grpc-js';
-import { openTunnel, proxyFor } from '../proxy.ts';
+import { openTunnel, ProxyError, proxyFor } from '../proxy.ts';
+import { fromServiceError, RemoteError } from './errors.ts';
 
 /** Time allowed for a graceful shutdown before sockets are destroyed. */
 const GRACE_MS = 500;
@@ -55,6 +56,8 @@ export function channelSockets(original: ChannelCredentials): ChannelSockets {
 export interface ProxiedChannel extends ChannelSockets {
   readonly target: string;
   readonly options: ChannelOptions;
+/** Converts the error of a call. If the tunnel failed, the cause is the `ProxyError`, which gRPC itself discards. */
+errorOf(thrown: unknown): RemoteError;
 }
 
 /**
@@ -68,25 +71,38 @@ export function proxiedChannel(address: string, original: ChannelCredentials): P
     'grpc.service_config_disable_resolution': 1,
   };
   const proxy = proxyFor('grpc', address);
-  if (proxy === undefined) return { target: address, options, ...channelSockets(original) };
-  const tunnelled: ChannelCredentials = Object.create(original);
+  if (proxy === undefined) return { target: address, options, errorOf: fromServiceError, ...channelSockets(original) };
+  let failure: ProxyError | undefined;
+const tunnelled: ChannelCredentials = Object.create(original);
   tunnelled._createSecureConnector = (target, ...rest) => {
     // The channel connects to the proxy, but the certificate must be that of `address`.
     const connector = original._createSecureConnector({ ...target, path: address }, ...rest);
     const connect = connector.connect.bind(connector);
-    connector.connect = async (socket) => connect(await openTunnel(proxy, address, { socket }));
+    connector.connect = async (socket) => {
+const tunnel = await openTunnel(proxy, address, { socket }).catch((error: ProxyError) => {
+failure = error;
+throw error;
+});
+failure = undefined;
+return await connect(tunnel);
+};
     return connector;
   };
   return {
     target: `dns:${isIP(proxy.host) === 6 ? `[${proxy.host}]` : proxy.host}:${proxy.port}`,
     options: { ...options, 'grpc.default_authority': address },
-    ...channelSockets(tunnelled),
+    errorOf(thrown) {
+const error = fromServiceError(thrown);
+return failure && !error.isTyped ? new RemoteError(error.code, error.message, { cause: failure }) : error;
+},
+...channelSockets(tunnelled),
   };
 }
 
-/** Returns what the proxy did, such as "requires valid credentials (HTTP 407)", if the text of an error tells. */
-export function proxyProblemIn(text: string): string | undefined {
-  // gRPC keeps only the text of a `ProxyError`, and itself resolves and connects to nothing but the proxy.
-  const code = /ECONNREFUSED|E(HOST|NET)UNREACH|Name resolution failed/.exec(text)?.[0];
-  return /the proxy \S+ \(\w+\) ([^.]+)/.exec(text)?.[1] ?? (code && `cannot be reached (${code})`);
+/** Returns what the proxy did, such as "requires valid credentials (HTTP 407)", if it caused the error of a call. */
+export function proxyProblemIn({ cause, message }: RemoteError): string | undefined {
+if (cause instanceof ProxyError) return cause.problem;
+// gRPC itself resolves and connects to nothing but the proxy.
+const code = /ECONNREFUSED|E(HOST|NET)UNREACH|Name resolution failed/.exec(message)?.[0];
+return code && `cannot be reached (${code})`;
 }

@@ -1,5 +1,5 @@
 /**
- * Carries the code, field and message of a ZkraftError across gRPC. Long messages are truncated.
+ * Carries a ZkraftError across gRPC. Long messages are truncated.
  *
  * The gRPC status comes from the error table, and an encoded ErrorDetail is sent in the `zkraft-error-bin` trailer. An
  * error without that trailer comes from the transport or from a server other than zkraft, so the error code is derived
@@ -7,7 +7,7 @@
  */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { type ErrorCode, isErrorCode } from '../core/error-table.ts';
-import { type ErrorOptions, ZkraftError } from '../core/errors.ts';
+import { readErrorData, type ErrorOptions, ZkraftError } from '../core/errors.ts';
 import { ErrorDetail } from './gen/zkraft/v1/worker.ts';
 
 export const ERROR_DETAIL_KEY = 'zkraft-error-bin';
@@ -17,6 +17,9 @@ export const ERROR_DETAIL_KEY = 'zkraft-error-bin';
  * in the peer's header limit (8 KiB by default). Base64 encoding makes the metadata a third larger.
  */
 const MESSAGE_CHARS_MAX = 1_500;
+/** Length in characters above which a remedy, or the JSON of the details, is left out. */
+const EXTRA_CHARS_MAX = 500;
+const ifShort = (text = ''): string => (text.length > EXTRA_CHARS_MAX ? '' : text);
 
 export interface RemoteOptions extends ErrorOptions {
   readonly retryable?: boolean;
@@ -62,7 +65,9 @@ export function toErrorDetail(thrown: unknown): ErrorDetail {
     code: error.code,
     message,
     field: error.field?.slice(0, 200) ?? '',
-    retryable: error.retryable,
+    remedy: ifShort(error.remedy),
+detailsJson: ifShort(JSON.stringify(error.toJSON().details)),
+retryable: error.retryable,
     leaderId: error instanceof RemoteError ? (error.leaderId ?? '') : '',
     leaderGrpcAddress: error instanceof RemoteError ? (error.leaderGrpcAddress ?? '') : '',
   };
@@ -83,16 +88,34 @@ export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): RemoteErr
     ...(cause === undefined ? {} : { cause }),
     isTyped: true,
     retryable: detail.retryable,
+quotes: readErrorData({ remedy: ifShort(detail.remedy), details: detailsOf(detail) }),
     ...(detail.field === '' ? {} : { field: detail.field }),
     ...(detail.leaderId === '' ? {} : { leaderId: detail.leaderId }),
     ...(detail.leaderGrpcAddress === '' ? {} : { leaderGrpcAddress: detail.leaderGrpcAddress }),
   });
 }
 
+function detailsOf({ code, message, detailsJson }: ErrorDetail): unknown {
+  // Compatibility with 1.0.0-rc.1, whose leaders send no details, and end this message with the name to release.
+  if (detailsJson === '') return code === 'worker_quarantined' && { worker: /release ([\w.-]+)$/.exec(message)?.[1] };
+  try {
+    return JSON.parse(ifShort(detailsJson));
+  } catch {
+    return undefined;
+  }
+}
+
+/** Creates a `worker_quarantined` error. Workers of 1.0.0-rc.1 need its message to end with `release NAME`. */
+export const quarantineError = (workerId: string, name = workerId): ZkraftError =>
+  new ZkraftError('worker_quarantined', `worker ${workerId} is quarantined`, {
+    remedy: `an operator must release it with zkraft admin workers release ${name}`,
+    details: { worker: name },
+  });
+
 /** Converts the error of a gRPC client call to a RemoteError. Never throws. */
 export function fromServiceError(thrown: unknown): RemoteError {
   if (thrown instanceof RemoteError) return thrown;
-  if (thrown instanceof ZkraftError) return new RemoteError(thrown.code, thrown.message, optionsOf(thrown));
+  if (thrown instanceof ZkraftError) return new RemoteError(thrown.code, thrown.message, { cause: thrown, field: thrown.field, quotes: thrown });
   const error = thrown as Partial<ServiceError> | undefined;
   const detail = readDetail(error?.metadata);
   if (detail !== undefined) return fromErrorDetail(detail, thrown);
@@ -100,9 +123,7 @@ export function fromServiceError(thrown: unknown): RemoteError {
   return new RemoteError(codeOfStatus(error?.code, text), text, { cause: thrown });
 }
 
-function optionsOf(error: ZkraftError): RemoteOptions {
-  return { cause: error, ...(error.field === undefined ? {} : { field: error.field }) };
-}
+
 
 function readDetail(metadata: Metadata | undefined): ErrorDetail | undefined {
   if (!(metadata instanceof Metadata)) return undefined;

@@ -1,6 +1,7 @@
 /** The fields that choose a file, preview its columns and say how its rows become leaves or entries. */
 import { useEffect, useRef, useState } from 'react';
 import { hashRowsInBigInt, POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core/index.ts';
+import type { Wording } from '../../common/inputs/core.ts';
 import {
   type EntryOptions,
   entryColumnsOf,
@@ -26,33 +27,25 @@ const COLUMN = 'column ';
 const listValue = (column: string | number | undefined): string => (column === undefined ? NONE : COLUMN + column);
 const columnIn = (value: string) => (value.startsWith(COLUMN) ? value.slice(COLUMN.length) : undefined);
 
-/** The labels of the fields, by the flag that the errors of the shared reader name. */
+/** The labels of the fields, by the corresponding flags. */
 const LABELS: Readonly<Record<string, string>> = {
-  '--column': '"Leaf"',
-  '--hash-columns': '"Poseidon hash of columns"',
-  '--key-column': '"Key"',
-  '--value-column': '"Value"',
-  '--index-column': '"Order"',
-  '--first-index': '"First index"',
-  '--file-order': '"As in the file, unchecked"',
-  '--resulting-root': '"Resulting root"',
-  '--leaves-only': '"Use only the leaves"',
-  '--kind': 'kind',
-  '--depth': 'depth',
-  '--zero-value': 'zero value',
-  '--start': `"Index of the file's first leaf"`,
-  '--allow-duplicates': '"Add them again"',
-  '--sync': 'the command zkraft trees import and its flag --sync',
+  'column': '"Leaf"',
+  'hash-columns': '"Poseidon hash of columns"',
+  'key-column': '"Key"',
+  'value-column': '"Value"',
+  'index-column': '"Order"',
+  'first-index': '"First index"',
+  'file-order': '"As in the file, unchecked"',
+  'resulting-root': '"Resulting root"',
+  'leaves-only': '"Use only the leaves"',
+  'zero-value': 'zero value',
+  'start': `"Index of the file's first leaf"`,
+  'allow-duplicates': '"Add them again"',
+  
 };
 
-export function withLabels(thrown: unknown): never {
-  if (!(thrown instanceof ZkraftError)) throw thrown;
-  // No field corresponds to --merge, so its sentence is left out.
-  const message = thrown.message
-    .replace(/\. [^.]*--merge$|, or pass --merge$/, '')
-    .replaceAll(/--[a-z-]+/g, (flag) => LABELS[flag] ?? flag);
-  throw message === thrown.message ? thrown : new ZkraftError(thrown.code, message.replace(/\bpass /g, 'choose '));
-}
+export const FORM_WORDING: Wording = {
+option: (flag) => LABELS[flag] ?? flag, pass: 'choose', sync: 'import it with the command zkraft trees import and its flag --sync. ', canMerge: false };
 
 type Options = LeafOptions & EntryOptions;
 
@@ -103,7 +96,7 @@ export function useFilePicker(kind: string | undefined, dropped?: File) {
   const { preview, error } = (read?.file === file && read) || {};
   const isSparse = kind === 'sparse';
   const [keyColumn, valueColumn] = preview && preview.samples.length > 1 ? entryColumnsOf(preview.table) : [];
-  const options = { keyColumn, valueColumn, ...chosen };
+  const options = { keyColumn, valueColumn, wording: FORM_WORDING, ...chosen };
   const onChange = (changed: Options): void => setChosen({ ...chosen, ...changed });
   const samples = preview?.samples ?? [];
   const columns = Object.fromEntries(samples.map(({ column }) => [listValue(column), `Column ${column}`]));

@@ -10,7 +10,7 @@ import { Notice } from '../components.tsx';
 import { contentsOf, formatCount } from '../format.ts';
 import { Field, type FieldValue, Form, Select } from '../forms.tsx';
 import { treePath } from '../location.ts';
-import { useFilePicker, withLabels } from './file-picker.tsx';
+import { useFilePicker, FORM_WORDING } from './file-picker.tsx';
 
 const KINDS = { fixed: 'Fixed depth', lean: 'Lean (Semaphore v4)', sparse: 'Sparse (keys and values)' };
 /** The depths that a kind of tree allows, and the type of its built-in circuits. */
@@ -47,6 +47,7 @@ async function importFile(
   const options = {
     resulting_root: field('root'),
     mustCreate: true,
+wording: FORM_WORDING,
     ...mode,
     onCompare: (compared, total) => report({ text: 'Comparing with the tree', fraction: compared / total }),
     signal,
@@ -67,7 +68,7 @@ async function importFile(
           start: Number(field('start') ?? 0),
           appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
         });
-  return (await importing.catch(withLabels)).tree;
+  return (await importing).tree;
 }
 
 export function NewTreeForm({ dropped }: { dropped: File | undefined }) {

@@ -89,7 +89,7 @@ export interface SchedulingPolicy {
    */
   canRun(task: TaskView, worker: WorkerVersion & Pick<WorkerView, 'owners' | 'taskKinds' | 'memoryBytes'>): boolean;
   /** Returns the reason why a worker's protocol or version keeps it from getting tasks, if one does. */
-  versionProblem(worker: WorkerVersion): string | undefined;
+  versionProblem(worker: WorkerVersion): readonly [problem: string, remedy: string] | undefined;
   /**
    * Chooses a worker for the task, or returns undefined if the task must wait. For a retry, `workers` must include busy
    * workers.
@@ -141,13 +141,13 @@ export function compareVersions(a: string, b: string): number {
 export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions): SchedulingPolicy {
   // Cache the last comparison: it is needed for every task and worker, and most workers have the same version.
   let last = { version: minWorkerVersion, isTooOld: false };
-  const versionProblem = ({ protocol, softwareVersion: version }: WorkerVersion): string | undefined => {
+  const versionProblem = ({ protocol, softwareVersion: version }: WorkerVersion): [string, string] | undefined => {
     if (protocol !== WORKER_PROTOCOL)
-      return `worker of version ${version} speaks protocol ${protocol}, but the coordinator speaks protocol ${WORKER_PROTOCOL}; upgrade the coordinators, or run their release on the worker`;
+      return [`worker of version ${version} speaks protocol ${protocol}, but the coordinator speaks protocol ${WORKER_PROTOCOL}`, 'upgrade the coordinators, or run their release on the worker'];
     if (minWorkerVersion === '') return undefined;
     if (version !== last.version) last = { version, isTooOld: compareVersions(version, minWorkerVersion) < 0 };
     if (!last.isTooOld) return undefined;
-    return `worker version ${version} is older than coordinator.min_worker_version ${minWorkerVersion}; upgrade the worker`;
+    return [`worker version ${version} is older than coordinator.min_worker_version ${minWorkerVersion}`, 'upgrade the worker'];
   };
 
   const canRun: SchedulingPolicy['canRun'] = (task, worker) =>

@@ -7,7 +7,7 @@
  */
 import type { Registry } from 'prom-client';
 import { createHttpServer, type HttpServer } from '../../common/http/index.ts';
-import { type Logger, VERSION, withTimeout, ZkraftError } from '../../common/index.ts';
+import { explainCode, type Logger, VERSION, withTimeout, ZkraftError } from '../../common/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import type { StoreHealth } from '../../store/index.ts';
 import { isEncryptionKeyError } from '../scheduler/index.ts';
@@ -142,7 +142,7 @@ function createPing(store: StoreHealth): () => Promise<Problem | undefined> {
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       const { code } = error;
-      if (isEncryptionKeyError(error)) return { code, message: error.row.text };
+      if (isEncryptionKeyError(error)) return { code, message: explainCode(error.code) };
       // Do not expose the original message: it may contain host and user names.
       return code === 'schema_outdated'
         ? {

@@ -9,7 +9,7 @@
  * cannot discover which leases exist. That error makes a worker discard its proof, and a deposed leader may not know
  * the newest leases, so the leader confirms its leadership before returning the error.
  */
-import { ERROR_TABLE, type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
+import { explainCode, type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
 import { RemoteError, type ReportCompletionRequest, type ReportFailureRequest } from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import { type Failure, kindOf } from '../../tasks/index.ts';
@@ -122,7 +122,7 @@ export class Reports {
           request.location ?? {},
           this.#options.catalog.cached(task.spec.circuitDigest)?.manifest.publicSignals,
         )
-      : `${ERROR_TABLE[code].text} See the log of worker ${lease.workerId} for details.`;
+      : `${explainCode(code)} See the log of worker ${lease.workerId} for details.`;
     const level = fault === 'input' ? 'info' : 'warn';
     logger[level]({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');
     const decision = await replica.propose({
@@ -293,5 +293,4 @@ const TRANSIENT: ReadonlySet<string> = new Set([
 const isTransient = ({ code }: ZkraftError): boolean => TRANSIENT.has(code);
 
 /** Marks a coordinator-side error as retryable, so that the worker keeps its proof and submits it again. */
-export const asRetryable = ({ code, message, field }: ZkraftError): RemoteError =>
-  new RemoteError(code, message, { retryable: true, ...(field === undefined ? {} : { field }) });
+export const asRetryable = (error: ZkraftError): RemoteError => new RemoteError(error.code, error.message, { retryable: true, field: error.field, quotes: error });

@@ -6,7 +6,7 @@
  */
 import type { handleUnaryCall, Metadata, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
 import { fromHex, type Logger, type WorkerAdvice, type WorkerFigures, ZkraftError } from '../../common/index.ts';
-import {
+import { quarantineError,
   type CoordinatorServiceServer,
   type Lease,
   type ListCircuitsResponse,
@@ -152,10 +152,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
   function requireNotQuarantined(replica: Replica, workerId: string, identity: string): void {
     if (!isQuarantined(replica.state, workerId, identity)) return;
     const name = isQuarantined(replica.state, identity, identity) ? identity : workerId;
-    throw new ZkraftError(
-      'worker_quarantined',
-      `worker ${workerId} is quarantined; an operator must release it with zkraft admin workers release ${name}`,
-    );
+    throw quarantineError(workerId, name);
   }
 
   /** Logs and counts an error, and converts it to a gRPC error. */
@@ -284,7 +281,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     worker: Pick<Worker, 'id' | 'protocol' | 'softwareVersion'>,
   ): string {
     const versionProblem = policy.versionProblem(worker);
-    if (versionProblem !== undefined) return versionProblem;
+    if (versionProblem !== undefined) return versionProblem.join('; ');
     return isDrained(replica.state, worker.id) ? 'drained by an operator' : '';
   }
 

@@ -189,7 +189,12 @@ export class Validators {
       timeoutMs: circuitLimits.validationTimeoutMs,
       signal,
       onProgress: (stage, progress) => Object.assign(attempt, { stage, progress }),
-    });
+    }).catch((thrown: unknown) => {
+const { code, message, details } = ZkraftError.from(thrown);
+if (!base || code !== 'zkey_invalid' || details.conflict !== 'r1cs') throw thrown;
+const remedy = `if you have changed the circuit, run zkraft circuits add ${circuit.circuitId} --circom FILE --zkey FILE --ptau FILE`;
+throw new ZkraftError(code, `${message}. set-key checks the key against the default version`, { remedy });
+});
     await artifacts.blobs.put(vkey);
     const digest = await artifacts.blobs.put(encodeManifest(manifest));
     // A key replacement has no sample input with which to measure the cost, so reuse the base version's measured cost.

@@ -202,9 +202,9 @@ export async function mapItems<From, To>(
       converted.push(await convert(item, i));
     } catch (error) {
       if (!isBatch || !(error instanceof ZkraftError) || error.field === 'inputs') throw error;
-      const [, list = 'inputs', rest = ''] = /^(?:input|(expected_public_signals))\b(.*)/.exec(error.field ?? '') ?? [];
-      const message = `inputs[${i}]: ${error.message.replace(/^input\./, '')}`;
-      throw new ZkraftError(error.code, message, { field: `${list}[${i}]${rest}` });
+      const [isPart, list = 'inputs', rest = ''] = /^(?:input|(expected_public_signals))\b(.*)/.exec(error.field ?? '') ?? [];
+      const field = `${list}[${i}]${rest}`;
+throw isPart ? error.withField(field) : new ZkraftError(error.code, `${field}: ${error.message}`, { field, quotes: error });
     }
     if (performance.now() - turnStartMs < TURN_MS) continue;
     await nextTurn();

@@ -237,28 +237,28 @@ export class RequestPaths {
       const padded = selector.padTo ?? value.length;
       const wanted = signal === undefined ? undefined : limits.lengthOf(signal);
       if (signal !== undefined && wanted === undefined && shape.kind === 'lean' && selector.padTo === undefined) {
-        unpadded ??= inputError(place, `has a length that the circuit does not report; set ${selector.field}.pad_to`);
+        unpadded ??= inputError(place, `has a length that the circuit does not report; set paths.${selector.name}.pad_to`);
       }
       const length = wanted ?? selector.padTo ?? (shape.kind === 'sparse' ? shape.depth : value.length);
       // SMTVerifier requires its last sibling to be 0. Without this check, the task would fail only on a worker.
       if (shape.kind === 'sparse' && selector.padTo === undefined && value.length >= length) {
-        const problem = `has ${length} values, too few for the siblings of ${selector.field} and a final 0`;
+        const problem = `has ${length} values, too few for the siblings of paths.${selector.name} and a final 0`;
         throw inputError(
           place,
           `${problem}; use a circuit with more levels (${shape.depth} fit every key of the tree)`,
         );
       }
       // The length of a lean tree's path depends on the leaf's index, which is private.
-      const source = `${selector.field}${isFixed ? `, from a fixed tree of depth ${value.length},` : ''}`;
+      const source = `paths.${selector.name}${isFixed ? `, from a fixed tree of depth ${value.length},` : ''}`;
       if (padded > length) {
         const remedy =
           value.length > length
             ? `use a circuit for a deeper tree, or a tree of depth ${length}`
-            : `lower ${selector.field}.pad_to`;
+            : `lower paths.${selector.name}.pad_to`;
         throw inputError(place, `has ${length} values, and ${source} is longer; ${remedy}`);
       }
       if (padded < length && isFixed) {
-        const remedy = `use a tree of depth ${length}, or set ${selector.field}.pad_to if the circuit ignores the padding`;
+        const remedy = `use a tree of depth ${length}, or set paths.${selector.name}.pad_to if the circuit ignores the padding`;
         throw inputError(place, `has ${length} values, and ${source} is shorter; ${remedy}`);
       }
       values += length;
@@ -381,7 +381,7 @@ async function within<T>({ field: prefix }: Selector, work: Promise<T>): Promise
   } catch (error) {
     if (!(error instanceof ZkraftError) || !['tree_id', 'version', 'root'].includes(error.field ?? '')) throw error;
     const field = `${prefix}.${error.field}`;
-    throw new ZkraftError(error.code, `${field}: ${error.message}`, { field });
+    throw new ZkraftError(error.code, `${field}: ${error.message}`, { field, quotes: error });
   }
 }
 

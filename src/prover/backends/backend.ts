@@ -46,7 +46,7 @@ export interface BackendModule<Calls = unknown> {
    * calculator and verify with snarkjs. Default: true.
    */
   readonly usesKernels?: boolean;
-  /** Returns a one-line description, or rejects with the reason why the backend cannot run on this machine. */
+  /** Returns a one-line description (for a GPU, its name), or rejects with the reason why the backend cannot run on this machine. */
   describe(settings: ProverSettings): Promise<string>;
   /** Rejects with `backend_unavailable` if the backend cannot run on this machine. */
   readonly create: (context: BackendContext<Calls>) => Promise<Backend>;
@@ -112,6 +112,11 @@ export interface ProverSettings {
   readonly cacheDir?: string;
   /** Called for non-fatal problems with the GPU or with `cacheDir`. Proving continues. */
   readonly onWarning?: (message: string) => void;
+  /**
+   * Called instead of `onWarning` when the GPU has failed.
+   * @internal
+   */
+  readonly onGpuFailure?: (message: string) => void;
   /**
    * Memory budget in bytes for one key's points and their precomputed multiples in the `wasm` backend. If the points
    * alone exceed the budget, each proof reads the points from the key file instead. Default: 1 GiB.

@@ -3,7 +3,7 @@
  *
  * The modules load on first use, so that the settings table and the command line can import the names cheaply.
  */
-import { messageOf, ZkraftError } from '../../common/core/index.ts';
+import { type ErrorCode, messageOf, ZkraftError } from '../../common/core/index.ts';
 import type { BackendModule, ProverSettings } from './backend.ts';
 import type { ThreadCalls } from './thread-calls.ts';
 
@@ -39,6 +39,10 @@ export interface BackendDescription {
   readonly available: boolean;
   /** Human-readable description of the backend, or the reason why it is unavailable. */
   readonly detail: string;
+/** The name of the GPU, if the backend uses one. */
+readonly device?: string;
+/** The error code of the reason why the backend is unavailable. */
+readonly code?: ErrorCode;
 }
 
 /** Reports which backends can run on this machine. Probing for a GPU takes about one second. */
@@ -47,9 +51,11 @@ export function describeBackends(settings: ProverSettings = {}): Promise<readonl
     BACKEND_NAMES.map(async (name) => {
       const { module } = await loadBackend(name);
       try {
-        return { name, available: true, detail: await module.describe(settings) };
+        const detail = await module.describe(settings);
+if (name !== 'webgpu') return { name, available: true, detail };
+return { name, available: true, detail: `${detail}; used only on request`, device: detail };
       } catch (error) {
-        return { name, available: false, detail: messageOf(error) };
+        return { name, available: false, detail: messageOf(error), code: ZkraftError.from(error).code };
       }
     }),
   );

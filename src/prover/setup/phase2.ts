@@ -47,7 +47,7 @@ export async function phase2Setup(
   } catch (error) {
     if (!(error instanceof ZkraftError) || error.code !== 'key_refused') throw error;
     return rejectPtau(
-      `cannot be used for this circuit, because ${error.message.split('; ')[0]}; check the circuit, or use another .ptau file`,
+      `cannot be used for this circuit, because ${error.problem}; check the circuit, or use another .ptau file`,
     );
   } finally {
     await rm(directory, { recursive: true, force: true });

@@ -8,7 +8,7 @@ const otherCircuit = (reason: string): ZkraftError =>
     'zkey_invalid',
     `the zkey is a key for another circuit: ${reason}; use files from one compilation, or compile the key's source with the same circom version and the same one of --O0, --O1 and --O2 (circom 2.2 defaults to --O1, and zkraft's --circom to --O2)`,
     {
-      field: 'zkey',
+      field: 'zkey', details: { conflict: 'r1cs' },
     },
   );
 

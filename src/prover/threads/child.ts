@@ -85,8 +85,8 @@ export async function runInChild<F extends AnyChildFunction>(
   const onAbort = (): void => finish(cancelled());
   signal?.addEventListener('abort', onAbort, { once: true });
   const timer = setTimeout(() => {
-    const message = `${activity} took longer than ${timeoutMs} ms${timeoutRemedy ? `; ${timeoutRemedy}` : ''}`;
-    finish(new ZkraftError('prover_timeout', message));
+    const message = `${activity} took longer than ${timeoutMs} ms`;
+    finish(new ZkraftError('prover_timeout', message, { remedy: timeoutRemedy }));
   }, timerMs(timeoutMs));
   child.events.on('message', (message: ChildMessage) => {
     try {

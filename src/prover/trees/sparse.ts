@@ -102,7 +102,7 @@ export async function changeEntries(
     const [first = 0, second] = positionsOf([entry, ...own]);
     if (second !== undefined) {
       const text = `${keyField(second)} is the same key as ${keyField(first)}; a change may name each key only once`;
-      throw new ZkraftError('invalid_entry', text, { field: keyField(second) });
+      throw new ZkraftError('invalid_entry', text, { field: keyField(second), details: { conflict: keyField(first) } });
     }
     if (first >= setCount) return undefined;
     return entry.element(VALUE_AT).equals((own[0] as SparseNode).element(VALUE_AT)) ? entry : own[0];
@@ -113,7 +113,7 @@ export async function changeEntries(
     const text =
       `${keyField(last)} and ${other === undefined ? 'a key in the tree' : keyField(other)} are equal in their low ${depth - 1} bits, ` +
       `so a tree of depth ${depth} cannot hold both; use depth 161 for 160-bit keys, or depth 254 and hashes as keys`;
-    return new ZkraftError('key_collision', text, { field: keyField(last) });
+    return new ZkraftError('key_collision', text, { field: keyField(last), details: other === undefined ? {} : { conflict: keyField(other) } });
   }
 
   const positionsOf = (entries: readonly SparseNode[]): number[] =>

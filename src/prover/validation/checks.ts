@@ -241,12 +241,12 @@ function boundInputs({ publicInputs = [] }: CircuitManifest, sample: CircuitInpu
 }
 
 function sampleError(thrown: unknown): ZkraftError {
-  const { code, message } = ZkraftError.from(thrown);
+  const { code, message, ...quotes } = ZkraftError.from(thrown);
   if (code === 'wtns_invalid') {
-    return new ZkraftError(code, `the sample witness cannot be proved: ${message}`, { field: 'sample_witness' });
+    return new ZkraftError(code, `the sample witness cannot be proved: ${message}`, { field: 'sample_witness', quotes });
   }
   if (code !== 'self_check_failed') {
-    return new ZkraftError(code, `the sample input cannot be proved: ${message}`, { field: 'sample_input' });
+    return new ZkraftError(code, `the sample input cannot be proved: ${message}`, { field: 'sample_input', quotes });
   }
   return new ZkraftError(
     'circuit_wasm_invalid',

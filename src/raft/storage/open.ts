@@ -13,7 +13,7 @@ import { checkIdentity, decodeIdentity, encodeIdentity, IDENTITY_FILE } from './
 import type { LogIdentity, LogStorage } from './log-storage.ts';
 import { LogTail } from './log-tail.ts';
 import type { SnapshotStore, VerifiedSnapshot } from './snapshot-store.ts';
-import { ENVIRONMENT_ERROR, readLog, toReadError } from './verify-log.ts';
+import { isEnvironmentError, readLog, toReadError } from './verify-log.ts';
 
 /**
  * Default size of the in-memory cache of recent entries. The default is small because cached entries use considerably
@@ -104,7 +104,7 @@ export async function createLog(disk: Disk, options: CreateLogOptions): Promise<
 async function checkWrite(disk: Disk, write: Promise<void>): Promise<void> {
   await write.catch((error: unknown) => {
     const reason = messageOf(error);
-    if (ENVIRONMENT_ERROR.test(reason)) throw error;
+    if (isEnvironmentError(error)) throw error;
     throw new ZkraftError(
       'log_write_failed',
       `a write to the Raft log in ${disk.location} failed (${reason}); check the disk, then restart the node`,
@@ -192,6 +192,7 @@ export async function chooseSnapshot(
   onDamage: (error: ZkraftError) => void,
 ): Promise<VerifiedSnapshot | undefined> {
   const problems: string[] = [];
+let inaccessible: unknown;
   for (const metadata of log.recordedSnapshots().toReversed()) {
     if (log.firstIndex() > metadata.index + 1) {
       problems.push(
@@ -208,7 +209,8 @@ export async function chooseSnapshot(
       const failure = ZkraftError.from(error);
       onDamage(failure);
       problems.push(failure.message);
+if (isEnvironmentError(error)) inaccessible = error;
     }
   }
-  throw toReadError(store.location, new ZkraftError('log_corrupt', problems.join('; ')));
+  throw toReadError(store.location, inaccessible ?? new ZkraftError('log_corrupt', problems.join('; ')));
 }

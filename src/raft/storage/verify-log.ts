@@ -27,8 +27,10 @@ import type { LogTail } from './log-tail.ts';
 const corrupt = (reason: string): ZkraftError => new ZkraftError('log_corrupt', reason);
 
 /** Node.js and LevelDB messages that indicate a permission or resource problem, as opposed to corruption. */
-export const ENVIRONMENT_ERROR =
+const ENVIRONMENT_ERROR =
   /\b(EACCES|EPERM|EROFS|ENOSPC|EMFILE|ENOTDIR)\b|Permission denied|Read-only file system|No space left|Too many open files/;
+
+export const isEnvironmentError = (error: unknown): boolean => !(error instanceof ZkraftError) && ENVIRONMENT_ERROR.test(String(error));
 
 /** Converts a read failure into an operator-facing error that includes the location and the recovery steps. */
 export function toReadError(location: string, error: unknown): ZkraftError {
@@ -36,7 +38,7 @@ export function toReadError(location: string, error: unknown): ZkraftError {
   // Return the error unchanged if it already names a setting in `field`, or if it is a `ZkraftError` with a code other
   // than `log_corrupt`.
   if (failure.field !== undefined || (failure.code !== 'log_corrupt' && error === failure)) return failure;
-  if (ENVIRONMENT_ERROR.test(failure.message)) {
+  if (isEnvironmentError(error)) {
     return new ZkraftError(
       'config_invalid',
       `${location} cannot be used: ${failure.message}. Nothing was changed; check the directory's owner, permissions and free space`,

@@ -147,8 +147,8 @@ export function dialFailure(
   );
 }
 
-/** Checks for ECONNREFUSED, which indicates that no process is listening at the address. */
-export const isConnectionRefused = (failure: ZkraftError): boolean => /\bECONNREFUSED\b/.test(failure.message);
+/** Checks gRPC's error for ECONNREFUSED, which indicates that no process is listening at the address. */
+export const isConnectionRefused = (failure: ZkraftError): boolean => /\bECONNREFUSED\b/.test(String(failure.cause));
 
 const unreachableMessage = (address: string, text: string): string =>
   `cannot connect to ${address} (${text}); check that the node is running and listens for Raft connections at this address`;

@@ -9,7 +9,7 @@ import { ZkraftError } from '../../common/index.ts';
 import { proxyFor } from '../../common/proxy.ts';
 import {
   channelSockets,
-  fromServiceError,
+  
   type ProxiedChannel,
   proxiedChannel,
   proxyProblemIn,
@@ -90,12 +90,13 @@ export function operatorChannel(address: string, security: TransportSecurity): O
     if (mismatch !== undefined) throw mismatch;
   });
   const proxy = proxyFor('grpc', address);
-  return {
-    ...proxiedChannel(address, credentials),
+  const channel = proxiedChannel(address, credentials);
+return {
+...channel,
     reason: (thrown) => {
-      const { isTyped, message } = fromServiceError(thrown);
-      if (proxy === undefined || isTyped) return dialFailure(thrown, address, security, OPERATOR);
-      const problem = proxyProblemIn(message);
+      const error = channel.errorOf(thrown);
+      if (proxy === undefined || error.isTyped) return dialFailure(thrown, address, security, OPERATOR);
+      const problem = proxyProblemIn(error);
       if (problem === undefined) return dialFailure(thrown, `${address} through ${proxy.label}`, security, OPERATOR);
       const remedy = 'check that variable, the proxy and the node, or add the node to no_proxy';
       return new ZkraftError('peer_unreachable', `${address} is behind ${proxy.label}, which ${problem}; ${remedy}`);

@@ -179,4 +179,4 @@ export class InsertBatcher {
 
 /** Returns whether the error is a deadlock or serialization failure (SQLSTATE class 40) rather than an outage. */
 const isConflict = (error: unknown): boolean =>
-  error instanceof Error && error.cause instanceof Error && /^40/.test(error.cause.message);
+  error instanceof Error && /^40/.test(Object(error.cause).sqlState);

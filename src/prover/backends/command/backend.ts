@@ -292,7 +292,7 @@ class Semaphore {
 const failed = (problem: string): ZkraftError =>
   new ZkraftError(
     'prover_crashed',
-    `the program of zkp.command ${problem}; zkraft discards its output, so run it by hand with a test witness`,
+    `the program of zkp.command ${problem}`, { remedy: 'zkraft discards its output, so run it by hand with a test witness' }
   );
 
 interface PrivateDirectory {

@@ -18,7 +18,7 @@ import { type QueueContext, SharedQueue } from './shared-queue.ts';
 
 export async function describe(settings: ProverSettings): Promise<string> {
   await using gpu = await openGpu(settings);
-  return `${gpu.device}; used only on request`;
+  return String(gpu.device);
 }
 
 export async function create(context: BackendContext<AssistedCalls>): Promise<Backend> {
@@ -26,14 +26,14 @@ export async function create(context: BackendContext<AssistedCalls>): Promise<Ba
   const cpu = await createWasmBackend(context);
   const gpu = await openGpu(settings).catch((cause: unknown) => {
     const text = `backend webgpu cannot run here: ${messageOf(cause)}`;
-    throw new ZkraftError('backend_unavailable', text, { field: 'backend', cause });
+    throw new ZkraftError('backend_unavailable', text, { field: 'backend', cause, quotes: cause instanceof ZkraftError ? cause : undefined });
   });
   return new WebGpuBackend(deviceOf(gpu), cpu, context);
 }
 
 /** Starts the GPU process and waits until it has opened a device. */
-async function openGpu({ gpuAdapter, onWarning }: ProverSettings): Promise<GpuHost> {
-  const gpu = new GpuHost({ adapter: gpuAdapter || undefined, onWarning });
+async function openGpu({ gpuAdapter, onWarning, onGpuFailure }: ProverSettings): Promise<GpuHost> {
+  const gpu = new GpuHost({ adapter: gpuAdapter || undefined, onWarning, onFailure: onGpuFailure });
   try {
     await gpu.run('report', null);
     return gpu;

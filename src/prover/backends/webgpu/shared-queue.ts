@@ -124,7 +124,7 @@ interface Call extends Work {
 }
 
 export type QueueContext = Pick<BackendContext<AssistedCalls>, 'threads' | 'scheduler'> & {
-  readonly settings: Pick<BackendContext['settings'], 'forceGpu' | 'queueMax' | 'onWarning'>;
+  readonly settings: Pick<BackendContext['settings'], 'forceGpu' | 'queueMax' | 'onWarning' | 'onGpuFailure'>;
 };
 
 export class SharedQueue {
@@ -644,8 +644,8 @@ export class SharedQueue {
   }
 
   #warn(message: string): void {
-    const { onWarning = (text: string) => process.emitWarning(text) } = this.#context.settings;
-    onWarning(message);
+    const { onGpuFailure, onWarning = (text: string) => process.emitWarning(text) } = this.#context.settings;
+    (onGpuFailure ?? onWarning)(message);
   }
 }
 
