@@ -238,11 +238,10 @@ export async function deriveFiles(paths: CircuitPaths, { signal, onStage }: Fixt
   await snarkjs('wtns', 'calculate', paths.wasm, paths.input, paths.wtns).catch(() => {
     // Discard snarkjs's message, because that message can quote private input.
     const remedy = 'run zkraft prove --zkey FILE --wasm FILE --input FILE --out DIR to see the reason';
-    throw new ZkraftError(
-      'bench_failed',
-      `snarkjs cannot compute a witness from ${paths.wasm} and ${paths.input}; ${remedy}`,
-      { field: 'input' },
-    );
+    throw new ZkraftError('bench_failed', `snarkjs cannot compute a witness from ${paths.wasm} and ${paths.input}`, {
+      field: 'input',
+      remedy,
+    });
   });
 }
 

@@ -35,18 +35,18 @@ export async function unpackPackage(
   const spec = `${name}@${version}`;
   const flags = ['--ignore-scripts', '--json=false', '--loglevel=error', '--fetch-retries=1'];
   const { stdout } = await run('npm', ['pack', spec, ...flags, '--pack-destination', directory]).catch((cause) => {
-    throw new ZkraftError('bench_failed', `cannot download ${spec}; run "npm pack ${spec}" to see the reason`, {
+    throw new ZkraftError('bench_failed', `cannot download ${spec}`, {
       cause,
+      remedy: `run "npm pack ${spec}" to see the reason`,
     });
   });
   const tarball = join(directory, stdout.trim());
   const hash = createHash('sha512');
   for await (const chunk of createReadStream(tarball)) hash.update(chunk);
   if (hash.digest('base64') !== sha512) {
-    throw new ZkraftError(
-      'bench_failed',
-      `the download of ${spec} has the wrong SHA-512 digest; check your npm registry`,
-    );
+    throw new ZkraftError('bench_failed', `the download of ${spec} has the wrong SHA-512 digest`, {
+      remedy: 'check your npm registry',
+    });
   }
   await run('tar', [
     '-xzf',

@@ -104,7 +104,9 @@ async function measureShares(database: BenchDatabase, seconds: number, signal: A
   const toMs = fromMs + 1_000 * seconds;
   await sleep(toMs - fromMs, undefined, { signal });
   if ((await database.backloggedOwners()) < 2)
-    throw new ZkraftError('bench_failed', 'a backlog ran out during the measurement; raise --tasks or lower --seconds');
+    throw new ZkraftError('bench_failed', 'a backlog ran out during the measurement', {
+      remedy: 'raise --tasks or lower --seconds',
+    });
   const chunks = await database.chunks();
   const provingMs = (name: string): number =>
     chunks

@@ -41,14 +41,14 @@ export function parseFlags<Table extends OptionTable>(
 ): ValuesOf<Table> {
   for (const [flag, { conflicts }] of Object.entries(table)) {
     const other = flags[flag] !== undefined && conflicts?.find((name) => flags[name] !== undefined);
-    if (other) throw usage(other, `does not apply with --${flag}; remove one of them`);
+    if (other) throw usage(other, `does not apply with --${flag}`, 'remove one of them');
   }
   const values = Object.entries(table).map(([flag, { parse }]) => [flag, parse(flags[flag]?.toString(), flag)]);
   return Object.fromEntries(values);
 }
 
-export const usage = (flag: string, reason: string): ZkraftError =>
-  new ZkraftError('usage', `--${flag} ${reason}`, { field: flag });
+export const usage = (flag: string, reason: string, remedy?: string): ZkraftError =>
+  new ZkraftError('usage', `--${flag} ${reason}`, { field: flag, remedy });
 
 export const text: Parser<string> = (value, flag) => {
   if (value === '') throw usage(flag, 'must not contain an empty value');

@@ -20,7 +20,6 @@ export interface ProverRequest {
 /** Number of recent proofs of each backend that are kept for an independent verification. */
 const PROOFS_KEPT = 4;
 
-
 let prover: Prover;
 let run: () => Promise<string>;
 const slots = (): number => prover.slots;
@@ -31,8 +30,8 @@ const methods = {
   async start({ flags, paths, witnessLimits, forceGpu }: ProverRequest & { forceGpu: boolean }): Promise<void> {
     let gpuFailure: string | undefined;
     const onGpuFailure = (message: string): void => {
-gpuFailure ??= message;
-};
+      gpuFailure ??= message;
+    };
     const logger = Object.assign(createLogger({ level: 'warn', format: 'json', output: 'stderr' }), { warn: notify });
     prover = await createWorkerProver(loadConfig({ flags }), logger, undefined, { forceGpu, onGpuFailure });
     // The proofs are discarded, so a development key is harmless.

@@ -1,5 +1,5 @@
 /** Generates the HTTP reference from the gateway's OpenAPI document. */
-import { explainCode, type ErrorCode } from '../../src/common/index.ts';
+import { type ErrorCode, explainCode } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
 import { page, table } from './page.ts';

@@ -9,7 +9,7 @@
  * comments. `x-sdk-type` overrides the type of a value, and `variants` makes the type of an object a union.
  */
 import Type, { type TObject, type TObjectOptions, type TProperties, type TSchema } from 'typebox';
-import { explainCode,ERROR_TABLE, type ErrorCode } from '../common/index.ts';
+import { ERROR_TABLE, type ErrorCode, explainCode } from '../common/index.ts';
 
 /**
  * Pattern of a field element: a decimal or 0x hexadecimal integer. The range check against the BN254 scalar field is in
@@ -185,7 +185,9 @@ export const errorRemedy = Type.Optional(Type.String({ description: 'what to do,
 
 const errorDetails = Type.Partial(
   Type.Object({
-    expected: Type.Integer({ description: 'number of values that the circuit expects for the field; 0 if it has no such input' }),
+    expected: Type.Integer({
+      description: 'number of values that the circuit expects for the field; 0 if it has no such input',
+    }),
     given: Type.Integer({ description: 'number of values that the field has' }),
     position: Type.Integer({ description: 'position of the public signal, from 0' }),
     conflict: Type.String({ description: 'the other field with which the field disagrees' }),
@@ -199,8 +201,8 @@ export const errorFields = (code: TSchema) => ({
   error: Type.String({ description: 'human-readable description of the error' }),
   code,
   field: Type.Optional(Type.String({ description: 'the part of the request that caused the error' })),
- remedy: errorRemedy,
- details: Type.Optional(errorDetails),
+  remedy: errorRemedy,
+  details: Type.Optional(errorDetails),
   request_id: requestId,
 });
 

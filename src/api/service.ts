@@ -62,7 +62,7 @@ export const unavailableResponse = Type.Object(
   {
     success: Type.Literal(false),
     error: Type.String(),
- remedy: errorRemedy,
+    remedy: errorRemedy,
     code: Type.Enum([
       'database_unavailable',
       'schema_outdated',

@@ -1,13 +1,14 @@
 /** Request and response schemas of the routes under /api/v1/tasks. submissions.ts has the bodies of submissions. */
 import Type, { type Static } from 'typebox';
-import { explainCode, type ErrorCode } from '../common/index.ts';
+import { type ErrorCode, explainCode } from '../common/index.ts';
 import type { TransitionLink } from '../prover/internal.ts';
 import { TASK_STATUSES } from '../store/index.ts';
 import { FAULTS } from '../tasks/index.ts';
-import { errorRemedy,
+import {
   closed,
   DECIMAL,
   decimal,
+  errorRemedy,
   g1,
   g2,
   idempotencyHeaders,
@@ -155,7 +156,7 @@ export const statusConflictResponse = (code: ErrorCode, others: readonly ErrorCo
     {
       success: Type.Literal(false),
       error: Type.String(),
- remedy: errorRemedy,
+      remedy: errorRemedy,
       code: Type.Enum([code, ...others]),
       status: others.length > 0 ? Type.Optional(status) : status,
       request_id: requestId,

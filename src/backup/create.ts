@@ -149,11 +149,11 @@ async function lockRaftSource(raftDir: string): Promise<LockedDirectory> {
     return await lockDirectory(raftDir);
   } catch (error) {
     if (ZkraftError.from(error).code !== 'already_running') throw error;
-    throw new ZkraftError(
-      'already_running',
-      `a running coordinator is using ${raftDir}; stop the coordinator during the backup, or back up only the database with --only database`,
-      { field: 'raft-dir', cause: error },
-    );
+    throw new ZkraftError('already_running', `a running coordinator is using ${raftDir}`, {
+      field: 'raft-dir',
+      cause: error,
+      remedy: 'stop the coordinator during the backup, or back up only the database with --only database',
+    });
   }
 }
 
@@ -189,10 +189,9 @@ async function copyInto(dir: string, locked: LockedDirectory, { signal, onProgre
   // Validate the copy by reading its log entries and snapshots.
   const found = await inspectDirectory(copy);
   if (JSON.stringify(found) !== JSON.stringify(locked.report)) {
-    throw new ZkraftError(
-      'backup_failed',
-      `the copy of the Raft directory in ${copy} differs from the original; check the destination disk`,
-    );
+    throw new ZkraftError('backup_failed', `the copy of the Raft directory in ${copy} differs from the original`, {
+      remedy: 'check the destination disk',
+    });
   }
   for (const name of ['LOCK', 'LOG', 'LOG.old']) await rm(join(copy, 'log', name), { force: true });
   for (const subdirectory of ['log', 'snapshots', '.']) await syncDir(join(copy, subdirectory));
@@ -208,8 +207,11 @@ function checkSameCluster(dump: Dump | undefined, { identity, predecessors: succ
     return;
   throw new ZkraftError(
     'foreign_cluster',
-    `the database belongs to cluster ${databaseClusterId}, but the Raft directory belongs to cluster ${identity.clusterId}; check DATABASE_URL and --raft-dir, or create separate backups with --only database and --only raft`,
-    { field: 'raft-dir' },
+    `the database belongs to cluster ${databaseClusterId}, but the Raft directory belongs to cluster ${identity.clusterId}`,
+    {
+      field: 'raft-dir',
+      remedy: 'check DATABASE_URL and --raft-dir, or create separate backups with --only database and --only raft',
+    },
   );
 }
 

@@ -66,11 +66,10 @@ async function readSummary(client: Client): Promise<DatabaseSummary> {
 /** Throws `schema_outdated` if the database has no zkraft schema. */
 function requireSchema({ name, schemaVersion }: DatabaseSummary): void {
   if (schemaVersion > 0) return;
-  throw new ZkraftError(
-    'schema_outdated',
-    `database ${name} has no zkraft schema; check DATABASE_URL or database.database, or run zkraft admin migrate up`,
-    { field: 'database' },
-  );
+  throw new ZkraftError('schema_outdated', `database ${name} has no zkraft schema`, {
+    field: 'database',
+    remedy: 'check DATABASE_URL or database.database, or run zkraft admin migrate up',
+  });
 }
 
 export interface DumpOptions {
@@ -236,7 +235,7 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
     return [libpqEnvironment(database, client, options.env), rows[0].is as boolean] as const;
   });
   if (env.PGDATABASE === undefined)
-    throw new ZkraftError('config_invalid', 'no database name is configured; set DATABASE_URL');
+    throw new ZkraftError('config_invalid', 'no database name is configured', { remedy: 'set DATABASE_URL' });
   const consequence = 'the restore was rolled back and the database is unchanged';
   const run = { path: tool.path, env, code: 'restore_failed', consequence, signal } as const;
   const target = ['--no-password', `--dbname=dbname='${env.PGDATABASE.replaceAll(/['\\]/g, '\\$&')}'`];

@@ -82,7 +82,7 @@ export const encodeManifest = (manifest: Manifest): Uint8Array =>
  */
 export function decodeManifest(bytes: Uint8Array, dir: string): Manifest {
   const invalid = (reason: string, remedy = 'use another backup'): ZkraftError =>
-    new ZkraftError('backup_invalid', `${dir}/${MANIFEST_FILE} ${reason}; ${remedy}`, { field: 'from' });
+    new ZkraftError('backup_invalid', `${dir}/${MANIFEST_FILE} ${reason}`, { field: 'from', remedy });
   let parsed: Manifest & { readonly sha256?: unknown };
   try {
     parsed = JSON.parse(Buffer.from(bytes).toString('utf8'));
@@ -170,9 +170,10 @@ export async function verifyFiles(
 ): Promise<void> {
   for (const { path, bytes, sha256 } of files) {
     const failure = (reason: string, cause?: unknown): ZkraftError =>
-      new ZkraftError('backup_invalid', `${join(dir, path)} ${reason}. Nothing was restored; use another backup`, {
+      new ZkraftError('backup_invalid', `${join(dir, path)} ${reason}. Nothing was restored`, {
         field: 'from',
         cause,
+        remedy: 'use another backup',
       });
     let found: { readonly bytes: number; readonly sha256: string };
     try {

@@ -57,8 +57,8 @@ export interface RestoreBackupOptions {
   readonly assignTo?: string | undefined;
   /** Name of the target database, as confirmation that its contents may be replaced. */
   readonly replaceDatabase?: string | undefined;
-/** Says, for messages, how the user sets `replaceDatabase`. Default: with `--replace-database`. */
-readonly replaceOption?: (database: string) => string;
+  /** Says, for messages, how the user sets `replaceDatabase`. Default: with `--replace-database`. */
+  readonly replaceOption?: (database: string) => string;
   /** Path of the target Raft directory, as confirmation that its contents may be moved aside. */
   readonly replaceRaftDir?: string | undefined;
   /** Number of entries in `coordinator.raft.peers`. Both 0 and 1 mean a single-node cluster. */
@@ -165,16 +165,18 @@ function selectParts(manifest: Manifest, options: RestoreBackupOptions): Parts {
   const { only, raftDir, forceNewCluster, peersListed = 0 } = options;
   const database = only === 'raft' ? undefined : (manifest.database ?? undefined);
   const raft = only === 'database' ? undefined : (manifest.raft ?? undefined);
-  const failure = (reason: string, field: string): ZkraftError => new ZkraftError('usage', reason, { field });
+  const failure = (reason: string, field: string, remedy?: string): ZkraftError =>
+    new ZkraftError('usage', reason, { field, remedy });
   if (only === 'database' && database === undefined)
-    throw failure('the backup does not contain a database; omit --only or use another backup', 'only');
+    throw failure('the backup does not contain a database', 'only', 'omit --only or use another backup');
   if (only === 'raft' && raft === undefined)
-    throw failure('the backup does not contain a Raft directory; omit --only or use another backup', 'only');
+    throw failure('the backup does not contain a Raft directory', 'only', 'omit --only or use another backup');
   if (raft === undefined) return { database, raft };
   if (raftDir === undefined) {
     throw failure(
-      'the backup contains a Raft directory; specify its destination with --raft-dir, or skip it with --only database',
+      'the backup contains a Raft directory',
       'raft-dir',
+      'specify its destination with --raft-dir, or skip it with --only database',
     );
   }
   if (forceNewCluster) return { database, raft };
@@ -194,8 +196,9 @@ function selectParts(manifest: Manifest, options: RestoreBackupOptions): Parts {
   const appliedIndex = database?.applied_index ?? 0;
   if (appliedIndex > raft.last_index) {
     throw failure(
-      `the backup's Raft log ends at entry ${raft.last_index}, but the backup's database has applied entry ${appliedIndex}; retry with --force-new-cluster so that a new cluster takes over the database`,
+      `the backup's Raft log ends at entry ${raft.last_index}, but the backup's database has applied entry ${appliedIndex}`,
       'force-new-cluster',
+      'retry with --force-new-cluster so that a new cluster takes over the database',
     );
   }
   return { database, raft };
@@ -214,47 +217,46 @@ async function checkDatabase(
   if (serverMajor < majorOf(server_version)) {
     throw new ZkraftError(
       'restore_failed',
-      `a dump from PostgreSQL ${server_version} cannot be restored to PostgreSQL ${found.serverVersion}; use the same or a newer major version. Nothing was restored`,
-      { field: 'database' },
+      `a dump from PostgreSQL ${server_version} cannot be restored to PostgreSQL ${found.serverVersion}`,
+      { field: 'database', remedy: 'use the same or a newer major version. Nothing was restored' },
     );
   }
   if (connections > 0) {
     throw new ZkraftError(
       'already_running',
-      `zkraft processes such as coordinators or gateways have ${connections} open connections in database ${name}; stop those processes before restoring`,
-      { field: 'database' },
+      `zkraft processes such as coordinators or gateways have ${connections} open connections in database ${name}`,
+      { field: 'database', remedy: 'stop those processes before restoring' },
     );
   }
   const { replaceDatabase, replaceOption = (database) => `--replace-database ${database}` } = options;
   if (replaceDatabase !== undefined && replaceDatabase !== name) {
-    throw new ZkraftError(
-      'usage',
-      `${replaceOption(replaceDatabase)} does not match the configured database ${name}; correct the flag or DATABASE_URL`,
-      {
-        field: 'replace-database',
-      },
-    );
+    throw new ZkraftError('usage', `${replaceOption(replaceDatabase)} does not match the configured database ${name}`, {
+      field: 'replace-database',
+      remedy: 'correct the flag or DATABASE_URL',
+    });
   }
   if (isEmpty) return;
   if (replaceDatabase === undefined) {
-    throw new ZkraftError(
-      'target_not_empty',
-      `the schema zkraft of database ${name} is not empty; use an empty database, or replace the schema's contents with ${replaceOption(name)}`,
-      { field: 'replace-database' },
-    );
+    throw new ZkraftError('target_not_empty', `the schema zkraft of database ${name} is not empty`, {
+      field: 'replace-database',
+      remedy: `use an empty database, or replace the schema's contents with ${replaceOption(name)}`,
+    });
   }
   if (schemaVersion === 0) {
     throw new ZkraftError(
       'target_not_empty',
-      `the schema zkraft of database ${name} has no applied migration, and will not be replaced; use an empty database`,
-      { field: 'replace-database' },
+      `the schema zkraft of database ${name} has no applied migration, and will not be replaced`,
+      { field: 'replace-database', remedy: 'use an empty database' },
     );
   }
   if (schemaVersion > schema_version) {
     throw new ZkraftError(
       'target_not_empty',
-      `database ${name} has schema version ${schemaVersion}, newer than version ${schema_version} in the backup, so a restore could leave objects of the newer schema behind; use an empty database, or first run: ALTER SCHEMA zkraft RENAME TO zkraft_upgraded`,
-      { field: 'replace-database' },
+      `database ${name} has schema version ${schemaVersion}, newer than version ${schema_version} in the backup, so a restore could leave objects of the newer schema behind`,
+      {
+        field: 'replace-database',
+        remedy: 'use an empty database, or first run: ALTER SCHEMA zkraft RENAME TO zkraft_upgraded',
+      },
     );
   }
 }
@@ -293,13 +295,10 @@ interface RaftTarget {
 async function checkRaftDir({ raftDir, replaceRaftDir }: RestoreBackupOptions): Promise<RaftTarget> {
   const dir = resolve(raftDir ?? '');
   if (replaceRaftDir !== undefined && resolve(replaceRaftDir) !== dir) {
-    throw new ZkraftError(
-      'usage',
-      `--replace-raft-dir ${replaceRaftDir} does not match the Raft directory ${dir}; correct --replace-raft-dir or --raft-dir`,
-      {
-        field: 'replace-raft-dir',
-      },
-    );
+    throw new ZkraftError('usage', `--replace-raft-dir ${replaceRaftDir} does not match the Raft directory ${dir}`, {
+      field: 'replace-raft-dir',
+      remedy: 'correct --replace-raft-dir or --raft-dir',
+    });
   }
   const names = await readdir(dir).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined;
@@ -310,11 +309,10 @@ async function checkRaftDir({ raftDir, replaceRaftDir }: RestoreBackupOptions): 
   if (names === undefined) return { dir, isNew: true, hasData: false };
   if (names.every((name) => IGNORED_ENTRIES.has(name))) return { dir, isNew: false, hasData: false };
   if (replaceRaftDir === undefined) {
-    throw new ZkraftError(
-      'target_not_empty',
-      `${dir} is not empty; use an empty directory, or move its contents aside with --replace-raft-dir ${dir}`,
-      { field: 'replace-raft-dir' },
-    );
+    throw new ZkraftError('target_not_empty', `${dir} is not empty`, {
+      field: 'replace-raft-dir',
+      remedy: `use an empty directory, or move its contents aside with --replace-raft-dir ${dir}`,
+    });
   }
   await checkNotRunning(dir);
   return { dir, isNew: false, hasData: true };
@@ -326,14 +324,11 @@ async function checkNotRunning(dir: string): Promise<void> {
   } catch (error) {
     // Ignore other errors: a corrupt or missing log may be the reason for the restore.
     if (ZkraftError.from(error).code === 'already_running') {
-      throw new ZkraftError(
-        'already_running',
-        `a running coordinator is using ${dir}; stop the coordinator before restoring`,
-        {
-          field: 'raft-dir',
-          cause: error,
-        },
-      );
+      throw new ZkraftError('already_running', `a running coordinator is using ${dir}`, {
+        field: 'raft-dir',
+        cause: error,
+        remedy: 'stop the coordinator before restoring',
+      });
     }
   }
 }

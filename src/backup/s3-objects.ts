@@ -25,8 +25,8 @@ export async function checkS3Objects(
   if (s3 === undefined) {
     throw new ZkraftError(
       'config_invalid',
-      `nothing was restored: the backup refers to circuit files in S3, which it does not contain; set s3.bucket, ${SKIP_REMEDY}`,
-      { field: 's3.bucket' },
+      'nothing was restored: the backup refers to circuit files in S3, which it does not contain',
+      { field: 's3.bucket', remedy: `set s3.bucket, ${SKIP_REMEDY}` },
     );
   }
   const bucket = new S3Bucket(s3);
@@ -43,7 +43,7 @@ export async function checkS3Objects(
   throw new ZkraftError(
     'artifact_not_found',
     `nothing was restored: bucket ${s3.bucket} lacks ${missing.length} of the ${keys.length} objects to which the backup refers, ` +
-      `including ${missing.slice(0, KEYS_SHOWN_MAX).join(', ')}; restore the objects, ${SKIP_REMEDY}`,
-    { field: 's3.bucket' },
+      `including ${missing.slice(0, KEYS_SHOWN_MAX).join(', ')}`,
+    { field: 's3.bucket', remedy: `restore the objects, ${SKIP_REMEDY}` },
   );
 }

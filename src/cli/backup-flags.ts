@@ -42,7 +42,7 @@ export async function withTarget<T>(
 ): Promise<T> {
   const { only, 'raft-dir': flag } = argv;
   if (only === 'database' && flag !== undefined) {
-    throw usageError('--only database cannot be combined with --raft-dir; remove one of them', 'only');
+    throw usageError('--only database cannot be combined with --raft-dir', 'only', 'remove one of them');
   }
   const { databaseOptions, withDatabaseAddress } = await import('../launch/database.ts');
   const { installServer } = await import('../deploy/postgres-programs.ts');

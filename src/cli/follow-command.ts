@@ -136,7 +136,7 @@ async function loadMapping(file: string) {
     throw usageError(`--mapping ${file} cannot be loaded as a JavaScript module: ${messageOf(error)}`, 'mapping');
   });
   if (module.default === undefined) {
-    throw usageError(`--mapping ${file} has no default export; write export default { events, map }`, 'mapping');
+    throw usageError(`--mapping ${file} has no default export`, 'mapping', 'write export default { events, map }');
   }
   const { createLeafHash } = await import('../prover/internal.ts');
   return { mapping: module.default, hashLeaf: await createLeafHash() };

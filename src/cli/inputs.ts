@@ -110,13 +110,10 @@ export function parseDepths(text: string, flag: string): number[] {
 export function parseIndices(text: string, flag: string, countMax = 1000): number[] {
   const ranges = parseRanges(text, flag);
   if (ranges.reduce((count, { from, to }) => count + to - from + 1, 0) > countMax) {
-    throw new ZkraftError(
-      'invalid_leaf_index',
-      `--${flag} ${text} selects more than ${countMax} leaves; split the list`,
-      {
-        field: flag,
-      },
-    );
+    throw new ZkraftError('invalid_leaf_index', `--${flag} ${text} selects more than ${countMax} leaves`, {
+      field: flag,
+      remedy: 'split the list',
+    });
   }
   return ranges.flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, i) => from + i));
 }

@@ -43,16 +43,17 @@ export async function plainPath(path: string, kind: PackedKind, { terminal, sign
 
 /** Rejects unless a new file can be created at `out`. A key is never replaced, because a contribution cannot be repeated. */
 export async function checkNewKey(out: string): Promise<void> {
-  if (out === '') throw usageError('--out is empty; give the name of a new file', 'out');
+  if (out === '') throw usageError('--out is empty', 'out', 'give the name of a new file');
   if (await lstat(out).catch(() => undefined)) {
-    const message = `--out ${out} already exists and was not changed; choose another file name`;
-    throw new ZkraftError('file_exists', message, { field: 'out' });
+    const message = `--out ${out} already exists and was not changed`;
+    throw new ZkraftError('file_exists', message, { field: 'out', remedy: 'choose another file name' });
   }
   // The final slash makes the call fail for a file.
   const directory = out.endsWith('/') ? out : `${dirname(resolve(out))}/`;
   await access(directory, constants.W_OK).catch((cause: unknown) => {
-    const message = `--out ${out} cannot be written (${messageOf(cause)}); create the directory, or choose a file in a writable one`;
-    throw new ZkraftError('file_invalid', message, { field: 'out', cause });
+    const message = `--out ${out} cannot be written (${messageOf(cause)})`;
+    const remedy = 'create the directory, or choose a file in a writable one';
+    throw new ZkraftError('file_invalid', message, { field: 'out', cause, remedy });
   });
 }
 

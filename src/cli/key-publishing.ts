@@ -25,9 +25,9 @@ export const databaseKeys = ({ artifacts }: Store, local: ArtifactStore): Networ
 export async function gatewayKeys(client: Client, local: ArtifactStore, signal: AbortSignal): Promise<NetworkKeys> {
   const { is_admin, scopes } = await client.identity({ signal });
   if (!is_admin || !scopes.includes('access')) {
-    const message =
-      'publishing keys requires an API key with the scopes admin and access; ask the operator of the network';
-    throw new ZkraftError('forbidden', message, { field: 'publish' });
+    const message = 'publishing keys requires an API key with the scopes admin and access';
+    const remedy = 'ask the operator of the network';
+    throw new ZkraftError('forbidden', message, { field: 'publish', remedy });
   }
   const find = (circuitId: string, version?: string): Promise<string | undefined> =>
     client.getCircuit(circuitId, version, { signal }).then(

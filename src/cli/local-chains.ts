@@ -137,8 +137,9 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
       // A missing key says nothing about the chain, so it must not be reported as an invalid link.
       const id = builtInCircuit(String(claim?.link?.circuit_id))?.circuitId;
       if (id !== undefined && keys[id] === undefined) {
-        const message = `there is no verification key for ${id}; download it with zkraft circuits vkey ${id} > vk.json, and pass --vkey ${id}=vk.json`;
-        throw usageError(message, 'vkey');
+        const message = `there is no verification key for ${id}`;
+        const remedy = `download it with zkraft circuits vkey ${id} > vk.json, and pass --vkey ${id}=vk.json`;
+        throw usageError(message, 'vkey', remedy);
       }
       yield claim;
     }
@@ -157,8 +158,9 @@ function parseLine(line: string, location: string): LinkClaim {
   try {
     return JSON.parse(line);
   } catch (thrown) {
-    const message = `${location} is not JSON: ${describeJsonError(thrown)}; write one {"link","proof"} object per line`;
-    throw new ZkraftError('file_invalid', message, { field: 'chain' });
+    const message = `${location} is not JSON: ${describeJsonError(thrown)}`;
+    const remedy = `write one {"link","proof"} object per line`;
+    throw new ZkraftError('file_invalid', message, { field: 'chain', remedy });
   }
 }
 

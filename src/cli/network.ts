@@ -70,8 +70,9 @@ export function findGateway(argv: NetworkArgs): GatewayAddress {
   if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key, ca: login?.ca, isLocal };
   // Such a list would work only until the first failover.
   if (others.length < urls.length && (login?.ca || (login?.api_key && !ownKey))) {
-    const message = `the saved login applies only to ${login.urls.join()}, but the list has another URL; remove it, or run zkraft login with the whole list`;
-    throw usageError(message, 'url');
+    const message = `the saved login applies only to ${login.urls.join()}, but the list has another URL`;
+    const remedy = 'remove it, or run zkraft login with the whole list';
+    throw usageError(message, 'url', remedy);
   }
   return { urls, apiKey: ownKey, isLocal };
 }
@@ -92,11 +93,10 @@ function locateGateway({ url, dir }: NetworkArgs): readonly string[] | LocalNetw
   // Inputs that were meant for a local network must not go to another network just because the local one has crashed.
   if (local !== undefined) throw notRunning(local, login && `, or use your login with --url ${login.urls.join()}`);
   if (login !== undefined) return announce(login.urls, `${login.urls.join()} (zkraft login)`);
-  throw new ZkraftError(
-    'network_not_found',
-    'no network was found; start one in this directory with zkraft dev, or name one with --url or zkraft login URL',
-    { field: 'url' },
-  );
+  throw new ZkraftError('network_not_found', 'no network was found', {
+    field: 'url',
+    remedy: 'start one in this directory with zkraft dev, or name one with --url or zkraft login URL',
+  });
 }
 
 /**
@@ -115,8 +115,9 @@ export function findWorker({
   const found = candidates.find(isWorkerDirectory);
   if (found === undefined && worker) {
     throw usageError(
-      `no worker has run in ${resolve(dir ?? '.')}, or you may not read its files; name the worker's data directory with --dir`,
+      `no worker has run in ${resolve(dir ?? '.')}, or you may not read its files`,
       'dir',
+      "name the worker's data directory with --dir",
     );
   }
   if (found === undefined || (!worker && candidates.some((path) => readLocalNetwork(path)?.running))) return undefined;
@@ -138,7 +139,7 @@ export function hasDatabaseSettings(argv: NetworkArgs): boolean {
   if (named === undefined) return given.length > 0;
   const conflict = given.find((key) => config.sourceOf(key).startsWith('flag'));
   if (conflict === undefined) return false;
-  throw usageError(`--${named} and --${flagOf(conflict)} each name a network; remove one of them`, named);
+  throw usageError(`--${named} and --${flagOf(conflict)} each name a network`, named, 'remove one of them');
 }
 
 /**
@@ -157,8 +158,9 @@ export function findLocalNetwork(argv: NetworkArgs): LocalNetwork | undefined {
   if (local !== undefined) return announce(local, describe(local));
   if (!ZKRAFT_URL && readLogin() === undefined) return undefined;
   throw usageError(
-    `this command cannot use the gateway of ${ZKRAFT_URL ? 'ZKRAFT_URL' : 'zkraft login'}; give it that network's settings (DATABASE_URL or --config; --address for a Raft command), or name a local network with --dir`,
+    `this command cannot use the gateway of ${ZKRAFT_URL ? 'ZKRAFT_URL' : 'zkraft login'}`,
     'dir',
+    "give it that network's settings (DATABASE_URL or --config; --address for a Raft command), or name a local network with --dir",
   );
 }
 
@@ -191,8 +193,9 @@ export async function withDatabaseSettings<T>(
   if (local === undefined) return await body(own, undefined);
   if (storedKind(postgresDir(local.dir)) === 'external') {
     throw usageError(
-      `${describe(local)} does not save the URL of its database; repeat this command with --database-url URL and without --dir, and set ZKRAFT_ENCRYPTION_KEY_FILE=${encryptionKeyFile(local.dir)}`,
+      `${describe(local)} does not save the URL of its database`,
       'database-url',
+      `repeat this command with --database-url URL and without --dir, and set ZKRAFT_ENCRYPTION_KEY_FILE=${encryptionKeyFile(local.dir)}`,
     );
   }
   if (own.get('encryption.key') !== '') {
@@ -271,7 +274,7 @@ function preferRunning(networks: readonly LocalNetwork[]): LocalNetwork | undefi
 function onlyOne(networks: readonly LocalNetwork[]): LocalNetwork | undefined {
   if (networks.length < 2) return networks[0];
   const choices = networks.map(({ dir }) => `--dir ${dir}`).join(' or ');
-  throw usageError(`there are several local networks; choose one with ${choices}`, 'dir');
+  throw usageError('there are several local networks', 'dir', `choose one with ${choices}`);
 }
 
 function addressesOf(network: LocalNetwork): NonNullable<LocalNetwork['running']> {
@@ -281,8 +284,9 @@ function addressesOf(network: LocalNetwork): NonNullable<LocalNetwork['running']
 
 function notRunning(network: LocalNetwork, alternative = ''): ZkraftError {
   const start = network.kind === 'dev' ? 'zkraft dev --data-dir' : 'zkraft cluster up --dir';
-  const message = `${describe(network)} is not running, or is still starting; start it with ${start} ${network.dir} and your usual options, and wait until it is ready${alternative}`;
-  return new ZkraftError('network_not_found', message, { field: 'dir' });
+  const message = `${describe(network)} is not running, or is still starting`;
+  const remedy = `start it with ${start} ${network.dir} and your usual options, and wait until it is ready${alternative}`;
+  return new ZkraftError('network_not_found', message, { field: 'dir', remedy });
 }
 
 const describe = ({ kind, dir }: LocalNetwork): string => `the ${kind === 'dev' ? 'dev network' : 'cluster'} in ${dir}`;

@@ -15,8 +15,8 @@ import type { ServiceCommand } from '../launch/check-settings.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Returns the error for a wrong combination or value of flags. `field` names the flag at fault. */
-export const usageError = (message: string, field?: string): ZkraftError =>
-  new ZkraftError('usage', message, { field });
+export const usageError = (message: string, field?: string, remedy?: string): ZkraftError =>
+  new ZkraftError('usage', message, { field, remedy });
 
 export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
 

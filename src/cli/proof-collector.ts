@@ -240,7 +240,9 @@ export class ProofCollector {
   async #verify(key: VerificationKey, result: Task | BatchResult, { expected }: RequestedProof = {}): Promise<void> {
     const { task_id: taskId, proof, public_signals: publicSignals = [] } = result;
     const invalid = (reason: string) =>
-      new ZkraftError('proof_invalid', `the proof of task ${taskId} ${reason}; report this to the network's operator`);
+      new ZkraftError('proof_invalid', `the proof of task ${taskId} ${reason}`, {
+        remedy: "report this to the network's operator",
+      });
     this.#verifier ??= import('../prover/verifier/node.ts').then(({ createVerifier }) => createVerifier());
     if (proof === undefined || !(await (await this.#verifier).verify(key, proof, publicSignals))) {
       throw invalid("does not verify with the key of the task's circuit version");

@@ -63,10 +63,9 @@ function withHint(error: ZkraftError, address: string, deadlineMs: number): Zkra
   const proxy = proxyFor('grpc', address);
   switch (error.code) {
     case 'not_leader':
-      return new ZkraftError(
-        'not_leader',
-        `${error.message}; run zkraft admin raft list-peers to see the members known to ${address}`,
-      );
+      return new ZkraftError('not_leader', error.message, {
+        remedy: `run zkraft admin raft list-peers to see the members known to ${address}`,
+      });
     case 'request_timeout':
       return new ZkraftError(
         'request_timeout',

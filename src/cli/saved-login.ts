@@ -39,7 +39,9 @@ export function readLogin(): Login | undefined {
   } catch {
     // Do not report the parser's message, because it can quote the key.
   }
-  throw new ZkraftError('config_invalid', `${loginFile()} is damaged; remove it with zkraft login --forget`);
+  throw new ZkraftError('config_invalid', `${loginFile()} is damaged`, {
+    remedy: 'remove it with zkraft login --forget',
+  });
 }
 
 export async function saveLogin(login: Login): Promise<void> {

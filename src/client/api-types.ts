@@ -991,6 +991,8 @@ export interface Problem {
 export interface Unavailable {
   success: false;
   error: string;
+  /** What to do, for people. */
+  remedy?: string;
   code:
     | 'database_unavailable'
     | 'schema_outdated'

@@ -39,8 +39,9 @@ async function openPath(path: string, field: string): Promise<UploadSource> {
         const { buffer, bytesRead } = await file.read(new Uint8Array(end - start), 0, end - start, start).catch(fail);
         const { size, mtimeMs } = await file.stat().catch(fail);
         if (bytesRead === buffer.length && size === original.size && mtimeMs === original.mtimeMs) return buffer;
-        const message = `${name} changed during the upload; try again when the file is complete`;
-        throw new ZkraftError('file_invalid', message, { field });
+        const message = `${name} changed during the upload`;
+        const remedy = 'try again when the file is complete';
+        throw new ZkraftError('file_invalid', message, { field, remedy });
       } finally {
         await file.close();
       }
@@ -98,8 +99,9 @@ export async function exportCircuit(
 ): Promise<{ circuit: Circuit; files: string[]; warnings: string[] }> {
   const circuit = await client.getCircuit(circuit_id, circuit_version, options);
   if (sample_input !== undefined && circuit.files.wasm === undefined) {
-    const message = `this version of ${circuit_id} takes only witnesses; omit the sample input, and give --sample-wtns when you add the export`;
-    throw new ZkraftError('invalid_request', message, { field: 'sample_input' });
+    const message = `this version of ${circuit_id} takes only witnesses`;
+    const remedy = 'omit the sample input, and give --sample-wtns when you add the export';
+    throw new ZkraftError('invalid_request', message, { field: 'sample_input', remedy });
   }
   const published = { ...circuit.files, vkey: { digest: circuit.verification_key_id, bytes: VKEY_BYTES_MAX } };
 
@@ -115,8 +117,9 @@ export async function exportCircuit(
       yield chunk;
     }
     if (hash.digest('hex') === digest) return;
-    const message = `the download of ${file} does not match its digest ${digest}; check any proxy in front of the gateway, then retry`;
-    throw new ZkraftError('artifact_corrupt', message);
+    const message = `the download of ${file} does not match its digest ${digest}`;
+    const remedy = 'check any proxy in front of the gateway, then retry';
+    throw new ZkraftError('artifact_corrupt', message, { remedy });
   }
 
   let staging: string | undefined;
@@ -201,8 +204,9 @@ function signalNames({
 }
 
 const exportError = (code: 'file_not_found' | 'file_invalid', path: string, problem: string): ZkraftError =>
-  new ZkraftError(code, `${path} ${problem}; write the directory with zkraft circuits export ID --out DIRECTORY`, {
+  new ZkraftError(code, `${path} ${problem}`, {
     field: 'from',
+    remedy: 'write the directory with zkraft circuits export ID --out DIRECTORY',
   });
 
 /** Reads a JSON file of an export. Errors never quote the contents, which may be private. */

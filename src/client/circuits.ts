@@ -171,7 +171,8 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       if (key.protocol === 'groth16' && Array.isArray(key.IC)) return key;
       throw new ZkraftError(
         'vkey_invalid',
-        `the gateway's response for circuit ${id} is not a Groth16 verification key; check that the url option points to a zkraft gateway`,
+        `the gateway's response for circuit ${id} is not a Groth16 verification key`,
+        { remedy: 'check that the url option points to a zkraft gateway' },
       );
     },
     async solidityVerifier(id, version, options = {}) {

@@ -60,19 +60,19 @@ export interface LogFilter {
 /** A failure that says nothing about the chain. `reason` is `rejected` if the node itself responded with an error or null. */
 export class RpcError extends ZkraftError {
   readonly reason: 'rejected' | 'throttled' | 'denied' | 'failed';
-/** Whether the node said that the called function reverted. */
-isRevert = false;
-readonly #clause: string;
+  /** Whether the node said that the called function reverted. */
+  isRevert = false;
+  readonly #clause: string;
 
-constructor(clause: string, reason: RpcError['reason'] = 'failed', remedy?: string) {
-super('rpc_unavailable', `the RPC node ${clause}`, { remedy });
-this.reason = reason;
-this.#clause = clause;
-}
+  constructor(clause: string, reason: RpcError['reason'] = 'failed', remedy?: string) {
+    super('rpc_unavailable', `the RPC node ${clause}`, { remedy });
+    this.reason = reason;
+    this.#clause = clause;
+  }
 
-withRemedy(remedy: string): RpcError {
-return new RpcError(this.#clause, this.reason, remedy);
-}
+  withRemedy(remedy: string): RpcError {
+    return new RpcError(this.#clause, this.reason, remedy);
+  }
 }
 
 /**
@@ -186,7 +186,7 @@ export class EvmNode {
   word(to: string, data: string, at?: BlockId): Promise<bigint | undefined> {
     const call = (block: unknown) =>
       this.#attempt('eth_call', [{ to, data }, block]).catch((error: unknown) => {
-if (!(error instanceof RpcError && error.isRevert)) throw error;
+        if (!(error instanceof RpcError && error.isRevert)) throw error;
         return '0x';
       });
     return this.#withRetries(async () => {
@@ -255,7 +255,10 @@ if (!(error instanceof RpcError && error.isRevert)) throw error;
     } catch (thrown) {
       if (this.#signal?.aborted) throw cancelled(this.#signal);
       // A proxy variable is malformed. The remedy names the node's host, which can contain a key.
-      if (thrown instanceof ZkraftError) throw new ZkraftError(thrown.code, thrown.problem, { remedy: "correct it, or add the RPC node's host to no_proxy" });
+      if (thrown instanceof ZkraftError)
+        throw new ZkraftError(thrown.code, thrown.problem, {
+          remedy: "correct it, or add the RPC node's host to no_proxy",
+        });
       const proxyProblem = proxyProblemOf(thrown);
       if (proxyProblem !== undefined) throw new RpcError(`is unreachable, because ${proxyProblem}`);
       if (limit.aborted) throw new RpcError(`did not respond to ${method} within ${TIMEOUT_MS / 1000} s`);
@@ -275,8 +278,8 @@ if (!(error instanceof RpcError && error.isRevert)) throw error;
     }
     const isDenied = (status >= 300 && status < 400) || [401, 403, 404].includes(status);
     const failure = new RpcError(problem, isDenied ? 'denied' : error ? 'rejected' : 'failed');
-failure.isRevert = /revert/i.test(Object(error).message ?? error);
-throw failure;
+    failure.isRevert = /revert/i.test(Object(error).message ?? error);
+    throw failure;
   }
 
   /** Makes a provider's text safe to print. */

@@ -330,25 +330,30 @@ class Follower {
       const [theirs, ours] = [cursor?.source, this.#source].map((source) => source?.split(':')[0]);
       const other = theirs === ours ? 'another contract or group' : `chain ${theirs}, not chain ${ours}`;
       const problem = cursor === undefined ? 'has the cursor of another program' : `follows ${other}`;
-      throw new ZkraftError('invalid_request', `the tree ${problem}; correct the options, or use a new tree`);
+      throw new ZkraftError('invalid_request', `the tree ${problem}`, {
+        remedy: 'correct the options, or use a new tree',
+      });
     }
     // A contract can gain events with an upgrade. Only its root can show that the new mapping continues the old one.
     if (cursor !== undefined && cursor.events !== this.#events && !this.#settings.rootCheck) {
-      const message = 'the tree follows other events; correct the options, omit --no-root-check, or use a new tree';
-      throw new ZkraftError('invalid_request', message);
+      const message = 'the tree follows other events';
+      const remedy = 'correct the options, omit --no-root-check, or use a new tree';
+      throw new ZkraftError('invalid_request', message, { remedy });
     }
     if (cursor === undefined) checkSynced(tree);
     if (cursor === undefined && tree.size > 0 && this.#settings.fromBlock === undefined) {
       throw invalidOption(
         'fromBlock',
-        'is required, because the tree is not empty; pass the first block that it lacks',
+        'is required, because the tree is not empty',
+        'pass the first block that it lacks',
       );
     }
     if (cursor !== undefined && cursor.version !== tree.version) {
       const { value: current } = await this.#versions(tree).next();
       if (!current || !isIntact(current, cursor)) {
-        const message = `another client changed the tree after version ${cursor.version}; undo that with ${rollbackCommand(tree, cursor.version)}, and follow again`;
-        throw new ZkraftError('tree_diverged', message);
+        const message = `another client changed the tree after version ${cursor.version}`;
+        const remedy = `undo that with ${rollbackCommand(tree, cursor.version)}, and follow again`;
+        throw new ZkraftError('tree_diverged', message, { remedy });
       }
     }
     this.#adopt(tree, false);
@@ -828,7 +833,9 @@ const explainMissingState =
   ({ number }: BlockId) =>
   (error: unknown): never => {
     if (error instanceof RpcError && error.reason === 'rejected') {
-      throw error.withRemedy(`if it no longer has the state at block ${number}, lower confirmations (--confirmations) or use an archive node`);
+      throw error.withRemedy(
+        `if it no longer has the state at block ${number}, lower confirmations (--confirmations) or use an archive node`,
+      );
     }
     throw error;
   };

@@ -30,8 +30,8 @@ export class GatewaySelector {
   constructor(url: string | readonly string[], probe: Probe) {
     this.urls = [...new Set([url].flat().map(normalizeUrl))].map((href) => new URL(href));
     const schemes = new Set(this.urls.map(({ protocol }) => protocol));
-    if (schemes.size === 0) throw invalidUrl('url is an empty list; pass the URL of at least one gateway');
-    if (schemes.size > 1) throw invalidUrl('url must not mix http:// and https://; use one of them for all gateways');
+    if (schemes.size === 0) throw invalidUrl('url is an empty list', 'pass the URL of at least one gateway');
+    if (schemes.size > 1) throw invalidUrl('url must not mix http:// and https://', 'use one of them for all gateways');
     this.#order = this.urls;
     this.#probe = probe;
   }
@@ -118,14 +118,19 @@ export class GatewaySelector {
     const gateway = healthy ?? responsive;
     if (gateway !== undefined) return { gateway, isHealthy: healthy !== undefined };
     const all = (part: 'problem' | 'remedy') => [...new Set(errors.flatMap((error) => error[part] ?? []))].join('; ');
-throw new ZkraftError('gateway_unavailable', `no gateway responds: ${all('problem')}`, { field: 'url', cause: errors.at(-1)?.cause, remedy: all('remedy') });
+    throw new ZkraftError('gateway_unavailable', `no gateway responds: ${all('problem')}`, {
+      field: 'url',
+      cause: errors.at(-1)?.cause,
+      remedy: all('remedy'),
+    });
   }
 }
 
-const invalidUrl = (problem: string): ZkraftError => new ZkraftError('invalid_request', problem, { field: 'url' });
+const invalidUrl = (problem: string, remedy?: string): ZkraftError =>
+  new ZkraftError('invalid_request', problem, { field: 'url', remedy });
 
 function normalizeUrl(text: string): string {
-  if (/^[^?#]*,\s*https?:/.test(text)) throw invalidUrl('url contains several URLs; pass them as an array');
+  if (/^[^?#]*,\s*https?:/.test(text)) throw invalidUrl('url contains several URLs', 'pass them as an array');
   let url: URL | undefined;
   try {
     url = new URL(text);
@@ -136,6 +141,6 @@ function normalizeUrl(text: string): string {
     const example = /^[\w.-]+(:\d+)?\/?$/.test(text) ? text : '127.0.0.1:8080';
     throw invalidUrl(`url must start with http:// or https://, as in http://${example}`);
   }
-  if (url.username || url.password) throw invalidUrl('url must not contain credentials; pass the API key separately');
+  if (url.username || url.password) throw invalidUrl('url must not contain credentials', 'pass the API key separately');
   return url.origin + url.pathname.replace(/\/?$/, '/');
 }

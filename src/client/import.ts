@@ -14,13 +14,14 @@
  */
 
 import { hashRowsInBigInt, parseElement, plural, ZkraftError } from '../common/core/index.ts';
-import { FLAG_WORDING, type Wording,
+import {
   checkEntryCount,
   checkExportedShape,
   checkRoot,
   checkSynced,
   checkTreeKind,
   type EntrySource,
+  FLAG_WORDING,
   isReader,
   type LeafReader,
   type OpenLeaves,
@@ -31,6 +32,7 @@ import { FLAG_WORDING, type Wording,
   SPARSE_DEPTH_MAX,
   shapeFlags,
   shapesDiffer,
+  type Wording,
 } from '../common/inputs/core.ts';
 import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
@@ -79,7 +81,13 @@ export async function importLeaves(
   source: LeafSource | LeafReader,
   options: ImportOptions,
 ): Promise<ImportResult> {
-  const { start = 0, appendLeavesMax = APPEND_LEAVES, resulting_root: given, onProgress, wording = FLAG_WORDING } = options;
+  const {
+    start = 0,
+    appendLeavesMax = APPEND_LEAVES,
+    resulting_root: given,
+    onProgress,
+    wording = FLAG_WORDING,
+  } = options;
   checkInteger(appendLeavesMax, 'appendLeavesMax', 1, APPEND_LEAVES_MAX);
   let root = given === undefined ? undefined : parseElement(given, 'resulting_root', 'invalid_request');
   // The first request does not use `OUTAGE_RETRIES`, so that a wrong URL is reported promptly.
@@ -92,8 +100,8 @@ export async function importLeaves(
   checkCapacity(shape, start, count ?? 0);
   const leaves = isReader(source) ? await source.open(start) : Array.isArray(source) ? openArray(source) : undefined;
   if (options.sync && !leaves) {
-    const message = 'a sync reads the leaves more than once; pass an array or a LeafFile';
-    throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
+    const message = 'a sync reads the leaves more than once';
+    throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy: 'pass an array or a LeafFile' });
   }
   const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
   const comparing = { ...call, onCompare: options.onCompare };
@@ -118,7 +126,8 @@ export async function importLeaves(
       if (present < 0) {
         throw new ZkraftError(
           'tree_version_conflict',
-          'the tree lost leaves during the import, through a rollback, a sync or a database restore; run the import again',
+          'the tree lost leaves during the import, through a rollback, a sync or a database restore',
+          { remedy: 'run the import again' },
         );
       }
       if (present > 0) await compare(target, tree, lines.slice(0, present), start, offset, call, wording);
@@ -164,7 +173,12 @@ export async function importLeaves(
   }
   if (later > 0 && !options.merge) {
     const problem = `the tree has ${plural(later, 'more leaf', 'more leaves')} after the source's last leaf`;
-    throw differs(tree, problem, wording, wording.canMerge && `To keep the tree as it is, ${passing('merge', wording)}`);
+    throw differs(
+      tree,
+      problem,
+      wording,
+      wording.canMerge && `To keep the tree as it is, ${passing('merge', wording)}`,
+    );
   }
   return { tree, appended, skipped };
 }
@@ -201,17 +215,19 @@ const passing = (flag: string, { pass, option }: Wording): string => `${pass} ${
 
 /** Returns the error for a source that is not just an addition to the tree. */
 function differs(tree: Tree, problem: string, { sync }: Wording, alternative: string | false): ZkraftError {
-const obstacle = syncObstacle(tree);
-const syncing = obstacle ? `the tree cannot be synced, because ${obstacle}. ` : `if the source is the complete list, ${sync}`;
-const remedy = `${syncing}${alternative || ''}`.trimEnd();
-return new ZkraftError('tree_version_conflict', problem, { field: 'sync', remedy });
+  const obstacle = syncObstacle(tree);
+  const syncing = obstacle
+    ? `the tree cannot be synced, because ${obstacle}. `
+    : `if the source is the complete list, ${sync}`;
+  const remedy = `${syncing}${alternative || ''}`.trimEnd();
+  return new ZkraftError('tree_version_conflict', problem, { field: 'sync', remedy });
 }
 
 /** Returns an error handler that names the `alternative`, if any, with which an import needs no comparison. */
 const orWithout = (alternative: string | false) => (thrown: unknown) => {
-if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
-const remedy = `use an API key that has it${alternative ? `, or ${alternative}` : ''}`;
-throw new ZkraftError('forbidden', 'comparing the source with the tree requires the leaves scope', { remedy });
+  if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
+  const remedy = `use an API key that has it${alternative ? `, or ${alternative}` : ''}`;
+  throw new ZkraftError('forbidden', 'comparing the source with the tree requires the leaves scope', { remedy });
 };
 
 /** Throws if the tree has one of some leaves before the source's start. `offset` is their position in the source. */
@@ -222,8 +238,9 @@ async function duplicateCheck(
   tree: Tree,
   start: number,
   options: CompareOptions,
-wording: Wording): Promise<DuplicateCheck> {
-const allow = passing('allow-duplicates', wording);
+  wording: Wording,
+): Promise<DuplicateCheck> {
+  const allow = passing('allow-duplicates', wording);
   const find = await duplicateFinder(client, tree, start, options).catch(orWithout(allow));
   return async (leaves, offset) => {
     const found = await find(leaves);
@@ -232,7 +249,8 @@ const allow = passing('allow-duplicates', wording);
     throw differs(
       tree,
       problem,
-      wording, `Otherwise remove the rows that the tree has or, to store them twice, ${allow}`,
+      wording,
+      `Otherwise remove the rows that the tree has or, to store them twice, ${allow}`,
     );
   };
 }
@@ -290,7 +308,7 @@ async function runSync<Diff extends { changes: SyncChanges }>(
   } catch (thrown) {
     const { code, message, field } = ZkraftError.from(thrown);
     if (code === 'tree_version_conflict') {
-      throw new ZkraftError(code, 'another client changed the tree during the sync; run the sync again');
+      throw new ZkraftError(code, 'another client changed the tree during the sync', { remedy: 'run the sync again' });
     }
     if (tree.sync_base === undefined || code === 'tree_not_found') throw thrown;
     if (REFUSALS.includes(code)) {
@@ -411,7 +429,8 @@ async function addEntries(
     client,
     isCompared ? tree : { ...tree, size: 0 },
     entries,
-    { ...call, onCompare }, wording,
+    { ...call, onCompare },
+    wording,
   );
   const skipped = entries.size - missing.length;
   onProgress?.({ imported: skipped, count: entries.size, tree });
@@ -426,7 +445,10 @@ async function addEntries(
       const resulting = to === missing.length ? { resulting_root: root } : {};
       tree = await client.changeEntries(tree.tree_id, { set }, { ...call, ...resulting });
     } catch (thrown) {
-      const { code, message, field, ...quotes } = entries.locateIn(ZkraftError.from(thrown), (i) => missing[from + i] as number);
+      const { code, message, field, ...quotes } = entries.locateIn(
+        ZkraftError.from(thrown),
+        (i) => missing[from + i] as number,
+      );
       if (!REFUSALS.includes(code)) throw thrown;
       const undo = () => client.rollbackTree(tree.tree_id, base, { ...call, expected_version: base + changes });
       const failure = changes === 0 ? undefined : await undo().then(() => undefined, ZkraftError.from);
@@ -446,8 +468,8 @@ async function addEntries(
   const isDisturbed = tree.version !== (skipped > 0 ? comparedVersion : base) + changes;
   if (isDisturbed && (await missingEntries(client, tree, entries, call)).length > 0) {
     const message =
-      'another client or a database restore changed the tree during the import, and entries were replaced or lost, or cannot be checked without the leaves scope; run the import again';
-    throw new ZkraftError('tree_version_conflict', message);
+      'another client or a database restore changed the tree during the import, and entries were replaced or lost, or cannot be checked without the leaves scope';
+    throw new ZkraftError('tree_version_conflict', message, { remedy: 'run the import again' });
   }
   return { tree, written: missing.length, skipped };
 }
@@ -467,8 +489,14 @@ async function missingEntries(client: TreeClient, tree: Tree, entries: SortedEnt
 }
 
 /** Returns the positions of the entries that the tree lacks. Throws if the tree has any entry that the source lacks. */
-async function newEntries(client: TreeClient, tree: Tree, entries: SortedEntries, options: CompareOptions, wording: Wording) {
-const merge = wording.canMerge && passing('merge', wording);
+async function newEntries(
+  client: TreeClient,
+  tree: Tree,
+  entries: SortedEntries,
+  options: CompareOptions,
+  wording: Wording,
+) {
+  const merge = wording.canMerge && passing('merge', wording);
   const { missing, changes } = await diffEntries(client, tree, entries, false, options).catch(orWithout(merge));
   const { removed, changed } = changes;
   if (removed + changed === 0) return missing;
@@ -489,8 +517,9 @@ async function findTree(target: Pick<TreeClient, 'getTree'>, destination: string
     if (ZkraftError.from(error).code !== 'tree_not_found') throw error;
   });
   if (!tree || !shapesDiffer(shapeOf(tree), shapeOf(destination))) return tree ?? undefined;
-  const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree), options.wording)}); choose another name, or delete the tree with zkraft trees rm ${destination.name}`;
-  throw new ZkraftError('invalid_request', message, { field: 'name' });
+  const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree), options.wording)})`;
+  const remedy = `choose another name, or delete the tree with zkraft trees rm ${destination.name}`;
+  throw new ZkraftError('invalid_request', message, { field: 'name', remedy });
 }
 
 function openArray(source: LeafSource): OpenLeaves {
@@ -527,7 +556,13 @@ async function checkLeaves(
     await builder?.add(batch);
   }
   checkCapacity(shape, start, count);
-  if (builder) checkRoot(leaves, { ...shape, root: await builder.root(shape), size: start + count }, resultingRoot, options.wording);
+  if (builder)
+    checkRoot(
+      leaves,
+      { ...shape, root: await builder.root(shape), size: start + count },
+      resultingRoot,
+      options.wording,
+    );
   return count;
 }
 
@@ -540,8 +575,8 @@ function checkCapacity({ depth = Number.POSITIVE_INFINITY }: Shape, start: numbe
       : 'divide the leaves among several trees';
   throw new ZkraftError(
     'tree_full',
-    `${count} leaves starting at index ${start} exceed the tree's capacity of ${capacity} leaves; ${remedy}`,
-    { field: 'leaves' },
+    `${count} leaves starting at index ${start} exceed the tree's capacity of ${capacity} leaves`,
+    { field: 'leaves', remedy },
   );
 }
 
@@ -552,7 +587,8 @@ async function compare(
   lines: readonly string[],
   start: number,
   offset: number,
-  call: CallOptions, wording: Wording,
+  call: CallOptions,
+  wording: Wording,
 ): Promise<void> {
   const { tree_id, version, size } = tree;
   let i = 0;
@@ -563,7 +599,8 @@ async function compare(
         throw differs(
           tree,
           `leaves[${offset + i}] differs from the leaf that the tree already has at index ${start + offset + i}, so the import stopped`,
-          wording, `To add only new leaves, put them in a source of their own and ${passing('start', wording)} ${size}`,
+          wording,
+          `To add only new leaves, put them in a source of their own and ${passing('start', wording)} ${size}`,
         );
       }
       i += 1;

@@ -289,8 +289,9 @@ async function scanResults(path: string, rows: readonly number[]) {
       const row = rows[count++];
       const result = parseObject<{ row?: number; status?: string } & JobResult>(line);
       if (row === undefined || result?.row !== row) {
-        const message = `line ${count} of ${path} is damaged; delete that line and all later lines, then run the job again`;
-        throw new ZkraftError('file_invalid', message, { field: 'out' });
+        const message = `line ${count} of ${path} is damaged`;
+        const remedy = 'delete that line and all later lines, then run the job again';
+        throw new ZkraftError('file_invalid', message, { field: 'out', remedy });
       }
       bytes += line.length + 1;
       if (result.status === 'completed') continue;

@@ -59,11 +59,12 @@ export interface Rows<Item> {
   read(numbers: readonly number[]): AsyncGenerator<{ row: number; item: Item }, void>;
 }
 
-const invalid = (field: string, problem: string) => new ZkraftError('invalid_input', `${field} ${problem}`, { field });
+const invalid = (field: string, problem: string, remedy?: string) =>
+  new ZkraftError('invalid_input', `${field} ${problem}`, { field, remedy });
 
 function hasDollar(value: unknown, depth = 0): boolean {
   if (typeof value === 'string') return value.startsWith('$');
-  if (depth > NESTING_MAX) throw invalid('a column', `is nested more than ${NESTING_MAX} levels deep; flatten it`);
+  if (depth > NESTING_MAX) throw invalid('a column', `is nested more than ${NESTING_MAX} levels deep`, 'flatten it');
   return Object.values(value ?? {}).some((item) => hasDollar(item, depth + 1));
 }
 
@@ -79,7 +80,8 @@ export async function checkRows<Item>(
 ): Promise<Rows<Item>> {
   const file = typeof source === 'string' ? await openRowFile(source, field) : fileOf(source, field);
   const table = withAddressCheck(await readRows(file, { hasColumns: true }), onWarning);
-  const badFile = (problem: string) => new ZkraftError('file_invalid', `${file.name} ${problem}`, { field });
+  const badFile = (problem: string, remedy?: string) =>
+    new ZkraftError('file_invalid', `${file.name} ${problem}`, { field, remedy });
   if (table.first === undefined) throw badFile('has no rows');
   const convert = bind(table);
   const hash = createHash('sha256').update(JSON.stringify(table.columns));
@@ -87,7 +89,7 @@ export async function checkRows<Item>(
   for await (const batch of table.batches()) {
     if (signal?.aborted) throw cancelled(signal);
     count += batch.length;
-    if (count > ROWS_MAX) throw badFile(`has more than ${ROWS_MAX} rows; split the file`);
+    if (count > ROWS_MAX) throw badFile(`has more than ${ROWS_MAX} rows`, 'split the file');
     for (const row of batch) {
       try {
         if (hasDollar(row.value)) throw dollarError(table, row);
@@ -115,7 +117,7 @@ export async function checkRows<Item>(
 function dollarError(table: RowTable, row: Row): ZkraftError {
   const column = table.columns.find((_, i) => hasDollar(table.column(i + 1, 'a row')(row)));
   const subject = column === undefined ? 'a column' : `column ${columnLabel(table, column)}`;
-  return invalid(subject, 'has a value that begins with $, which only a template may have; correct or remove it');
+  return invalid(subject, 'has a value that begins with $, which only a template may have', 'correct or remove it');
 }
 
 /** Presents rows that are in memory as a JSON Lines file. */
@@ -225,7 +227,7 @@ export function bindTemplate(
     for (const { tree_id, version, root } of Object.values(request.paths ?? {})) {
       trees.set(tree_id, trees.get(tree_id) || (version ?? root) === undefined);
     }
-    if (trees.size > TREES_MAX) throw invalid('paths', `select more than ${TREES_MAX} trees; split the rows by tree`);
+    if (trees.size > TREES_MAX) throw invalid('paths', `select more than ${TREES_MAX} trees`, 'split the rows by tree');
     return request;
   };
 }
@@ -245,7 +247,7 @@ function checkTemplate(template: unknown): Template {
     throw invalid('template.paths', 'must be an object that maps each name to a path with a tree_id');
   }
   if ('row' in paths)
-    throw invalid('template.paths.row', 'has a name that is reserved for $row.COLUMN; rename the path');
+    throw invalid('template.paths.row', 'has a name that is reserved for $row.COLUMN', 'rename the path');
   return Object.fromEntries(fields) as unknown as Template;
 }
 

@@ -393,14 +393,14 @@ async function* groupsOf<Item>({ job, kind }: Pipeline<Item>, pass: JobPass): As
 /** Describes the gateway's rejection of one item of a batch in the terms of the template. Rethrows any other error. */
 export function rejectionOf(thrown: unknown) {
   const rejection = ZkraftError.from(thrown);
-const { code, field = '' } = rejection;
+  const { code, field = '' } = rejection;
   const [item] = field.matchAll(ITEM_FIELD);
   if (item?.index !== 0) throw thrown;
   const rename = (text: string): string => text.replaceAll(ITEM_FIELD, (_, list) => TEMPLATE_FIELDS[list] ?? list);
   const { message } = rejection.withField(rename(field));
-// Compatibility with 1.0.0-rc.1, whose gateways do not start every message with its field, and repeat the item's position.
-const error = /\b(inputs|paths)\[\d+\]/.test(message) ? rename(rejection.message) : message;
-return { index: Number(item[2]), code, error, field: rename(field) };
+  // Compatibility with 1.0.0-rc.1, whose gateways do not start every message with its field, and repeat the item's position.
+  const error = /\b(inputs|paths)\[\d+\]/.test(message) ? rename(rejection.message) : message;
+  return { index: Number(item[2]), code, error, field: rename(field) };
 }
 
 async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise<void> {

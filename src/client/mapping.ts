@@ -136,9 +136,9 @@ type Reject = (problem: string) => ZkraftError;
 const QUOTED_CHARS_MAX = 300;
 
 /** Returns an error for an option, which the message also names as a flag of the command. */
-export function invalidOption(field: string, problem: string): ZkraftError {
+export function invalidOption(field: string, problem: string, remedy?: string): ZkraftError {
   const flag = field.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-  return new ZkraftError('invalid_request', `${field} (--${flag}) ${problem}`, { field });
+  return new ZkraftError('invalid_request', `${field} (--${flag}) ${problem}`, { field, remedy });
 }
 
 const invalidMapping: Reject = (problem) => invalidOption('mapping', problem);
@@ -147,7 +147,8 @@ const invalidMapping: Reject = (problem) => invalidOption('mapping', problem);
 export const rootMissing = (problem: string): ZkraftError =>
   invalidOption(
     'rootCall',
-    `is required, because ${problem}; name the function that returns the contract's root, here or as root in a mapping, or pass --no-root-check (rootCheck: false) to accept a tree that may be wrong`,
+    `is required, because ${problem}`,
+    "name the function that returns the contract's root, here or as root in a mapping, or pass --no-root-check (rootCheck: false) to accept a tree that may be wrong",
   );
 
 /** Validates a source. `hash` computes Poseidon for the mapping's `hashLeaf`. Throws `invalid_request`, naming the option. */
@@ -206,8 +207,7 @@ function explained<T>(context: string, compute: () => T): T {
     return compute();
   } catch (error) {
     // The message can quote a string from a log.
-    const message = messageOf(error)
-      .replace(/\p{Cc}/gu, ' ');
+    const message = messageOf(error).replace(/\p{Cc}/gu, ' ');
     throw new Error(`${context}: ${message.slice(0, QUOTED_CHARS_MAX)}`);
   }
 }
@@ -230,7 +230,11 @@ function resolve(source: TreeSource, kind: string, abi: Abi) {
 function semaphoreMapping(source: SemaphoreGroup, _abi: Abi, kind: string) {
   if (source.preset !== 'semaphore') throw invalidOption('preset', 'must be semaphore');
   if (kind !== 'lean') {
-    throw invalidOption('preset', 'semaphore needs a lean tree; create one with zkraft trees create NAME --kind lean');
+    throw invalidOption(
+      'preset',
+      'semaphore needs a lean tree',
+      'create one with zkraft trees create NAME --kind lean',
+    );
   }
   if (!/^(\d{1,77}|0x[0-9a-f]{1,64})$/i.test(String(source.group))) {
     throw invalidOption('group', 'must be the ID of a group, such as 0');
@@ -307,9 +311,9 @@ function checkMapping(mapping: Mapping): void {
 function parseChange(given: unknown, name: string, kind: string, keepsRoot: boolean): Change {
   const { root: givenRoot, ...fields } = Object(given);
   const element = (value: unknown, field: string): bigint => {
-if (value === undefined) throw new Error(`${name}.${field} is undefined; check the names of the arguments`);
-return parseElement(Number.isSafeInteger(value) ? String(value) : value, `${name}.${field}`);
-};
+    if (value === undefined) throw new Error(`${name}.${field} is undefined; check the names of the arguments`);
+    return parseElement(Number.isSafeInteger(value) ? String(value) : value, `${name}.${field}`);
+  };
   const root = givenRoot === undefined || !keepsRoot ? undefined : element(givenRoot, 'root');
   const shape = Object.keys(fields).sort().join();
   if (shape === '' && givenRoot !== undefined) return { root };

@@ -127,8 +127,9 @@ export function createTaskClient(transport: Transport): TaskClient {
   ): Promise<CompletedTask> {
     const field = ['leaf_indices', 'items', 'inputs'].find((name) => Reflect.get(request, name) !== undefined);
     if (field !== undefined) {
-      const message = `${field} makes a batch, but prove returns one proof; use submitMerkleBatch or submitProof, and then batchResults`;
-      throw new ZkraftError('invalid_request', message, { field });
+      const message = `${field} makes a batch, but prove returns one proof`;
+      const remedy = 'use submitMerkleBatch or submitProof, and then batchResults';
+      throw new ZkraftError('invalid_request', message, { field, remedy });
     }
     const { signal, timeoutMs = WAIT_MS } = options;
     const endMs = performance.now() + timeoutMs;
@@ -137,8 +138,9 @@ export function createTaskClient(transport: Transport): TaskClient {
     const submitting = 'circuit_id' in request ? submitProof(request, call) : submitMerkle(request, call);
     const { task_id } = await submitting.catch((cause: unknown) => {
       if (signal?.aborted || !deadline.aborted) throw cause;
-      const message = `the gateway did not accept the task within ${formatDurationMs(timeoutMs)}; check the gateway and the network, then retry`;
-      throw new ZkraftError('request_timeout', message, { cause });
+      const message = `the gateway did not accept the task within ${formatDurationMs(timeoutMs)}`;
+      const remedy = 'check the gateway and the network, then retry';
+      throw new ZkraftError('request_timeout', message, { cause, remedy });
     });
     const task = await waitForTask<Task>(task_id, options, endMs);
     if (task.status === 'completed')

@@ -8,11 +8,12 @@
  * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.
  */
-import { readErrorData,
+import {
   backoffMs,
   certificateFault,
   type ErrorCode,
   isErrorCode,
+  readErrorData,
   systemCodeOf,
   timerMs,
   ZkraftError,
@@ -87,8 +88,9 @@ export function checkShape<T>(body: unknown, shape: Shape<NoInfer<T>>): T {
     const value = (body as Record<string, unknown> | null | undefined)?.[field];
     const type = Array.isArray(value) ? 'array' : value === null ? 'null' : typeof value;
     if (Array.isArray(expected) ? expected.includes(value) : expected === type) continue;
-    const message = `the gateway response has a missing or malformed ${field} field; check that the client and gateway versions are compatible`;
-    throw new ZkraftError('internal', message, { field });
+    const message = `the gateway response has a missing or malformed ${field} field`;
+    const remedy = 'check that the client and gateway versions are compatible';
+    throw new ZkraftError('internal', message, { field, remedy });
   }
   return body as T;
 }
@@ -158,7 +160,10 @@ export const timeoutSignal = (ms: number): AbortSignal => AbortSignal.timeout(ch
 
 function checkTimeout(ms: number): number {
   if (Number.isNaN(ms))
-    throw new ZkraftError('invalid_request', 'timeoutMs is NaN; pass a number of milliseconds', { field: 'timeoutMs' });
+    throw new ZkraftError('invalid_request', 'timeoutMs is NaN', {
+      field: 'timeoutMs',
+      remedy: 'pass a number of milliseconds',
+    });
   return timerMs(ms);
 }
 
@@ -310,8 +315,8 @@ export class Transport {
       try {
         for await (const chunk of stream) {
           if (headers.get('etag') !== etag) {
-            const message = 'the download was interrupted, and the file has changed since; download it again';
-            throw new ZkraftError('gateway_unavailable', message);
+            const message = 'the download was interrupted, and the file has changed since';
+            throw new ZkraftError('gateway_unavailable', message, { remedy: 'download it again' });
           }
           received += chunk.length;
           if (received <= yielded) continue;
@@ -396,8 +401,9 @@ export class Transport {
     const bytesMax = this.#options.responseBytesMax ?? 8 * 1024 * 1024;
     const text = await readText(response, bytesMax);
     if (text !== undefined) return text;
-    const message = `the gateway's response is larger than the limit of ${bytesMax} bytes; raise the client option responseBytesMax`;
-    throw new Failure(new ZkraftError('internal', message), false);
+    const message = `the gateway's response is larger than the limit of ${bytesMax} bytes`;
+    const remedy = 'raise the client option responseBytesMax';
+    throw new Failure(new ZkraftError('internal', message, { remedy }), false);
   }
 }
 
@@ -458,17 +464,28 @@ export function proxyProblemOf(thrown: unknown): string | undefined {
 export function noResponse({ origin }: URL, cause: unknown, isTimeout: boolean): ZkraftError {
   const proxyProblem = proxyProblemOf(cause);
   if (proxyProblem !== undefined) {
-    const message = `${origin} is unreachable, because ${proxyProblem}; check the proxy, or add the gateway to no_proxy`;
-    return new ZkraftError('gateway_unavailable', message, { field: 'url', cause });
+    const message = `${origin} is unreachable, because ${proxyProblem}`;
+    return new ZkraftError('gateway_unavailable', message, {
+      field: 'url',
+      cause,
+      remedy: 'check the proxy, or add the gateway to no_proxy',
+    });
   }
   if (isTimeout) {
-    const message = `${origin} did not send a complete response before the request timed out; check the gateway and the network, then retry`;
-    return new ZkraftError('request_timeout', message, { cause });
+    const message = `${origin} did not send a complete response before the request timed out`;
+    return new ZkraftError('request_timeout', message, {
+      cause,
+      remedy: 'check the gateway and the network, then retry',
+    });
   }
-  const [problem, remedy] = certificateFault({ cause }) === 'untrusted'
- ? [`the certificate of ${origin} is not from a trusted CA, or the CA does not permit that name`, 'give the current CA certificate to zkraft login --ca-file, or to a Node.js program in NODE_EXTRA_CA_CERTS']
- : [`${origin} cannot be reached or the connection was lost`, 'check that the gateway is running there'];
-return new ZkraftError('gateway_unavailable', problem + reasonOf(cause), { field: 'url', cause, remedy });
+  const [problem, remedy] =
+    certificateFault({ cause }) === 'untrusted'
+      ? [
+          `the certificate of ${origin} is not from a trusted CA, or the CA does not permit that name`,
+          'give the current CA certificate to zkraft login --ca-file, or to a Node.js program in NODE_EXTRA_CA_CERTS',
+        ]
+      : [`${origin} cannot be reached or the connection was lost`, 'check that the gateway is running there'];
+  return new ZkraftError('gateway_unavailable', problem + reasonOf(cause), { field: 'url', cause, remedy });
 }
 
 /** Returns whether the connection or tunnel was refused, so that the request cannot have arrived. Browsers do not tell. */
@@ -479,7 +496,7 @@ const wasRefused = ({ cause }: ZkraftError): boolean =>
 function notRepeated({ error, isGatewayFault }: Failure): ZkraftError {
   if (!isGatewayFault) return error;
   const remedy = 'the request may have taken effect, so check that before you repeat it';
-return new ZkraftError(error.code, error.message, { cause: error.cause, remedy });
+  return new ZkraftError(error.code, error.message, { cause: error.cause, remedy });
 }
 
 export function parseObject<T = Record<string, unknown>>(text: string): T | undefined {
@@ -499,20 +516,24 @@ function failureOf(response: Response, body: Record<string, unknown> | undefined
     const requestId = typeof body.request_id === 'string' ? ` (request ${body.request_id})` : '';
     const message = `${body.error.slice(0, MESSAGE_CHARS_MAX)}${code === 'internal' ? requestId : ''}`;
     const options = { field: typeof body.field === 'string' ? body.field : undefined, quotes: readErrorData(body) };
-if (isErrorCode(code)) {
-const error = new ZkraftError(code, message, options);
+    if (isErrorCode(code)) {
+      const error = new ZkraftError(code, message, options);
       return new Failure(error, error.retryable, afterMs);
     }
     // A newer gateway can send a code that this client does not know. Fall back to the HTTP status.
     return new Failure(new ZkraftError(codeOfStatus(status), `${code}: ${message}`, options), status === 503, afterMs);
   }
   if (status === 0 || (status >= 300 && status < 400)) {
-    const message = `${base.href} redirects, and this client does not follow redirects; use the target URL instead`;
-    return new Failure(new ZkraftError('invalid_request', message, { field: 'url' }), false);
+    const message = `${base.href} redirects, and this client does not follow redirects`;
+    return new Failure(
+      new ZkraftError('invalid_request', message, { field: 'url', remedy: 'use the target URL instead' }),
+      false,
+    );
   }
   const error = new ZkraftError(
     codeOfStatus(status),
-    `${base.origin} returned HTTP ${status} with a body that is not a gateway response; check the gateway URL and any proxy in front of the gateway`,
+    `${base.origin} returned HTTP ${status} with a body that is not a gateway response`,
+    { remedy: 'check the gateway URL and any proxy in front of the gateway' },
   );
   return new Failure(error, error.code === 'gateway_unavailable' || error.code === 'rate_limited', afterMs);
 }

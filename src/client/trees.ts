@@ -67,7 +67,8 @@ export function createTreeClient(transport: Transport): TreeClient {
       if (lines.length !== Math.max(0, Math.min(pageLines, end - next))) {
         throw new ZkraftError(
           'gateway_unavailable',
-          `the number of downloaded ${content} does not match the X-Tree-Size header; check any proxy in front of the gateway, then retry`,
+          `the number of downloaded ${content} does not match the X-Tree-Size header`,
+          { remedy: 'check any proxy in front of the gateway, then retry' },
         );
       }
       if (lines.length > 0) yield lines;
@@ -83,8 +84,9 @@ export function createTreeClient(transport: Transport): TreeClient {
     deleteTree: async (tree, options = {}) => await transport.delete(pathOf(tree), 'tree_not_found', options),
     appendLeaves: async (tree, leaves, options = {}) => {
       if (leaves.length === 0 && options.cursor === undefined) {
-        const message = 'leaves is empty; pass at least one leaf, or a cursor';
-        throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
+        const message = 'leaves is empty';
+        const remedy = 'pass at least one leaf, or a cursor';
+        throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy });
       }
       const lines = leafLines(leaves, 0);
       if (lines.length > JSON_LEAVES_MAX) return await appendLines(tree, lines, options);

@@ -507,8 +507,8 @@ export interface SyncResult extends SyncChanges {
 }
 
 export interface ImportOptions extends CallOptions {
-/** @internal */
-readonly wording?: Wording;
+  /** @internal */
+  readonly wording?: Wording;
   /**
    * Make the tree equal to the source, with the root and the size of a new import. Leaves must be an array or a
    * `LeafFile`. Until the last change, the tree's new versions reject tasks and other changes with `tree_syncing`; after a
@@ -567,8 +567,8 @@ export interface ImportResult {
 export interface EntryImportOptions
   extends CallOptions,
     Pick<ImportOptions, 'mustCreate' | 'sync' | 'confirm' | 'merge' | 'onCompare' | 'onProgress'> {
-/** @internal */
-readonly wording?: Wording;
+  /** @internal */
+  readonly wording?: Wording;
   /** The root that the tree must have after the import. The gateway checks it at the last change. */
   readonly resulting_root?: FieldElement | undefined;
 }

@@ -32,11 +32,12 @@ export const WEB_FILES: FileAccess = {
   async open(file, field) {
     if (ArrayBuffer.isView(file)) return { bytes: file.length, read: async (start, end) => file.subarray(start, end) };
     if (typeof file === 'string' || typeof file?.arrayBuffer !== 'function') {
-      const message = `${field} must be a Blob or a Uint8Array; to pass a path, import createClient from zkraft/client/node`;
-      throw new ZkraftError('invalid_request', message, { field });
+      const message = `${field} must be a Blob or a Uint8Array`;
+      const remedy = 'to pass a path, import createClient from zkraft/client/node';
+      throw new ZkraftError('invalid_request', message, { field, remedy });
     }
     const fail = (cause: unknown): never => {
-      throw new ZkraftError('file_invalid', `${field} cannot be read; open the file again`, { field, cause });
+      throw new ZkraftError('file_invalid', `${field} cannot be read`, { field, cause, remedy: 'open the file again' });
     };
     return {
       bytes: file.size,

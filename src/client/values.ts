@@ -82,18 +82,20 @@ export const NESTING_MAX = 64;
  * 10. Also throws for a string that the gateway would read as a reference. Errors never quote a value.
  */
 export function exactJson(value: unknown, field: string, depth = 0): unknown {
-  const invalid = (reason: string) => new ZkraftError('invalid_input', `${field} ${reason}`, { field });
+  const invalid = (reason: string, remedy?: string) =>
+    new ZkraftError('invalid_input', `${field} ${reason}`, { field, remedy });
   const reference = Reference.textOf(value);
   if (reference !== undefined) return reference;
   if (typeof value === 'string' && value.startsWith('$')) {
     throw invalid(
-      'is a string that begins with $; write a reference to a path with ref(pathName, field), or in the file of zkraft submit --template',
+      'is a string that begins with $',
+      'write a reference to a path with ref(pathName, field), or in the file of zkraft submit --template',
     );
   }
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
   if (typeof value === 'bigint' || Number.isSafeInteger(value)) return String(value);
   if (typeof value === 'number') {
-    throw invalid('is a number but not a safe integer; write an integer of 2^53 or more as a string');
+    throw invalid('is a number but not a safe integer', 'write an integer of 2^53 or more as a string');
   }
   if (depth > NESTING_MAX) throw invalid(`is nested more than ${NESTING_MAX} levels deep`);
   // Reject a Node.js buffer (the only typed array with `toJSON`), because some witness calculators read a buffer as one

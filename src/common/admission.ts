@@ -151,6 +151,6 @@ export class SharedResource {
     const problem = isKeyBusy
       ? `this request waited too long behind your earlier ${unit}`
       : `this request would exceed your share of the ${unit}, which is now ${this.#shareOf(owner)} of ${total}`;
-    return new ZkraftError('rate_limited', `${problem}; ${remedy}`);
+    return new ZkraftError('rate_limited', problem, { remedy });
   }
 }

@@ -80,9 +80,8 @@ export function parseJoinToken(text: string): JoinToken {
   } catch {
     // The error below covers every malformed token.
   }
-  throw new ZkraftError(
-    'config_invalid',
-    'the join token is malformed or incomplete; copy the whole token, starting with zkj1, from the output of zkraft admin workers invite',
-    { field: 'worker.token' },
-  );
+  throw new ZkraftError('config_invalid', 'the join token is malformed or incomplete', {
+    field: 'worker.token',
+    remedy: 'copy the whole token, starting with zkj1, from the output of zkraft admin workers invite',
+  });
 }

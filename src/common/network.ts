@@ -47,8 +47,8 @@ export function checkBindAddress(host: string, setting: string, isAuthenticated:
   if (isAuthenticated || isLoopback(host)) return;
   throw new ZkraftError(
     'bind_unauthenticated',
-    `${setting} is ${host}, which other machines can reach, but authentication is disabled; ${remedy}, or use 127.0.0.1`,
-    { field: setting },
+    `${setting} is ${host}, which other machines can reach, but authentication is disabled`,
+    { field: setting, remedy: `${remedy}, or use 127.0.0.1` },
   );
 }
 

@@ -24,13 +24,13 @@ export interface HttpProxy {
 /** A failure to open a tunnel. The message is a clause that names the proxy, its variable and the problem. */
 export class ProxyError extends Error {
   override readonly name = 'ProxyError';
-/** What the proxy did, such as "requires valid credentials (HTTP 407)". */
-readonly problem: string;
+  /** What the proxy did, such as "requires valid credentials (HTTP 407)". */
+  readonly problem: string;
 
-constructor({ label }: HttpProxy, problem: string) {
-super(`${label} ${problem}`);
-this.problem = problem;
-}
+  constructor({ label }: HttpProxy, problem: string) {
+    super(`${label} ${problem}`);
+    this.problem = problem;
+  }
 }
 
 /** The variables for each protocol, in order of precedence. gRPC libraries use this order with and without TLS. */
@@ -59,8 +59,9 @@ export function proxyFor(protocol: keyof typeof VARIABLES, address: string, env 
   const url = URL.canParse(text) ? new URL(text) : undefined;
   // After an unescaped "/", "?" or "#" in a password, the parser takes the credentials for the host.
   if (url?.protocol !== 'http:' || `${url.pathname}${url.search}${url.hash}` !== '/') {
-    const message = `${variable} must have the form http://[USER:PASSWORD@]HOST:PORT, with special characters percent-encoded; correct it, or add ${host} to no_proxy`;
-    throw new ZkraftError('config_invalid', message, { field: variable });
+    const message = `${variable} must have the form http://[USER:PASSWORD@]HOST:PORT, with special characters percent-encoded`;
+    const remedy = `correct it, or add ${host} to no_proxy`;
+    throw new ZkraftError('config_invalid', message, { field: variable, remedy });
   }
   const credentials = Buffer.from(percentDecode(`${url.username}:${url.password}`)).toString('base64');
   return {

@@ -33,8 +33,8 @@ export interface ConfigSources {
   readonly env?: Readonly<Record<string, string | undefined>>;
   /** Path of a YAML file. */
   readonly file?: string | undefined;
-/** The contents of `file`, which is then only a name for messages. */
-readonly text?: string;
+  /** The contents of `file`, which is then only a name for messages. */
+  readonly text?: string;
 }
 
 export interface Config {
@@ -58,8 +58,9 @@ export interface Config {
 export function loadConfig(sources: ConfigSources = {}): Config {
   const unknown = sources.env && findUnknownVariable(sources.env);
   if (unknown !== undefined) {
-    const message = `the environment variable ${unknown} names no setting; correct its name or unset it (docs/reference/settings.md lists the variables)`;
-    throw new ZkraftError('config_invalid', message, { field: unknown });
+    const message = `the environment variable ${unknown} names no setting`;
+    const remedy = 'correct its name or unset it (docs/reference/settings.md lists the variables)';
+    throw new ZkraftError('config_invalid', message, { field: unknown, remedy });
   }
   const file = sources.file === undefined ? new Map<SettingKey, unknown>() : readConfigFile(sources.file, sources.text);
   const values = new Map<SettingKey, unknown>();
@@ -83,8 +84,8 @@ export function loadConfig(sources: ConfigSources = {}): Config {
   checkCombinations(config);
   // Other unprefixed variables are ignored, but ignoring this one would leave a gateway open.
   if (sources.env?.AUTH_MODE === 'keys' && config.sourceOf('auth.mode') === 'default') {
-    const message = 'auth.mode: the variable AUTH_MODE does not enable authentication; set ZKRAFT_AUTH_MODE instead';
-    throw new ZkraftError('config_invalid', message, { field: 'auth.mode' });
+    const message = 'auth.mode: the variable AUTH_MODE does not enable authentication';
+    throw new ZkraftError('config_invalid', message, { field: 'auth.mode', remedy: 'set ZKRAFT_AUTH_MODE instead' });
   }
   return config;
 }
@@ -120,14 +121,11 @@ function readSecret(path: string, name: string): string {
   try {
     return resolveRootCert(readFileSync(path, 'utf8').replace(/\r?\n$/, ''), dirname(path));
   } catch (cause) {
-    throw new ZkraftError(
-      'config_invalid',
-      `cannot read ${path}, the file named by ${name}; check its permissions and path`,
-      {
-        field: name.replace(/_file$/i, ''),
-        cause,
-      },
-    );
+    throw new ZkraftError('config_invalid', `cannot read ${path}, the file named by ${name}`, {
+      field: name.replace(/_file$/i, ''),
+      cause,
+      remedy: 'check its permissions and path',
+    });
   }
 }
 
@@ -189,10 +187,10 @@ function readText(path: string): string {
       cause,
     });
   }
-  }
+}
 
 function readConfigFile(path: string, text = readText(path)): Map<SettingKey, unknown> {
-const document = yaml().parseDocument(text, { uniqueKeys: true });
+  const document = yaml().parseDocument(text, { uniqueKeys: true });
   const problem = document.errors[0];
   if (problem)
     throw new ZkraftError('config_invalid', `${path} is not valid YAML: ${problem.message}`, { field: 'config' });
@@ -222,8 +220,8 @@ function collect(node: unknown, prefix: string, path: string, found: Map<Setting
     const secret = isPath && SETTING_KEYS.find((known) => key === `${known}_file` && 'secret' in SETTINGS[known]);
     const setting = (secret || key) as SettingKey;
     if (found.has(setting)) {
-      const message = `${path}: ${setting} is set twice; remove one of the values`;
-      throw new ZkraftError('config_invalid', message, { field: setting });
+      const message = `${path}: ${setting} is set twice`;
+      throw new ZkraftError('config_invalid', message, { field: setting, remedy: 'remove one of the values' });
     }
     if (Object.hasOwn(SETTINGS, setting)) found.set(setting, secret ? readSecret(resolved, key) : resolved);
     else if (SETTING_KEYS.some((known) => known.startsWith(`${key}.`))) collect(value ?? {}, key, path, found);

@@ -53,10 +53,9 @@ export class CircuitCatalog {
     if (this.cached(digest) === undefined) await this.#read([digest]);
     const circuit = this.cached(digest);
     if (circuit !== undefined) return circuit;
-    throw new ZkraftError(
-      'circuit_unavailable',
-      `circuit version ${digest} is not in the database; publish the keys that were in use when the task was submitted`,
-    );
+    throw new ZkraftError('circuit_unavailable', `circuit version ${digest} is not in the database`, {
+      remedy: 'publish the keys that were in use when the task was submitted',
+    });
   }
 
   async suspend(digest: string, reason: string): Promise<void> {

@@ -243,7 +243,7 @@ class CoordinatorNode implements Coordinator {
     clearTimeout(this.#warmUpTimer);
     this.#grpc?.setServing(false);
     this.#streams.endAll(
-      new ZkraftError('shutting_down', 'this coordinator is shutting down; connect to the next leader'),
+      new ZkraftError('shutting_down', 'this coordinator is shutting down', { remedy: 'connect to the next leader' }),
     );
     // Give worker reports in progress time to commit before the database writer and the Raft log are closed.
     await this.#grpc?.close(CALLS_GRACE_MS);
@@ -289,7 +289,9 @@ class CoordinatorNode implements Coordinator {
   #logFailure(): ZkraftError {
     return (
       this.#replica?.failure ??
-      new ZkraftError('internal', 'the Raft log has stopped after a fatal error; see the preceding log messages')
+      new ZkraftError('internal', 'the Raft log has stopped after a fatal error', {
+        remedy: 'see the preceding log messages',
+      })
     );
   }
 

@@ -382,10 +382,7 @@ export class Leader {
       case 'worker_changed':
         logger.warn({ worker_id: event.workerId, to: event.to }, 'worker changed state');
         if (event.to === 'quarantined') {
-          streams.end(
-            event.workerId,
-            quarantineError(event.workerId),
-          );
+          streams.end(event.workerId, quarantineError(event.workerId));
         }
         for (const id of replica.state.identities.get(identityOf(replica.state, event.workerId)) ?? [event.workerId]) {
           if (event.to === 'released') this.fleet.breaker.release(id);

@@ -106,7 +106,9 @@ export class WorkerAdmin {
       // If this process was paused after the claim, the administrator has stopped waiting for the change.
       if (now() > deadlineMs) throw noLeaderError();
       if (!Object.hasOwn(this.#actions, action)) {
-        throw new ZkraftError('upgrade_pending', `the leader does not support ${action}; upgrade the coordinators`);
+        throw new ZkraftError('upgrade_pending', `the leader does not support ${action}`, {
+          remedy: 'upgrade the coordinators',
+        });
       }
       response = { result: await this.#actions[action](args as never) };
     } catch (thrown) {
@@ -153,8 +155,9 @@ export class WorkerAdmin {
   #requireKnown(workerId: string): string {
     const { workers, identities, standings, joined } = this.#options.replica.state;
     if ([workers, identities, standings, joined].some((known) => known.has(workerId))) return workerId;
-    const message = `worker ${workerId} is not registered; list the workers with zkraft admin workers ls`;
-    throw new ZkraftError('worker_not_found', message, { field: 'id' });
+    const message = `worker ${workerId} is not registered`;
+    const remedy = 'list the workers with zkraft admin workers ls';
+    throw new ZkraftError('worker_not_found', message, { field: 'id', remedy });
   }
 
   /** Throws unless the replicated state has room for a record about the worker. */
@@ -164,7 +167,8 @@ export class WorkerAdmin {
     if (workers.has(workerId) || standings.has(workerId) || restricted.length < STANDINGS_MAX) return workerId;
     throw new ZkraftError(
       'overloaded',
-      `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined or drained, and cannot track more; first remove some of these records with zkraft admin workers release WORKER`,
+      `the cluster already tracks ${STANDINGS_MAX} workers that are quarantined or drained, and cannot track more`,
+      { remedy: 'first remove some of these records with zkraft admin workers release WORKER' },
     );
   }
 
@@ -200,11 +204,10 @@ export class WorkerAdmin {
     const { replica, status, logger } = this.#options;
     const secretHash = replica.state.joined.get(workerId)?.secretHash;
     if (secretHash === undefined) {
-      throw new ZkraftError(
-        'worker_not_found',
-        `worker ${workerId} did not join with a token, or is already revoked; to block another worker, run zkraft admin workers quarantine ${workerId}, and to cancel an invitation, zkraft admin workers uninvite ID`,
-        { field: 'id' },
-      );
+      throw new ZkraftError('worker_not_found', `worker ${workerId} did not join with a token, or is already revoked`, {
+        field: 'id',
+        remedy: `to block another worker, run zkraft admin workers quarantine ${workerId}, and to cancel an invitation, zkraft admin workers uninvite ID`,
+      });
     }
     const cancelledInvitationId = replica.state.invitations.has(secretHash) ? invitationId(secretHash) : null;
     const events = await this.#commit({ kind: 'worker_revoked', workerId });
@@ -219,7 +222,8 @@ export class WorkerAdmin {
     if (caFingerprint === undefined) {
       throw new ZkraftError(
         'joining_disabled',
-        'the coordinators have no worker CA, so workers cannot join with a token; set coordinator.worker_ca_cert_file, or use a cluster from zkraft cluster up',
+        'the coordinators have no worker CA, so workers cannot join with a token',
+        { remedy: 'set coordinator.worker_ca_cert_file, or use a cluster from zkraft cluster up' },
       );
     }
     const advertised = (replica.status().clientAddresses ?? []).filter(isConnectable);
@@ -227,8 +231,8 @@ export class WorkerAdmin {
     if (addresses.length === 0 || addresses.length > JOIN_ADDRESSES_MAX || !addresses.every(isConnectable)) {
       throw new ZkraftError(
         'invalid_request',
-        `addresses must be 1 to ${JOIN_ADDRESSES_MAX} addresses (host:port) at which workers reach the coordinators; pass --addresses, or set coordinator.advertise_address`,
-        { field: 'addresses' },
+        `addresses must be 1 to ${JOIN_ADDRESSES_MAX} addresses (host:port) at which workers reach the coordinators`,
+        { field: 'addresses', remedy: 'pass --addresses, or set coordinator.advertise_address' },
       );
     }
     const hosts = addresses.map(hostOf);
@@ -238,10 +242,9 @@ export class WorkerAdmin {
     await this.#commit({ kind: 'invitation_created', secretHash, uses, expiresAtMs, limits, isEphemeral, pool });
     const created = replica.state.invitations.get(secretHash);
     if (created === undefined) {
-      throw new ZkraftError(
-        'overloaded',
-        `the limit of ${INVITATIONS_MAX} unexpired invitations is reached; remove some with zkraft admin workers uninvite ID`,
-      );
+      throw new ZkraftError('overloaded', `the limit of ${INVITATIONS_MAX} unexpired invitations is reached`, {
+        remedy: 'remove some with zkraft admin workers uninvite ID',
+      });
     }
     const invitation = this.#describe(secretHash, created);
     logger.warn({ invitation: invitation.id, uses, pool: pool?.name, ...limits }, 'invitation created');
@@ -252,8 +255,9 @@ export class WorkerAdmin {
     const { replica, logger } = this.#options;
     const secretHash = [...replica.state.invitations.keys()].find((hash) => invitationId(hash) === id);
     if (secretHash === undefined) {
-      const message = 'no invitation has this ID; list the invitations with zkraft admin workers invitations';
-      throw new ZkraftError('invitation_not_found', message, { field: 'id' });
+      const message = 'no invitation has this ID';
+      const remedy = 'list the invitations with zkraft admin workers invitations';
+      throw new ZkraftError('invitation_not_found', message, { field: 'id', remedy });
     }
     await this.#commit({ kind: 'invitation_cancelled', secretHash });
     logger.warn({ invitation: id }, 'invitation cancelled');

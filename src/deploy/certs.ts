@@ -121,8 +121,9 @@ export async function writeCertificate(
   { dir, force, ...options }: WriteOptions & { readonly role?: Role },
 ): Promise<CertificateFiles> {
   if ([`${CA_NAME}.crt`, INTERNAL_CA].includes(`${checkNodeName(name).toLowerCase()}.crt`)) {
-    throw new ZkraftError('usage', `the name "${name}" is reserved for the CA; choose another node name`, {
+    throw new ZkraftError('usage', `the name "${name}" is reserved for the CA`, {
       field: 'name',
+      remedy: 'choose another node name',
     });
   }
   const files = filesOf(dir, name);
@@ -136,11 +137,11 @@ export async function readCa({ certFile, keyFile }: CertificateFiles): Promise<C
   const dir = dirname(certFile);
   const read = (file: string): Promise<string> =>
     readFile(file, 'utf8').catch((error: Error) => {
-      throw new ZkraftError(
-        'config_invalid',
-        `cannot read the CA in ${dir} (${error.message}); restore the file, or create a CA with zkraft admin certs init --dir ${dir}`,
-        { field: 'dir', cause: error },
-      );
+      throw new ZkraftError('config_invalid', `cannot read the CA in ${dir} (${error.message})`, {
+        field: 'dir',
+        cause: error,
+        remedy: `restore the file, or create a CA with zkraft admin certs init --dir ${dir}`,
+      });
     });
   return { cert: await read(certFile), key: await read(keyFile) };
 }
@@ -154,8 +155,9 @@ function checkOverwrite({ certFile, keyFile }: CertificateFiles, force: boolean,
   if (force) return;
   const file = [certFile, keyFile].find((path) => existsSync(path));
   if (file === undefined) return;
-  throw new ZkraftError('file_exists', `${file} already exists; use --force to replace it (${consequence})`, {
+  throw new ZkraftError('file_exists', `${file} already exists`, {
     field: 'force',
+    remedy: `use --force to replace it (${consequence})`,
   });
 }
 

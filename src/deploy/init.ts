@@ -84,7 +84,8 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   if (!givenUrl || isEmbedded({ connectionString: givenUrl })) {
     throw usage(
       'database-url',
-      `is required, and must name a PostgreSQL server that all hosts reach; if you have none, ${installServer()}`,
+      'is required, and must name a PostgreSQL server that all hosts reach',
+      `if you have none, ${installServer()}`,
     );
   }
   const databaseUrl = resolveRootCert(givenUrl, keptUrl ? operatorDir : '.');
@@ -165,21 +166,26 @@ function choose(given: InitOptions['choices'], previous: Choices | undefined): C
   for (const [field, list] of Object.entries({ hosts, 'gateway-names': names })) {
     for (const [i, name] of list.entries()) {
       if (isIP(name) === 0 ? !isDnsName(name) || name.includes('*') : /^[0:.]+$|%/.test(name))
-        throw usage(field, `has the invalid entry "${name}"; use DNS names or IP addresses, without a scheme or port`);
-      if (list.indexOf(name) !== i) throw usage(field, `lists ${name} twice; remove one`);
+        throw usage(
+          field,
+          `has the invalid entry "${name}"`,
+          'use DNS names or IP addresses, without a scheme or port',
+        );
+      if (list.indexOf(name) !== i) throw usage(field, `lists ${name} twice`, 'remove one');
     }
   }
   const unusable = hosts.find((host) => host === OPERATOR || host.length > 64);
-  if (unusable) throw usage('hosts', `cannot have a host named ${unusable}; use another name of up to 64 characters`);
+  if (unusable) throw usage('hosts', `cannot have a host named ${unusable}`, 'use another name of up to 64 characters');
   if (hosts.some(isLoopback) && !hosts.every(isLoopback))
-    throw usage('hosts', 'has a loopback address, which the other hosts cannot reach; use an address that they can');
+    throw usage('hosts', 'has a loopback address, which the other hosts cannot reach', 'use an address that they can');
   if (hosts.length > HOSTS_MAX || (!previous && hosts.length % 2 === 0))
-    throw usage('hosts', `lists ${hosts.length} hosts; use 1, 3, 5 or 7, which tolerate the loss of 0, 1, 2 or 3`);
+    throw usage('hosts', `lists ${hosts.length} hosts`, 'use 1, 3, 5 or 7, which tolerate the loss of 0, 1, 2 or 3');
   const kept = previous?.hosts.filter((host) => hosts.includes(host)) ?? [];
   if (previous && kept.length === 0)
     throw usage(
       'hosts',
-      `omits all of ${previous.hosts.join(',')}; list them too, or use another --out for a new cluster`,
+      `omits all of ${previous.hosts.join(',')}`,
+      'list them too, or use another --out for a new cluster',
     );
   return {
     // Only the first host can create a cluster, so a new host must not come first.
@@ -356,8 +362,9 @@ class Output {
 
 function requireFile(file: string): void {
   if (existsSync(file)) return;
-  const message = `${file} is missing, and a new one would not work with the existing network; restore the file from your copy or from a host, or use another --out for a new network`;
-  throw new ZkraftError('config_invalid', message, { field: 'out' });
+  const message = `${file} is missing, and a new one would not work with the existing network`;
+  const remedy = 'restore the file from your copy or from a host, or use another --out for a new network';
+  throw new ZkraftError('config_invalid', message, { field: 'out', remedy });
 }
 
 /** Returns the name of a host's folder, certificate and Raft node, none of which can contain a colon. */
@@ -365,5 +372,5 @@ const nodeId = (host: string): string => host.replace(/^:/, '0:').replaceAll(':'
 
 const addressOf = (host: string, port: number): string => `${host.includes(':') ? `[${host}]` : host}:${port}`;
 
-const usage = (field: string, problem: string): ZkraftError =>
-  new ZkraftError('usage', `--${field} ${problem}`, { field });
+const usage = (field: string, problem: string, remedy?: string): ZkraftError =>
+  new ZkraftError('usage', `--${field} ${problem}`, { field, remedy });

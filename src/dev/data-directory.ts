@@ -78,11 +78,14 @@ export async function openStoreWithKeyFile(dir: string, options: StoreOptions): 
     if (absent !== undefined) {
       throw new ZkraftError(
         exists ? 'encryption_key_wrong' : 'encryption_key_missing',
-        `the database in ${dir} requires the master key with ID ${absent.id}, but ${file} ${exists ? 'does not contain that key' : 'is missing'}; restore the file from your copy, or move ${dir} aside to start without the stored trees and tasks`,
+        `the database in ${dir} requires the master key with ID ${absent.id}, but ${file} ${exists ? 'does not contain that key' : 'is missing'}`,
+        { remedy: `restore the file from your copy, or move ${dir} aside to start without the stored trees and tasks` },
       );
     }
     if (encryptionKeys.length === 0) {
-      throw new ZkraftError('encryption_key_missing', `${file} is empty; delete the file to generate a new key`);
+      throw new ZkraftError('encryption_key_missing', `${file} is empty`, {
+        remedy: 'delete the file to generate a new key',
+      });
     }
     if (!exists) await createKeyFile(file, text);
     return store;

@@ -41,16 +41,20 @@ export async function startLocalDatabase(
   if (stored !== undefined && stored !== requested && (requested !== 'auto' || stored === 'external')) {
     throw new ZkraftError(
       'config_invalid',
-      `the network in ${dir} keeps its data in the database of zkraft dev ${FLAGS[stored]}; start it with that option, or rename that directory to start a new, empty network`,
-      { field: 'database' },
+      `the network in ${dir} keeps its data in the database of zkraft dev ${FLAGS[stored]}`,
+      {
+        field: 'database',
+        remedy: 'start it with that option, or rename that directory to start a new, empty network',
+      },
     );
   }
   if (typeof choice !== 'string') return await openExternal(dir, choice.url);
   const kind = stored ?? (choice !== 'auto' ? choice : (await describePostgresBinaries()) ? 'server' : 'embedded');
   if (kind === 'embedded') return { kind, ...(await startEmbeddedPostgres({ dir: postgresDir(dir), ...options })) };
   const server = await startPrivatePostgres({ dir: postgresDir(dir), restart: true, ...options });
-  const message = `the private PostgreSQL server in ${dir} keeps exiting; see postgres/postgres.log there`;
-  return { kind, ...server, exited: server.exited.then(() => new ZkraftError('postgres_failed', message)) };
+  const message = `the private PostgreSQL server in ${dir} keeps exiting`;
+  const remedy = 'see postgres/postgres.log there';
+  return { kind, ...server, exited: server.exited.then(() => new ZkraftError('postgres_failed', message, { remedy })) };
 }
 
 /** The URL is not saved, so that the files of a cloned project cannot direct private inputs to another machine. */
@@ -58,8 +62,7 @@ async function openExternal(dir: string, connectionString: string): Promise<Loca
   try {
     parseDatabaseOptions({ connectionString }, '--database-url');
   } catch (error) {
-    throw new ZkraftError('usage', messageOf(error), {field: 'database-url',
-    });
+    throw new ZkraftError('usage', messageOf(error), { field: 'database-url' });
   }
   const lock = await lockDir(openDir(postgresDir(dir)), LOCK);
   try {

@@ -106,6 +106,7 @@ function parseRecord(text: string): NetworkRecord | undefined {
 }
 
 const untrusted = (dir: string, reason: string): ZkraftError =>
-  new ZkraftError('config_invalid', `cannot use the network in ${dir}: ${reason}; name a gateway with --url`, {
+  new ZkraftError('config_invalid', `cannot use the network in ${dir}: ${reason}`, {
     field: 'dir',
+    remedy: 'name a gateway with --url',
   });

@@ -69,8 +69,9 @@ export async function choosePorts(config: Config): Promise<Record<string, number
   for (const key of PORT_KEYS) {
     if (await isPortFree(config.get(key))) continue;
     if (key === 'server.port' || config.sourceOf(key) !== 'default') {
-      const message = `port ${config.get(key)} is in use; free it, or choose another port with --${flagOf(key)}`;
-      throw new ZkraftError('port_in_use', message, { field: key });
+      const message = `port ${config.get(key)} is in use`;
+      const remedy = `free it, or choose another port with --${flagOf(key)}`;
+      throw new ZkraftError('port_in_use', message, { field: key, remedy });
     }
     flags[flagOf(key)] = 0;
   }

@@ -94,7 +94,8 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     reply.header('retry-after', String(seconds));
     throw new ZkraftError(
       'rate_limited',
-      `rate limit exceeded (${rateLimit.requestsPerSecond} requests per second, burst ${rateLimit.burst}); retry in ${seconds} s`,
+      `rate limit exceeded (${rateLimit.requestsPerSecond} requests per second, burst ${rateLimit.burst})`,
+      { remedy: `retry in ${seconds} s` },
     );
   };
   api.decorateRequest('owner', '');
@@ -128,10 +129,9 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     if (identity === undefined) {
       enforceLimit(request, reply, 'address', () => buckets.take(address, performance.now()));
       reply.header('www-authenticate', 'Bearer');
-      throw new ZkraftError(
-        'unauthenticated',
-        'missing or invalid API key; send it as Authorization: Bearer KEY, or give it to the CLI with zkraft login or ZKRAFT_API_KEY',
-      );
+      throw new ZkraftError('unauthenticated', 'missing or invalid API key', {
+        remedy: 'send it as Authorization: Bearer KEY, or give it to the CLI with zkraft login or ZKRAFT_API_KEY',
+      });
     }
     request.owner = identity.owner;
     request.keyId = identity.keyId;

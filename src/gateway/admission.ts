@@ -332,7 +332,9 @@ export async function* bodyOf({ raw }: FastifyRequest): AsyncGenerator<Buffer> {
     // Keep the connection open if the caller fails, so that the client receives the error response.
     yield* raw.iterator({ destroyOnReturn: false });
   } catch {
-    throw new ZkraftError('invalid_request', 'the connection closed before the request was complete; send it again');
+    throw new ZkraftError('invalid_request', 'the connection closed before the request was complete', {
+      remedy: 'send it again',
+    });
   }
 }
 

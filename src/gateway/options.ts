@@ -144,9 +144,11 @@ export function checkBind(host: string, mode: AuthenticationOptions['mode']): vo
   if (mode !== 'none' || isPlainLoopback(host)) return;
   throw new ZkraftError(
     'bind_unauthenticated',
-    `server.host is ${host || 'empty'}, which is not a recognized loopback address, and auth.mode is none; ` +
-      'set auth.mode to keys and create API keys (zkraft admin keys create), or set server.host to 127.0.0.1',
-    { field: 'server.host' },
+    `server.host is ${host || 'empty'}, which is not a recognized loopback address, and auth.mode is none`,
+    {
+      field: 'server.host',
+      remedy: 'set auth.mode to keys and create API keys (zkraft admin keys create), or set server.host to 127.0.0.1',
+    },
   );
 }
 

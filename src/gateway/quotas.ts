@@ -167,7 +167,11 @@ export class QuotaAccount {
     if (daily + tasks > dailyMax) {
       throw new ZkraftError(
         'proof_quota_exceeded',
-        `this request would exceed your daily quota: it adds ${tasks}, you have about ${daily} proofs that are unfinished or that completed, failed or were cancelled today, and the limit is ${dailyMax}; retry after midnight UTC, or ask the operator to raise the limit (server.daily_proofs_max, or zkraft admin owners set)`,
+        `this request would exceed your daily quota: it adds ${tasks}, you have about ${daily} proofs that are unfinished or that completed, failed or were cancelled today, and the limit is ${dailyMax}`,
+        {
+          remedy:
+            'retry after midnight UTC, or ask the operator to raise the limit (server.daily_proofs_max, or zkraft admin owners set)',
+        },
       );
     }
     if (pending + tasks > pendingMax) {
@@ -189,4 +193,6 @@ export class QuotaAccount {
 
 /** The other requests may be duplicates or may fail, so the client must not be told to stop. */
 const reservedByOthers = (quota: string): ZkraftError =>
-  new ZkraftError('rate_limited', `your other requests have reserved the rest of your ${quota} quota; retry shortly`);
+  new ZkraftError('rate_limited', `your other requests have reserved the rest of your ${quota} quota`, {
+    remedy: 'retry shortly',
+  });

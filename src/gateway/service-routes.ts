@@ -146,7 +146,9 @@ export class HealthChecks {
     this.#checkKey = cachedCheck(() => health.checkEncryptionKey());
     this.#checkCircuits = cachedCheck(async () => {
       if (await circuits.hasAny()) return;
-      throw new ZkraftError('circuit_unavailable', 'no circuit has published keys; run zkraft setup with --publish');
+      throw new ZkraftError('circuit_unavailable', 'no circuit has published keys', {
+        remedy: 'run zkraft setup with --publish',
+      });
     });
     const read = (withDetail: boolean) => cachedCheck(() => monitoring.healthFacts(withDetail, allowsSingleParty));
     this.#readFacts = { brief: read(false), detailed: read(true) };
@@ -208,10 +210,9 @@ async function attempt<T>(check: () => Promise<T>): Promise<T | ZkraftError> {
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     return error.code === 'internal'
-      ? new ZkraftError(
-          'database_unavailable',
-          'the PostgreSQL health check failed unexpectedly; check the PostgreSQL server and the database settings',
-        )
+      ? new ZkraftError('database_unavailable', 'the PostgreSQL health check failed unexpectedly', {
+          remedy: 'check the PostgreSQL server and the database settings',
+        })
       : error;
   }
 }

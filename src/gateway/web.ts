@@ -106,7 +106,7 @@ export function addAssetRoute(app: HttpServer): void {
   app.get('/assets/:file', { schema }, async (request, reply) => {
     const { file } = request.params;
     if (!assets.has(file) && !(await readdir(DIRECTORY)).includes(file)) {
-      throw new ZkraftError('route_not_found', 'no such static file; reload the page');
+      throw new ZkraftError('route_not_found', 'no such static file', { remedy: 'reload the page' });
     }
     const loading = assets.get(file) ?? loadAsset(file);
     assets.set(file, loading);

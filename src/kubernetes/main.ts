@@ -61,7 +61,7 @@ async function prepare({ settings, databaseSecret, isTrial, s3Secret, restore }:
     // The trial profile's PostgreSQL is installed after this job, so the services create the schema when they start.
     if (isTrial && code === 'database_unavailable') return undefined;
     const remedy = `check the URL in the Secret ${databaseSecret}, which also needs an entry for the file in sslrootcert`;
-    throw new ZkraftError('config_invalid', `database.secret: ${message}; ${remedy}`);
+    throw new ZkraftError('config_invalid', `database.secret: ${message}`, { remedy });
   });
   if (restore.from && found && (found.hasSchema || restore.replaceDatabase) && restore.replaceDatabase !== found.name) {
     const message = `restore.replaceDatabase must be ${found.name}, to confirm that the restore may replace the contents of that database`;
@@ -85,10 +85,9 @@ async function requireSecret(field: string, name: string, keys: readonly string[
   if (keys.every((key) => secret?.[key])) return;
   const files = keys.map((key) => `--from-file=${key}=FILE`).join(' ');
   const command = `kubectl --namespace NAMESPACE create secret generic ${name} ${files}`;
-  throw new ZkraftError(
-    'config_invalid',
-    `${field}: the Secret ${name} is missing or incomplete; create it in the release's namespace with ${command}`,
-  );
+  throw new ZkraftError('config_invalid', `${field}: the Secret ${name} is missing or incomplete`, {
+    remedy: `create it in the release's namespace with ${command}`,
+  });
 }
 
 /** Describes the database whose URL is in a Secret, with the IDs of its master keys. Undefined if the Secret is missing. */
@@ -109,7 +108,7 @@ async function inspectDatabase(secretName: string) {
 
 /** Throws `config_invalid`, and names the value, if a service would reject the settings or they contain a secret. */
 function checkSettings(path: string, values: object): void {
-try {
+  try {
     const config = loadConfig({ file: 'values', text: JSON.stringify(values) });
     const secret = SETTING_KEYS.find((key) => 'secret' in SETTINGS[key] && config.sourceOf(key) !== 'default');
     if (secret !== undefined) throw new Error(`${secret} is a secret, which values must not contain; remove it`);
@@ -167,7 +166,7 @@ async function restore({ from, replaceDatabase }: Restore): Promise<void> {
         s3: s3OptionsOf(config),
         raftDir: undefined,
         replaceDatabase: replaceDatabase || undefined,
-replaceOption: (database) => `restore.replaceDatabase=${database}`,
+        replaceOption: (database) => `restore.replaceDatabase=${database}`,
         forceNewCluster: true,
         env: process.env,
         signal,
@@ -175,8 +174,7 @@ replaceOption: (database) => `restore.replaceDatabase=${database}`,
       return logger.info({ name, tasks: database?.tasks }, 'restore complete');
     } catch (thrown) {
       const { code, message } = ZkraftError.from(thrown);
-      if (!['already_running', 'database_unavailable'].includes(code) || performance.now() > endMs)
-        throw thrown;
+      if (!['already_running', 'database_unavailable'].includes(code) || performance.now() > endMs) throw thrown;
       logger.info(`waiting: ${message}`);
     }
   }
@@ -188,10 +186,10 @@ async function test({ url, depth }: { url: string; depth: number }): Promise<voi
   const externalHash = String(Math.floor(Math.random() * 2 ** 52));
   const request = { leaves: ['1', '2'], leaf_index: 1, depth, external_hash: externalHash };
   const { task_id: id } = await client.submitMerkleTask(request, { signal }).catch((error: ZkraftError) => {
-if (error.code !== 'single_party_key') throw error;
-const remedy = `install a ceremony key with zkraft circuits set-key merkle-${depth} --zkey FILE --ptau FILE, or set the value allowSinglePartyKeys to true if every verifier trusts that party`;
-throw new ZkraftError(error.code, error.problem, { remedy });
-});
+    if (error.code !== 'single_party_key') throw error;
+    const remedy = `install a ceremony key with zkraft circuits set-key merkle-${depth} --zkey FILE --ptau FILE, or set the value allowSinglePartyKeys to true if every verifier trusts that party`;
+    throw new ZkraftError(error.code, error.problem, { remedy });
+  });
   logger.info({ task_id: id }, 'waiting for the proof');
   const task = await client.waitForTask(id, { signal, timeoutMs: TEST_WAIT_MS });
   if (task.status !== 'completed') throw new Error(`the task is ${task.status}; run zkraft tasks show ${id}`);

@@ -33,8 +33,10 @@ export const clusterSecrets: SecretStore = {
 };
 
 async function call(method: string, name: string, body?: object): Promise<{ data?: SecretData } | undefined> {
-  const failure = (reason: string) =>
-    new ZkraftError('config_invalid', `Kubernetes did not accept ${method} for the Secret ${name}: ${reason}`);
+  const failure = (reason: string, remedy?: string) =>
+    new ZkraftError('config_invalid', `Kubernetes did not accept ${method} for the Secret ${name}: ${reason}`, {
+      remedy,
+    });
   // The kubelet replaces the token before it expires, so read it for each call.
   const [namespace, token] = await Promise.all(
     ['namespace', 'token'].map((file) => readFile(`${ACCOUNT_DIR}/${file}`, 'utf8')),
@@ -50,7 +52,7 @@ async function call(method: string, name: string, body?: object): Promise<{ data
     body: body === undefined ? null : JSON.stringify(body),
     signal: AbortSignal.timeout(TIMEOUT_MS),
   }).catch((error: Error) => {
-    throw failure(`${messageOf(error.cause ?? error)}; check that this pod can reach the API server`);
+    throw failure(`${messageOf(error.cause ?? error)}`, 'check that this pod can reach the API server');
   });
   const result = (await response.json()) as { data?: SecretData; reason?: string };
   if (response.ok) return result;

@@ -49,7 +49,8 @@ export async function ensureSecrets(store: SecretStore, { now, isTrial, hasData 
   if (!secrets[0]?.stored?.key && (hasData || secrets.some(({ stored }) => stored !== undefined))) {
     throw new ZkraftError(
       'encryption_key_missing',
-      `the Secret ${MASTER_KEY} is missing or has no entry "key", and a new master key could not decrypt the existing data; create it from your copy with kubectl create secret generic ${MASTER_KEY} --from-file=key=FILE`,
+      `the Secret ${MASTER_KEY} is missing or has no entry "key", and a new master key could not decrypt the existing data`,
+      { remedy: `create it from your copy with kubectl create secret generic ${MASTER_KEY} --from-file=key=FILE` },
     );
   }
 

@@ -10,11 +10,11 @@ export function credentialsOf(config: Config, identity: TlsIdentity | undefined)
   const ca = readCertificates(config, 'tls.ca_file');
   if (ca === undefined) {
     if (identity === undefined) return undefined;
-    throw new ZkraftError(
-      'config_invalid',
-      "tls.cert_file requires tls.ca_file; set tls.ca_file to the certificate of the CA that signed the coordinator's certificate, or unset tls.cert_file and tls.key_file to connect without TLS",
-      { field: 'tls.ca_file' },
-    );
+    throw new ZkraftError('config_invalid', 'tls.cert_file requires tls.ca_file', {
+      field: 'tls.ca_file',
+      remedy:
+        "set tls.ca_file to the certificate of the CA that signed the coordinator's certificate, or unset tls.cert_file and tls.key_file to connect without TLS",
+    });
   }
   const pem = (text: string | undefined): Buffer | null => (text === undefined ? null : Buffer.from(text));
   return ChannelCredentials.createSsl(Buffer.from(ca), pem(identity?.key), pem(identity?.cert));

@@ -32,7 +32,9 @@ export async function createKeyFile(path: string, key: string): Promise<void> {
     await link(temporary, path);
   } catch (error) {
     if (systemCodeOf(error) !== 'EEXIST') throw diskFailure(error, path, 'file_invalid');
-    throw new ZkraftError('file_exists', `${path} already exists and was not changed; choose another file name`);
+    throw new ZkraftError('file_exists', `${path} already exists and was not changed`, {
+      remedy: 'choose another file name',
+    });
   } finally {
     await rm(temporary, { force: true }).catch(() => {});
   }

@@ -80,18 +80,15 @@ function authenticationOf(config: Config, store?: Store): GatewayOptions['authen
       );
     }
     if (match[1] === ANONYMOUS_OWNER) {
-      const message = `auth.keys[${i}] uses the name ${ANONYMOUS_OWNER}, which owns everything submitted without authentication; choose another name`;
-      throw new ZkraftError('config_invalid', message, { field: 'auth.keys' });
+      const message = `auth.keys[${i}] uses the name ${ANONYMOUS_OWNER}, which owns everything submitted without authentication`;
+      throw new ZkraftError('config_invalid', message, { field: 'auth.keys', remedy: 'choose another name' });
     }
     const sha256 = match[2].toLowerCase();
     if (sha256 === EMPTY_SHA256) {
-      throw new ZkraftError(
-        'config_invalid',
-        `auth.keys[${i}] is the hash of an empty key; check that the hash command received the key as input`,
-        {
-          field: 'auth.keys',
-        },
-      );
+      throw new ZkraftError('config_invalid', `auth.keys[${i}] is the hash of an empty key`, {
+        field: 'auth.keys',
+        remedy: 'check that the hash command received the key as input',
+      });
     }
     return { name: match[1], sha256 };
   });

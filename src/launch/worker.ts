@@ -10,7 +10,6 @@ import {
   isLoopback,
   type Logger,
   makePrivateDirectory,
-  messageOf,
   parseJoinToken,
   VERSION,
   type WorkerHealth,
@@ -19,7 +18,7 @@ import {
 } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
-import { type ProverOptions,
+import {
   circuitFromFiles,
   compileCircuit,
   createProver,
@@ -184,8 +183,8 @@ function joinTokenOf(config: Config): string {
   if (config.get('tls.cert_file') === '') return token;
   throw new ZkraftError(
     'config_invalid',
-    'a worker that joins with a token gets its certificate from the coordinator; unset tls.cert_file or omit the token',
-    { field: 'tls.cert_file' },
+    'a worker that joins with a token gets its certificate from the coordinator',
+    { field: 'tls.cert_file', remedy: 'unset tls.cert_file or omit the token' },
   );
 }
 
@@ -243,7 +242,7 @@ export async function createWorkerProver(
   config: Config,
   logger: Logger,
   signal: AbortSignal = new AbortController().signal,
-  gpu: Pick<ProverOptions, 'forceGpu' | 'onGpuFailure'> = {},
+  gpu: { forceGpu?: boolean; onGpuFailure?: (message: string) => void } = {},
 ): Promise<Prover> {
   requireDeadlines();
   const [configuredMb, offeredMb] = [config.get('worker.memory_mb'), Math.floor(memoryBytesOf(config) / 2 ** 20)];
@@ -258,7 +257,7 @@ export async function createWorkerProver(
     rewriteCalculators: config.get('zkp.rewrite_calculators'),
     gpuAdapter: config.get('zkp.gpu_adapter'),
     ...gpu,
-command: config.get('zkp.command'),
+    command: config.get('zkp.command'),
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: threadsOf(config),
     hasSpareThread: config.get('zkp.backend') !== 'command',
@@ -294,9 +293,9 @@ async function proveTestCircuit(prover: Prover, signal: AbortSignal): Promise<vo
     await prover.prove(await circuitFromFiles({ zkey, wasm }), { x: 3 }, options);
   } catch (cause) {
     const error = ZkraftError.from(cause);
-// The remedy for a failed program is to get its output, which this error includes.
-const reason = error.code === 'prover_crashed' ? error.problem : error.message;
-const problem = flooded.signal.aborted
+    // The remedy for a failed program is to get its output, which this error includes.
+    const reason = error.code === 'prover_crashed' ? error.problem : error.message;
+    const problem = flooded.signal.aborted
       ? `the program of zkp.command printed more than ${TEST_OUTPUT_MIB_MAX} MiB; if it reads commands from standard input, it needs a wrapper (see docs/guides/gpu.md)`
       : reason;
     const lines = stripVTControlCharacters(tail.toString())

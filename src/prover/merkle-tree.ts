@@ -87,8 +87,9 @@ export class MerkleTree {
   static async build(options: BuildOptions): Promise<MerkleTree> {
     let shape = treeShape(options);
     if (shape.kind === 'sparse') {
-      throw new ZkraftError('wrong_tree_kind', 'kind must be "fixed" or "lean"; use SparseMerkleTree', {
+      throw new ZkraftError('wrong_tree_kind', 'kind must be "fixed" or "lean"', {
         field: 'kind',
+        remedy: 'use SparseMerkleTree',
       });
     }
     const hasher = options.hasher ?? (await TreeHasher.create({ threads: 0, kernel: options.kernel }));
@@ -338,6 +339,6 @@ function checkCount(count: number, capacity: number): void {
     const text = `too many leaves; a tree supports at most ${TREE_LEAVES_MAX}`;
     throw new ZkraftError('invalid_leaves', text, { field: 'leaves' });
   }
-  const text = `a tree of depth ${Math.log2(capacity)} holds at most ${capacity} leaves, but at least ${count} were given; use a deeper tree`;
-  throw new ZkraftError('invalid_depth', text, { field: 'depth' });
+  const text = `a tree of depth ${Math.log2(capacity)} holds at most ${capacity} leaves, but at least ${count} were given`;
+  throw new ZkraftError('invalid_depth', text, { field: 'depth', remedy: 'use a deeper tree' });
 }

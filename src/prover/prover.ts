@@ -212,9 +212,10 @@ export class PooledProver implements Prover {
       if (ZkraftError.from(cause).code !== 'self_check_failed') throw cause;
       // A zkey omits the C matrix of the constraints, so the prover cannot check the witness separately to determine
       // whether the witness or the zkey is wrong.
-      const message =
-        'the witness does not give a valid proof with this zkey; check that the witness satisfies the circuit from which the zkey was generated, and that neither file is corrupt';
-      throw new ZkraftError('wtns_invalid', message, { field: 'wtns', cause });
+      const message = 'the witness does not give a valid proof with this zkey';
+      const remedy =
+        'check that the witness satisfies the circuit from which the zkey was generated, and that neither file is corrupt';
+      throw new ZkraftError('wtns_invalid', message, { field: 'wtns', cause, remedy });
     } finally {
       if (!isOnDisk(wtns)) wtns.fill(0);
     }

@@ -113,7 +113,8 @@ export class DatabaseClock {
     if (Math.abs(skewMs) <= CLOCK_SKEW_MS_MAX) return;
     throw new ZkraftError(
       'clock_skew',
-      `the clock of a zkraft process is ${Math.round(Math.abs(skewMs) / 1_000)} s ${skewMs > 0 ? 'ahead of' : 'behind'} the database's clock (limit ${CLOCK_SKEW_MS_MAX / 1_000} s); correct the wrong clock, then retry`,
+      `the clock of a zkraft process is ${Math.round(Math.abs(skewMs) / 1_000)} s ${skewMs > 0 ? 'ahead of' : 'behind'} the database's clock (limit ${CLOCK_SKEW_MS_MAX / 1_000} s)`,
+      { remedy: 'correct the wrong clock, then retry' },
     );
   }
 
@@ -132,7 +133,10 @@ export class DatabaseClock {
     const { byMs: jumpMs, pausedUntilMs } = this.#jump;
     throw new ZkraftError(
       'clock_skew',
-      `this host's clock has jumped ${jumpMs > 0 ? 'forward' : 'back'} by ${Math.round(Math.abs(jumpMs) / 1_000)} s, because it was set or the host slept; if it is wrong, correct it or stop the gateways before cleanup resumes in ${Math.ceil((pausedUntilMs - nowMs) / 60_000)} min`,
+      `this host's clock has jumped ${jumpMs > 0 ? 'forward' : 'back'} by ${Math.round(Math.abs(jumpMs) / 1_000)} s, because it was set or the host slept`,
+      {
+        remedy: `if it is wrong, correct it or stop the gateways before cleanup resumes in ${Math.ceil((pausedUntilMs - nowMs) / 60_000)} min`,
+      },
     );
   }
 }

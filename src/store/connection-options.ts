@@ -63,7 +63,8 @@ export function parseDatabaseOptions(options: DatabaseOptions, urlName = 'DATABA
 }
 
 function parseUrl(url: string, name: string): Target {
-const invalidUrl = (problem: string) => new ZkraftError('config_invalid', `${name} ${problem}`, { field: 'database.url' });
+  const invalidUrl = (problem: string) =>
+    new ZkraftError('config_invalid', `${name} ${problem}`, { field: 'database.url' });
   const parts = /^(postgres(?:ql)?:\/\/(?:[^/?]*@)?)([^/?]*)([^?]*\??(.*))$/s.exec(url);
   if (parts === null) throw invalidUrl('must begin with postgresql:// or postgres://');
   const [, start, authority = '', rest, search] = parts;

@@ -169,10 +169,9 @@ export class Database {
 
   #assertQueue(): void {
     if (this.#pool.waitingCount < this.#queueMax) return;
-    throw new ZkraftError(
-      'overloaded',
-      `${this.#queueMax} queries are already waiting for a database connection; retry later`,
-    );
+    throw new ZkraftError('overloaded', `${this.#queueMax} queries are already waiting for a database connection`, {
+      remedy: 'retry later',
+    });
   }
 }
 

@@ -22,7 +22,8 @@ export function checkFormat(subject: string, stored: Uint8Array, format: number)
   if (stored.length === 0 || stored[0] === format) return;
   throw new ZkraftError(
     'data_corrupt',
-    `${subject} in the database has format ${stored[0]}, but this release reads only format ${format}; upgrade zkraft if a newer release wrote it, or else restore the database from a backup`,
+    `${subject} in the database has format ${stored[0]}, but this release reads only format ${format}`,
+    { remedy: 'upgrade zkraft if a newer release wrote it, or else restore the database from a backup' },
   );
 }
 
@@ -66,10 +67,9 @@ export class DataKey {
       return plaintext;
     } catch {
       // The message omits the identity, because the identity of a tree page reveals a range of leaf indices.
-      throw new ZkraftError(
-        'data_corrupt',
-        'an encrypted record in the database is damaged or was modified; restore the database from a backup',
-      );
+      throw new ZkraftError('data_corrupt', 'an encrypted record in the database is damaged or was modified', {
+        remedy: 'restore the database from a backup',
+      });
     }
   }
 
@@ -111,21 +111,21 @@ export function checkMasterKeys(subject: string, requiredIds: readonly string[],
   if (absent.length === 0) return;
   const requirement = `${subject} requires the master key with ID ${absent.join(' and the key with ID ')}`;
   throw configuredIds.length === 0
-    ? new ZkraftError(
-        'encryption_key_missing',
-        `${requirement}, but encryption.key is not set; set ZKRAFT_ENCRYPTION_KEY_FILE to the path of the existing key file`,
-      )
+    ? new ZkraftError('encryption_key_missing', `${requirement}, but encryption.key is not set`, {
+        remedy: 'set ZKRAFT_ENCRYPTION_KEY_FILE to the path of the existing key file',
+      })
     : new ZkraftError(
         'encryption_key_wrong',
-        `${requirement}, but encryption.key contains only ${configuredIds.join(', ')}; add the required key to encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE)`,
+        `${requirement}, but encryption.key contains only ${configuredIds.join(', ')}`,
+        { remedy: 'add the required key to encryption.key (ZKRAFT_ENCRYPTION_KEY_FILE)' },
       );
 }
 
 export const noMasterKey = (): ZkraftError =>
-  new ZkraftError(
-    'encryption_key_missing',
-    'encryption.key is not set; create a key with zkraft admin encryption generate --out FILE, and set ZKRAFT_ENCRYPTION_KEY_FILE to that file for every gateway and coordinator',
-  );
+  new ZkraftError('encryption_key_missing', 'encryption.key is not set', {
+    remedy:
+      'create a key with zkraft admin encryption generate --out FILE, and set ZKRAFT_ENCRYPTION_KEY_FILE to that file for every gateway and coordinator',
+  });
 
 export interface MasterKeyStatus {
   readonly id: string;
@@ -332,4 +332,6 @@ export class Keyring {
 }
 
 const databaseReplaced = (): ZkraftError =>
-  new ZkraftError('database_unavailable', 'the database was replaced or restored during the request; retry later');
+  new ZkraftError('database_unavailable', 'the database was replaced or restored during the request', {
+    remedy: 'retry later',
+  });

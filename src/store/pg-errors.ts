@@ -176,5 +176,5 @@ function sanitizedCause(code: unknown, names: readonly string[], stack?: string)
   const cause = new Error([typeof code === 'string' ? code : 'driver error', ...names].join(' '));
   const frames = stack?.split('\n').filter((line) => line.startsWith('    at '));
   cause.stack = frames ? [cause.message, ...frames].join('\n') : cause.message;
-return Object.assign(cause, { sqlState: code });
+  return Object.assign(cause, { sqlState: code });
 }

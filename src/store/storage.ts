@@ -93,10 +93,9 @@ export async function storedBytes(run: Run, owner: string): Promise<number> {
 export async function lockQuota(run: Run, owner: string, quota: 'storage' | 'circuits' | 'webhooks'): Promise<void> {
   await run('SELECT pg_advisory_xact_lock(hashtext($1), hashtext($2))', [`zkraft ${quota}`, owner]).catch((error) => {
     if (!isTimeout(error)) throw error;
-    throw new ZkraftError(
-      'rate_limited',
-      `your other requests are being checked against your ${quota} quota; retry shortly`,
-    );
+    throw new ZkraftError('rate_limited', `your other requests are being checked against your ${quota} quota`, {
+      remedy: 'retry shortly',
+    });
   });
 }
 

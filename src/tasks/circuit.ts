@@ -74,7 +74,8 @@ interface BoundSignal {
   readonly value: Uint8Array;
 }
 
-const invalidInput = (problem: string): ZkraftError => new ZkraftError('invalid_input', problem, { field: 'input' });
+const invalidInput = (problem: string, remedy?: string): ZkraftError =>
+  new ZkraftError('invalid_input', problem, { field: 'input', remedy });
 
 /** Validates and encodes circom input JSON, yielding to the event loop regularly. Rejects with `invalid_input`. */
 export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTES_MAX): Promise<EncodedSignals> {
@@ -83,14 +84,15 @@ export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTE
   let [bytes, converted] = [0, 0];
   for (const { name, length, valueAt } of flattenSignals(input)) {
     if (!INPUT_NAME.test(name)) {
-      throw invalidInput('a signal name is malformed; use 1 to 256 letters, digits and the characters _ $ . [ ]');
+      throw invalidInput('a signal name is malformed', 'use 1 to 256 letters, digits and the characters _ $ . [ ]');
     }
     if (signals.has(name)) throw signalError(name, 'is given twice');
     const valuesAt = SIGNAL_HEADER_BYTES + name.length;
     bytes += valuesAt + length * ELEMENT_BYTES;
     if (bytes > limit) {
       throw invalidInput(
-        `the signals need more than ${limit} bytes, at ${ELEMENT_BYTES} bytes per value; send fewer values, or raise server.body_limit_bytes`,
+        `the signals need more than ${limit} bytes, at ${ELEMENT_BYTES} bytes per value`,
+        'send fewer values, or raise server.body_limit_bytes',
       );
     }
     const record = Buffer.alloc(valuesAt + length * ELEMENT_BYTES);
@@ -152,8 +154,9 @@ export function witnessTask(
   expected?: ExpectedSignals,
 ): TaskContent<CircuitPayload> {
   if (witness.wires !== manifest.wires) {
-    const message = `the witness has ${witness.wires} wires, but this version of ${manifest.circuitId} has ${manifest.wires}; compute the witness with the build from which the key was generated`;
-    throw new ZkraftError('wtns_invalid', message, { field: 'witness' });
+    const message = `the witness has ${witness.wires} wires, but this version of ${manifest.circuitId} has ${manifest.wires}`;
+    const remedy = 'compute the witness with the build from which the key was generated';
+    throw new ZkraftError('wtns_invalid', message, { field: 'witness', remedy });
   }
   // Wire 0 is the constant one, and the public signals follow it.
   const values = new Map(manifest.publicSignals.map((_, i) => [i, toBytesBE(witnessValue(witness, i + 1))]));
@@ -172,8 +175,11 @@ function bindSignals(
   if (expected !== undefined && expected.length !== count) {
     throw new ZkraftError(
       'invalid_input',
-      `expected_public_signals has ${expected.length} entries, but the circuit has ${count} public signals; list the outputs and then the public inputs, with null for a free position`,
-      { field: 'expected_public_signals' },
+      `expected_public_signals has ${expected.length} entries, but the circuit has ${count} public signals`,
+      {
+        field: 'expected_public_signals',
+        remedy: 'list the outputs and then the public inputs, with null for a free position',
+      },
     );
   }
   const bound: BoundSignal[] = [];

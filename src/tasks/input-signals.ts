@@ -68,7 +68,10 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
       // A circuit can declare an empty array, which the manifest omits.
       if (manifest.privateInputs && signal.length > 0) unknown ??= signal.name;
     } else if (input.length === signal.length) located.push({ position: input.position, signal });
-    else throw signalError(signal.name, `has ${plural(signal.length, 'value')}; the circuit expects ${input.length}`, { details: { expected: input.length, given: signal.length } });
+    else
+      throw signalError(signal.name, `has ${plural(signal.length, 'value')}; the circuit expects ${input.length}`, {
+        details: { expected: input.length, given: signal.length },
+      });
   }
   located.sort((a, b) => a.position - b.position);
 
@@ -95,11 +98,15 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
     : "compare the names with the circuit's source, or register them with --sym or --sample-input of zkraft circuits add";
   if (unknown !== undefined) {
     const nearest = nearestName(unknown, missing);
-    throw signalError(unknown, 'is not an input of this circuit', { remedy: nearest ? `did you mean ${nearest}?` : remedy, details: { expected: 0 } });
+    throw signalError(unknown, 'is not an input of this circuit', {
+      remedy: nearest ? `did you mean ${nearest}?` : remedy,
+      details: { expected: 0 },
+    });
   }
   const [first] = missing;
   if (first === undefined) return located;
-  if (first.name !== undefined) throw signalError(first.name, 'is missing', { remedy, details: { expected: first.length, given: 0 } });
+  if (first.name !== undefined)
+    throw signalError(first.name, 'is missing', { remedy, details: { expected: first.length, given: 0 } });
   throw new ZkraftError(
     'invalid_input',
     `a signal with ${plural(first.length, 'value')} is missing; the circuit was registered without its name, which zkraft circuits add learns from --sym or --sample-input`,

@@ -49,8 +49,8 @@ export function checkItem({ circuit }: TaskAssignment, item: AssignmentItem): Ch
   if (!isTaskPayload(payload)) {
     throw new ZkraftError(
       'invalid_input',
-      `the task's payload is malformed or has an unsupported kind (supported: ${TASK_KINDS.join(', ')}); upgrade the worker if the coordinator is newer`,
-      { field: 'payload' },
+      `the task's payload is malformed or has an unsupported kind (supported: ${TASK_KINDS.join(', ')})`,
+      { field: 'payload', remedy: 'upgrade the worker if the coordinator is newer' },
     );
   }
   const { circuitId, manifestDigest } = circuit;

@@ -99,7 +99,8 @@ export class ConnectionFaults {
     const [first] = faults;
     if (first === undefined) return { state, ...workerAdvice('The worker is looking for the leader.') };
     const quarantine = faults.find(({ error }) => error.code === 'worker_quarantined');
-    if (quarantine !== undefined) return { state: 'quarantined', ...quarantineAdvice(quarantine.error.details.worker ?? workerId) };
+    if (quarantine !== undefined)
+      return { state: 'quarantined', ...quarantineAdvice(quarantine.error.details.worker ?? workerId) };
     const deferred = faults.find(({ error }) => error.code === 'join_deferred');
     if (deferred !== undefined) {
       const reason = `The leader has forgotten the worker, and ${printable(deferred.error.message)}.`;

@@ -18,7 +18,6 @@ import {
 } from '@grpc/grpc-js';
 import { fromHex } from '../common/index.ts';
 import {
-  type ProxiedChannel,
   type CircuitRef,
   CoordinatorServiceClient,
   type FetchArtifactResponse,
@@ -26,6 +25,7 @@ import {
   fromServiceError,
   type Lease,
   type ListCircuitsResponse,
+  type ProxiedChannel,
   proxiedChannel,
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
@@ -220,7 +220,7 @@ export class Connection {
 
   #handleError(thrown: unknown): RemoteError {
     const error = this.#channel.errorOf(thrown);
-if (CLOSING_CODES.has(error.code)) this.end(error);
+    if (CLOSING_CODES.has(error.code)) this.end(error);
     return error;
   }
 

@@ -43,8 +43,8 @@ export class DiskCache {
     if (bytesOf(files) > this.#bytesMax) {
       throw new ZkraftError(
         'artifact_too_large',
-        `the circuit's files take ${bytesOf(files)} bytes, but the worker's cache is limited to ${this.#bytesMax}; raise worker.cache_bytes_max`,
-        { field: 'worker.cache_bytes_max' },
+        `the circuit's files take ${bytesOf(files)} bytes, but the worker's cache is limited to ${this.#bytesMax}`,
+        { field: 'worker.cache_bytes_max', remedy: 'raise worker.cache_bytes_max' },
       );
     }
     while (!signal.aborted && !this.#hasRoom(files, owner)) {

@@ -352,7 +352,8 @@ async function discoverCa(address: string, fingerprint: string, signal: AbortSig
   const proxy = proxyFor('grpc', address);
   const route = proxy === undefined ? { host, port } : { socket: await openTunnel(proxy, address, { signal }) };
   const socket = connect({ ...route, ...servername, rejectUnauthorized: false, ALPNProtocols: ['h2'] });
-  const cancel = (): void => void socket.destroy(Object.assign(new Error('the TLS handshake did not finish in time'), { code: 'ETIMEDOUT' }));
+  const cancel = (): void =>
+    void socket.destroy(Object.assign(new Error('the TLS handshake did not finish in time'), { code: 'ETIMEDOUT' }));
   const timer = setTimeout(cancel, CALL_MS);
   signal.addEventListener('abort', cancel);
   return await new Promise<string>((resolve, reject) => {
@@ -369,7 +370,8 @@ async function discoverCa(address: string, fingerprint: string, signal: AbortSig
       reject(
         new ZkraftError(
           'join_ca_mismatch',
-          'the server does not use the CA that the join token names, so the secret was not sent; check that the token is for this cluster and that no proxy terminates TLS',
+          'the server does not use the CA that the join token names, so the secret was not sent',
+          { remedy: 'check that the token is for this cluster and that no proxy terminates TLS' },
         ),
       );
     });
@@ -423,8 +425,8 @@ function request<Response>(
       signal.removeEventListener('abort', cancel);
       if (error === null) resolve(response);
       else reject(channel.errorOf(error));
-});
-signal.addEventListener('abort', cancel);
+    });
+    signal.addEventListener('abort', cancel);
   }).finally(() => {
     client.close();
     channel.end();
@@ -462,11 +464,10 @@ async function readIdentity(file: string): Promise<StoredIdentity | undefined> {
   } catch (error) {
     if (systemCodeOf(error) === 'ENOENT') return undefined;
     // Omit the cause, because a JSON syntax error could quote the private key.
-    throw new ZkraftError(
-      'config_invalid',
-      `${file} is unreadable or corrupt; check its permissions, or delete it and join again with a new token`,
-      { field: 'data.dir' },
-    );
+    throw new ZkraftError('config_invalid', `${file} is unreadable or corrupt`, {
+      field: 'data.dir',
+      remedy: 'check its permissions, or delete it and join again with a new token',
+    });
   }
 }
 

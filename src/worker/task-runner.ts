@@ -228,14 +228,17 @@ export class TaskRunner {
     const { abort, tasks } = chunk;
     const [first] = tasks;
     const { clock, circuit, prover, onStart, onLongRunning, onStageMs } = this.#options;
-    const abortAfter = (ms: number, code: 'preparation_timeout' | 'prover_timeout', message: string) =>
+    const abortAfter = (ms: number, code: 'preparation_timeout' | 'prover_timeout', message: string, remedy?: string) =>
       clock.after(ms, () => {
-        abort.abort(new RunAborted({ kind: 'failed', error: new ZkraftError(code, message), outcome: 'timeout' }));
+        abort.abort(
+          new RunAborted({ kind: 'failed', error: new ZkraftError(code, message, { remedy }), outcome: 'timeout' }),
+        );
       });
     let cancelTimeout = abortAfter(
       first.preparationMs,
       'preparation_timeout',
-      `the circuit was not downloaded and loaded within ${first.preparationMs} ms; check the artifact storage or raise coordinator.stale_task_timeout`,
+      `the circuit was not downloaded and loaded within ${first.preparationMs} ms`,
+      'check the artifact storage or raise coordinator.stale_task_timeout',
     );
     let cancelNotice = (): void => undefined;
     try {

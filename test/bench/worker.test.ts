@@ -29,7 +29,9 @@ it('the default steps include two of a hardware GPU, but no software GPU and onl
   const plan = (gpu: string, requested?: string) => {
     const described = [
       { name: 'wasm', available: true, detail: '' },
-      gpu.includes('died') ? ({ name: 'webgpu', available: false, detail: '', code: 'prover_crashed' } as const) : ({ name: 'webgpu', available: true, detail: '', device: gpu } as const),
+      gpu.includes('died')
+        ? ({ name: 'webgpu', available: false, detail: '', code: 'prover_crashed' } as const)
+        : ({ name: 'webgpu', available: true, detail: '', device: gpu } as const),
       { name: 'snarkjs', available: true, detail: '' },
       { name: 'command', available: false, detail: 'set zkp.command' },
     ] as const;

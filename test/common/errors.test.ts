@@ -13,7 +13,10 @@ const general = new ZkraftError('tree_name_taken', 'the name t is taken');
 const received = (body: object): Promise<ZkraftError> =>
   createClient({ url: 'http://127.0.0.1:1', fetch: async () => Response.json(body, { status: 400 }) })
     .getTree('t')
-    .then(() => assert.fail('no error'), (error) => error);
+    .then(
+      () => assert.fail('no error'),
+      (error) => error,
+    );
 
 test("a message ends with the error's own remedy, but not with the general remedy of its code", () => {
   assert.deepEqual(
@@ -48,7 +51,9 @@ test("a peer's unknown, malformed or oversized remedy and details are dropped", 
   ] as const) {
     const errors = [
       await received({ ...errorResponse(general, 'r'), remedy, details: sent }),
-      ...[JSON.stringify(sent), '{'].map((detailsJson) => fromErrorDetail({ ...toErrorDetail(general), remedy, detailsJson })),
+      ...[JSON.stringify(sent), '{'].map((detailsJson) =>
+        fromErrorDetail({ ...toErrorDetail(general), remedy, detailsJson }),
+      ),
     ];
     for (const error of errors) assert.deepEqual(error.toJSON(), general.toJSON());
   }

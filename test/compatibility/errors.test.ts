@@ -14,10 +14,11 @@ test('a quarantined worker learns the name to release, whichever side runs 1.0.0
   assert.equal(/release ([\w.-]+)$/.exec(sent.message)?.[1], 'pool');
   const message = 'worker pool-1 is quarantined; an operator must release it with zkraft admin workers release pool';
   const old = { ...ErrorDetail.decode(new Uint8Array()), code: 'worker_quarantined', message };
-  for (const detail of [old, { ...sent, message: 'other words' }]) assert.equal(fromErrorDetail(detail).details.worker, 'pool');
+  for (const detail of [old, { ...sent, message: 'other words' }])
+    assert.equal(fromErrorDetail(detail).details.worker, 'pool');
 });
 
-test("a job reports a rejected row without its position in the batch, whichever side runs 1.0.0-rc.1", async () => {
+test('a job reports a rejected row without its position in the batch, whichever side runs 1.0.0-rc.1', async () => {
   const reject = () => Promise.reject(signalError('a', 'is missing'));
   const sent = await mapItems([0], true, reject).catch((error) => error);
   assert.equal(sent.message.replace(/\binputs\[\d+\]/, 'input'), 'input.a is missing');
@@ -29,5 +30,8 @@ test("a job reports a rejected row without its position in the batch, whichever 
 
 test('circuits set-key of 1.0.0-rc.1 recognizes the key of another circuit', () => {
   const key = { header: { wires: 4, publics: 1 } } as ZkeyFile;
-  assert.throws(() => requireSameSizes(key, { wires: 5, publics: 1 }, 'c'), { code: 'zkey_invalid', message: /another circuit/ });
+  assert.throws(() => requireSameSizes(key, { wires: 5, publics: 1 }, 'c'), {
+    code: 'zkey_invalid',
+    message: /another circuit/,
+  });
 });

@@ -96,13 +96,21 @@ describe('POST /tasks/prove', () => {
   });
 
   it("the SDK's error has the gateway's remedy and details", async () => {
-const client = createClient({ url: gateway.url });
-await assert.rejects(client.submitProof({ circuit_id: 'product', inputs: [input, { a: [1, 2] }] }), { field: 'inputs[1].a', details: { expected: 1, given: 2 } });
-await assert.rejects(client.submitProof({ circuit_id: 'product', input, expected_public_signals: [null, '5'] }), { details: { position: 1 } });
-await assert.rejects(client.submitProof({ circuit_id: 'merkle-8', input }), { problem: 'merkle-8 takes its input from a tree', remedy: /^use POST/ });
-});
+    const client = createClient({ url: gateway.url });
+    await assert.rejects(client.submitProof({ circuit_id: 'product', inputs: [input, { a: [1, 2] }] }), {
+      field: 'inputs[1].a',
+      details: { expected: 1, given: 2 },
+    });
+    await assert.rejects(client.submitProof({ circuit_id: 'product', input, expected_public_signals: [null, '5'] }), {
+      details: { position: 1 },
+    });
+    await assert.rejects(client.submitProof({ circuit_id: 'merkle-8', input }), {
+      problem: 'merkle-8 takes its input from a tree',
+      remedy: /^use POST/,
+    });
+  });
 
-it('the error for an invalid request states the reason and quotes no input values', async () => {
+  it('the error for an invalid request states the reason and quotes no input values', async () => {
     for (const [body, code, message] of [
       [{}, 'invalid_request', /exactly one of input/],
       [{ input, inputs: [input] }, 'invalid_request', /exactly one of input/],

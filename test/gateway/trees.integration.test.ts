@@ -397,7 +397,13 @@ describe('stored trees', () => {
       ['PATCH /s/entries', { set: [entry(KEY)], delete: [`${KEY}`] }, 'invalid_entry', 'delete[0]'],
       ['PATCH /s/entries', { delete: ['5', '5'] }, 'invalid_entry', 'delete[1]'],
       // Clients of 1.0.0-rc.1 replace this name in the message.
-['PATCH /s/entries', { set: [entry(2), entry(twin(63n))] }, 'key_collision', 'set[1].key', /^set\[1\]\.key .* low 63 bits/],
+      [
+        'PATCH /s/entries',
+        { set: [entry(2), entry(twin(63n))] },
+        'key_collision',
+        'set[1].key',
+        /^set\[1\]\.key .* low 63 bits/,
+      ],
       ['PATCH /s/entries', { set: [entry(2), entry(2n + 2n ** 63n)] }, 'key_collision', 'set[1].key'],
       ['PATCH /s/entries', { set: [entry(R + KEY)] }, 'invalid_entry', 'set[0].key'],
       ['PATCH /s/entries', { set: [entry(`${KEY}x`)] }, 'invalid_entry', 'set[0].key'],

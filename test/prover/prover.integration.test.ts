@@ -170,7 +170,7 @@ describe('proveMerkle', () => {
     const path = { root: tree.root, siblings: [7n, hash(5n, 6n)] };
     const zero = merkleInput({ leaf: 0n, leafIndex: 3, externalHash: 0n, path });
     await assert.rejects(prover.prove(small, zero), isCodedError('unsatisfied_constraint', /NonZero/));
-await assert.rejects(prover.prove(small, zero), ({ details }) => details.chain[0].template === 'NonZero');
+    await assert.rejects(prover.prove(small, zero), ({ details }) => details.chain[0].template === 'NonZero');
     const other = merkleInput({ leaf: 8n, leafIndex: 1, externalHash: 0n, path: tree.path(1) });
     await assert.rejects(prover.prove(small, other), isCodedError('wrong_path'));
   });

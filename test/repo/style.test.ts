@@ -8,33 +8,33 @@ const scripts = filesUnder('scripts').map((path) => ({ path, text: read(path) })
 
 /** The files that may examine or edit a message, with the source of that message. */
 const MESSAGE_READERS = {
-'src/cli/circom-build.ts': 'circom',
-'src/cli/parser.ts': 'yargs',
-'src/client/job.ts': 'a gateway of 1.0.0-rc.1',
-'src/client/mapping.ts': "a user's mapping",
-'src/common/core/errors.ts': 'V8, and the class that joins the parts of a message',
-'src/common/rpc/channel-sockets.ts': 'gRPC',
-'src/common/rpc/errors.ts': 'a leader of 1.0.0-rc.1',
-'src/coordinator/service/grpc-server.ts': 'gRPC',
-'src/gateway/notifications/webhook-request.ts': 'request-filtering-agent',
-'src/prover/setup/compiler-warnings.ts': 'circom',
-'src/prover/witness/call-chain.ts': 'a witness calculator',
-'src/prover/witness/index.ts': 'V8',
-'src/raft/storage/verify-log.ts': 'Node.js and LevelDB',
-'src/raft/transport/transport.ts': 'gRPC',
-'src/store/pg-errors.ts': 'pg',
-'src/worker/connection-faults.ts': 'gRPC, Node.js and OpenSSL',
+  'src/cli/circom-build.ts': 'circom',
+  'src/cli/parser.ts': 'yargs',
+  'src/client/job.ts': 'a gateway of 1.0.0-rc.1',
+  'src/client/mapping.ts': "a user's mapping",
+  'src/common/core/errors.ts': 'V8, and the class that joins the parts of a message',
+  'src/common/rpc/channel-sockets.ts': 'gRPC',
+  'src/common/rpc/errors.ts': 'a leader of 1.0.0-rc.1',
+  'src/coordinator/service/grpc-server.ts': 'gRPC',
+  'src/gateway/notifications/webhook-request.ts': 'request-filtering-agent',
+  'src/prover/setup/compiler-warnings.ts': 'circom',
+  'src/prover/witness/call-chain.ts': 'a witness calculator',
+  'src/prover/witness/index.ts': 'V8',
+  'src/raft/storage/verify-log.ts': 'Node.js and LevelDB',
+  'src/raft/transport/transport.ts': 'gRPC',
+  'src/store/pg-errors.ts': 'pg',
+  'src/worker/connection-faults.ts': 'gRPC, Node.js and OpenSSL',
 };
 
 describe('source files', () => {
-it("code reads an error's code, field and details instead of its message", () => {
-// This finds the usual forms. It does not follow a message through a variable with another name.
-const text = String.raw`\b(message|\w*[pP]roblem|remedy|messageOf\(\w+\)|String\((error|thrown|cause)\))`;
-const methods = 'includes|startsWith|endsWith|indexOf|search|split|match|replace';
-const reading = new RegExp(String.raw`${text}\s*\??\.(${methods})|\.(test|exec)\([\w.?]*${text}\)|\.message \+?= `);
-const readers = files.filter((file) => reading.test(file.text)).map((file) => file.path);
-assert.deepEqual(readers.sort(), Object.keys(MESSAGE_READERS));
-});
+  it("code reads an error's code, field and details instead of its message", () => {
+    // This finds the usual forms. It does not follow a message through a variable with another name.
+    const text = String.raw`\b(message|\w*[pP]roblem|remedy|messageOf\(\w+\)|String\((error|thrown|cause)\))`;
+    const methods = 'includes|startsWith|endsWith|indexOf|search|split|match|replace';
+    const reading = new RegExp(String.raw`${text}\s*\??\.(${methods})|\.(test|exec)\([\w.?]*${text}\)|\.message \+?= `);
+    const readers = files.filter((file) => reading.test(file.text)).map((file) => file.path);
+    assert.deepEqual(readers.sort(), Object.keys(MESSAGE_READERS));
+  });
 
   it('every source file starts with a module comment', () => {
     const offenders = files.filter((file) => !/^(#!.*\n)?\/\*\*/.test(file.text)).map((file) => file.path);

@@ -29,7 +29,9 @@ async function makeWith(spec: ContenderSpec, backend: 'auto' | 'webgpu'): Promis
       for await (const item of prover.proveMerkleBatch(circuit, { leaves, depth, items })) {
         if ('error' in item) throw item.error;
         if (item.result.backend !== prover.backend)
-          throw new ZkraftError('bench_failed', 'the GPU failed and the CPU took over; run zkraft info --gpu-test');
+          throw new ZkraftError('bench_failed', 'the GPU failed and the CPU took over', {
+            remedy: 'run zkraft info --gpu-test',
+          });
         proved += 1;
       }
       if (proved !== operations)

@@ -166,10 +166,9 @@ async function addSource(
   const { checkCircuitId, parseR1cs, reservingFamily } = await import('../../prover/internal.ts');
   checkCircuitId(id);
   if (reservingFamily(id) !== undefined) {
-    throw new ZkraftError(
-      'invalid_request',
-      `${id} is reserved for built-in circuits; choose an ID with another prefix`,
-    );
+    throw new ZkraftError('invalid_request', `${id} is reserved for built-in circuits`, {
+      remedy: 'choose an ID with another prefix',
+    });
   }
   await find();
 
@@ -202,8 +201,10 @@ async function addSource(
         request.sample_input !== undefined ||
         (request.timeout !== undefined && request.timeout !== `${current.timeout_ms}ms`);
       if (current.files.wasm?.digest !== wasmDigest || hasOptions || !(await build.hasNames(current.public_signals))) {
-        const message = `the default version of ${id} has these constraints and a key that is not a development key; to change its calculator, names, sample input or time limit, also pass that key with --zkey FILE --ptau FILE`;
-        throw new ZkraftError('already_set_up', message, { field: 'circom' });
+        const message = `the default version of ${id} has these constraints and a key that is not a development key`;
+        const remedy =
+          'to change its calculator, names, sample input or time limit, also pass that key with --zkey FILE --ptau FILE';
+        throw new ZkraftError('already_set_up', message, { field: 'circom', remedy });
       }
       terminal.warn(`${id} already has this source and a key that is not a development key, so nothing was changed`);
       return printCircuit(terminal, current);
@@ -487,7 +488,10 @@ async function register(
     },
   }).catch((cause: unknown) => {
     if (!signal.aborted || current?.isValidating) throw cause;
-    throw new ZkraftError('cancelled', 'the upload was interrupted; run the same command to resume it', { cause });
+    throw new ZkraftError('cancelled', 'the upload was interrupted', {
+      cause,
+      remedy: 'run the same command to resume it',
+    });
   });
   printCircuit(terminal, circuit);
   warnOfPtau(terminal, circuit);

@@ -74,8 +74,9 @@ export const login = defineCommand(
 
 function checkTrust(error: ZkraftError, url: string): void {
   if (certificateFault(error) !== 'untrusted') return;
-  const message = `the certificate of ${url} is not from a trusted CA, or the CA does not permit that name; name the current CA certificate with --ca-file`;
-  throw new ZkraftError('usage', message, { field: 'ca-file', cause: error });
+  const message = `the certificate of ${url} is not from a trusted CA, or the CA does not permit that name`;
+  const remedy = 'name the current CA certificate with --ca-file';
+  throw new ZkraftError('usage', message, { field: 'ca-file', cause: error, remedy });
 }
 
 /** Checks one gateway of a list now, so that a wrong URL does not first show during an outage. The gateway may be down. */
@@ -94,7 +95,11 @@ async function checkGateway(
     if (error.retryable) return terminal.warn(`${url} could not be checked: ${error.message}`);
     if (error.code !== 'unauthenticated') throw error;
   }
-  throw usageError(`${url} does not accept the same API keys as the others; list only gateways of one network`, 'url');
+  throw usageError(
+    `${url} does not accept the same API keys as the others`,
+    'url',
+    'list only gateways of one network',
+  );
 }
 
 /** Reads one line from standard input. On a terminal, prompts for the line and does not echo it. */
@@ -107,6 +112,7 @@ async function readApiKey(signal: AbortSignal): Promise<string> {
   lines.close();
   if (isTerminal) process.stderr.write('\n');
   if (value.trim() !== '') return value.trim();
-  const message = 'this gateway requires an API key; set ZKRAFT_API_KEY, or write the key to standard input';
-  throw new ZkraftError('unauthenticated', message);
+  const message = 'this gateway requires an API key';
+  const remedy = 'set ZKRAFT_API_KEY, or write the key to standard input';
+  throw new ZkraftError('unauthenticated', message, { remedy });
 }

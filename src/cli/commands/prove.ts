@@ -120,7 +120,7 @@ export const prove = defineCommand(
   async (argv, context) => {
     const { indices, items } = argv;
     if (argv.bundle && indices === undefined) {
-      throw usageError('--bundle requires --indices; add --indices or omit --bundle', 'bundle');
+      throw usageError('--bundle requires --indices', 'bundle', 'add --indices or omit --bundle');
     }
     if (indices !== undefined) return await withTimeout(argv, context, (timed) => proveIndices(argv, indices, timed));
     if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
@@ -177,8 +177,9 @@ async function withTimeout(
     return await body({ ...context, signal: AbortSignal.any([context.signal, expiry.signal]) });
   } catch (error) {
     if (!expiry.signal.aborted || context.signal.aborted) throw error;
-    throw new ZkraftError('prover_timeout', `the batch took longer than ${timeout}; increase --timeout`, {
+    throw new ZkraftError('prover_timeout', `the batch took longer than ${timeout}`, {
       field: 'timeout',
+      remedy: 'increase --timeout',
     });
   } finally {
     clearTimeout(timer);

@@ -144,9 +144,11 @@ async function setUpBuiltIns(
     if (network && !(await network.has(circuitId, digest))) {
       throw new ZkraftError(
         'already_set_up',
-        `the network has other keys for ${circuitId}, so the keys in ${dir} were not published; use another ` +
-          `--data-dir to download the published keys, or replace them with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE`,
-        { field: 'publish' },
+        `the network has other keys for ${circuitId}, so the keys in ${dir} were not published`,
+        {
+          field: 'publish',
+          remedy: `use another --data-dir to download the published keys, or replace them with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE`,
+        },
       );
     }
     circuits.push({
@@ -191,8 +193,9 @@ async function setUpSource(
   const { zkey, verification_key } = build.files;
   const files = r1cs === undefined ? build.files : { zkey, verification_key };
   if (existsSync(files.zkey)) {
-    const message = `${files.zkey} already exists; choose another --out, or delete the key if no verifier depends on it`;
-    throw new ZkraftError('already_set_up', message, { field: 'out' });
+    const message = `${files.zkey} already exists`;
+    const remedy = 'choose another --out, or delete the key if no verifier depends on it';
+    throw new ZkraftError('already_set_up', message, { field: 'out', remedy });
   }
 
   await writeOut(out, makeDirectory);

@@ -168,11 +168,10 @@ async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource
   const file = await leafFileOf(argv, context.terminal).open();
   for await (const batch of file.batches()) {
     if (leaves.length + batch.length > INLINE_LEAVES_MAX) {
-      throw new ZkraftError(
-        'invalid_leaves',
-        `--leaves ${argv.leaves} has more than ${INLINE_LEAVES_MAX} leaves; store them with zkraft trees import TREE --leaves ${argv.leaves} and use --tree, or compute a path with zkraft trees path --leaves ${argv.leaves} --index N --out FILE and use --path`,
-        { field: 'leaves' },
-      );
+      throw new ZkraftError('invalid_leaves', `--leaves ${argv.leaves} has more than ${INLINE_LEAVES_MAX} leaves`, {
+        field: 'leaves',
+        remedy: `store them with zkraft trees import TREE --leaves ${argv.leaves} and use --tree, or compute a path with zkraft trees path --leaves ${argv.leaves} --index N --out FILE and use --path`,
+      });
     }
     leaves.push(...batch);
   }
@@ -233,8 +232,9 @@ async function submitJob(
   }).catch((cause: unknown) => {
     if (!signal.aborted) throw cause;
     // Before its first proof, a restart may not yet have replaced the old job.
-    const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}; run the same command ${restart && proved > 0 ? 'without --restart ' : ''}to resume it`;
-    throw new ZkraftError(deadline?.aborted ? 'request_timeout' : 'cancelled', message, { cause });
+    const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}`;
+    const remedy = `run the same command ${restart && proved > 0 ? 'without --restart ' : ''}to resume it`;
+    throw new ZkraftError(deadline?.aborted ? 'request_timeout' : 'cancelled', message, { cause, remedy });
   });
   return reportJob(terminal, summary, {}, [
     'After you correct a row, the template, the circuit or a tree, run it with --restart.',

@@ -11,7 +11,15 @@ import type {
   Tree,
   TreeVersion,
 } from '../../client/index.ts';
-import { FLAG_WORDING, checkSynced, parseDurationMs, parseElement, plural, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import {
+  checkSynced,
+  FLAG_WORDING,
+  parseDurationMs,
+  parseElement,
+  plural,
+  systemCodeOf,
+  ZkraftError,
+} from '../../common/index.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
@@ -221,7 +229,7 @@ const importFile = gatewayCommand(
       resulting_root: resultingRootOf(argv),
       sync: argv.sync,
       merge: argv.merge,
-wording: { ...FLAG_WORDING, sync: `run:\n  ${syncCommand()}\n` },
+      wording: { ...FLAG_WORDING, sync: `run:\n  ${syncCommand()}\n` },
       confirm: argv.yes ? undefined : (changes) => confirmSync(changes, context),
       signal,
       onCompare: (compared, total) => report('Comparing', compared, total),
@@ -239,10 +247,11 @@ wording: { ...FLAG_WORDING, sync: `run:\n  ${syncCommand()}\n` },
             allowDuplicates: argv['allow-duplicates'],
           });
     const { tree, ...counts } = await importing.catch((error) => {
-      if (signal.aborted) throw new ZkraftError('cancelled', 'interrupted; run the same command to resume the import');
+      if (signal.aborted)
+        throw new ZkraftError('cancelled', 'interrupted', { remedy: 'run the same command to resume the import' });
       if (error?.code !== 'tree_not_found' || stage !== 'Validating') throw error;
       const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
-      throw new ZkraftError(error.code, `there is no tree ${argv.tree}; to create it, add ${flags}`);
+      throw new ZkraftError(error.code, `there is no tree ${argv.tree}`, { remedy: `to create it, add ${flags}` });
     });
     const [action, sent] = 'written' in counts ? ['Entries set', counts.written] : ['Leaves appended', counts.appended];
     const repeated = 'repeated' in counts && counts.repeated > 0 ? ` Repeated rows: ${counts.repeated}.` : '';
@@ -506,8 +515,11 @@ const prove = defineCommand(
     const { tree_id: treeId, version } = await client.getTree(tree, { signal });
     if (argv.task === undefined) {
       if (from !== undefined && from > version) {
-        const message = `--from ${from} is beyond the current version of the tree, which is ${version}; see zkraft trees versions`;
-        throw new ZkraftError('tree_version_not_found', message, { field: 'from' });
+        const message = `--from ${from} is beyond the current version of the tree, which is ${version}`;
+        throw new ZkraftError('tree_version_not_found', message, {
+          field: 'from',
+          remedy: 'see zkraft trees versions',
+        });
       }
       const toVersion = to ?? version;
       const request = {
@@ -524,8 +536,9 @@ const prove = defineCommand(
     const chain = await client.getTask<Batch>(await client.resolveTaskId(argv.task, { signal }), { signal });
     if (chain.from_version !== undefined && chain.tree_id === treeId)
       return await collector.collectChain(chain, { retries: true });
-    const message = `--task is not a transition chain of ${tree}; use an ID from zkraft trees prove or zkraft trees versions`;
-    throw usageError(message, 'task');
+    const message = `--task is not a transition chain of ${tree}`;
+    const remedy = 'use an ID from zkraft trees prove or zkraft trees versions';
+    throw usageError(message, 'task', remedy);
   },
 );
 

@@ -181,7 +181,8 @@ async function firstAttempt({ client, signal }: GatewayContext, queued: Delivery
   }
   throw new ZkraftError(
     'request_timeout',
-    `delivery ${deliveryId} is queued, but no attempt was seen within a minute; see zkraft webhooks deliveries ${webhookId}`,
+    `delivery ${deliveryId} is queued, but no attempt was seen within a minute`,
+    { remedy: `see zkraft webhooks deliveries ${webhookId}` },
   );
 }
 

@@ -106,7 +106,8 @@ function readToken(file: string): string {
   try {
     return readFileSync(file, 'utf8').trim();
   } catch (cause) {
-    const message = `--join-file cannot be read (${(cause as NodeJS.ErrnoException).code}); check the path and its permissions`;
-    throw new ZkraftError('file_not_found', message, { field: 'join-file' });
+    const message = `--join-file cannot be read (${(cause as NodeJS.ErrnoException).code})`;
+    const remedy = 'check the path and its permissions';
+    throw new ZkraftError('file_not_found', message, { field: 'join-file', remedy });
   }
 }

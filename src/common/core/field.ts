@@ -26,19 +26,17 @@ export function parseElement(given: unknown, field: string, code: ErrorCode = 'i
   const text = typeof given === 'bigint' ? String(given) : given;
   if (typeof text !== 'string' || !TEXT.test(text)) {
     const actual = typeof text === 'string' ? `a string of ${text.length} characters` : `type ${typeof text}`;
-    throw new ZkraftError(
-      code,
-      `${field} is not a field element (got ${actual}); write it as a decimal or 0x string without a sign, spaces or leading zeros, such as "7" or "0x1f"`,
-      { field },
-    );
+    throw new ZkraftError(code, `${field} is not a field element (got ${actual})`, {
+      field,
+      remedy: `write it as a decimal or 0x string without a sign, spaces or leading zeros, such as "7" or "0x1f"`,
+    });
   }
   const value = BigInt(text);
   if (value >= R) {
-    throw new ZkraftError(
-      code,
-      `${field} is not below r, the order of BN254's scalar field (${R}); hash larger values to a number below r first`,
-      { field },
-    );
+    throw new ZkraftError(code, `${field} is not below r, the order of BN254's scalar field (${R})`, {
+      field,
+      remedy: 'hash larger values to a number below r first',
+    });
   }
   return value;
 }

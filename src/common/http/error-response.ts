@@ -22,8 +22,8 @@ export interface ErrorResponse {
   readonly code: string;
   /** The part of the request that caused the error, such as `items[3].leaf_index`. */
   readonly field?: string;
- readonly remedy?: string;
- readonly details?: ErrorDetails;
+  readonly remedy?: string;
+  readonly details?: ErrorDetails;
   readonly request_id: string;
 }
 
@@ -52,10 +52,9 @@ export function codedError(thrown: unknown, bodyLimitBytes: number): ZkraftError
       return bodyTooLarge(bodyLimitBytes);
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
     case 'FST_ERR_CTP_EMPTY_TYPE':
-      return new ZkraftError(
-        'unsupported_media_type',
-        'the Content-Type is missing or unsupported; send the body as application/json',
-      );
+      return new ZkraftError('unsupported_media_type', 'the Content-Type is missing or unsupported', {
+        remedy: 'send the body as application/json',
+      });
     case 'FST_ERR_CTP_INVALID_CONTENT_LENGTH':
       return new ZkraftError('invalid_request', 'the body length does not match Content-Length');
     case 'FST_ERR_BAD_URL':
@@ -80,7 +79,7 @@ export const bodyTooLarge = (limitBytes: number): ZkraftError =>
   new ZkraftError('body_too_large', `the request body is larger than the limit of ${limitBytes} bytes`);
 
 const internalError = (cause: unknown): ZkraftError =>
-  new ZkraftError('internal', 'internal error; search the server log for the request ID', { cause });
+  new ZkraftError('internal', 'internal error', { cause, remedy: 'search the server log for the request ID' });
 
 interface AnnotatedSchema {
   readonly 'x-error-code'?: unknown;

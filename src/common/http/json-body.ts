@@ -30,7 +30,8 @@ export function parseJsonBody(
   limits = DEFAULT_LIMITS,
   onCounted?: (values: number) => void,
 ): unknown {
-  if (bytes.length === 0) throw new ZkraftError('invalid_json', 'the request body is empty; send a JSON object');
+  if (bytes.length === 0)
+    throw new ZkraftError('invalid_json', 'the request body is empty', { remedy: 'send a JSON object' });
   let text: string;
   try {
     text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
@@ -55,7 +56,9 @@ function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits
   const count = (): void => {
     values += 1;
     if (values > valuesMax) {
-      throw new ZkraftError('invalid_request', `the request body has more than ${valuesMax} values; split the request`);
+      throw new ZkraftError('invalid_request', `the request body has more than ${valuesMax} values`, {
+        remedy: 'split the request',
+      });
     }
   };
   for (let at = 0; at < text.length; at += 1) {

@@ -272,10 +272,9 @@ export function parseJsonRequest(
   if (body.length === 0 && routeOptions.schema?.body === undefined) return undefined;
   const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(headers['content-type'] ?? '')?.[1];
   if ((charset ?? 'utf-8').toLowerCase() !== 'utf-8' || (headers['content-encoding'] ?? 'identity') !== 'identity') {
-    throw new ZkraftError(
-      'unsupported_media_type',
-      'unsupported charset or Content-Encoding; send the body as uncompressed application/json in UTF-8',
-    );
+    throw new ZkraftError('unsupported_media_type', 'unsupported charset or Content-Encoding', {
+      remedy: 'send the body as uncompressed application/json in UTF-8',
+    });
   }
   return parseJsonBody(body, JSON_DEPTH_MAX, routeOptions.config.jsonLimits, onCounted);
 }
@@ -320,13 +319,13 @@ function addRequestChecks(app: HttpServer, closing: AbortSignal): void {
     if (!methods) throw new ZkraftError('route_not_found', 'no such route; on a gateway, GET / lists the routes');
     const allowed = [...methods].sort().join(', ');
     reply.header('allow', allowed);
-    throw new ZkraftError(
-      'method_not_allowed',
-      `method ${request.method} is not allowed on this route; use ${allowed}`,
-    );
+    throw new ZkraftError('method_not_allowed', `method ${request.method} is not allowed on this route`, {
+      remedy: `use ${allowed}`,
+    });
   };
   app.addHook('onRequest', async (request, reply) => {
-    if (closing.aborted) throw new ZkraftError('shutting_down', 'the server is shutting down; retry later');
+    if (closing.aborted)
+      throw new ZkraftError('shutting_down', 'the server is shutting down', { remedy: 'retry later' });
     if (request.raw.httpVersion === '1.1' && request.headers.host === undefined) {
       throw new ZkraftError('invalid_request', 'an HTTP/1.1 request must have a Host header', { field: 'Host' });
     }
@@ -347,8 +346,8 @@ function checkHostNames(app: HttpServer): void {
     if (isLoopback(name) || name.endsWith('.localhost')) return;
     throw new ZkraftError(
       'host_not_allowed',
-      'this server listens on loopback without authentication, so it accepts only loopback host names; ' +
-        'use http://127.0.0.1 or, to serve other names on a gateway, set auth.mode to keys',
+      'this server listens on loopback without authentication, so it accepts only loopback host names',
+      { remedy: 'use http://127.0.0.1 or, to serve other names on a gateway, set auth.mode to keys' },
     );
   });
 }
@@ -419,11 +418,10 @@ export async function listenHttp(app: HttpServer, options: ListenOptions): Promi
   } catch (thrown) {
     const code = thrown instanceof Error && 'code' in thrown ? thrown.code : undefined;
     if (code === 'EADDRINUSE') {
-      throw new ZkraftError(
-        'port_in_use',
-        `${endpoint} is in use; stop the process that listens there, or set ${setting} to a free port`,
-        { field: setting },
-      );
+      throw new ZkraftError('port_in_use', `${endpoint} is in use`, {
+        field: setting,
+        remedy: `stop the process that listens there, or set ${setting} to a free port`,
+      });
     }
     if (code === 'EADDRNOTAVAIL' || code === 'EACCES' || code === 'ENOTFOUND') {
       throw new ZkraftError(

@@ -35,21 +35,28 @@ export interface OpenLeaves {
 
 /** The words with which errors refer to the options of an import, which are flags in a command and fields in a form. */
 export interface Wording {
-/** Returns the user's name for an option, given its flag without the dashes. */
-readonly option: (flag: string) => string;
-/** The verb for setting an option. */
-readonly pass: string;
-/** The end of a sentence that tells the user to sync the source, with the white space after it. */
-readonly sync: string;
-/** Whether the user can set `merge`. */
-readonly canMerge: boolean;
+  /** Returns the user's name for an option, given its flag without the dashes. */
+  readonly option: (flag: string) => string;
+  /** The verb for setting an option. */
+  readonly pass: string;
+  /** The end of a sentence that tells the user to sync the source, with the white space after it. */
+  readonly sync: string;
+  /** Whether the user can set `merge`. */
+  readonly canMerge: boolean;
 }
 
-export const FLAG_WORDING: Wording = { option: (flag) => `--${flag}`, pass: 'pass', sync: 'import it with --sync. ', canMerge: true };
+export const FLAG_WORDING: Wording = {
+  option: (flag) => `--${flag}`,
+  pass: 'pass',
+  sync: 'import it with --sync. ',
+  canMerge: true,
+};
 
 /** Returns the options that create a tree of this shape. */
 export const shapeFlags = ({ kind, depth, zeroValue }: Shape, { option } = FLAG_WORDING): string =>
-kind === 'lean' ? `${option('kind')} lean` : `${kind === 'sparse' ? `${option('kind')} sparse ` : ''}${option('depth')} ${depth}${zeroValue ? ` ${option('zero-value')} ${zeroValue}` : ''}`;
+  kind === 'lean'
+    ? `${option('kind')} lean`
+    : `${kind === 'sparse' ? `${option('kind')} sparse ` : ''}${option('depth')} ${depth}${zeroValue ? ` ${option('zero-value')} ${zeroValue}` : ''}`;
 
 /** Throws `wrong_tree_kind`, naming `field`, unless a tree of this shape holds the `contents` that a request is about. */
 export function checkTreeKind({ kind }: Shape, contents: 'entries' | 'leaves', field: string = contents): void {
@@ -70,11 +77,11 @@ export function checkSynced(tree: {
 }): void {
   if (tree.sync_base === undefined) return;
   const name = tree.name ?? tree.tree_id;
-  throw new ZkraftError(
-    'tree_syncing',
-    `version ${tree.version} of the tree ${name} is only partly synced; use version ${tree.sync_base}, or the version that completes the sync. ` +
+  throw new ZkraftError('tree_syncing', `version ${tree.version} of the tree ${name} is only partly synced`, {
+    remedy:
+      `use version ${tree.sync_base}, or the version that completes the sync. ` +
       `If the sync was interrupted, repeat zkraft trees import with --sync, or undo it with zkraft trees rollback ${name} --to-version ${tree.sync_base}`,
-  );
+  });
 }
 
 /** Whether two shapes differ in a property that both define. */
@@ -84,26 +91,34 @@ export const shapesDiffer = (a: Shape, b: Shape): boolean =>
 /** Throws `invalid_leaves` if the source is the export of a tree with another shape. */
 export function checkExportedShape({ name, exported }: OpenLeaves, shape: Shape, wording = FLAG_WORDING): void {
   if (!shapesDiffer(exported, shape)) return;
-  const message = `${name} is the export of a tree of another shape; use a tree with ${shapeFlags(exported, wording)}, or ${wording.pass} ${wording.option('leaves-only')} to accept a different root`;
-  throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
+  const message = `${name} is the export of a tree of another shape`;
+  const remedy = `use a tree with ${shapeFlags(exported, wording)}, or ${wording.pass} ${wording.option('leaves-only')} to accept a different root`;
+  throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy });
 }
 
 /** Throws `tree_root_mismatch` unless the tree with the source's leaves has `resultingRoot` and the exported root. */
 export function checkRoot(
   { name, exported }: Pick<OpenLeaves, 'name' | 'exported'>,
   tree: Shape & { readonly root: bigint; readonly size: number },
-  resultingRoot: bigint | undefined, wording = FLAG_WORDING,
+  resultingRoot: bigint | undefined,
+  wording = FLAG_WORDING,
 ): void {
   const isExportWrong = (exported.root ?? tree.root) !== tree.root;
   if (!isExportWrong && (resultingRoot ?? tree.root) === tree.root) return;
   // The root of a lean tree with one leaf is that leaf.
   const root = tree.size === 1 ? 'a root' : `the root ${tree.root}`;
   const { option, pass } = wording;
-const [expected, remedy] = isExportWrong
-? ['the root in that export. The exported tree has another shape or zero value, or a hash other than Poseidon', `${pass} ${option('leaves-only')} to accept a different root`]
-: [option('resulting-root'), `check the tree's shape, the columns, the order of the rows (${option('index-column')}) and that no row is missing`];
-const message = `with ${name}, a tree with ${shapeFlags(tree, wording)} and size ${tree.size} has ${root}, which differs from ${expected}`;
-throw new ZkraftError('tree_root_mismatch', message, { field: isExportWrong ? 'leaves' : 'resulting_root', remedy });
+  const [expected, remedy] = isExportWrong
+    ? [
+        'the root in that export. The exported tree has another shape or zero value, or a hash other than Poseidon',
+        `${pass} ${option('leaves-only')} to accept a different root`,
+      ]
+    : [
+        option('resulting-root'),
+        `check the tree's shape, the columns, the order of the rows (${option('index-column')}) and that no row is missing`,
+      ];
+  const message = `with ${name}, a tree with ${shapeFlags(tree, wording)} and size ${tree.size} has ${root}, which differs from ${expected}`;
+  throw new ZkraftError('tree_root_mismatch', message, { field: isExportWrong ? 'leaves' : 'resulting_root', remedy });
 }
 
 /** Computes the root of a stream of leaves, keeping one node per level. */

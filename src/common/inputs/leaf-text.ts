@@ -58,8 +58,8 @@ export interface LeafOptions {
    * import before the first change. Default for a `LeafFile` or an `EntryFile`: `process.emitWarning`.
    */
   readonly onWarning?: OnWarning | undefined;
-/** @internal */
-readonly wording?: Wording;
+  /** @internal */
+  readonly wording?: Wording;
 }
 
 /** Reads the start of a file of leaves. Throws `usage`, `file_invalid` or an error of `RowFile.chunks`. */
@@ -70,12 +70,13 @@ export async function openLeaves(
   hashRows: HashRows,
 ): Promise<OpenLeaves> {
   const { column, hashColumns, indexColumn, onRead, wording = FLAG_WORDING } = options;
-const { option } = wording;
-checkOptions(options, wording);
+  const { option } = wording;
+  checkOptions(options, wording);
   const { table, exported, warning } = await readLeafTable(file, options);
   if ((column ?? hashColumns) === undefined && (table.columns.length > 1 || warning)) {
-    const message = `${table.summary}; select the leaves with ${option('column')}, or hash several columns with ${option('hash-columns')}`;
-    throw new ZkraftError('file_invalid', message, { field: 'column' });
+    const message = table.summary;
+    const remedy = `select the leaves with ${option('column')}, or hash several columns with ${option('hash-columns')}`;
+    throw new ZkraftError('file_invalid', message, { field: 'column', remedy });
   }
   if (String(column).includes(',') && !table.columns.includes(String(column))) {
     const message = `${option('column')} takes one column; to hash several, use ${option('hash-columns')} ${column}; ${table.summary}`;
@@ -117,7 +118,10 @@ checkOptions(options, wording);
   return { name: file.name, exported: options.leavesOnly ? {} : exported, warning, hashRows, batches };
 }
 
-function checkOptions({ format, column, hashColumns, indexColumn, firstIndex, fileOrder }: LeafOptions, { option }: Wording): void {
+function checkOptions(
+  { format, column, hashColumns, indexColumn, firstIndex, fileOrder }: LeafOptions,
+  { option }: Wording,
+): void {
   const arity = hashColumns?.length ?? 1;
   const rules: readonly (readonly [isBroken: unknown, field: string, problem: string])[] = [
     [hashColumns && column !== undefined, 'column', `cannot be used with ${option('hash-columns')}`],
@@ -139,17 +143,15 @@ export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'o
   readonly keyColumn?: string | number | undefined;
   /** The column that holds the values. Requires `keyColumn`. Default: every value is 1. */
   readonly valueColumn?: string | number | undefined;
-/** @internal */
-readonly wording?: Wording;
+  /** @internal */
+  readonly wording?: Wording;
 }
-
-
 
 /** Reads the start of a file of entries. Throws `file_invalid` or an error of `RowFile.chunks`. */
 export async function openEntries(file: RowFile, options: EntryOptions = {}): Promise<OpenEntries> {
   const { format, keyColumn, valueColumn, wording = FLAG_WORDING } = options;
-const { option, pass } = wording;
-const selectColumns = `select the keys with ${option('key-column')}, and the values with ${option('value-column')} unless every value is 1`;
+  const { option, pass } = wording;
+  const selectColumns = `select the keys with ${option('key-column')}, and the values with ${option('value-column')} unless every value is 1`;
   const hasColumns = (keyColumn ?? valueColumn) !== undefined;
   const table = withAddressCheck(await readRows(file, { format, hasColumns }), options.onWarning);
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
@@ -253,7 +255,13 @@ function describeLevels(levels: readonly unknown[][], zeros: unknown, name: stri
 }
 
 /** Returns a function that parses a column, and throws `invalid_leaf` or, for a `part` of an entry, `invalid_entry`. */
-function elementReader(table: RowTable, selector: string, flag: string, { option, pass }: Wording, part?: 'key' | 'value'): (row: Row) => bigint {
+function elementReader(
+  table: RowTable,
+  selector: string,
+  flag: string,
+  { option, pass }: Wording,
+  part?: 'key' | 'value',
+): (row: Row) => bigint {
   const cell = table.column(selector, option(flag));
   return (row) => {
     const value = cell(row);
@@ -287,7 +295,7 @@ const indexIn = (cell: unknown): number =>
 
 /** Orders leaves by their index column. A leaf is held in memory only until all earlier leaves have arrived. */
 class LeafSorter {
-readonly #wording: Wording;
+  readonly #wording: Wording;
   readonly #table: RowTable;
   readonly #indexOf: (row: Row) => unknown;
   readonly #firstIndex: number | undefined;
@@ -298,8 +306,14 @@ readonly #wording: Wording;
   #yielded = 0;
   #lowest = Number.POSITIVE_INFINITY;
 
-  constructor(table: RowTable, indexOf: (row: Row) => unknown, firstIndex: number | undefined, start: number, wording: Wording) {
-this.#wording = wording;
+  constructor(
+    table: RowTable,
+    indexOf: (row: Row) => unknown,
+    firstIndex: number | undefined,
+    start: number,
+    wording: Wording,
+  ) {
+    this.#wording = wording;
     this.#table = table;
     this.#indexOf = indexOf;
     this.#firstIndex = firstIndex;
@@ -324,7 +338,7 @@ this.#wording = wording;
   }
 
   #put(row: Row, leaf: bigint): void {
-const { option } = this.#wording;
+    const { option } = this.#wording;
     const position = indexIn(this.#indexOf(row)) - this.#base;
     const fail = (problem: string) => this.#invalid(`the index in ${this.#table.locate(row)} ${problem}`);
     if (!(position < LEAVES_MAX)) throw fail(`is not an integer from 0 to ${LEAVES_MAX}; ${this.#table.summary}`);
@@ -346,12 +360,14 @@ const { option } = this.#wording;
   /** Throws if the indices have a gap. */
   finish(): void {
     if (this.#yielded === this.#added) return;
-const { option, pass } = this.#wording;
+    const { option, pass } = this.#wording;
     let remedy = 'export the missing rows too';
     if (this.#lowest === 1 && this.#firstIndex === undefined)
       remedy = `if the indices count from 1, ${pass} ${option('first-index')} 1`;
     else if (this.#lowest > 0) remedy += `, or import the file with ${option('start')} if it continues a stored tree`;
-    throw this.#invalid(`${option('index-column')} has a gap: no row has the index ${this.#base + this.#yielded}; ${remedy}`);
+    throw this.#invalid(
+      `${option('index-column')} has a gap: no row has the index ${this.#base + this.#yielded}; ${remedy}`,
+    );
   }
 
   #invalid(message: string): ZkraftError {
@@ -365,14 +381,14 @@ const { option, pass } = this.#wording;
  * range and sum show.
  */
 class OrderGuard {
-readonly #wording: Wording;
+  readonly #wording: Wording;
   readonly #table: RowTable;
   readonly #firsts: readonly number[];
   #columns;
   #rows = 0;
 
   constructor(table: RowTable, selected: readonly string[], start: number, wording: Wording) {
-this.#wording = wording;
+    this.#wording = wording;
     this.#table = table;
     this.#firsts = [0, 1, start, start + 1];
     this.#columns = table.columns.slice(0, table.columns.length > 1 ? WATCHED_COLUMNS_MAX : 0).flatMap((name, i) => {
@@ -408,7 +424,7 @@ this.#wording = wording;
     );
     const suspect = (named.length > 0 ? named : permuted).find(({ counts }) => !counts);
     if (suspect === undefined) return;
-const { option, pass } = this.#wording;
+    const { option, pass } = this.#wording;
     const label = columnLabel(this.#table, suspect.name);
     const flags = `${option('index-column')} ${label.includes(' ') ? `"${label}"` : label}${suspect.min === 1 ? ` ${option('first-index')} 1` : ''}`;
     const message = `column ${label} looks like the index of each leaf, but does not match the order of the rows; ${pass} ${flags} to order the leaves by it, or ${option('file-order')} to keep the order of the file; ${this.#table.summary}`;

@@ -139,15 +139,17 @@ async function inspect(source: Source): Promise<{ head: Buffer; compression: Com
 async function findChunks({ path, field }: Source, letter: string): Promise<Source[]> {
   const suffix = new RegExp(`^.*zkey${letter}(.*)$`).exec(basename(path))?.[1];
   if (suffix === undefined) {
-    const message = `${path} is the chunk NAME.zkey${letter} of a key, and the other chunks are found by their names; restore the names NAME.zkeyb to NAME.zkeyk`;
-    throw new ZkraftError('file_invalid', message, { field });
+    const message = `${path} is the chunk NAME.zkey${letter} of a key, and the other chunks are found by their names`;
+    const remedy = 'restore the names NAME.zkeyb to NAME.zkeyk';
+    throw new ZkraftError('file_invalid', message, { field, remedy });
   }
   const paths = CHUNK_LETTERS.map((other) => path.slice(0, -suffix.length - 1) + other + suffix);
   const sizes = await Promise.all(paths.map(sizeOf));
   const missing = paths.filter((_, i) => sizes[i] === undefined);
   if (missing.length > 0) {
-    const message = `the key has ten chunks, but lacks ${missing.join(', ')}; download every chunk into the same directory`;
-    throw new ZkraftError('file_not_found', message, { field });
+    const message = `the key has ten chunks, but lacks ${missing.join(', ')}`;
+    const remedy = 'download every chunk into the same directory';
+    throw new ZkraftError('file_not_found', message, { field, remedy });
   }
   return paths.map((chunk, i) => ({ path: chunk, bytes: sizes[i] as number, field }));
 }
@@ -288,8 +290,9 @@ class Unpacker {
     for (const [i, letter] of CHUNK_LETTERS.entries()) {
       using reader = await this.#open(i);
       const mismatch = (reason: string): ZkraftError => {
-        const message = `${reader.source.path} ${reason}; download all ten chunks from the same release`;
-        return new ZkraftError('zkey_chunks_mismatch', message, { field: reader.source.field });
+        const message = `${reader.source.path} ${reason}`;
+        const remedy = 'download all ten chunks from the same release';
+        return new ZkraftError('zkey_chunks_mismatch', message, { field: reader.source.field, remedy });
       };
       const otherKey = `is not from the same key as ${this.#sources[1]?.path}`;
       const [id, header] = [i + 1, await reader.take(20)];

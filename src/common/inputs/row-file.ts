@@ -18,8 +18,9 @@ export async function openRowFile(path: string, field: string, name = path): Pro
   if (!opened.isFile()) throw new ZkraftError('file_invalid', `${name} is not a regular file`, { field });
   async function checkUnchanged(): Promise<void> {
     if (stateOf(await stat(path)) === stateOf(opened)) return;
-    const message = `${name} changed while it was being read; try again when the file is complete`;
-    throw new ZkraftError('file_invalid', message, { field });
+    const message = `${name} changed while it was being read`;
+    const remedy = 'try again when the file is complete';
+    throw new ZkraftError('file_invalid', message, { field, remedy });
   }
   async function* chunks(): AsyncGenerator<Uint8Array, void> {
     try {

@@ -89,8 +89,8 @@ type Layout = { readonly format: RowFormat; readonly description: string; readon
 export const isRecord = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-const invalid = (file: RowFile, problem: string): ZkraftError =>
-  new ZkraftError('file_invalid', `${file.name} ${problem}`, { field: file.field });
+const invalid = (file: RowFile, problem: string, remedy?: string): ZkraftError =>
+  new ZkraftError('file_invalid', `${file.name} ${problem}`, { field: file.field, remedy });
 
 /** Whether text is a number, or a malformed one such as hexadecimal digits without 0x. */
 const looksLikeNumber = (text: string): boolean => /^([-+$]?\d[\d.,_ e+-]*$|0x|\\+x|[0-9a-f]{8,}$)/i.test(text);
@@ -236,7 +236,7 @@ function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, f
     throw invalid(file, 'looks like an API response that reports errors, so its rows may be incomplete');
   }
   if (typeof document.next_uri === 'string') {
-    throw invalid(file, 'looks like one page of a longer result (it has a next_uri); export all rows to one file');
+    throw invalid(file, 'looks like one page of a longer result (it has a next_uri)', 'export all rows to one file');
   }
   const isRow = (value: unknown) => typeof value === 'object' || (!hasColumns && looksLikeNumber(String(value)));
   const filled = arrays.filter(({ values }) => isRow(values[0]));
@@ -245,7 +245,7 @@ function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, f
   if (found === undefined) return { description: 'one JSON object', values: [document] };
   if (others.length === 0) return { description: `a JSON array (at ${listNames([found.name])})`, values: found.values };
   const names = listNames([found, ...others].map(({ name }) => name));
-  throw invalid(file, `looks like a JSON object with several arrays (${names}); extract one, for example with jq`);
+  throw invalid(file, `looks like a JSON object with several arrays (${names})`, 'extract one, for example with jq');
 }
 
 const BINARY_FORMATS = { PK: 'a spreadsheet or ZIP archive', '\x1f\x8b': 'a gzip archive', PAR1: 'a Parquet file' };
@@ -291,7 +291,9 @@ async function* parseCsv(texts: AsyncIterable<string>, delimiter: string, file: 
   const ended = new Promise<void>((resolve, reject) => {
     parser.on('end', resolve).on('error', ({ lines, code }: Error & { lines?: number; code?: string }) => {
       // Omit the parser's message, which can quote private values.
-      reject(invalid(file, `is not valid CSV at line ${lines} (${code}); check the quotes and the number of columns`));
+      reject(
+        invalid(file, `is not valid CSV at line ${lines} (${code})`, 'check the quotes and the number of columns'),
+      );
     });
   });
   ended.catch(() => {});
@@ -369,7 +371,7 @@ async function* parseArray(texts: AsyncIterable<string>, file: RowFile): ReturnT
 function boundedJson(text: string, file: RowFile): string {
   if (text.length <= JSON_CHARS_MAX) return text;
   const limit = `${JSON_CHARS_MAX / 2 ** 20} MiB`;
-  throw invalid(file, `has a JSON object or nested array of more than ${limit}; convert it to JSON Lines or CSV`);
+  throw invalid(file, `has a JSON object or nested array of more than ${limit}`, 'convert it to JSON Lines or CSV');
 }
 
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*/g;

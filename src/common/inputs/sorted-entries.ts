@@ -93,11 +93,11 @@ export class SortedEntries {
 
   /** Makes the error of a change name the source's places. `positionOf` returns the position of the change's `set[i]`. */
   locateIn(error: ZkraftError, positionOf: (i: number) => number): ZkraftError {
-const [isOfSet, i] = /^set(?:\[(\d+)\]\.key)?/.exec(error.field ?? '') ?? [];
-if (!isOfSet) return error;
-// The source's keys are known to fit together, so the error names at most one of them.
-const { message } = i === undefined ? error : error.withField(`the key of ${this.locate(positionOf(Number(i)))}`);
-return new ZkraftError(error.code, message, { field: 'entries', quotes: error });
+    const [isOfSet, i] = /^set(?:\[(\d+)\]\.key)?/.exec(error.field ?? '') ?? [];
+    if (!isOfSet) return error;
+    // The source's keys are known to fit together, so the error names at most one of them.
+    const { message } = i === undefined ? error : error.withField(`the key of ${this.locate(positionOf(Number(i)))}`);
+    return new ZkraftError(error.code, message, { field: 'entries', quotes: error });
   }
 
   #block(record: number): DataView {
@@ -166,8 +166,8 @@ return new ZkraftError(error.code, message, { field: 'entries', quotes: error })
       const bit = this.#firstDifference(previous, record);
       if (bit === 8 * PLACE_AT) continue;
       if (bit >= 8 * VALUE_AT) {
-        const message = `${both(previous, record)} give one key two different values; keep only one of them`;
-        throw new ZkraftError('invalid_entry', message, { field: 'entries' });
+        const message = `${both(previous, record)} give one key two different values`;
+        throw new ZkraftError('invalid_entry', message, { field: 'entries', remedy: 'keep only one of them' });
       }
       if (bit > closest.bit) closest = { bit, previous, record };
       order[size++] = record;
@@ -186,14 +186,15 @@ export function collision(places: string, bit: number, depth: number): ZkraftErr
     bit + 2 > SPARSE_DEPTH_MAX
       ? 'no depth can, so hash the keys first'
       : `use a depth of at least ${bit + 2} (161 separates all addresses, and 254 all hashes)`;
-  const message = `a tree of depth ${depth} cannot separate the keys of ${places}, which are equal in their low ${depth - 1} bits; ${remedy}`;
-  return new ZkraftError('key_collision', message, { field: 'entries' });
+  const message = `a tree of depth ${depth} cannot separate the keys of ${places}, which are equal in their low ${depth - 1} bits`;
+  return new ZkraftError('key_collision', message, { field: 'entries', remedy });
 }
 
 export function checkEntryCount(count: number, field = 'entries'): void {
   if (count <= SPARSE_ENTRIES_MAX) return;
-  const message = `a sparse tree holds at most ${SPARSE_ENTRIES_MAX} entries, but would get at least ${count}; delete entries, or divide them among several trees`;
-  throw new ZkraftError('tree_full', message, { field });
+  const message = `a sparse tree holds at most ${SPARSE_ENTRIES_MAX} entries, but would get at least ${count}`;
+  const remedy = 'delete entries, or divide them among several trees';
+  throw new ZkraftError('tree_full', message, { field, remedy });
 }
 
 function openIterable(source: EntrySource): OpenEntries {

@@ -148,13 +148,10 @@ export function diskFailure(error: unknown, path: string, code: ErrorCode): Zkra
   const systemCode = systemCodeOf(error);
   const reason = messageOf(error);
   if (DISK_FULL_CODES.has(systemCode)) {
-    return new ZkraftError(
-      'disk_full',
-      `not enough disk space for ${path} (${reason}); free some space or choose another location`,
-      {
-        cause: error,
-      },
-    );
+    return new ZkraftError('disk_full', `not enough disk space for ${path} (${reason})`, {
+      cause: error,
+      remedy: 'free some space or choose another location',
+    });
   }
   return new ZkraftError(code, `${path}: ${reason}`, { cause: error });
 }

@@ -56,8 +56,8 @@ export function channelSockets(original: ChannelCredentials): ChannelSockets {
 export interface ProxiedChannel extends ChannelSockets {
   readonly target: string;
   readonly options: ChannelOptions;
-/** Converts the error of a call. If the tunnel failed, the cause is the `ProxyError`, which gRPC itself discards. */
-errorOf(thrown: unknown): RemoteError;
+  /** Converts the error of a call. If the tunnel failed, the cause is the `ProxyError`, which gRPC itself discards. */
+  errorOf(thrown: unknown): RemoteError;
 }
 
 /**
@@ -73,36 +73,36 @@ export function proxiedChannel(address: string, original: ChannelCredentials): P
   const proxy = proxyFor('grpc', address);
   if (proxy === undefined) return { target: address, options, errorOf: fromServiceError, ...channelSockets(original) };
   let failure: ProxyError | undefined;
-const tunnelled: ChannelCredentials = Object.create(original);
+  const tunnelled: ChannelCredentials = Object.create(original);
   tunnelled._createSecureConnector = (target, ...rest) => {
     // The channel connects to the proxy, but the certificate must be that of `address`.
     const connector = original._createSecureConnector({ ...target, path: address }, ...rest);
     const connect = connector.connect.bind(connector);
     connector.connect = async (socket) => {
-const tunnel = await openTunnel(proxy, address, { socket }).catch((error: ProxyError) => {
-failure = error;
-throw error;
-});
-failure = undefined;
-return await connect(tunnel);
-};
+      const tunnel = await openTunnel(proxy, address, { socket }).catch((error: ProxyError) => {
+        failure = error;
+        throw error;
+      });
+      failure = undefined;
+      return await connect(tunnel);
+    };
     return connector;
   };
   return {
     target: `dns:${isIP(proxy.host) === 6 ? `[${proxy.host}]` : proxy.host}:${proxy.port}`,
     options: { ...options, 'grpc.default_authority': address },
     errorOf(thrown) {
-const error = fromServiceError(thrown);
-return failure && !error.isTyped ? new RemoteError(error.code, error.message, { cause: failure }) : error;
-},
-...channelSockets(tunnelled),
+      const error = fromServiceError(thrown);
+      return failure && !error.isTyped ? new RemoteError(error.code, error.message, { cause: failure }) : error;
+    },
+    ...channelSockets(tunnelled),
   };
 }
 
 /** Returns what the proxy did, such as "requires valid credentials (HTTP 407)", if it caused the error of a call. */
 export function proxyProblemIn({ cause, message }: RemoteError): string | undefined {
-if (cause instanceof ProxyError) return cause.problem;
-// gRPC itself resolves and connects to nothing but the proxy.
-const code = /ECONNREFUSED|E(HOST|NET)UNREACH|Name resolution failed/.exec(message)?.[0];
-return code && `cannot be reached (${code})`;
+  if (cause instanceof ProxyError) return cause.problem;
+  // gRPC itself resolves and connects to nothing but the proxy.
+  const code = /ECONNREFUSED|E(HOST|NET)UNREACH|Name resolution failed/.exec(message)?.[0];
+  return code && `cannot be reached (${code})`;
 }

@@ -7,7 +7,7 @@
  */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { type ErrorCode, isErrorCode } from '../core/error-table.ts';
-import { readErrorData, type ErrorOptions, ZkraftError } from '../core/errors.ts';
+import { type ErrorOptions, readErrorData, ZkraftError } from '../core/errors.ts';
 import { ErrorDetail } from './gen/zkraft/v1/worker.ts';
 
 export const ERROR_DETAIL_KEY = 'zkraft-error-bin';
@@ -66,8 +66,8 @@ export function toErrorDetail(thrown: unknown): ErrorDetail {
     message,
     field: error.field?.slice(0, 200) ?? '',
     remedy: ifShort(error.remedy),
-detailsJson: ifShort(JSON.stringify(error.toJSON().details)),
-retryable: error.retryable,
+    detailsJson: ifShort(JSON.stringify(error.toJSON().details)),
+    retryable: error.retryable,
     leaderId: error instanceof RemoteError ? (error.leaderId ?? '') : '',
     leaderGrpcAddress: error instanceof RemoteError ? (error.leaderGrpcAddress ?? '') : '',
   };
@@ -88,7 +88,7 @@ export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): RemoteErr
     ...(cause === undefined ? {} : { cause }),
     isTyped: true,
     retryable: detail.retryable,
-quotes: readErrorData({ remedy: ifShort(detail.remedy), details: detailsOf(detail) }),
+    quotes: readErrorData({ remedy: ifShort(detail.remedy), details: detailsOf(detail) }),
     ...(detail.field === '' ? {} : { field: detail.field }),
     ...(detail.leaderId === '' ? {} : { leaderId: detail.leaderId }),
     ...(detail.leaderGrpcAddress === '' ? {} : { leaderGrpcAddress: detail.leaderGrpcAddress }),
@@ -115,15 +115,14 @@ export const quarantineError = (workerId: string, name = workerId): ZkraftError 
 /** Converts the error of a gRPC client call to a RemoteError. Never throws. */
 export function fromServiceError(thrown: unknown): RemoteError {
   if (thrown instanceof RemoteError) return thrown;
-  if (thrown instanceof ZkraftError) return new RemoteError(thrown.code, thrown.message, { cause: thrown, field: thrown.field, quotes: thrown });
+  if (thrown instanceof ZkraftError)
+    return new RemoteError(thrown.code, thrown.message, { cause: thrown, field: thrown.field, quotes: thrown });
   const error = thrown as Partial<ServiceError> | undefined;
   const detail = readDetail(error?.metadata);
   if (detail !== undefined) return fromErrorDetail(detail, thrown);
   const text = error?.details || error?.message || String(thrown);
   return new RemoteError(codeOfStatus(error?.code, text), text, { cause: thrown });
 }
-
-
 
 function readDetail(metadata: Metadata | undefined): ErrorDetail | undefined {
   if (!(metadata instanceof Metadata)) return undefined;

@@ -141,7 +141,7 @@ export async function issueCertificate(
   { role = defaultRole(hosts), ...validity }: Validity & { readonly role?: Role | undefined },
 ): Promise<CertificatePair> {
   if (!isServerRole(role) && hosts.length > 0)
-    throw usage('hosts', `a certificate with the role ${role} cannot be used by a server; omit --hosts`);
+    throw usage('hosts', `a certificate with the role ${role} cannot be used by a server`, 'omit --hosts');
   const signingKey = await importCaKey(ca, validity.now);
   const { privateKey, publicKey } = await generateKeys();
   const subject = { name: checkNodeName(name), role, publicKey, altNames: subjectAltNames(hosts) };
@@ -249,7 +249,8 @@ export function checkNodeName(name: string): string {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name) && name.length <= NAME_CHARS_MAX && !name.endsWith('.')) return name;
   throw usage(
     'name',
-    `invalid node name "${name}"; use up to ${NAME_CHARS_MAX} letters, digits, dots, hyphens and underscores, starting with a letter or digit and not ending with a dot`,
+    `invalid node name "${name}"`,
+    `use up to ${NAME_CHARS_MAX} letters, digits, dots, hyphens and underscores, starting with a letter or digit and not ending with a dot`,
   );
 }
 
@@ -343,4 +344,5 @@ const toPem = (der: ArrayBuffer, privateKey: webcrypto.CryptoKey): CertificatePa
   key: KeyObject.from(privateKey).export({ type: 'pkcs8', format: 'pem' }).toString(),
 });
 
-const usage = (field: string, message: string): ZkraftError => new ZkraftError('usage', message, { field });
+const usage = (field: string, message: string, remedy?: string): ZkraftError =>
+  new ZkraftError('usage', message, { field, remedy });

@@ -29,7 +29,7 @@ const columnIn = (value: string) => (value.startsWith(COLUMN) ? value.slice(COLU
 
 /** The labels of the fields, by the corresponding flags. */
 const LABELS: Readonly<Record<string, string>> = {
-  'column': '"Leaf"',
+  column: '"Leaf"',
   'hash-columns': '"Poseidon hash of columns"',
   'key-column': '"Key"',
   'value-column': '"Value"',
@@ -39,13 +39,16 @@ const LABELS: Readonly<Record<string, string>> = {
   'resulting-root': '"Resulting root"',
   'leaves-only': '"Use only the leaves"',
   'zero-value': 'zero value',
-  'start': `"Index of the file's first leaf"`,
+  start: `"Index of the file's first leaf"`,
   'allow-duplicates': '"Add them again"',
-  
 };
 
 export const FORM_WORDING: Wording = {
-option: (flag) => LABELS[flag] ?? flag, pass: 'choose', sync: 'import it with the command zkraft trees import and its flag --sync. ', canMerge: false };
+  option: (flag) => LABELS[flag] ?? flag,
+  pass: 'choose',
+  sync: 'import it with the command zkraft trees import and its flag --sync. ',
+  canMerge: false,
+};
 
 type Options = LeafOptions & EntryOptions;
 

@@ -10,7 +10,7 @@ import { Notice } from '../components.tsx';
 import { contentsOf, formatCount } from '../format.ts';
 import { Field, type FieldValue, Form, Select } from '../forms.tsx';
 import { treePath } from '../location.ts';
-import { useFilePicker, FORM_WORDING } from './file-picker.tsx';
+import { FORM_WORDING, useFilePicker } from './file-picker.tsx';
 
 const KINDS = { fixed: 'Fixed depth', lean: 'Lean (Semaphore v4)', sparse: 'Sparse (keys and values)' };
 /** The depths that a kind of tree allows, and the type of its built-in circuits. */
@@ -47,7 +47,7 @@ async function importFile(
   const options = {
     resulting_root: field('root'),
     mustCreate: true,
-wording: FORM_WORDING,
+    wording: FORM_WORDING,
     ...mode,
     onCompare: (compared, total) => report({ text: 'Comparing with the tree', fraction: compared / total }),
     signal,

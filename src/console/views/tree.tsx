@@ -55,13 +55,13 @@ export function TreeView({ treeId }: { treeId: string }) {
 /** Parses leaf indices such as `0-99, 250`. */
 function parseIndices(text: string): number[] {
   const indices: number[] = [];
-  const invalid = (message: string) => new ZkraftError('invalid_leaf_index', message);
+  const invalid = (message: string, remedy?: string) => new ZkraftError('invalid_leaf_index', message, { remedy });
   for (const part of text.split(',')) {
     const [, first, last = first] = /^\s*(\d{1,10})\s*(?:-\s*(\d{1,10})\s*)?$/.exec(part) ?? [];
     const count = Number(last) - Number(first) + 1;
     if (!(count > 0)) throw invalid('write leaf indices and ascending ranges, separated by commas, such as 0-99, 250');
     if (indices.length + count > BATCH_ITEMS_MAX) {
-      throw invalid(`a batch holds at most ${formatCount(BATCH_ITEMS_MAX)} leaves; submit several batches`);
+      throw invalid(`a batch holds at most ${formatCount(BATCH_ITEMS_MAX)} leaves`, 'submit several batches');
     }
     for (let i = 0; i < count; i++) indices.push(Number(first) + i);
   }

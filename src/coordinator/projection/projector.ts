@@ -94,8 +94,12 @@ export class Projector {
       throw new ZkraftError(
         'log_corrupt',
         `the database is at Raft index ${row.cursor}, but the committed log ends at ${commitIndex}, so the Raft directory is an ` +
-          'older copy; start with the newest Raft directory, or restore the database and the directory from the same backup',
-        { field: 'raft_dir' },
+          'older copy',
+        {
+          field: 'raft_dir',
+          remedy:
+            'start with the newest Raft directory, or restore the database and the directory from the same backup',
+        },
       );
     }
     if (row.cursor < replica.state.projectedIndex) {

@@ -143,11 +143,17 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
   let last = { version: minWorkerVersion, isTooOld: false };
   const versionProblem = ({ protocol, softwareVersion: version }: WorkerVersion): [string, string] | undefined => {
     if (protocol !== WORKER_PROTOCOL)
-      return [`worker of version ${version} speaks protocol ${protocol}, but the coordinator speaks protocol ${WORKER_PROTOCOL}`, 'upgrade the coordinators, or run their release on the worker'];
+      return [
+        `worker of version ${version} speaks protocol ${protocol}, but the coordinator speaks protocol ${WORKER_PROTOCOL}`,
+        'upgrade the coordinators, or run their release on the worker',
+      ];
     if (minWorkerVersion === '') return undefined;
     if (version !== last.version) last = { version, isTooOld: compareVersions(version, minWorkerVersion) < 0 };
     if (!last.isTooOld) return undefined;
-    return [`worker version ${version} is older than coordinator.min_worker_version ${minWorkerVersion}`, 'upgrade the worker'];
+    return [
+      `worker version ${version} is older than coordinator.min_worker_version ${minWorkerVersion}`,
+      'upgrade the worker',
+    ];
   };
 
   const canRun: SchedulingPolicy['canRun'] = (task, worker) =>

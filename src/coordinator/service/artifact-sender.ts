@@ -53,7 +53,8 @@ export class ArtifactSender {
     if (this.#running >= DOWNLOADS_MAX || active >= max) {
       throw new ZkraftError(
         'overloaded',
-        `too many concurrent downloads (limit ${max} for this worker, ${DOWNLOADS_MAX} in total); retry later`,
+        `too many concurrent downloads (limit ${max} for this worker, ${DOWNLOADS_MAX} in total)`,
+        { remedy: 'retry later' },
       );
     }
     this.#running += 1;
@@ -62,7 +63,9 @@ export class ArtifactSender {
     try {
       const owner = await this.#authorize(state, workerId, digest);
       if (owner !== undefined && !this.#perOwner.hasRoom(owner))
-        throw new ZkraftError('overloaded', "too many concurrent downloads for one owner's tasks; retry later");
+        throw new ZkraftError('overloaded', "too many concurrent downloads for one owner's tasks", {
+          remedy: 'retry later',
+        });
       if (owner !== undefined) grant = this.#perOwner.acquire(owner);
       await this.#send(call, digest, offset);
     } finally {
@@ -145,10 +148,9 @@ function writeChunk(call: ArtifactCall, message: FetchArtifactResponse, endMs: n
       cleanUp();
       resetStream(call);
       reject(
-        new ZkraftError(
-          'request_timeout',
-          'the download stalled or was too slow; resume it after the last byte received',
-        ),
+        new ZkraftError('request_timeout', 'the download stalled or was too slow', {
+          remedy: 'resume it after the last byte received',
+        }),
       );
     };
     const timer = setTimeout(onTimeout, Math.max(0, Math.min(STALLED_MS, endMs - performance.now())));

@@ -20,11 +20,10 @@ export function createWorkerAuth(workerToken: string | undefined): (metadata: Me
   return (metadata) => {
     const token = bearerToken(metadata);
     if (token !== undefined && timingSafeEqual(sha256(token), expected)) return;
-    throw new ZkraftError(
-      'unauthenticated',
-      'the worker token is missing or incorrect; set worker.token to the value that the coordinators use',
-      { field: 'authorization' },
-    );
+    throw new ZkraftError('unauthenticated', 'the worker token is missing or incorrect', {
+      field: 'authorization',
+      remedy: 'set worker.token to the value that the coordinators use',
+    });
   };
 }
 
@@ -100,10 +99,9 @@ export function identify(
 }
 
 export const revokedError = (): ZkraftError =>
-  new ZkraftError(
-    'worker_revoked',
-    "this worker's certificate was revoked or forgotten; join again with a token from zkraft admin workers invite",
-  );
+  new ZkraftError('worker_revoked', "this worker's certificate was revoked or forgotten", {
+    remedy: 'join again with a token from zkraft admin workers invite',
+  });
 
 /**
  * Throws unless the caller may use `workerId`. A joined worker may use only its own ID, and no other caller may use
@@ -134,22 +132,18 @@ export function requireCertificateName(authContext: TlsAuthContext, workerId: st
   const role = ROLES.find((name) => name !== 'worker' && hasRole(authContext.sslPeerCertificate?.subject, name));
   if (role !== undefined) {
     const remedy = 'issue one with zkraft admin certs issue NAME --role worker';
-    throw new ZkraftError('forbidden', `the client certificate has the role ${role}; ${remedy}`);
+    throw new ZkraftError('forbidden', `the client certificate has the role ${role}`, { remedy });
   }
   const prefix = certificateName(authContext);
   if (prefix === '') {
-    throw new ZkraftError(
-      'forbidden',
-      "the client certificate must have exactly one non-empty common name; issue a certificate with the worker's name",
-      {
-        field: 'worker_id',
-      },
-    );
+    throw new ZkraftError('forbidden', 'the client certificate must have exactly one non-empty common name', {
+      field: 'worker_id',
+      remedy: "issue a certificate with the worker's name",
+    });
   }
   if (workerId === prefix || workerId.startsWith(`${prefix}-`)) return;
-  throw new ZkraftError(
-    'forbidden',
-    `worker ID ${workerId.slice(0, 128)} does not match the client certificate; use ${prefix} or an ID that starts with ${prefix}-`,
-    { field: 'worker_id' },
-  );
+  throw new ZkraftError('forbidden', `worker ID ${workerId.slice(0, 128)} does not match the client certificate`, {
+    field: 'worker_id',
+    remedy: `use ${prefix} or an ID that starts with ${prefix}-`,
+  });
 }

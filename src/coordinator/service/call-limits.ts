@@ -47,7 +47,9 @@ export class CallLimits {
     const max = this.max(bound, identity, workers);
     if (used < max) return;
     const period = bound === 'open calls' ? '' : ` in ${RATE_WINDOW_MS / 1_000} s`;
-    throw new ZkraftError('overloaded', `this worker reached its limit of ${max} ${bound}${period}; retry later`);
+    throw new ZkraftError('overloaded', `this worker reached its limit of ${max} ${bound}${period}`, {
+      remedy: 'retry later',
+    });
   }
 
   /** Counts an event in the current window. Throws `overloaded` if the count has reached its bound. */

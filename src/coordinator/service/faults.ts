@@ -4,7 +4,7 @@
  * The leader cannot check an input or circuit fault without running the circuit's witness calculator, so the leader
  * requires a second identity to confirm the fault, if another eligible identity exists.
  */
-import { ERROR_TABLE, explainCode, type ErrorCode, FairCache, type Logger } from '../../common/index.ts';
+import { ERROR_TABLE, type ErrorCode, explainCode, FairCache, type Logger } from '../../common/index.ts';
 import { describeCallers, signalLabel, TEMPLATE_NAME } from '../../prover/internal.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 import type { Failure, FaultLocation } from '../../tasks/index.ts';

@@ -301,10 +301,9 @@ function checkKey({ publicKey, signature }: JoinRequest, secret: string): KeyObj
 }
 
 const noCertificateError = (): ZkraftError =>
-  new ZkraftError(
-    'unauthenticated',
-    'the client certificate is missing, has expired or is not from a trusted CA; check tls.cert_file, or join with a token from zkraft admin workers invite',
-  );
+  new ZkraftError('unauthenticated', 'the client certificate is missing, has expired or is not from a trusted CA', {
+    remedy: 'check tls.cert_file, or join with a token from zkraft admin workers invite',
+  });
 
 function rejectionError(reason: JoinRejection, secretHash: string): ZkraftError {
   if (reason === 'occupied' || reason === 'quarantined') {
@@ -315,24 +314,22 @@ function rejectionError(reason: JoinRejection, secretHash: string): ZkraftError 
     return new ZkraftError('join_deferred', `invitation ${invitationId(secretHash)} ${problem}`);
   }
   if (reason === 'id_taken') {
-    return new ZkraftError('invalid_worker_id', 'the ID for this name and key is in use; choose another worker.id');
+    return new ZkraftError('invalid_worker_id', 'the ID for this name and key is in use', {
+      remedy: 'choose another worker.id',
+    });
   }
   if (reason === 'full') {
-    return new ZkraftError(
-      'forbidden',
-      `the limit of ${JOINED_WORKERS_MAX} joined workers is reached; remove retired workers with zkraft admin workers revoke WORKER`,
-    );
+    return new ZkraftError('forbidden', `the limit of ${JOINED_WORKERS_MAX} joined workers is reached`, {
+      remedy: 'remove retired workers with zkraft admin workers revoke WORKER',
+    });
   }
   const problem = {
     expired: 'has expired',
     used_up: 'has been used up',
     unknown: 'is not known to this cluster, has expired or was cancelled',
   }[reason];
-  return new ZkraftError(
-    'join_token_rejected',
-    `the join token ${problem}; create another with zkraft admin workers invite`,
-    {
-      field: 'worker.token',
-    },
-  );
+  return new ZkraftError('join_token_rejected', `the join token ${problem}`, {
+    field: 'worker.token',
+    remedy: 'create another with zkraft admin workers invite',
+  });
 }

@@ -9,7 +9,7 @@
  * cannot discover which leases exist. That error makes a worker discard its proof, and a deposed leader may not know
  * the newest leases, so the leader confirms its leadership before returning the error.
  */
-import { explainCode, type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, explainCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
 import { RemoteError, type ReportCompletionRequest, type ReportFailureRequest } from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import { type Failure, kindOf } from '../../tasks/index.ts';
@@ -254,8 +254,8 @@ export class Reports {
     );
     throw new ZkraftError(
       'stale_lease',
-      `this worker holds no current lease on task ${taskId} (attempt ${attempt}, epoch ${lease.epoch}); discard the task`,
-      { field: 'lease' },
+      `this worker holds no current lease on task ${taskId} (attempt ${attempt}, epoch ${lease.epoch})`,
+      { field: 'lease', remedy: 'discard the task' },
     );
   }
 
@@ -293,4 +293,5 @@ const TRANSIENT: ReadonlySet<string> = new Set([
 const isTransient = ({ code }: ZkraftError): boolean => TRANSIENT.has(code);
 
 /** Marks a coordinator-side error as retryable, so that the worker keeps its proof and submits it again. */
-export const asRetryable = (error: ZkraftError): RemoteError => new RemoteError(error.code, error.message, { retryable: true, field: error.field, quotes: error });
+export const asRetryable = (error: ZkraftError): RemoteError =>
+  new RemoteError(error.code, error.message, { retryable: true, field: error.field, quotes: error });

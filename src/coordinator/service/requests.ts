@@ -121,14 +121,11 @@ export function checkDigest(digest: Uint8Array, field: string): Uint8Array {
 export function notLeaderError(status: LogStatus | undefined): RemoteError {
   // Omit the redirect if this node is elected but not yet serving, because the redirect would point back to this node.
   const redirect = status?.state === 'Leader' ? undefined : status;
-  return new RemoteError(
-    'not_leader',
-    'this coordinator is not the leader, or is not yet ready to lead; retry the request on the current leader',
-    {
-      ...(redirect?.leaderId === undefined ? {} : { leaderId: redirect.leaderId }),
-      ...(redirect?.leaderAddress === undefined ? {} : { leaderGrpcAddress: redirect.leaderAddress }),
-    },
-  );
+  return new RemoteError('not_leader', 'this coordinator is not the leader, or is not yet ready to lead', {
+    ...(redirect?.leaderId === undefined ? {} : { leaderId: redirect.leaderId }),
+    ...(redirect?.leaderAddress === undefined ? {} : { leaderGrpcAddress: redirect.leaderAddress }),
+    remedy: 'retry the request on the current leader',
+  });
 }
 
 /** Reads a worker's own figures. They are only displayed, so a value out of range is clamped instead of rejected. */

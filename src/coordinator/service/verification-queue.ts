@@ -157,7 +157,9 @@ export class VerificationQueue {
     if (!full()) return undefined;
     const isWorkerLimit = this.#waitingOf.count(workerId) >= workerMax;
     const waiting = isWorkerLimit ? `${workerMax} proofs from this worker` : `${this.#waiting.length} proofs`;
-    return new ZkraftError('overloaded', `verification queue limit reached (${waiting} waiting); retry later`);
+    return new ZkraftError('overloaded', `verification queue limit reached (${waiting} waiting)`, {
+      remedy: 'retry later',
+    });
   }
 
   #count({ owner, workerId }: QueuedProof, change: number): void {

@@ -39,8 +39,8 @@ export class WorkerCa {
 
   /** Throws `config_invalid` unless the port uses TLS with a known root, and the worker CA is a root of its own. */
   constructor(options: WorkerCaOptions, tls: GrpcTls | undefined) {
-    const invalid = (field: string, problem: string) =>
-      new ZkraftError('config_invalid', `${field}: ${problem}`, { field });
+    const invalid = (field: string, problem: string, remedy?: string) =>
+      new ZkraftError('config_invalid', `${field}: ${problem}`, { field, remedy });
     if (tls === undefined) throw invalid(FIELD, 'requires TLS; also set tls.cert_file and tls.key_file');
     const certificate = new X509Certificate(options.cert);
     const served = parseCertificates(tls.cert);
@@ -53,7 +53,8 @@ export class WorkerCa {
     if (isShared || !isRoot(certificate) || !isP256) {
       throw invalid(
         FIELD,
-        'must be a self-signed ECDSA P-256 CA that is used for nothing else; create one with zkraft admin certs init --dir worker-ca --name "zkraft worker CA"',
+        'must be a self-signed ECDSA P-256 CA that is used for nothing else',
+        'create one with zkraft admin certs init --dir worker-ca --name "zkraft worker CA"',
       );
     }
     const last = served.at(-1);
@@ -61,7 +62,8 @@ export class WorkerCa {
     if (root === undefined) {
       throw invalid(
         'tls.cert_file',
-        'join tokens need the root CA of this certificate; append the CA certificate to the file',
+        'join tokens need the root CA of this certificate',
+        'append the CA certificate to the file',
       );
     }
     this.#options = options;
@@ -78,7 +80,10 @@ export class WorkerCa {
   expiryFrom(nowMs: number): number {
     const { validTo } = this.#certificate;
     if (Date.parse(validTo) > nowMs) return Math.min(nowMs + this.#options.lifetimeMs, Date.parse(validTo));
-    throw new ZkraftError('config_invalid', `the worker CA expired on ${validTo}; replace ${FIELD}`, { field: FIELD });
+    throw new ZkraftError('config_invalid', `the worker CA expired on ${validTo}`, {
+      field: FIELD,
+      remedy: `replace ${FIELD}`,
+    });
   }
 
   issue(workerId: string, publicKey: KeyObject, expiresAtMs: number): Promise<string> {

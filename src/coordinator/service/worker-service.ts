@@ -6,10 +6,11 @@
  */
 import type { handleUnaryCall, Metadata, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
 import { fromHex, type Logger, type WorkerAdvice, type WorkerFigures, ZkraftError } from '../../common/index.ts';
-import { quarantineError,
+import {
   type CoordinatorServiceServer,
   type Lease,
   type ListCircuitsResponse,
+  quarantineError,
   type ReceiveTasksRequest,
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
@@ -122,7 +123,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
 
   function requireLeading(): LeaderContext {
     if (options.isClosing())
-      throw new ZkraftError('shutting_down', 'this coordinator is shutting down; connect to the next leader');
+      throw new ZkraftError('shutting_down', 'this coordinator is shutting down', {
+        remedy: 'connect to the next leader',
+      });
     const leader = options.leader();
     if (leader === undefined || !leader.replica.isLeader) {
       throw notLeaderError(options.replica()?.status());
@@ -135,10 +138,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const worker = replica.state.workers.get(checkWorkerId(workerId));
     requireKey(worker, keyHash);
     if (worker === undefined || worker.sessionId !== checkCount(sessionId, 'session_id')) {
-      throw new ZkraftError(
-        'unknown_worker',
-        `worker ${workerId} is not registered with this session ID; register again`,
-      );
+      throw new ZkraftError('unknown_worker', `worker ${workerId} is not registered with this session ID`, {
+        remedy: 'register again',
+      });
     }
     requireNotQuarantined(replica, workerId, worker.identity);
     return worker;
@@ -237,13 +239,16 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     requireNotQuarantined(replica, id, identity);
     requireKey(replica.state.workers.get(id), keyHash);
     if (replica.state.workers.size >= WORKERS_MAX && !replica.state.workers.has(id)) {
-      throw new ZkraftError('overloaded', `the limit of ${WORKERS_MAX} registered workers is reached; retry later`);
+      throw new ZkraftError('overloaded', `the limit of ${WORKERS_MAX} registered workers is reached`, {
+        remedy: 'retry later',
+      });
     }
     const siblings = replica.state.identities.get(identity);
     if (siblings !== undefined && siblings.size >= options.identityWorkersMax && !siblings.has(id)) {
       throw new ZkraftError(
         'overloaded',
-        `the limit of ${options.identityWorkersMax} registered workers with the certificate ${identity} is reached; issue another certificate`,
+        `the limit of ${options.identityWorkersMax} registered workers with the certificate ${identity} is reached`,
+        { remedy: 'issue another certificate' },
       );
     }
     limits.spend('Raft entries', caller.account);
@@ -430,8 +435,7 @@ function followerAddresses(replica: Replica): string[] {
 }
 
 const workerIdTaken = (workerId: string): ZkraftError =>
-  new ZkraftError(
-    'worker_id_taken',
-    `worker ${workerId} is already registered with a different key; choose another worker.id, or wait until that registration expires`,
-    { field: 'worker_id' },
-  );
+  new ZkraftError('worker_id_taken', `worker ${workerId} is already registered with a different key`, {
+    field: 'worker_id',
+    remedy: 'choose another worker.id, or wait until that registration expires',
+  });

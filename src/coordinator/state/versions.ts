@@ -38,8 +38,8 @@ export function checkStateVersion(version: number, supported: number): void {
   if (version > supported) {
     throw new ZkraftError(
       'upgrade_needed',
-      `the replicated state has version ${version}, but this release supports up to ${supported}; ` +
-        'run the same release as the other coordinators (no data was lost)',
+      `the replicated state has version ${version}, but this release supports up to ${supported}`,
+      { remedy: 'run the same release as the other coordinators (no data was lost)' },
     );
   }
 }
@@ -48,8 +48,11 @@ export function checkStateVersion(version: number, supported: number): void {
 export const upgradePendingError = (kind: CommandKind, since: number, version: number): ZkraftError =>
   new ZkraftError(
     'upgrade_pending',
-    `the command ${kind} requires state version ${since}, but the cluster is at version ${version}; upgrade the remaining ` +
-      'coordinators (zkraft admin raft list-peers --json shows the state_version of each)',
+    `the command ${kind} requires state version ${since}, but the cluster is at version ${version}`,
+    {
+      remedy:
+        'upgrade the remaining coordinators (zkraft admin raft list-peers --json shows the state_version of each)',
+    },
   );
 
 /**

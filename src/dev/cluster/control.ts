@@ -45,13 +45,10 @@ export function readClusterRecord(dir: string): ClusterRecord | undefined {
     return JSON.parse(readFileSync(recordPath(dir), 'utf8')) as ClusterRecord;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
-    throw new ZkraftError(
-      'config_invalid',
-      `cannot read ${recordPath(dir)} (${(error as Error).message}); remove the file`,
-      {
-        field: 'dir',
-      },
-    );
+    throw new ZkraftError('config_invalid', `cannot read ${recordPath(dir)} (${(error as Error).message})`, {
+      field: 'dir',
+      remedy: 'remove the file',
+    });
   }
 }
 
@@ -122,8 +119,9 @@ const fetchHealth = (url: string): Promise<{ ok: boolean; body: Fields } | undef
 export async function clusterStatus(dir: string): Promise<ClusterStatus> {
   const record = readClusterRecord(dir);
   if (record === undefined || !isSupervisorRunning(record)) {
-    throw new ZkraftError('network_not_found', `no cluster is running in ${dir}; start one with zkraft cluster up`, {
+    throw new ZkraftError('network_not_found', `no cluster is running in ${dir}`, {
       field: 'dir',
+      remedy: 'start one with zkraft cluster up',
     });
   }
   const processes = await Promise.all(record.processes.map(fetchStatus));
@@ -196,7 +194,8 @@ async function stopAll(pids: readonly number[], deadlineMs: number, signal: Node
     if (performance.now() > deadlineMs) {
       throw new ZkraftError(
         'request_timeout',
-        `process ${pids.find(isProcessAlive)} did not stop within ${STOP_MS_MAX} ms after ${signal}; stop it manually`,
+        `process ${pids.find(isProcessAlive)} did not stop within ${STOP_MS_MAX} ms after ${signal}`,
+        { remedy: 'stop it manually' },
       );
     }
     await sleep(POLL_INTERVAL_MS);

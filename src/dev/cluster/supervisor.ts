@@ -78,7 +78,7 @@ export class SupervisedProcess {
     ]);
     if (isReady !== true) {
       if (!this.#stop.signal.aborted) this.#child?.kill('SIGKILL');
-      throw new ZkraftError('cluster_failed', `${name} did not become ready; see ${logFile}`);
+      throw new ZkraftError('cluster_failed', `${name} did not become ready`, { remedy: `see ${logFile}` });
     }
     this.#running = this.#keepRunning(exited).catch((error: unknown) => {
       this.#options.logger.error(

@@ -192,7 +192,8 @@ export async function waitForVoters(urls: readonly string[], signal?: AbortSigna
       const summary = states.map((state) => state ?? 'unavailable').join(', ');
       throw new ZkraftError(
         'cluster_failed',
-        `the coordinators did not form a cluster with all of them as voters within ${FORMATION_TIMEOUT_MS} ms (states: ${summary}); see logs/ in the cluster directory`,
+        `the coordinators did not form a cluster with all of them as voters within ${FORMATION_TIMEOUT_MS} ms (states: ${summary})`,
+        { remedy: 'see logs/ in the cluster directory' },
       );
     }
     await sleep(POLL_INTERVAL_MS);
@@ -229,10 +230,9 @@ async function clearPreviousRun(dir: string, logger: Logger): Promise<void> {
   const last = readClusterRecord(dir);
   if (last === undefined) return;
   if (isSupervisorRunning(last)) {
-    throw new ZkraftError(
-      'already_running',
-      `a cluster is already running in ${dir}; stop it with zkraft cluster down`,
-    );
+    throw new ZkraftError('already_running', `a cluster is already running in ${dir}`, {
+      remedy: 'stop it with zkraft cluster down',
+    });
   }
   logger.warn({ dir }, 'the previous cluster was not shut down; stopping its remaining processes');
   await killOrphans(last);
@@ -252,8 +252,8 @@ function checkRaftPortsUnchanged(dir: string, plan: readonly PlannedProcess[]): 
     if (portOf(before) === portOf(settings)) continue;
     throw new ZkraftError(
       'config_invalid',
-      `the Raft port of ${name} in ${dir} cannot change from ${portOf(before)} to ${portOf(settings)}; use the previous --first-port or another --dir`,
-      { field: 'first-port' },
+      `the Raft port of ${name} in ${dir} cannot change from ${portOf(before)} to ${portOf(settings)}`,
+      { field: 'first-port', remedy: 'use the previous --first-port or another --dir' },
     );
   }
 }
@@ -263,11 +263,10 @@ async function checkPortsFree(plan: readonly PlannedProcess[]): Promise<void> {
   for (const { name, ports } of plan) {
     for (const port of ports) {
       if (await isPortFree(port)) continue;
-      throw new ZkraftError(
-        'port_in_use',
-        `port ${port}, required by ${name}, is in use; stop its user, such as zkraft dev, or choose other ports with --first-port`,
-        { field: 'first-port' },
-      );
+      throw new ZkraftError('port_in_use', `port ${port}, required by ${name}, is in use`, {
+        field: 'first-port',
+        remedy: 'stop its user, such as zkraft dev, or choose other ports with --first-port',
+      });
     }
   }
 }

@@ -130,7 +130,8 @@ async function startThread(options: ThreadOptions, signal: AbortSignal | undefin
 const failure = (data: string, reason: string): ZkraftError =>
   new ZkraftError(
     'postgres_failed',
-    `the embedded database in ${data} has failed (${reason}): check the free disk space and start zkraft dev again; if the error remains, rename the zkraft data directory to start with an empty database`,
+    `the embedded database in ${data} has failed (${reason}): check the free disk space and start zkraft dev again`,
+    { remedy: 'if the error remains, rename the zkraft data directory to start with an empty database' },
   );
 
 const notInstalled = (): ZkraftError =>

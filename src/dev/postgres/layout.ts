@@ -140,8 +140,11 @@ export function chooseLayout(dir: string, account: Account, record: LayoutRecord
   }
   throw new ZkraftError(
     'postgres_failed',
-    `found no directory in which account ${account.name} can store the database; grant that account access to one of the listed directories, or ${USE_ANOTHER_DATABASE} (${reasons.join('; ')})`,
-    { field: 'data_dir' },
+    `found no directory in which account ${account.name} can store the database`,
+    {
+      field: 'data_dir',
+      remedy: `grant that account access to one of the listed directories, or ${USE_ANOTHER_DATABASE} (${reasons.join('; ')})`,
+    },
   );
 }
 

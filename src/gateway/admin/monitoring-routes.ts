@@ -140,8 +140,8 @@ function addTaskIdRoute(api: HttpServer, { monitoring }: MonitoringDependencies)
       throw new ZkraftError('task_not_found', message, { field: 'prefix' });
     }
     if (others.length === 0) return successBody(request, { task_id: id });
-    const message = `several of your tasks have an ID that starts with ${prefix}, such as ${[id, ...others].join(' and ')}; give more characters`;
-    throw new ZkraftError('invalid_task_id', message, { field: 'prefix' });
+    const message = `several of your tasks have an ID that starts with ${prefix}, such as ${[id, ...others].join(' and ')}`;
+    throw new ZkraftError('invalid_task_id', message, { field: 'prefix', remedy: 'give more characters' });
   });
 }
 
@@ -158,8 +158,9 @@ function addHistoryRoute(api: HttpServer, { tasks }: MonitoringDependencies): vo
   api.get('/tasks/:id/history', { config: { scope: 'read' }, schema }, async (request) => {
     const history = await tasks.taskHistory(request.params.id);
     if (history?.task.owner !== request.owner) {
-      const message = 'task not found; use the task_id of one of your single tasks or batch items, not of a batch';
-      throw new ZkraftError('task_not_found', message, { field: 'id' });
+      const message = 'task not found';
+      const remedy = 'use the task_id of one of your single tasks or batch items, not of a batch';
+      throw new ZkraftError('task_not_found', message, { field: 'id', remedy });
     }
     const events = history.events.map(({ atMs, kind, attempt, workerId, code, message }) => ({
       at: new Date(atMs).toISOString(),

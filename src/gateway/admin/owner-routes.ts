@@ -113,13 +113,15 @@ function periodOf(query: Partial<DayRange>): DayRange {
   const { to = new Date().toISOString().slice(0, 10), from = `${to.slice(0, 8)}01` } = query;
   for (const [field, text] of Object.entries({ to, from })) {
     if (new Date(text).toJSON()?.startsWith(text)) continue;
-    throw new ZkraftError('invalid_request', `${field} is ${text}, which is not a calendar day; use YYYY-MM-DD`, {
+    throw new ZkraftError('invalid_request', `${field} is ${text}, which is not a calendar day`, {
       field,
+      remedy: 'use YYYY-MM-DD',
     });
   }
   if (from <= to) return { from, to };
-  throw new ZkraftError('invalid_request', `from (${from}) is after to (${to}); use an earlier from or a later to`, {
+  throw new ZkraftError('invalid_request', `from (${from}) is after to (${to})`, {
     field: 'from',
+    remedy: 'use an earlier from or a later to',
   });
 }
 

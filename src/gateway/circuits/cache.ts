@@ -79,8 +79,12 @@ export class Circuits {
     return new ZkraftError(
       'single_party_key',
       `one party generated the keys of this version of ${circuitId} and could forge proofs, and this gateway is reachable ` +
-        `beyond loopback; install a ceremony key with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE, or set ` +
-        'circuits.allow_single_party_keys to true on the gateway if every verifier trusts that party',
+        'beyond loopback',
+      {
+        remedy:
+          `install a ceremony key with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE, or set ` +
+          'circuits.allow_single_party_keys to true on the gateway if every verifier trusts that party',
+      },
     );
   }
 
@@ -104,8 +108,8 @@ export class Circuits {
       kind === 'sparse'
         ? `--circuit ${circuitId} --publish`
         : `--depth ${depth} --publish, or request a depth that GET /api/v1/circuits lists (--depth on the command line)`;
-    const message = `no keys are published for depth ${depth}; run zkraft setup ${remedy}`;
-    throw new ZkraftError('circuit_unavailable', message, { field: 'depth' });
+    const message = `no keys are published for depth ${depth}`;
+    throw new ZkraftError('circuit_unavailable', message, { field: 'depth', remedy: `run zkraft setup ${remedy}` });
   }
 
   /** Makes the next submission for this circuit ID read the database. */
@@ -174,13 +178,10 @@ export async function requireArtifacts<T>(read: Promise<T>): Promise<T> {
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     if (error.code !== 'artifact_not_found') throw thrown;
-    throw new ZkraftError(
-      'artifact_corrupt',
-      "a file of a published circuit is missing; publish the circuit's keys again",
-      {
-        cause: thrown,
-      },
-    );
+    throw new ZkraftError('artifact_corrupt', 'a file of a published circuit is missing', {
+      cause: thrown,
+      remedy: "publish the circuit's keys again",
+    });
   }
 }
 
@@ -191,5 +192,7 @@ export const verificationKeyUrl = ({ circuitId, digest }: PinnedCircuit): string
 /** Waits a limited time for keys. Their generation continues after a rejection, so a retry finds them. */
 export async function waitForKeys(published: Promise<void>): Promise<void> {
   if (await Promise.race([published.then(() => true), sleep(KEYS_WAIT_MS, false, { ref: false })])) return;
-  throw new ZkraftError('circuit_preparing', 'the keys for this tree depth are still being generated; retry shortly');
+  throw new ZkraftError('circuit_preparing', 'the keys for this tree depth are still being generated', {
+    remedy: 'retry shortly',
+  });
 }

@@ -71,11 +71,13 @@ export function addOnChainRoutes(
       const task = await tasks.find(request.owner, id);
       if (task === undefined) {
         if (await batches.findBatch(request.owner, id)) {
-          const message = 'a batch has one proof per item; use the task_id of one of its results';
-          throw new ZkraftError('invalid_request', message, { field: 'id' });
+          const message = 'a batch has one proof per item';
+          const remedy = 'use the task_id of one of its results';
+          throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
         }
-        throw new ZkraftError('task_not_found', 'task not found; use the task_id of one of your tasks', {
+        throw new ZkraftError('task_not_found', 'task not found', {
           field: 'id',
+          remedy: 'use the task_id of one of your tasks',
         });
       }
       if (task.status !== 'completed') {

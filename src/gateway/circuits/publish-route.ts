@@ -86,16 +86,18 @@ function checkManifest(bytes: Uint8Array, circuitId: string): CircuitManifest {
   }
   if (manifest.circuitId !== circuitId || manifest.circuitType === 'custom' || manifest.owner !== undefined) {
     throw invalid(
-      `does not describe a built-in circuit ${circuitId}; register your own with zkraft circuits add CIRCUIT --zkey FILE --wasm FILE`,
+      `does not describe a built-in circuit ${circuitId}`,
+      'register your own with zkraft circuits add CIRCUIT --zkey FILE --wasm FILE',
     );
   }
   if (manifest.trustedSetup !== 'single-party' || manifest.setupCheck !== 'made-here') {
     throw invalid(
-      `must describe keys from zkraft setup; install a ceremony key with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE`,
+      'must describe keys from zkraft setup',
+      `install a ceremony key with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE`,
     );
   }
   return manifest;
 }
 
-const invalid = (problem: string): ZkraftError =>
-  new ZkraftError('invalid_request', `manifest ${problem}`, { field: 'manifest' });
+const invalid = (problem: string, remedy?: string): ZkraftError =>
+  new ZkraftError('invalid_request', `manifest ${problem}`, { field: 'manifest', remedy });

@@ -45,9 +45,9 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
 
   const describe = (request: FastifyRequest, registration: Registration | undefined) => {
     if (registration === undefined) {
-      const message =
-        'registration not found; use the registration_id returned by one of your requests in the last day';
-      throw new ZkraftError('registration_not_found', message, { field: 'id' });
+      const message = 'registration not found';
+      const remedy = 'use the registration_id returned by one of your requests in the last day';
+      throw new ZkraftError('registration_not_found', message, { field: 'id', remedy });
     }
     const { id, circuitId, status, stage, progress, error, digest } = registration;
     // Invalidate the cache, because a client that sees `ready` expects its next task to use the new version.
@@ -71,7 +71,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     for (const [name, digest] of files) {
       const [other] = files.find(([otherName, otherDigest]) => otherName !== name && otherDigest === digest) ?? [];
       if (other === undefined) continue;
-      throw invalid(fieldPrefix + name, `is the same file as ${fieldPrefix}${other}; pass a different file for each`);
+      throw invalid(fieldPrefix + name, `is the same file as ${fieldPrefix}${other}`, 'pass a different file for each');
     }
     const registration = await registrations.submit(
       { ...wanted, by: actorOf(request) },
@@ -108,26 +108,30 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       if (family !== undefined) {
         throw invalid(
           'circuit_id',
-          `is reserved for the built-in ${family} circuits; choose an ID with another prefix`,
+          `is reserved for the built-in ${family} circuits`,
+          'choose an ID with another prefix',
         );
       }
       if (files.ptau !== undefined && files.r1cs === undefined) {
         throw invalid(
           'files.ptau',
-          'can verify the key only together with files.r1cs; add the r1cs file, or omit ptau',
+          'can verify the key only together with files.r1cs',
+          'add the r1cs file, or omit ptau',
         );
       }
       if (files.wasm === undefined && (input ?? names) !== undefined) {
         throw invalid(
           input ? 'sample_input' : 'public_inputs',
-          `needs the witness calculator; add --wasm (files.wasm), or ${input ? 'give --sample-wtns (sample_witness) instead' : 'omit it, because a witness binds all public signals'}`,
+          'needs the witness calculator',
+          `add --wasm (files.wasm), or ${input ? 'give --sample-wtns (sample_witness) instead' : 'omit it, because a witness binds all public signals'}`,
         );
       }
       if (witness !== undefined) {
         if (files.wasm !== undefined) {
           throw invalid(
             'sample_witness',
-            'cannot measure the witness calculator; give --sample-input (sample_input) instead',
+            'cannot measure the witness calculator',
+            'give --sample-input (sample_input) instead',
           );
         }
         readWitness(witness, 'sample_witness');
@@ -171,8 +175,9 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       const { owner, circuitId, manifest, timeoutMs } = base;
       const { wasm, r1cs } = manifest.files;
       if (r1cs === undefined) {
-        const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified; register the new key with zkraft circuits add ${circuitId} --zkey FILE${wasm ? ' --wasm FILE' : ''}`;
-        throw new ZkraftError('invalid_request', message, { field: 'id' });
+        const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified`;
+        const remedy = `register the new key with zkraft circuits add ${circuitId} --zkey FILE${wasm ? ' --wasm FILE' : ''}`;
+        throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
       }
       const signals = [manifest.publicSignals, manifest.publicInputs, manifest.privateInputs];
       const { zkey, ptau, stage = false } = request.body;
@@ -252,5 +257,5 @@ function parseTimeout(text: string, maxMs: number): number {
   throw invalid('timeout', `is ${text}; it must be from 1s to ${maxMs / 1_000}s`);
 }
 
-const invalid = (field: string, problem: string): ZkraftError =>
-  new ZkraftError('invalid_request', `${field} ${problem}`, { field });
+const invalid = (field: string, problem: string, remedy?: string): ZkraftError =>
+  new ZkraftError('invalid_request', `${field} ${problem}`, { field, remedy });

@@ -270,7 +270,9 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
         if (circuit.owner !== undefined) return store.remove(circuit, by);
         // If a built-in circuit could be removed, a later `zkraft setup --publish` would republish the original keys
         // and undo any key rotation.
-        throw new ZkraftError('circuit_in_use', 'a built-in circuit cannot be removed; suspend it instead');
+        throw new ZkraftError('circuit_in_use', 'a built-in circuit cannot be removed', {
+          remedy: 'suspend it instead',
+        });
       });
       return successBody(request, { circuit_id: request.params.id });
     },
@@ -284,7 +286,8 @@ export function checkMayChange(request: FastifyRequest, { owner, circuitId }: Ci
   if (owner !== undefined || request.isAdmin) return;
   throw new ZkraftError(
     'forbidden',
-    `changing the built-in circuit ${circuitId} requires an API key with the scope admin; create one with zkraft admin keys create --owner OWNER --scopes admin`,
+    `changing the built-in circuit ${circuitId} requires an API key with the scope admin`,
+    { remedy: 'create one with zkraft admin keys create --owner OWNER --scopes admin' },
   );
 }
 

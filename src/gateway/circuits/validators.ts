@@ -190,11 +190,11 @@ export class Validators {
       signal,
       onProgress: (stage, progress) => Object.assign(attempt, { stage, progress }),
     }).catch((thrown: unknown) => {
-const { code, message, details } = ZkraftError.from(thrown);
-if (!base || code !== 'zkey_invalid' || details.conflict !== 'r1cs') throw thrown;
-const remedy = `if you have changed the circuit, run zkraft circuits add ${circuit.circuitId} --circom FILE --zkey FILE --ptau FILE`;
-throw new ZkraftError(code, `${message}. set-key checks the key against the default version`, { remedy });
-});
+      const { code, message, details } = ZkraftError.from(thrown);
+      if (!base || code !== 'zkey_invalid' || details.conflict !== 'r1cs') throw thrown;
+      const remedy = `if you have changed the circuit, run zkraft circuits add ${circuit.circuitId} --circom FILE --zkey FILE --ptau FILE`;
+      throw new ZkraftError(code, `${message}. set-key checks the key against the default version`, { remedy });
+    });
     await artifacts.blobs.put(vkey);
     const digest = await artifacts.blobs.put(encodeManifest(manifest));
     // A key replacement has no sample input with which to measure the cost, so reuse the base version's measured cost.
@@ -238,7 +238,8 @@ const logFields = ({ id, request, attempt, by }: RegistrationLease) => ({
 const attemptsExhausted = (cause: string): ZkraftError =>
   new ZkraftError(
     'validation_failed',
-    `the circuit could not be validated in ${ATTEMPTS_MAX} attempts (last failure: ${cause}); check the logs, memory and temporary disk space of the gateways, and register the files again`,
+    `the circuit could not be validated in ${ATTEMPTS_MAX} attempts (last failure: ${cause})`,
+    { remedy: 'check the logs, memory and temporary disk space of the gateways, and register the files again' },
   );
 
 /**

@@ -245,9 +245,9 @@ function parseSettings(body: schemas.UpdateBody): Partial<WebhookSettings> {
       throw new ZkraftError('invalid_request', 'url must be an http:// or https:// URL', { field: 'url' });
     }
     if (url.username !== '' || url.password !== '') {
-      const message =
-        'url must not contain a user name or password; send credentials in headers (--header in the CLI), as in {"authorization": "Basic BASE64"}';
-      throw new ZkraftError('invalid_request', message, { field: 'url' });
+      const message = 'url must not contain a user name or password';
+      const remedy = 'send credentials in headers (--header in the CLI), as in {"authorization": "Basic BASE64"}';
+      throw new ZkraftError('invalid_request', message, { field: 'url', remedy });
     }
     others.url = url.href;
   }
@@ -265,16 +265,16 @@ function parseSettings(body: schemas.UpdateBody): Partial<WebhookSettings> {
 
 /** Returns the headers by their names in lower case. */
 function parseHeaders(given: WebhookSettings['headers']): WebhookSettings['headers'] {
-  const invalid = (field: string, problem: string) =>
-    new ZkraftError('invalid_request', `${field} ${problem}`, { field });
+  const invalid = (field: string, problem: string, remedy?: string) =>
+    new ZkraftError('invalid_request', `${field} ${problem}`, { field, remedy });
   if (Object.entries(given).flat().join('').length > schemas.HEADERS_BYTES_MAX) {
     throw invalid('headers', `must have at most ${schemas.HEADERS_BYTES_MAX} bytes in total`);
   }
   const headers = new Map<string, string>();
   for (const [name, value] of Object.entries(given)) {
     const lower = name.toLowerCase();
-    if (RESERVED_HEADER.test(lower)) throw invalid(`headers.${name}`, 'is reserved for the gateway; remove it');
-    if (headers.has(lower)) throw invalid(`headers.${name}`, 'repeats another name in a different case; remove one');
+    if (RESERVED_HEADER.test(lower)) throw invalid(`headers.${name}`, 'is reserved for the gateway', 'remove it');
+    if (headers.has(lower)) throw invalid(`headers.${name}`, 'repeats another name in a different case', 'remove one');
     headers.set(lower, value);
   }
   return Object.fromEntries(headers);

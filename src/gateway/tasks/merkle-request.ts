@@ -125,7 +125,8 @@ export class MerkleRequests {
             throw fieldError(
               'invalid_leaf',
               field,
-              'selects a leaf that is zero, which marks a removed or empty position and cannot be proved; select another leaf',
+              'selects a leaf that is zero, which marks a removed or empty position and cannot be proved',
+              'select another leaf',
             );
           },
         );
@@ -219,7 +220,8 @@ export class MerkleRequests {
         throw fieldError(
           'wrong_path',
           'path',
-          'does not lead to its root; check that root, leaf, leaf_index and siblings come from the same version of a Poseidon tree, and that siblings are ordered from the leaf upwards',
+          'does not lead to its root',
+          'check that root, leaf, leaf_index and siblings come from the same version of a Poseidon tree, and that siblings are ordered from the leaf upwards',
         );
       },
     };
@@ -227,7 +229,7 @@ export class MerkleRequests {
 
   #circuit(depth: number, body: MerkleBody, kind?: 'fixed' | 'sparse'): Promise<PinnedCircuit> {
     if ((body.depth ?? depth) === depth) return this.#deps.circuits.merkle(depth, body.circuit_version, kind);
-    throw fieldError('invalid_depth', 'depth', `is ${body.depth}, but the tree has depth ${depth}; omit depth`);
+    throw fieldError('invalid_depth', 'depth', `is ${body.depth}, but the tree has depth ${depth}`, 'omit depth');
   }
 }
 
@@ -269,5 +271,5 @@ function readSelection(body: MerkleBody): Selected[] {
   return (body.leaf_indices ?? []).map((leafIndex, i) => ({ leafIndex, externalHash, field: `leaf_indices[${i}]` }));
 }
 
-const fieldError = (code: ErrorCode, field: string, problem: string): ZkraftError =>
-  new ZkraftError(code, `${field} ${problem}`, { field });
+const fieldError = (code: ErrorCode, field: string, problem: string, remedy?: string): ZkraftError =>
+  new ZkraftError(code, `${field} ${problem}`, { field, remedy });

@@ -12,8 +12,9 @@ export function readMetadata(given: Metadata = {}): { metadata?: Metadata } {
   const pairs = Object.entries(given).sort(([a], [b]) => (a < b ? -1 : 1));
   const [long] = pairs.find(([, value]) => Buffer.byteLength(value) > METADATA_VALUE_BYTES_MAX) ?? [];
   if (long !== undefined) {
-    const message = `${PREFIX}${long} is longer than ${METADATA_VALUE_BYTES_MAX} bytes in UTF-8; send a reference instead of the data`;
-    throw new ZkraftError('invalid_request', message, { field: PREFIX + long });
+    const message = `${PREFIX}${long} is longer than ${METADATA_VALUE_BYTES_MAX} bytes in UTF-8`;
+    const remedy = 'send a reference instead of the data';
+    throw new ZkraftError('invalid_request', message, { field: PREFIX + long, remedy });
   }
   return pairs.length === 0 ? {} : { metadata: Object.fromEntries(pairs) };
 }
@@ -22,8 +23,9 @@ export function readMetadata(given: Metadata = {}): { metadata?: Metadata } {
 export async function collectMetadata(request: FastifyRequest): Promise<void> {
   const parameters = Object.entries(request.query as object);
   if (parameters.some(([name]) => name === 'metadata')) {
-    throw new ZkraftError('invalid_request', 'metadata needs a key; write the filter as metadata.KEY=VALUE', {
+    throw new ZkraftError('invalid_request', 'metadata needs a key', {
       field: 'metadata',
+      remedy: 'write the filter as metadata.KEY=VALUE',
     });
   }
   const pairs = parameters.filter(([name]) => name.startsWith(PREFIX));

@@ -91,7 +91,7 @@ export async function parseProveRequest(
     const itemBytes = signals.reduce((sum, { record }) => sum + record.length, (expected?.length ?? 0) * ELEMENT_BYTES);
     bytes += itemBytes;
     if (bytes > BATCH_BYTES_MAX) {
-      throw requestError('inputs', `the encoded inputs exceed ${BATCH_BYTES_MAX} bytes; split the batch`);
+      throw requestError('inputs', `the encoded inputs exceed ${BATCH_BYTES_MAX} bytes`, 'split the batch');
     }
     admission.reserve(ENCODED_COPIES * itemBytes);
     return { signals, expected };
@@ -109,8 +109,9 @@ export async function parseProveRequest(
       const circuit = await findCircuit(owner, body, deps);
       const { manifest } = circuit;
       if (manifest.files.wasm === undefined) {
-        const message = `this version of ${body.circuit_id} has no witness calculator, so it takes only witnesses; send witness (zkraft submit --circuit ${body.circuit_id} --wtns FILE), or add the circuit again with --wasm`;
-        throw requestError(isBatch ? 'inputs' : 'input', message);
+        const message = `this version of ${body.circuit_id} has no witness calculator, so it takes only witnesses`;
+        const remedy = `send witness (zkraft submit --circuit ${body.circuit_id} --wtns FILE), or add the circuit again with --wasm`;
+        throw requestError(isBatch ? 'inputs' : 'input', message, remedy);
       }
       await paths.read();
       const limits = {
@@ -172,8 +173,9 @@ async function findCircuit(owner: string, body: ProveBody, { circuits }: ProveDe
   const circuit = await circuits.forTask(owner, body.circuit_id, body.circuit_version);
   // The circuits of fixed trees have task kinds of their own, which also check the tree and the leaves.
   if ((merkleCircuitDepth(circuit.circuitId) ?? transitionCircuit(circuit.circuitId)) === undefined) return circuit;
-  const message = `${body.circuit_id} takes its input from a tree; use POST /api/v1/tasks/merkle or /api/v1/tasks/transition`;
-  throw requestError('circuit_id', message);
+  const message = `${body.circuit_id} takes its input from a tree`;
+  const remedy = 'use POST /api/v1/tasks/merkle or /api/v1/tasks/transition';
+  throw requestError('circuit_id', message, remedy);
 }
 
 /** Returns the entry of each input in a field that is a list in a batch. Returns no entries if the field is absent. */
@@ -186,7 +188,7 @@ function perInput(body: ProveBody, field: 'expected_public_signals' | 'paths', e
   }
   if (Array.isArray(value) && value.length === inputs.length) return value;
   const has = Array.isArray(value) ? `has ${plural(value.length, 'entry', 'entries')}` : 'is not a list';
-  throw requestError(field, `${field} ${has} for ${plural(inputs.length, 'input')}; send one ${entry} per input`);
+  throw requestError(field, `${field} ${has} for ${plural(inputs.length, 'input')}`, `send one ${entry} per input`);
 }
 
 /** Converts items in order, yielding to the event loop regularly. In a batch, an error names the failed item. */
@@ -202,9 +204,12 @@ export async function mapItems<From, To>(
       converted.push(await convert(item, i));
     } catch (error) {
       if (!isBatch || !(error instanceof ZkraftError) || error.field === 'inputs') throw error;
-      const [isPart, list = 'inputs', rest = ''] = /^(?:input|(expected_public_signals))\b(.*)/.exec(error.field ?? '') ?? [];
+      const [isPart, list = 'inputs', rest = ''] =
+        /^(?:input|(expected_public_signals))\b(.*)/.exec(error.field ?? '') ?? [];
       const field = `${list}[${i}]${rest}`;
-throw isPart ? error.withField(field) : new ZkraftError(error.code, `${field}: ${error.message}`, { field, quotes: error });
+      throw isPart
+        ? error.withField(field)
+        : new ZkraftError(error.code, `${field}: ${error.message}`, { field, quotes: error });
     }
     if (performance.now() - turnStartMs < TURN_MS) continue;
     await nextTurn();
@@ -224,5 +229,5 @@ function readExpected(list: unknown): ExpectedSignals | undefined {
   );
 }
 
-const requestError = (field: string, message: string): ZkraftError =>
-  new ZkraftError('invalid_request', message, { field });
+const requestError = (field: string, message: string, remedy?: string): ZkraftError =>
+  new ZkraftError('invalid_request', message, { field, remedy });

@@ -206,8 +206,9 @@ export class RequestPaths {
         if (siblings.length > (selector.padTo ?? Infinity)) {
           throw fieldError(
             `${selector.field}.pad_to`,
-            'is less than the length of the path; raise it',
+            'is less than the length of the path',
             'invalid_input',
+            'raise it',
           );
         }
         this.#found.set(selector, { ...path, siblings, tree, shape });
@@ -237,7 +238,10 @@ export class RequestPaths {
       const padded = selector.padTo ?? value.length;
       const wanted = signal === undefined ? undefined : limits.lengthOf(signal);
       if (signal !== undefined && wanted === undefined && shape.kind === 'lean' && selector.padTo === undefined) {
-        unpadded ??= inputError(place, `has a length that the circuit does not report; set paths.${selector.name}.pad_to`);
+        unpadded ??= inputError(
+          place,
+          `has a length that the circuit does not report; set paths.${selector.name}.pad_to`,
+        );
       }
       const length = wanted ?? selector.padTo ?? (shape.kind === 'sparse' ? shape.depth : value.length);
       // SMTVerifier requires its last sibling to be 0. Without this check, the task would fail only on a worker.
@@ -398,5 +402,9 @@ const describeTree = ({ id, name, version, root }: StoredTree): UsedTree => ({
 const inputError = (place: string, problem: string): ZkraftError =>
   fieldError(place.slice(0, 300), problem, 'invalid_input');
 
-const fieldError = (field: string, problem: string, code: ErrorCode = 'invalid_request'): ZkraftError =>
-  new ZkraftError(code, `${field} ${problem}`, { field });
+const fieldError = (
+  field: string,
+  problem: string,
+  code: ErrorCode = 'invalid_request',
+  remedy?: string,
+): ZkraftError => new ZkraftError(code, `${field} ${problem}`, { field, remedy });

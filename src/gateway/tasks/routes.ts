@@ -385,12 +385,12 @@ function describeBatchItem(row: TaskRow, circuit: PinnedCircuit | undefined): sc
 }
 
 const batchNotFound = (): ZkraftError =>
-  new ZkraftError(
-    'task_not_found',
-    'batch not found; use the task_id returned by a submission with leaf_indices, items or inputs, ' +
+  new ZkraftError('task_not_found', 'batch not found', {
+    field: 'id',
+    remedy:
+      'use the task_id returned by a submission with leaf_indices, items or inputs, ' +
       'or GET /api/v1/tasks/{id} for the proof of a single task',
-    { field: 'id' },
-  );
+  });
 
 const CURSOR = /^(\d{1,15}) ([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})$/;
 
@@ -445,13 +445,10 @@ export function writeCursor({ createdAt, id }: { createdAt: Date; id: string }):
 export function readCursor(cursor: string): { createdAt: Date; id: string } {
   const match = CURSOR.exec(Buffer.from(cursor, 'base64url').toString('latin1'));
   if (!match?.[1] || !match[2]) {
-    throw new ZkraftError(
-      'invalid_request',
-      'cursor is invalid; use a next_cursor value from this route, or omit the cursor',
-      {
-        field: 'cursor',
-      },
-    );
+    throw new ZkraftError('invalid_request', 'cursor is invalid', {
+      field: 'cursor',
+      remedy: 'use a next_cursor value from this route, or omit the cursor',
+    });
   }
   return { createdAt: new Date(Number(match[1])), id: match[2] };
 }
@@ -628,14 +625,16 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
       const id = request.params.id.toLowerCase();
       const task = await tasks.find(owner, id);
       if (task?.batchItem !== undefined) {
-        const message = `an item of a batch cannot be deleted separately; delete the whole batch, ${task.batchItem.batchId}`;
-        throw new ZkraftError('invalid_request', message, { field: 'id' });
+        const message = 'an item of a batch cannot be deleted separately';
+        const remedy = `delete the whole batch, ${task.batchItem.batchId}`;
+        throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
       }
       const row = task ?? (await batches.findBatch(owner, id));
       if (row === undefined) throw notFound();
       if (!isTerminal(row.status)) {
-        const message = `the task is ${row.status}; cancel it or wait for it to finish, then delete it`;
-        return sendStatusConflict(reply, new ZkraftError('task_not_finished', message), row);
+        const message = `the task is ${row.status}`;
+        const remedy = 'cancel it or wait for it to finish, then delete it';
+        return sendStatusConflict(reply, new ZkraftError('task_not_finished', message, { remedy }), row);
       }
       if (!(await tasks.deleteFinished(owner, id, request.id, request.keyId))) throw notFound();
       request.log.info({ task_id: id, owner }, 'task deleted');
@@ -645,16 +644,16 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
 }
 
 const notFound = (): ZkraftError =>
-  new ZkraftError('task_not_found', 'task not found; use the task_id returned by one of your submissions', {
+  new ZkraftError('task_not_found', 'task not found', {
     field: 'id',
+    remedy: 'use the task_id returned by one of your submissions',
   });
 
 const batchNotResubmittable = (): ZkraftError =>
-  new ZkraftError(
-    'invalid_request',
-    'a batch cannot be resubmitted; send the original request again, or resubmit individual items by their task_id',
-    { field: 'id' },
-  );
+  new ZkraftError('invalid_request', 'a batch cannot be resubmitted', {
+    field: 'id',
+    remedy: 'send the original request again, or resubmit individual items by their task_id',
+  });
 
 /** Sends a 409 error response that includes the task's current status. */
 function sendStatusConflict(reply: FastifyReply, error: ZkraftError, task: TaskRow | BatchRow): FastifyReply {

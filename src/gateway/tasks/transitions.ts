@@ -116,8 +116,8 @@ export class Transitions {
     const { tree_id: reference, from_version: from, to_version: to, circuit_version: digest } = body;
     if (to <= from) {
       const remedy = to < from ? 'a chain leads only forwards, so swap the two' : 'there is no change to prove';
-      const message = `to_version (${to}) must be greater than from_version (${from}); ${remedy}`;
-      throw new ZkraftError('invalid_request', message, { field: 'to_version' });
+      const message = `to_version (${to}) must be greater than from_version (${from})`;
+      throw new ZkraftError('invalid_request', message, { field: 'to_version', remedy });
     }
     const resolve = async (): Promise<ResolvedRequest> => {
       const { trees } = this.#deps;
@@ -141,12 +141,13 @@ export class Transitions {
       const versions = await trees.versions(owner, current.id, to - from, to + 1);
       const gap = versions.find(({ change }) => change.type === 'rollback' || change.type === 'truncate');
       if (gap !== undefined) {
-        const message = `version ${gap.version} is a ${gap.change.type === 'rollback' ? 'rollback' : 'truncation'}, which a transition cannot span; prove the ranges before and after it separately`;
-        throw new ZkraftError('invalid_request', message, { field: 'from_version' });
+        const message = `version ${gap.version} is a ${gap.change.type === 'rollback' ? 'rollback' : 'truncation'}, which a transition cannot span`;
+        const remedy = 'prove the ranges before and after it separately';
+        throw new ZkraftError('invalid_request', message, { field: 'from_version', remedy });
       }
       if (leaves === 0) {
-        const message = `no leaf changes between versions ${from} and ${to}, so there is nothing to prove; choose a longer range`;
-        throw new ZkraftError('invalid_request', message, { field: 'from_version' });
+        const message = `no leaf changes between versions ${from} and ${to}, so there is nothing to prove`;
+        throw new ZkraftError('invalid_request', message, { field: 'from_version', remedy: 'choose a longer range' });
       }
       checkLimit(leaves, CHAIN_LEAVES_MAX, 'leaves', SHORTER_RANGE);
       // The planner hashes one update at a time, so an update costs far more time and memory than an appended leaf.
@@ -185,7 +186,9 @@ export class Transitions {
     await prepared.catch(() => {});
     return async (history, isRemoval) => {
       if (String(history.tree.circuitVersions) !== String(tree.circuitVersions)) {
-        throw new ZkraftError('tree_busy', 'the circuit_versions of the tree have just changed; retry the request');
+        throw new ZkraftError('tree_busy', 'the circuit_versions of the tree have just changed', {
+          remedy: 'retry the request',
+        });
       }
       const { versions, reserveQuota } = await prepared;
       const outline = this.#outline(history, { toVersion: history.tree.version + 1, remedy: SMALLER_CHANGE, versions });
@@ -248,8 +251,9 @@ export class Transitions {
     const depth = provableDepth(tree, 'tree_id');
     const requested = digest === undefined ? undefined : await this.#requested(digest, depth, 'circuit_version');
     if (requested && tree.circuitVersions?.includes(requested.digest) === false) {
-      const message = 'circuit_version is not among the circuit_versions of the tree; choose one of those, or omit it';
-      throw new ZkraftError('invalid_request', message, { field: 'circuit_version' });
+      const message = 'circuit_version is not among the circuit_versions of the tree';
+      const remedy = 'choose one of those, or omit it';
+      throw new ZkraftError('invalid_request', message, { field: 'circuit_version', remedy });
     }
     const chosen = new Map<string, PinnedCircuit>();
     for (const type of types) {
@@ -306,15 +310,16 @@ const needsChain = (tree: NewTree, change: ChangeRequest): change is ChangeReque
 /** Returns the depth of a tree whose transitions can be proved. Otherwise throws an error that names `field`. */
 function provableDepth({ shape, publicLeaves }: NewTree, field: string): number {
   if (shape.kind === 'sparse') {
-    const message = `${field}: a sparse tree has no transition proofs; use a fixed tree, or prove a key with POST /api/v1/tasks/merkle`;
-    throw new ZkraftError('wrong_tree_kind', message, { field });
+    const message = `${field}: a sparse tree has no transition proofs`;
+    const remedy = 'use a fixed tree, or prove a key with POST /api/v1/tasks/merkle';
+    throw new ZkraftError('wrong_tree_kind', message, { field, remedy });
   }
   checkProvableShape(shape, field);
   if (publicLeaves) return shape.depth;
   throw new ZkraftError(
     'invalid_request',
-    `${field}: transition proofs publish their leaves, but the leaves of this tree are private; create a tree with public_leaves: true`,
-    { field },
+    `${field}: transition proofs publish their leaves, but the leaves of this tree are private`,
+    { field, remedy: 'create a tree with public_leaves: true' },
   );
 }
 

@@ -159,7 +159,7 @@ function addWriteRoutes(
     const count = changeCount(change);
     if (type !== 'rollback' && type !== 'truncate' && count === 0 && (change.cursor ?? change.syncing) === undefined) {
       const [code, field, noun] = EMPTY_CHANGE[type];
-      throw new ZkraftError(code, `${field} is empty; send at least one ${noun}, or a cursor`, { field });
+      throw new ZkraftError(code, `${field} is empty`, { field, remedy: `send at least one ${noun}, or a cursor` });
     }
     await transitions.prepareChange(target, change);
     const { tree, created } = await write(request, 'tree_writes', id, async () =>
@@ -367,8 +367,8 @@ function addWriteRoutes(
       applyChange(request, reply, request.params.id, async () => {
         const { set = [], delete: keys = [] } = request.body;
         if (set.length + keys.length > UPDATES_MAX) {
-          const message = `set and delete together may have at most ${UPDATES_MAX} keys; split the change`;
-          throw new ZkraftError('invalid_request', message, { field: 'set' });
+          const message = `set and delete together may have at most ${UPDATES_MAX} keys`;
+          throw new ZkraftError('invalid_request', message, { field: 'set', remedy: 'split the change' });
         }
         const parse = (text: string, field: string) => parseElement(text, field, 'invalid_entry');
         return {
@@ -688,8 +688,8 @@ function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOpt
   function agreed<T>(field: string, read: (fields: OptionFields) => T | undefined): T | undefined {
     const [inBody, inQuery] = [read(body), read(query)];
     if (inQuery === undefined || inBody === undefined || inQuery === inBody) return inBody ?? inQuery;
-    const message = `${field} differs between the query and the body; send only one of them`;
-    throw new ZkraftError('invalid_request', message, { field });
+    const message = `${field} differs between the query and the body`;
+    throw new ZkraftError('invalid_request', message, { field, remedy: 'send only one of them' });
   }
   const root = (field: 'expected_root' | 'resulting_root') =>
     agreed(field, (fields) => parseRoot(fields[field], field));

@@ -35,16 +35,17 @@ export async function readLeafArray(request: FastifyRequest, leaves: readonly st
 /** Validates and packs a body with one leaf per line. Resolves only if the complete body was received. */
 export async function readLeafLines(request: FastifyRequest): Promise<Uint8Array> {
   if ((request.headers['content-encoding'] ?? 'identity') !== 'identity') {
-    throw new ZkraftError('unsupported_media_type', 'Content-Encoding is not supported; send the leaves uncompressed');
+    throw new ZkraftError('unsupported_media_type', 'Content-Encoding is not supported', {
+      remedy: 'send the leaves uncompressed',
+    });
   }
   const slices: Uint8Array[] = [];
   let count = 0;
   const add = async (lines: readonly string[]): Promise<void> => {
     if (count + lines.length > APPEND_LEAVES_MAX) {
-      throw new ZkraftError(
-        'body_too_large',
-        `an append may have at most ${APPEND_LEAVES_MAX} lines; split the leaves into several requests, as zkraft trees import does`,
-      );
+      throw new ZkraftError('body_too_large', `an append may have at most ${APPEND_LEAVES_MAX} lines`, {
+        remedy: 'split the leaves into several requests, as zkraft trees import does',
+      });
     }
     const texts = lines.map((line) => (line.length > LINE_LENGTH_MAX ? line : line.trim()));
     slices.push(...(await packLeaves(request, texts, (i) => `line ${count + i + 1}`)));

@@ -174,8 +174,9 @@ class DirectoryBlobs implements LocalBlobStore {
       return await collectChunks({ digest, bytes: await this.size(digest) }, this.read(digest));
     } catch (error) {
       if (!hasCode(error, 'artifact_corrupt')) throw error;
-      const text = `the stored blob ${digest} is corrupt; remove ${this.pathOf(digest)} and download or restore it again`;
-      throw new ZkraftError('artifact_corrupt', text, { field: 'digest' });
+      const text = `the stored blob ${digest} is corrupt`;
+      const remedy = `remove ${this.pathOf(digest)} and download or restore it again`;
+      throw new ZkraftError('artifact_corrupt', text, { field: 'digest', remedy });
     }
   }
 
@@ -239,10 +240,9 @@ class DirectoryCircuits implements CircuitRegistry {
       throw new ZkraftError('file_not_found', `${path} cannot be read: ${messageOf(cause)}`, { cause });
     }
     if (!DIGEST_HEX.test(digest)) {
-      throw new ZkraftError(
-        'artifact_corrupt',
-        `${path} does not contain a digest; remove it and run zkraft setup again`,
-      );
+      throw new ZkraftError('artifact_corrupt', `${path} does not contain a digest`, {
+        remedy: 'remove it and run zkraft setup again',
+      });
     }
     const manifest = parseManifest(await this.#blobs.get(digest));
     if (manifest.circuitId !== circuitId) {

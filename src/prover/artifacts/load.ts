@@ -182,6 +182,7 @@ export async function publishCircuit(
 }
 
 const noKeys = (circuitId: string): ZkraftError =>
-  new ZkraftError('circuit_not_found', `no keys found for circuit ${circuitId}; generate them with zkraft setup`, {
+  new ZkraftError('circuit_not_found', `no keys found for circuit ${circuitId}`, {
     field: 'circuitId',
+    remedy: 'generate them with zkraft setup',
   });

@@ -28,13 +28,10 @@ const TIMESTAMP = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,3})?Z$/;
 /** Throws `invalid_request` if the circuit ID is malformed. */
 export function checkCircuitId(circuitId: string): void {
   if (!CIRCUIT_ID.test(circuitId)) {
-    throw new ZkraftError(
-      'invalid_request',
-      `invalid circuit ID "${circuitId.slice(0, 80)}"; use 1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit`,
-      {
-        field: 'circuitId',
-      },
-    );
+    throw new ZkraftError('invalid_request', `invalid circuit ID "${circuitId.slice(0, 80)}"`, {
+      field: 'circuitId',
+      remedy: 'use 1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit',
+    });
   }
 }
 

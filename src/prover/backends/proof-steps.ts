@@ -96,8 +96,9 @@ function checkBound(witness: Witness, input: ProofInput): Witness {
   if (first === undefined) return witness;
   witness.values.fill(0);
   if (!first.isInput) throw signalMismatch(first.position);
-  const message = `the witness calculator changed the input at public signal ${first.position}; use the unmodified wasm file from circom`;
-  throw new ZkraftError('public_inputs_changed', message, { details: { position: first.position } });
+  const message = `the witness calculator changed the input at public signal ${first.position}`;
+  const remedy = 'use the unmodified wasm file from circom';
+  throw new ZkraftError('public_inputs_changed', message, { details: { position: first.position }, remedy });
 }
 
 /** Identifies a public signal in a message: by its name if `names`, from a manifest, has one, and else by its position. */
@@ -110,8 +111,12 @@ export function signalLabel(position: number, names: readonly string[] = []): st
 export const signalMismatch = (position: number, names?: readonly string[]): ZkraftError =>
   new ZkraftError(
     'public_signals_mismatch',
-    `${signalLabel(position, names)} differs from its value in expected_public_signals; correct the input or the expected value`,
-    { field: `expected_public_signals[${position}]`, details: { position } },
+    `${signalLabel(position, names)} differs from its value in expected_public_signals`,
+    {
+      field: `expected_public_signals[${position}]`,
+      details: { position },
+      remedy: 'correct the input or the expected value',
+    },
   );
 
 /** Parses a copy of a .wtns file. If the file is rejected, wipes the copy. */

@@ -39,10 +39,10 @@ export interface BackendDescription {
   readonly available: boolean;
   /** Human-readable description of the backend, or the reason why it is unavailable. */
   readonly detail: string;
-/** The name of the GPU, if the backend uses one. */
-readonly device?: string;
-/** The error code of the reason why the backend is unavailable. */
-readonly code?: ErrorCode;
+  /** The name of the GPU, if the backend uses one. */
+  readonly device?: string;
+  /** The error code of the reason why the backend is unavailable. */
+  readonly code?: ErrorCode;
 }
 
 /** Reports which backends can run on this machine. Probing for a GPU takes about one second. */
@@ -52,8 +52,8 @@ export function describeBackends(settings: ProverSettings = {}): Promise<readonl
       const { module } = await loadBackend(name);
       try {
         const detail = await module.describe(settings);
-if (name !== 'webgpu') return { name, available: true, detail };
-return { name, available: true, detail: `${detail}; used only on request`, device: detail };
+        if (name !== 'webgpu') return { name, available: true, detail };
+        return { name, available: true, detail: `${detail}; used only on request`, device: detail };
       } catch (error) {
         return { name, available: false, detail: messageOf(error), code: ZkraftError.from(error).code };
       }

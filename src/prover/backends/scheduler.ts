@@ -311,8 +311,9 @@ export class Scheduler {
 
   #tooLargeError({ request: { circuit } }: Job): ZkraftError {
     const [limit, calculator] = [this.memoryBytesMax, calculatorLimit(circuit)].map((n) => Math.ceil(n / 2 ** 20));
-    const message = `one proof of ${circuit.circuitId} with its witness calculator of ${calculator} MiB exceeds the prover's memory limit of ${limit} MiB; raise worker.memory_mb (library: memoryBytesMax)`;
-    return new ZkraftError('overloaded', message);
+    const message = `one proof of ${circuit.circuitId} with its witness calculator of ${calculator} MiB exceeds the prover's memory limit of ${limit} MiB`;
+    const remedy = 'raise worker.memory_mb (library: memoryBytesMax)';
+    return new ZkraftError('overloaded', message, { remedy });
   }
 }
 

@@ -52,6 +52,6 @@ export function requireBuiltInCircuit(circuitId: string, field: string): BuiltIn
     ({ type, parameters, limits }) =>
       `${[type, ...parameters.map((name) => name.toUpperCase())].join('-')} (${limits})`,
   );
-  const message = `${field}: "${String(circuitId).slice(0, 80)}" is not a built-in circuit; use ${forms.join(' or ')}`;
-  throw new ZkraftError('invalid_request', message, { field });
+  const message = `${field}: "${String(circuitId).slice(0, 80)}" is not a built-in circuit`;
+  throw new ZkraftError('invalid_request', message, { field, remedy: `use ${forms.join(' or ')}` });
 }

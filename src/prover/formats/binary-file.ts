@@ -114,8 +114,9 @@ export function* readChunks(
 
 /** Creates the error for a file whose contents differ between two reads. */
 export const fileChanged = (field: string): ZkraftError =>
-  new ZkraftError('file_invalid', `the ${field} file changed while the prover was using it; load the file again`, {
+  new ZkraftError('file_invalid', `the ${field} file changed while the prover was using it`, {
     field,
+    remedy: 'load the file again',
   });
 
 const versionOf = ({ dev, ino, size, mtimeNs, ctimeNs }: BigIntStats): string =>

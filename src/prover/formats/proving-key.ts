@@ -21,8 +21,8 @@ import {
 } from './index.ts';
 import { checkVerificationKey } from './verification-key.ts';
 
-function fail(field: string, reason: string): never {
-  throw new ZkraftError('key_refused', `${field} ${reason}`, { field });
+function fail(field: string, reason: string, remedy?: string): never {
+  throw new ZkraftError('key_refused', `${field} ${reason}`, { field, remedy });
 }
 
 export interface KeyCheckOptions extends KeyPolicy {
@@ -77,7 +77,7 @@ function requireEqual(contained: VerificationKey, given: VerificationKey): void 
     const other = (given as unknown as Readonly<Record<string, unknown>>)[field];
     if (field === 'vk_alphabeta_12' && other === undefined) continue;
     if (JSON.stringify(other) !== JSON.stringify(value)) {
-      fail(field, 'of the verification key does not match the proving key; use two keys from the same setup');
+      fail(field, 'of the verification key does not match the proving key', 'use two keys from the same setup');
     }
   }
 }

@@ -32,9 +32,12 @@ export function checkVerificationKey(key: VerificationKey): void {
   if (same(gammaX, deltaX)) {
     throw new ZkraftError(
       'key_refused',
-      'delta equals gamma or its negation: the key has no phase 2 contribution, so anyone can forge proofs; ' +
-        'first run zkraft ceremony contribute KEY --out FILE, or pass --allow-insecure-key (library: allowInsecureKey) for local development',
-      { field: 'delta' },
+      'delta equals gamma or its negation: the key has no phase 2 contribution, so anyone can forge proofs',
+      {
+        field: 'delta',
+        remedy:
+          'first run zkraft ceremony contribute KEY --out FILE, or pass --allow-insecure-key (library: allowInsecureKey) for local development',
+      },
     );
   }
 }

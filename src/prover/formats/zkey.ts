@@ -118,8 +118,9 @@ function requireGroth16Protocol(reader: SectionReader): void {
   const id = reader.u32();
   const other = OTHER_PROTOCOLS[id];
   if (other !== undefined) {
-    const message = `the .zkey file is a ${other} key, but zkraft supports only Groth16; create a key with zkraft ceremony init --r1cs FILE --ptau FILE --out FILE`;
-    throw new ZkraftError('zkey_invalid', message, { field: 'protocol' });
+    const message = `the .zkey file is a ${other} key, but zkraft supports only Groth16`;
+    const remedy = 'create a key with zkraft ceremony init --r1cs FILE --ptau FILE --out FILE';
+    throw new ZkraftError('zkey_invalid', message, { field: 'protocol', remedy });
   }
   if (id !== GROTH16) reader.fail(`specifies protocol ${id}; only Groth16 (1) is supported`);
   reader.end();

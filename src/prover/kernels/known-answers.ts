@@ -185,9 +185,7 @@ export function requireKnownAnswers(kernels: Kernels): void {
   if (failingKernel === undefined) return;
   throw new ZkraftError(
     'backend_unavailable',
-    `kernel module ${kernels.name} returned a wrong result for ${failingKernel} on this machine; select another kernel`,
-    {
-      field: 'kernel',
-    },
+    `kernel module ${kernels.name} returned a wrong result for ${failingKernel} on this machine`,
+    { field: 'kernel', remedy: 'select another kernel' },
   );
 }

@@ -65,8 +65,8 @@ export class LaneHasher {
     knownHashesByArity[arity] = expected;
     if (this.hashElements(groups.flat(), arity).every((hash, i) => hash === expected[i])) return;
     this.#parameters.delete(arity);
-    const text = `kernel module ${name} computes wrong Poseidon hashes on this machine; select another kernel`;
-    throw new ZkraftError('backend_unavailable', text, { field: 'kernel' });
+    const text = `kernel module ${name} computes wrong Poseidon hashes on this machine`;
+    throw new ZkraftError('backend_unavailable', text, { field: 'kernel', remedy: 'select another kernel' });
   }
 
   /**

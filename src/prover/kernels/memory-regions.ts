@@ -72,7 +72,8 @@ export class MemoryRegions {
     if (this.#used + size > this.#bytesMax) {
       throw new ZkraftError(
         'overloaded',
-        `prover memory limit reached: ${this.#used} of ${this.#bytesMax} bytes are in use and ${size} more are needed; run fewer proofs at once`,
+        `prover memory limit reached: ${this.#used} of ${this.#bytesMax} bytes are in use and ${size} more are needed`,
+        { remedy: 'run fewer proofs at once' },
       );
     }
     const gap = this.#gaps.find((candidate) => candidate.bytes >= size);
@@ -111,11 +112,10 @@ export class MemoryRegions {
       } catch (cause) {
         throw (
           allocationError(cause) ??
-          new ZkraftError(
-            'overloaded',
-            `failed to grow the prover memory by ${missing} bytes; run fewer proofs at once`,
-            { cause },
-          )
+          new ZkraftError('overloaded', `failed to grow the prover memory by ${missing} bytes`, {
+            cause,
+            remedy: 'run fewer proofs at once',
+          })
         );
       }
     }

@@ -78,8 +78,7 @@ function memoryFlagsAt(bytes: Uint8Array): number {
 }
 
 const invalidModule = (reason: string): ZkraftError =>
-  new ZkraftError(
-    'backend_unavailable',
-    `the loaded file is not a kernel module: ${reason}; serve the package's .wasm files unmodified`,
-    { field: 'kernel' },
-  );
+  new ZkraftError('backend_unavailable', `the loaded file is not a kernel module: ${reason}`, {
+    field: 'kernel',
+    remedy: "serve the package's .wasm files unmodified",
+  });

@@ -132,8 +132,9 @@ function readCircuit(bytes: Uint8Array): ParsedCircuit {
   const r1cs = parseR1cs(bytes);
   const domainSize = domainSizeOf(r1cs);
   const fail = (reason: string): never => {
-    throw new ZkraftError('r1cs_invalid', `the circuit ${reason}; generate its key from a .ptau file instead`, {
+    throw new ZkraftError('r1cs_invalid', `the circuit ${reason}`, {
       field: 'r1cs',
+      remedy: 'generate its key from a .ptau file instead',
     });
   };
   if (domainSize > SETUP_DOMAIN_MAX) {

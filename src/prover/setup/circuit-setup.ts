@@ -87,8 +87,8 @@ export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> 
   checkCircuitId(circuitId);
   const builtIn = builtInCircuit(circuitId);
   if (builtIn && options.source) {
-    const message = `${circuitId} is reserved for a built-in circuit; choose another circuit ID`;
-    throw new ZkraftError('invalid_request', message, { field: 'circuitId' });
+    const message = `${circuitId} is reserved for a built-in circuit`;
+    throw new ZkraftError('invalid_request', message, { field: 'circuitId', remedy: 'choose another circuit ID' });
   }
   const source = options.source ?? { circom: builtInSource(circuitId) };
   if (options.threads !== undefined) checkThreads(options.threads, 'invalid_input');
@@ -110,8 +110,9 @@ export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> 
       const { r1cs, wasm } = await resolveSource(source, signal);
       const { files } = existing.manifest;
       if (files.wasm?.digest !== sha256Hex(wasm) || (files.r1cs && files.r1cs.digest !== sha256Hex(r1cs))) {
-        const message = `${circuitId} already has keys for another source; choose another circuit ID or artifact store`;
-        throw new ZkraftError('already_set_up', message, { field: 'source' });
+        const message = `${circuitId} already has keys for another source`;
+        const remedy = 'choose another circuit ID or artifact store';
+        throw new ZkraftError('already_set_up', message, { field: 'source', remedy });
       }
     }
     report('done');
@@ -257,9 +258,8 @@ async function checkFilesExist({ blobs }: ArtifactStore, { circuitId, manifest }
     if (name === 'r1cs' || (await blobs.has(digest))) continue;
     throw new ZkraftError(
       'artifact_not_found',
-      `the ${name} file of ${circuitId} is missing (blob ${digest}) and cannot be regenerated without invalidating existing proofs; ` +
-        'restore it from a backup, or use another --data-dir',
-      { field: 'circuitId' },
+      `the ${name} file of ${circuitId} is missing (blob ${digest}) and cannot be regenerated without invalidating existing proofs`,
+      { field: 'circuitId', remedy: 'restore it from a backup, or use another --data-dir' },
     );
   }
 }

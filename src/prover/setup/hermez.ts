@@ -54,8 +54,8 @@ const FILES = DIGESTS.map((blake2b, i): HermezFile => {
 export function hermezFileFor(domainSize: number): HermezFile {
   const file = FILES.find((_, i) => 2 ** (POWER_MIN + i) >= domainSize);
   if (file) return file;
-  const message = `the circuit needs ${domainSize} rows, and BN254 allows 2^${POWER_MAX}; split the circuit`;
-  throw new ZkraftError('circuit_too_large', message);
+  const message = `the circuit needs ${domainSize} rows, and BN254 allows 2^${POWER_MAX}`;
+  throw new ZkraftError('circuit_too_large', message, { remedy: 'split the circuit' });
 }
 
 interface RecognizeOptions {

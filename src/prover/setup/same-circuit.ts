@@ -4,13 +4,12 @@ import { COEFFICIENT_BYTES, type R1csFile, readChunks, usedRows, visitTerms, typ
 import { publicRows } from './qap.ts';
 
 const otherCircuit = (reason: string): ZkraftError =>
-  new ZkraftError(
-    'zkey_invalid',
-    `the zkey is a key for another circuit: ${reason}; use files from one compilation, or compile the key's source with the same circom version and the same one of --O0, --O1 and --O2 (circom 2.2 defaults to --O1, and zkraft's --circom to --O2)`,
-    {
-      field: 'zkey', details: { conflict: 'r1cs' },
-    },
-  );
+  new ZkraftError('zkey_invalid', `the zkey is a key for another circuit: ${reason}`, {
+    field: 'zkey',
+    details: { conflict: 'r1cs' },
+    remedy:
+      "use files from one compilation, or compile the key's source with the same circom version and the same one of --O0, --O1 and --O2 (circom 2.2 defaults to --O1, and zkraft's --circom to --O2)",
+  });
 
 /**
  * Calls `visit` with the byte offset of each coefficient entry in `view`. An entry consists of a matrix (u32), a row

@@ -158,7 +158,7 @@ export const closedError = (): ZkraftError => new ZkraftError('shutting_down', '
 export const timeoutError = (timeoutMs: number): ZkraftError =>
   new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`);
 export const queueFullError = (waiting: number): ZkraftError =>
-  new ZkraftError('overloaded', `the prover queue is full (${waiting} calls waiting); retry later`);
+  new ZkraftError('overloaded', `the prover queue is full (${waiting} calls waiting)`, { remedy: 'retry later' });
 
 export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw abortedError();

@@ -164,7 +164,8 @@ class GpuBlockHasher implements BlockHasher {
     const state = { shape: treeShape({ depth: BLOCK_HEIGHT }), size: BLOCK_LEAVES, root };
     const path = pathIn(state, new Map(pagesOfBlock(block, 0)), [], randomInt(BLOCK_LEAVES));
     if ((await this.#hasher.rootOf(path)) === root) return;
-    const text = 'the GPU computed an incorrect hash; update its driver or use the wasm backend';
-    throw new ZkraftError('backend_unavailable', text, { field: 'backend' });
+    const text = 'the GPU computed an incorrect hash';
+    const remedy = 'update its driver or use the wasm backend';
+    throw new ZkraftError('backend_unavailable', text, { field: 'backend', remedy });
   }
 }

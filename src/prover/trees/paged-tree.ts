@@ -77,8 +77,8 @@ export async function appendLeaves(
   invariant(Number.isInteger(count), 'each appended leaf must have 32 bytes');
   const capacity = capacityOf(state.shape);
   if (state.size + count > capacity) {
-    const text = `the tree has ${state.size} of at most ${capacity} leaves, so ${count} more do not fit; use another tree`;
-    throw new ZkraftError('tree_full', text, { field: 'leaves' });
+    const text = `the tree has ${state.size} of at most ${capacity} leaves, so ${count} more do not fit`;
+    throw new ZkraftError('tree_full', text, { field: 'leaves', remedy: 'use another tree' });
   }
   async function* pieces(): AsyncGenerator<Uint8Array, void> {
     for (let from = 0, to = 0; from < count; from = to) {
@@ -230,7 +230,9 @@ async function load({ size }: TreeState, ids: readonly PageId[], read: PageReade
 
 /** The message omits the page ID, which would reveal most of a private leaf index. */
 export const damagedPage = (): ZkraftError =>
-  new ZkraftError('data_corrupt', 'a page of the tree is missing or has the wrong length; restore the tree');
+  new ZkraftError('data_corrupt', 'a page of the tree is missing or has the wrong length', {
+    remedy: 'restore the tree',
+  });
 
 /** Copies bytes into a buffer of their own, because sending a view to a thread would copy the view's whole buffer. */
 const ownCopy = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);

@@ -35,15 +35,16 @@ export interface TreeState {
 
 /** Validates the options and applies their defaults. Throws `invalid_depth` or `invalid_request`. */
 export function treeShape({ kind = 'fixed', depth, zeroValue = 0n }: TreeShapeOptions = {}): TreeShape {
-  const invalid = (field: string, text: string) => new ZkraftError('invalid_request', text, { field });
+  const invalid = (field: string, text: string, remedy?: string) =>
+    new ZkraftError('invalid_request', text, { field, remedy });
   if (!['fixed', 'lean', 'sparse'].includes(kind)) throw invalid('kind', 'kind must be "fixed", "lean" or "sparse"');
   if (kind !== 'fixed' && zeroValue !== 0n) {
-    throw invalid('zero_value', `a ${kind} tree has no padding; omit the zero value`);
+    throw invalid('zero_value', `a ${kind} tree has no padding`, 'omit the zero value');
   }
   if (kind === 'lean') {
     if (depth === undefined) return { kind };
-    const text = 'the depth of a lean tree follows from its size; omit the depth';
-    throw new ZkraftError('invalid_depth', text, { field: 'depth' });
+    const text = 'the depth of a lean tree follows from its size';
+    throw new ZkraftError('invalid_depth', text, { field: 'depth', remedy: 'omit the depth' });
   }
   if (!isElement(zeroValue)) throw invalid('zero_value', `the zero value must be ${ELEMENT_RANGE}`);
   const depths = kind === 'fixed' ? FIXED_DEPTHS : SPARSE_DEPTHS;
@@ -74,7 +75,7 @@ export function checkProvableShape(shape: TreeShape, field: string): asserts sha
       ? 'the built-in Merkle circuits do not accept lean trees, whose paths vary in length'
       : 'the built-in Merkle circuits do not accept a zero value other than 0, because anyone could prove membership of the padding';
   const remedy = 'use a fixed tree whose zero value is 0 or, for membership proofs, your own circuit';
-  throw new ZkraftError('invalid_request', `${field}: ${text}; ${remedy}`, { field });
+  throw new ZkraftError('invalid_request', `${field}: ${text}`, { field, remedy });
 }
 
 /** Throws `invalid_depth` unless `depth` is an integer in a range, by default that of fixed trees. */

@@ -240,7 +240,9 @@ export class SparsePages {
   async write(top: SparseNode | undefined): Promise<Map<PageId, Uint8Array>> {
     for (const branch of this.#sealed) branch.page = this.#freed.pop() ?? this.#nextId++;
     if (this.#nextId > PAGE_ID_MAX) {
-      throw new ZkraftError('tree_full', 'the tree has used all page IDs; export it, and import it into a new tree');
+      throw new ZkraftError('tree_full', 'the tree has used all page IDs', {
+        remedy: 'export it, and import it into a new tree',
+      });
     }
     const pages = new Map<PageId, Uint8Array>(this.#freed.map((id) => [id, new Uint8Array()]));
     for (const branch of this.#sealed) {

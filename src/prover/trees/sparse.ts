@@ -112,8 +112,13 @@ export async function changeEntries(
     const [last = 0, other] = positionsOf(entries).reverse();
     const text =
       `${keyField(last)} and ${other === undefined ? 'a key in the tree' : keyField(other)} are equal in their low ${depth - 1} bits, ` +
-      `so a tree of depth ${depth} cannot hold both; use depth 161 for 160-bit keys, or depth 254 and hashes as keys`;
-    return new ZkraftError('key_collision', text, { field: keyField(last), details: other === undefined ? {} : { conflict: keyField(other) } });
+      `so a tree of depth ${depth} cannot hold both`;
+    const remedy = 'use depth 161 for 160-bit keys, or depth 254 and hashes as keys';
+    return new ZkraftError('key_collision', text, {
+      field: keyField(last),
+      details: other === undefined ? {} : { conflict: keyField(other) },
+      remedy,
+    });
   }
 
   const positionsOf = (entries: readonly SparseNode[]): number[] =>

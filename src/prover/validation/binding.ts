@@ -31,11 +31,10 @@ export interface SignalNames {
 type NamedSignal = InputSignal & { readonly name: string };
 
 const listError = (problem: string): ZkraftError =>
-  new ZkraftError(
-    'invalid_request',
-    `public_inputs ${problem}; pass the names in the circuit's "component main {public [...]}" with --public-inputs`,
-    { field: 'public_inputs' },
-  );
+  new ZkraftError('invalid_request', `public_inputs ${problem}`, {
+    field: 'public_inputs',
+    remedy: `pass the names in the circuit's "component main {public [...]}" with --public-inputs`,
+  });
 
 const notPublic = (name: string): ZkraftError =>
   listError(`lists ${JSON.stringify(name.slice(0, 128))}, which is not a public input of the circuit`);
@@ -124,8 +123,8 @@ function locateDeclarations(declarations: readonly string[], inputs: readonly In
     if (!fits || !(length > 0) || located.has(name)) {
       throw new ZkraftError(
         'invalid_request',
-        `the .sym file (signal_declarations) does not match the ${inputs.length > 0 ? 'witness calculator' : 'key'} at ${declaration}; use files from one compilation`,
-        { field: 'signal_declarations' },
+        `the .sym file (signal_declarations) does not match the ${inputs.length > 0 ? 'witness calculator' : 'key'} at ${declaration}`,
+        { field: 'signal_declarations', remedy: 'use files from one compilation' },
       );
     }
     located.set(name, { nameHash, name, position, length, ...(dimensions.length > 0 && { dimensions }) });

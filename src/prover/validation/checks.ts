@@ -44,9 +44,8 @@ interface OpenedCircuit
 export async function runValidation(request: ValidationRequest, report: ValidationProgress): Promise<ValidatedCircuit> {
   const { zkey, r1cs, ptau } = request.paths;
   if (ptau !== undefined && r1cs === undefined) {
-    const message =
-      'the key cannot be verified against the ptau file without the r1cs file; add the circuit with --r1cs';
-    throw new ZkraftError('invalid_request', message, { field: 'r1cs' });
+    const message = 'the key cannot be verified against the ptau file without the r1cs file';
+    throw new ZkraftError('invalid_request', message, { field: 'r1cs', remedy: 'add the circuit with --r1cs' });
   }
   report('files', 0);
   const circuit = await openCircuit(request, report);
@@ -110,8 +109,9 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
   };
   const bound = publicInputPositions(manifest).size;
   if (!base && calculator && r1cs && r1cs.publicInputs !== bound) {
-    const message = `the r1cs file has ${r1cs.publicInputs} public input values, but ${bound} were found in the witness calculator; use files from one compilation, and list every public input in public_inputs`;
-    throw new ZkraftError('invalid_request', message, { field: 'public_inputs' });
+    const message = `the r1cs file has ${r1cs.publicInputs} public input values, but ${bound} were found in the witness calculator`;
+    const remedy = 'use files from one compilation, and list every public input in public_inputs';
+    throw new ZkraftError('invalid_request', message, { field: 'public_inputs', remedy });
   }
   const rewrite = !calculator
     ? 'none'
@@ -135,8 +135,9 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
 function checkHeader(key: ZkeyFile): VerificationKey {
   const { publics } = key.header;
   if (publics > PUBLIC_SIGNALS_MAX) {
-    const message = `the circuit has ${publics} public signals, and the limit is ${PUBLIC_SIGNALS_MAX}; make a hash of the values public instead`;
-    throw new ZkraftError('circuit_too_large', message, { field: 'zkey' });
+    const message = `the circuit has ${publics} public signals, and the limit is ${PUBLIC_SIGNALS_MAX}`;
+    const remedy = 'make a hash of the values public instead';
+    throw new ZkraftError('circuit_too_large', message, { field: 'zkey', remedy });
   }
   try {
     return checkKeyHeader(key);
@@ -243,14 +244,17 @@ function boundInputs({ publicInputs = [] }: CircuitManifest, sample: CircuitInpu
 function sampleError(thrown: unknown): ZkraftError {
   const { code, message, ...quotes } = ZkraftError.from(thrown);
   if (code === 'wtns_invalid') {
-    return new ZkraftError(code, `the sample witness cannot be proved: ${message}`, { field: 'sample_witness', quotes });
+    return new ZkraftError(code, `the sample witness cannot be proved: ${message}`, {
+      field: 'sample_witness',
+      quotes,
+    });
   }
   if (code !== 'self_check_failed') {
     return new ZkraftError(code, `the sample input cannot be proved: ${message}`, { field: 'sample_input', quotes });
   }
   return new ZkraftError(
     'circuit_wasm_invalid',
-    'the proof of the sample input does not verify, so the witness calculator and the zkey belong to different circuits or one is damaged; use files from one compilation, and chunks of one key',
-    { field: 'wasm' },
+    'the proof of the sample input does not verify, so the witness calculator and the zkey belong to different circuits or one is damaged',
+    { field: 'wasm', remedy: 'use files from one compilation, and chunks of one key' },
   );
 }

@@ -36,7 +36,8 @@ export function validateCircuit({ signal, onProgress, ...request }: ValidateOpti
       // Both the child's watchdog thread and the kernel's out-of-memory killer send SIGKILL.
       killedError: new ZkraftError(
         'circuit_too_large',
-        `the validation process was killed, probably because it exceeded its memory limit of ${memoryBytesMax} bytes or the memory of the machine; raise circuits.validation_memory_bytes_max, or omit the ptau file or the sample input`,
+        `the validation process was killed, probably because it exceeded its memory limit of ${memoryBytesMax} bytes or the memory of the machine`,
+        { remedy: 'raise circuits.validation_memory_bytes_max, or omit the ptau file or the sample input' },
       ),
     },
   );

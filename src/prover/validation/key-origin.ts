@@ -19,13 +19,10 @@ export function countContributions(key: ZkeyFile): number {
 }
 
 export const uncontributed = (problem: string): ZkraftError =>
-  new ZkraftError(
-    'key_refused',
-    `the zkey ${problem}, so anyone can forge proofs; first run zkraft ceremony contribute KEY --out FILE`,
-    {
-      field: 'zkey',
-    },
-  );
+  new ZkraftError('key_refused', `the zkey ${problem}, so anyone can forge proofs`, {
+    field: 'zkey',
+    remedy: 'first run zkraft ceremony contribute KEY --out FILE',
+  });
 
 /** Returns the manifest's setup fields. Pass `ptau` only if the key must also verify against that file. */
 export async function describeSetup(

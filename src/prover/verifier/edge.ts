@@ -15,8 +15,8 @@ export * from './index.ts';
 /** Creates a Groth16 verifier with the `int2` kernel. The options `kernelUrl` and `load` have no effect. */
 export async function createVerifier(options: VerifierOptions = {}): Promise<ProofVerifier> {
   if (readKernelChoice(options) === 'fma2') {
-    const message = 'kernel fma2 cannot run in an edge runtime; use auto';
-    throw new ZkraftError('backend_unavailable', message, { field: 'kernel' });
+    const message = 'kernel fma2 cannot run in an edge runtime';
+    throw new ZkraftError('backend_unavailable', message, { field: 'kernel', remedy: 'use auto' });
   }
   const kernel = kernelModuleOf('int2', int2);
   requireKnownAnswers(await instantiateKernels(kernel, createUnsharedMemory()));

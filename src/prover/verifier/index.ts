@@ -56,8 +56,9 @@ export async function createVerifier(options: VerifierOptions = {}): Promise<Pro
       reasons.push(`${tier}: ${error.message}`);
     }
   }
-  throw new ZkraftError('backend_unavailable', `kernel ${choice} cannot run here: ${reasons.join('; ')}; use auto`, {
+  throw new ZkraftError('backend_unavailable', `kernel ${choice} cannot run here: ${reasons.join('; ')}`, {
     field: 'kernel',
+    remedy: 'use auto',
   });
 }
 

@@ -54,11 +54,12 @@ function toBytes(value: unknown, file: string): Uint8Array {
 
 async function fetchFile(url: URL): Promise<Uint8Array> {
   const failed = (reason: string, cause?: unknown): ZkraftError =>
-    new ZkraftError(
-      'backend_unavailable',
-      `failed to fetch kernel module ${url.href}: ${reason}; serve the package's dist/src/prover/kernels/binaries directory over HTTP, and set kernelUrl to the URL of that directory`,
-      { field: 'kernelUrl', cause },
-    );
+    new ZkraftError('backend_unavailable', `failed to fetch kernel module ${url.href}: ${reason}`, {
+      field: 'kernelUrl',
+      cause,
+      remedy:
+        "serve the package's dist/src/prover/kernels/binaries directory over HTTP, and set kernelUrl to the URL of that directory",
+    });
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
     if (!response.ok || response.body === null) throw failed(`HTTP status ${response.status}`);

@@ -67,7 +67,9 @@ export class ThreadlessVerifier implements ProofVerifier {
 
   #open(): Verifier {
     if (this.#verifier) return this.#verifier;
-    throw new ZkraftError('shutting_down', 'the verifier was closed; call createVerifier to get a new verifier');
+    throw new ZkraftError('shutting_down', 'the verifier was closed', {
+      remedy: 'call createVerifier to get a new verifier',
+    });
   }
 }
 

@@ -298,11 +298,11 @@ class CalculatorInstance {
     };
     const exported = new Map(WebAssembly.Module.exports(module).map(({ name, kind }) => [name, kind]));
     if (exported.has('getPWitness')) {
-      throw new ZkraftError(
-        'circuit_wasm_outdated',
-        'the wasm file was compiled by circom 1; compute a .wtns file with snarkjs wtns calculate and pass that file with --wtns (library: proveWitness); for a network, add the circuit without --wasm',
-        { field: 'wasm' },
-      );
+      throw new ZkraftError('circuit_wasm_outdated', 'the wasm file was compiled by circom 1', {
+        field: 'wasm',
+        remedy:
+          'compute a .wtns file with snarkjs wtns calculate and pass that file with --wtns (library: proveWitness); for a network, add the circuit without --wasm',
+      });
     }
     for (const { module: from, name } of imports) {
       if (from !== 'runtime' || !Object.hasOwn(runtime, name)) throw invalidCalculator(`it imports ${from}.${name}`);
@@ -486,8 +486,11 @@ class CalculatorInstance {
         if (this.#limits) return memoryExceeded(this.#limits.memoryBytes);
         return new ZkraftError(
           'out_of_memory',
-          'the witness calculator could not grow its WebAssembly memory, which is limited to 4 GiB; free memory, or ' +
-            "compute a .wtns file with circom's C++ witness generator and pass that file with --wtns",
+          'the witness calculator could not grow its WebAssembly memory, which is limited to 4 GiB',
+          {
+            remedy:
+              "free memory, or compute a .wtns file with circom's C++ witness generator and pass that file with --wtns",
+          },
         );
       case ASSERT_FAILED: {
         const [failed, ...callers] = this.#chain.map(({ template, line }) => ({ template, line }));

@@ -35,8 +35,8 @@ export const estimateWitnessBytes = (wires: number, wasmBytes: number): number =
 export const memoryExceeded = (memoryBytes: number): ZkraftError =>
   new ZkraftError(
     'witness_memory_exceeded',
-    `the witness calculator needs more than its limit of ${memoryBytes} bytes of memory; check the circuit, or raise the limit`,
-    { field: 'wasm' },
+    `the witness calculator needs more than its limit of ${memoryBytes} bytes of memory`,
+    { field: 'wasm', remedy: 'check the circuit, or raise the limit' },
   );
 
 /**
@@ -89,9 +89,9 @@ const unsupported = (feature: string): Error => new Error(`it has ${feature}, wh
 /** Throws `backend_unavailable` if this runtime cannot interrupt WebAssembly. */
 export function requireDeadlines(): void {
   if (process.versions.bun === undefined) return;
-  const message =
-    'Bun cannot stop a witness calculator at its time limit; run workers, and proofs with witnessLimits, on Node';
-  throw new ZkraftError('backend_unavailable', message, { field: 'witnessLimits' });
+  const message = 'Bun cannot stop a witness calculator at its time limit';
+  const remedy = 'run workers, and proofs with witnessLimits, on Node';
+  throw new ZkraftError('backend_unavailable', message, { field: 'witnessLimits', remedy });
 }
 
 let caller: { readonly script: Script; readonly context: Context } | undefined;
@@ -109,8 +109,9 @@ export function withDeadline<T>(timeoutMs: number, run: () => T): T {
     return script.runInContext(context, { timeout: Math.max(1, Math.ceil(timerMs(timeoutMs))), displayErrors: false });
   } catch (error) {
     if (systemCodeOf(error) !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
-    const message = `the witness calculator did not finish within ${timeoutMs} ms; check the circuit for an endless loop, or raise its timeout`;
-    throw new ZkraftError('witness_timeout', message, { field: 'wasm' });
+    const message = `the witness calculator did not finish within ${timeoutMs} ms`;
+    const remedy = 'check the circuit for an endless loop, or raise its timeout';
+    throw new ZkraftError('witness_timeout', message, { field: 'wasm', remedy });
   } finally {
     context.run = undefined;
   }

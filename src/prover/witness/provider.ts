@@ -98,8 +98,9 @@ export class WitnessProvider {
 
   #calculatorFor({ digest, wasm, key, witnessLimits }: WitnessCircuit): WitnessCalculator {
     if (wasm === undefined) {
-      const message = 'the circuit has no witness calculator; pass wasm to circuitFromFiles, or call proveWitness';
-      throw new ZkraftError('circuit_wasm_invalid', message, { field: 'wasm' });
+      const message = 'the circuit has no witness calculator';
+      const remedy = 'pass wasm to circuitFromFiles, or call proveWitness';
+      throw new ZkraftError('circuit_wasm_invalid', message, { field: 'wasm', remedy });
     }
     const cacheKey = `${digest} ${witnessLimits?.memoryBytes} ${witnessLimits?.timeoutMs}`;
     const cached = this.#large?.cacheKey === cacheKey ? this.#large.calculator : this.#calculators.get(cacheKey);

@@ -183,7 +183,7 @@ async function copyUntilStable(dir: string, to: string, options: CopyOptions): P
     }
     for (const name of await readdir(to)) await rm(join(to, name), { recursive: true });
   }
-  throw new ZkraftError('overloaded', `the files in ${dir} kept changing during the copy; try again`);
+  throw new ZkraftError('overloaded', `the files in ${dir} kept changing during the copy`, { remedy: 'try again' });
 }
 
 /** Returns the size of each file to copy, keyed by its path relative to `dir`. */
@@ -223,7 +223,9 @@ async function copyFile(
         targetHash.update(chunk);
       }
       if (!sourceHash.digest().equals(targetHash.digest())) {
-        throw new ZkraftError('artifact_corrupt', `the copy ${to} differs from its source; check the destination disk`);
+        throw new ZkraftError('artifact_corrupt', `the copy ${to} differs from its source`, {
+          remedy: 'check the destination disk',
+        });
       }
     } finally {
       await target.close();

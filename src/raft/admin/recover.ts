@@ -114,10 +114,9 @@ async function copy(
     while (next <= last) {
       const page = old.log.entries(next, last + 1, PAGE_BYTES) ?? [];
       if (page.length === 0)
-        throw new ZkraftError(
-          'log_corrupt',
-          `cannot recover: entry ${next} is missing from the Raft log; use the directory of another node`,
-        );
+        throw new ZkraftError('log_corrupt', `cannot recover: entry ${next} is missing from the Raft log`, {
+          remedy: 'use the directory of another node',
+        });
       if (next === 1) lineage = successorOf(lineageOf(page[0]));
       await log.append({
         entries: page.map((entry) => rewriteMembership(entry, member, lineage)),

@@ -155,7 +155,8 @@ function checkName(name: string): string {
 
 function checkAddress(address: string): string {
   if (address.length <= NAME_CHARS_MAX && /^(\[[0-9a-fA-F:.]+\]|[^:\s/]+):\d{1,5}$/.test(address)) return address;
-  throw new ZkraftError('invalid_request', `"${address.slice(0, 80)}" is not a valid address; use host:port`, {
+  throw new ZkraftError('invalid_request', `"${address.slice(0, 80)}" is not a valid address`, {
     field: 'raft_address',
+    remedy: 'use host:port',
   });
 }

@@ -42,4 +42,5 @@ export function checkMember(peer: PeerIdentity, { id, lead, members, confState }
   );
 }
 
-export const peerRefused = (reason: string): ZkraftError => new ZkraftError('peer_refused', reason);
+export const peerRefused = (reason: string, remedy?: string): ZkraftError =>
+  new ZkraftError('peer_refused', reason, { remedy });

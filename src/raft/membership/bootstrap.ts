@@ -135,13 +135,14 @@ export class PeerEnroller {
     const { clusterId, ...found } = await identify(raftAddress);
     if (found.name !== name) {
       throw membershipRefused(
-        `the node at ${raftAddress} is named "${found.name}", but the peer list expects "${name}"; correct coordinator.raft.peers or the name of that node`,
+        `the node at ${raftAddress} is named "${found.name}", but the peer list expects "${name}"`,
+        'correct coordinator.raft.peers or the name of that node',
       );
     }
     if (clusterId !== undefined) {
       throw membershipRefused(
-        `"${name}" at ${raftAddress} already has a log of cluster ${clusterId}; to add that node, ` +
-          'restart it with an empty Raft directory',
+        `"${name}" at ${raftAddress} already has a log of cluster ${clusterId}`,
+        'to add that node, ' + 'restart it with an empty Raft directory',
       );
     }
     if (!isLeader()) return;
@@ -160,4 +161,5 @@ export class PeerEnroller {
   }
 }
 
-const membershipRefused = (reason: string): ZkraftError => new ZkraftError('membership_refused', reason);
+const membershipRefused = (reason: string, remedy?: string): ZkraftError =>
+  new ZkraftError('membership_refused', reason, { remedy });

@@ -111,7 +111,8 @@ export class MembershipChanges<Result> {
         if (voters.length === 1) throw membershipRefused(`"${name}" is the only voter and cannot be removed`);
         if (nodeId === status.id && !force) {
           throw membershipRefused(
-            `"${name}" is the leader; transfer leadership first (zkraft admin raft transfer-leadership), or use --force`,
+            `"${name}" is the leader`,
+            'transfer leadership first (zkraft admin raft transfer-leadership), or use --force',
           );
         }
         const remaining = voters.filter((id) => id !== nodeId);
@@ -225,7 +226,8 @@ export class MembershipChanges<Result> {
     }
     if (this.#storing?.has(nodeId) === false) {
       throw membershipRefused(
-        `"${name}" did not confirm that it stores new entries; check that it is running and has free disk space, or use --force`,
+        `"${name}" did not confirm that it stores new entries`,
+        'check that it is running and has free disk space, or use --force',
       );
     }
     const activeMs = driver.activity.activeForMs(nodeId, runtime.now());
@@ -271,5 +273,6 @@ export function memberNamed(members: Members, name: string): Member {
 }
 
 const EMPTY_ENTRY = new Uint8Array(0);
-const membershipRefused = (reason: string): ZkraftError => new ZkraftError('membership_refused', reason);
-const busy = (reason: string): ZkraftError => new ZkraftError('membership_busy', `${reason}; try again`);
+const membershipRefused = (reason: string, remedy?: string): ZkraftError =>
+  new ZkraftError('membership_refused', reason, { remedy });
+const busy = (reason: string): ZkraftError => new ZkraftError('membership_busy', reason, { remedy: 'try again' });

@@ -60,13 +60,14 @@ function chooseTransferee<Result>(
   if (toName !== undefined) {
     const { nodeId } = memberNamed(state.members, toName);
     if (nodeId === status.id) throw transferRefused(`"${toName}" is already the leader`);
-    if (!voters.some(([id]) => id === nodeId)) throw transferRefused(`"${toName}" is a learner; promote it first`);
+    if (!voters.some(([id]) => id === nodeId)) throw transferRefused(`"${toName}" is a learner`, 'promote it first');
     return nodeId;
   }
   const [best] = voters.filter(([id]) => driver.activity.isActive(id, nowMs)).sort(([, a], [, b]) => b.match - a.match);
   if (best === undefined)
     throw transferRefused(
-      'no other voter is responding to the leader; check the members with zkraft admin raft list-peers',
+      'no other voter is responding to the leader',
+      'check the members with zkraft admin raft list-peers',
     );
   return best[0];
 }
@@ -83,5 +84,5 @@ async function until(runtime: Runtime, timeoutMs: number, condition: () => boole
   }
 }
 
-const transferRefused = (reason: string): ZkraftError =>
-  new ZkraftError('membership_refused', `cannot transfer leadership: ${reason}`);
+const transferRefused = (reason: string, remedy?: string): ZkraftError =>
+  new ZkraftError('membership_refused', `cannot transfer leadership: ${reason}`, { remedy });

@@ -260,10 +260,9 @@ export class Driver<Result> implements PeerEvents {
     if (rejection !== undefined) return Promise.reject(rejection);
     if (this.#reads.isFull) {
       return Promise.reject(
-        new ZkraftError(
-          'overloaded',
-          `too many reads are waiting for the Raft leader (limit ${READS_MAX}); retry later`,
-        ),
+        new ZkraftError('overloaded', `too many reads are waiting for the Raft leader (limit ${READS_MAX})`, {
+          remedy: 'retry later',
+        }),
       );
     }
     return new Promise((resolve, reject) => {

@@ -10,8 +10,8 @@ import { NO_NODE, type NodeId } from '../types.ts';
  * - `leader`: the leader's member record, or `undefined` if the record is missing or this node is the leader.
  */
 export function notLeader(lead: NodeId, leader: Member | undefined): ZkraftError {
-  if (lead === NO_NODE) return new ZkraftError('not_leader', 'no leader is currently known; try again');
-  if (leader === undefined) return new ZkraftError('not_leader', 'leadership is changing; try again');
+  if (lead === NO_NODE) return new ZkraftError('not_leader', 'no leader is currently known', { remedy: 'try again' });
+  if (leader === undefined) return new ZkraftError('not_leader', 'leadership is changing', { remedy: 'try again' });
   return new ZkraftError('not_leader', `this node is not the leader; the leader is ${leader.name}`);
 }
 

@@ -50,7 +50,8 @@ export class DiskHealth {
     if (verdict === 'exit') {
       throw new ZkraftError(
         'log_write_failed',
-        `a disk write has been stalled for ${waitMs} ms, so this node is stopping; check the disk that holds the Raft log, then restart the node`,
+        `a disk write has been stalled for ${waitMs} ms, so this node is stopping`,
+        { remedy: 'check the disk that holds the Raft log, then restart the node' },
       );
     }
     const isStalled = verdict === 'step-down';
@@ -66,7 +67,9 @@ export class DiskHealth {
 
   diskFullError(): ZkraftError | undefined {
     if (!this.isFull) return undefined;
-    return new ZkraftError('disk_full', 'the disk that holds the Raft log is nearly full; free up space and retry');
+    return new ZkraftError('disk_full', 'the disk that holds the Raft log is nearly full', {
+      remedy: 'free up space and retry',
+    });
   }
 }
 

@@ -142,7 +142,8 @@ export class NodeLifecycle<Result> implements TransportHost {
     const { clusterId: peerClusterId } = peer;
     if (peerClusterId === undefined)
       throw peerRefused(
-        `"${peer.name}" does not belong to a cluster yet; add it with zkraft admin raft add-peer HOST:PORT`,
+        `"${peer.name}" does not belong to a cluster yet`,
+        'add it with zkraft admin raft add-peer HOST:PORT',
       );
     if (this.#storage === undefined) await this.#join(peerClusterId);
     const { clusterId } = this.identity();

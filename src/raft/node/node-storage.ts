@@ -127,13 +127,10 @@ export function generateNodeId(): NodeId {
 
 function parse(text: string, path: string, nodeName: string): Incarnation {
   const damaged = (reason: string): ZkraftError =>
-    new ZkraftError(
-      'config_invalid',
-      `${path} ${reason}; remove the file and restart the node to generate a new node ID`,
-      {
-        field: 'raft_dir',
-      },
-    );
+    new ZkraftError('config_invalid', `${path} ${reason}`, {
+      field: 'raft_dir',
+      remedy: 'remove the file and restart the node to generate a new node ID',
+    });
   let json: Partial<Incarnation & { readonly nodeName: string }>;
   try {
     json = JSON.parse(text);

@@ -129,10 +129,9 @@ export const singleNodeTransport: ConnectTransport = async (host) => ({
   sendSnapshot: (message) => void setImmediate(() => host.snapshotSent(message.to, 'failed')),
   setMembers: () => {},
   identify: async () => {
-    throw new ZkraftError(
-      'membership_refused',
-      'this node has no Raft port; set coordinator.raft.raft_port and restart the node before adding peers',
-    );
+    throw new ZkraftError('membership_refused', 'this node has no Raft port', {
+      remedy: 'set coordinator.raft.raft_port and restart the node before adding peers',
+    });
   },
   close: async () => {},
 });

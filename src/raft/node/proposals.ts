@@ -65,7 +65,8 @@ export class ProposalTable<Result> {
     if (this.#count >= countMax || this.#bytes + lengthBytes > bytesMax) {
       return new ZkraftError(
         'overloaded',
-        `too many pending proposals (${this.#count} of ${countMax} commands, ${this.#bytes} of ${bytesMax} bytes); retry later`,
+        `too many pending proposals (${this.#count} of ${countMax} commands, ${this.#bytes} of ${bytesMax} bytes)`,
+        { remedy: 'retry later' },
       );
     }
     return undefined;
@@ -85,7 +86,10 @@ export class ProposalTable<Result> {
       if (outcome.status === 'appended') {
         this.#appendedAt(batch, outcome.index - batch.length + 1, outcome.term);
       } else if (outcome.status === 'dropped' && outcome.reason === 'too-much-uncommitted') {
-        this.#drop(batch, new ZkraftError('overloaded', 'too much uncommitted data in the Raft log; retry later'));
+        this.#drop(
+          batch,
+          new ZkraftError('overloaded', 'too much uncommitted data in the Raft log', { remedy: 'retry later' }),
+        );
       } else {
         this.#drop(batch, notLeader());
       }
@@ -133,7 +137,9 @@ export class ProposalTable<Result> {
     this.#appended.delete(index);
     const proposal = this.#settle(found.proposal);
     if (found.term === term) return proposal;
-    proposal.reject(new ZkraftError('not_leader', 'the proposal was dropped after a leader change; try again'));
+    proposal.reject(
+      new ZkraftError('not_leader', 'the proposal was dropped after a leader change', { remedy: 'try again' }),
+    );
     return undefined;
   }
 

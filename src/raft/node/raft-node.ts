@@ -259,7 +259,9 @@ export class RaftNode<Result> implements ReplicatedLog<Result> {
   #requireRunning(): RunningNode<Result> {
     if (this.#lifecycle.isClosing && this.#running?.driver.isLeader !== true) throw shuttingDown();
     if (this.#running !== undefined) return this.#running;
-    throw new ZkraftError('not_leader', 'this node is waiting to join a cluster; send the request to a member');
+    throw new ZkraftError('not_leader', 'this node is waiting to join a cluster', {
+      remedy: 'send the request to a member',
+    });
   }
 
   async #withRunning<T>(work: (running: RunningNode<Result>) => Promise<T>): Promise<T> {

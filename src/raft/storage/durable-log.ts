@@ -370,8 +370,8 @@ export class DurableLog implements LogStorage {
     return new ZkraftError(
       'log_write_failed',
       `a write to the Raft log in ${this.#disk.location} failed (${messageOf(error)}); ` +
-        'the data may or may not be on disk, so this node must stop; check the disk, then restart the node',
-      { cause: error },
+        'the data may or may not be on disk, so this node must stop',
+      { cause: error, remedy: 'check the disk, then restart the node' },
     );
   }
 

@@ -142,10 +142,10 @@ export class LevelDisk implements Disk {
     const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
     if (code !== 'LEVEL_LOCKED')
       return new Error(cause instanceof Error ? cause.message : String(error), { cause: error });
-    return new ZkraftError(
-      'already_running',
-      `${this.location} is in use by another process; stop that process or use a different Raft directory`,
-      { field: 'raft_dir', cause: error },
-    );
+    return new ZkraftError('already_running', `${this.location} is in use by another process`, {
+      field: 'raft_dir',
+      cause: error,
+      remedy: 'stop that process or use a different Raft directory',
+    });
   }
 }

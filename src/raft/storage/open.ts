@@ -45,18 +45,19 @@ export async function openLog(disk: Disk, options: OpenLogOptions = {}): Promise
         new ZkraftError('log_corrupt', `${IDENTITY_FILE} is missing, although the directory contains log data`),
       );
     }
-    throw new ZkraftError(
-      'config_invalid',
-      `${disk.location} contains no Raft log; bootstrap a new cluster, join a cluster or specify the directory of an existing log`,
-      { field: 'raft_dir' },
-    );
+    throw new ZkraftError('config_invalid', `${disk.location} contains no Raft log`, {
+      field: 'raft_dir',
+      remedy: 'bootstrap a new cluster, join a cluster or specify the directory of an existing log',
+    });
   }
   if (options.nodeName !== undefined && options.nodeName !== identity.nodeName) {
     throw new ZkraftError(
       'config_invalid',
-      `this node is "${options.nodeName}", but ${disk.location} belongs to "${identity.nodeName}"; set coordinator.raft.node_id to "${identity.nodeName}" or ` +
-        'use a different Raft directory',
-      { field: 'node_name' },
+      `this node is "${options.nodeName}", but ${disk.location} belongs to "${identity.nodeName}"`,
+      {
+        field: 'node_name',
+        remedy: `set coordinator.raft.node_id to "${identity.nodeName}" or use a different Raft directory`,
+      },
     );
   }
   try {
@@ -105,11 +106,10 @@ async function checkWrite(disk: Disk, write: Promise<void>): Promise<void> {
   await write.catch((error: unknown) => {
     const reason = messageOf(error);
     if (isEnvironmentError(error)) throw error;
-    throw new ZkraftError(
-      'log_write_failed',
-      `a write to the Raft log in ${disk.location} failed (${reason}); check the disk, then restart the node`,
-      { cause: error },
-    );
+    throw new ZkraftError('log_write_failed', `a write to the Raft log in ${disk.location} failed (${reason})`, {
+      cause: error,
+      remedy: 'check the disk, then restart the node',
+    });
   });
 }
 
@@ -192,7 +192,7 @@ export async function chooseSnapshot(
   onDamage: (error: ZkraftError) => void,
 ): Promise<VerifiedSnapshot | undefined> {
   const problems: string[] = [];
-let inaccessible: unknown;
+  let inaccessible: unknown;
   for (const metadata of log.recordedSnapshots().toReversed()) {
     if (log.firstIndex() > metadata.index + 1) {
       problems.push(
@@ -209,7 +209,7 @@ let inaccessible: unknown;
       const failure = ZkraftError.from(error);
       onDamage(failure);
       problems.push(failure.message);
-if (isEnvironmentError(error)) inaccessible = error;
+      if (isEnvironmentError(error)) inaccessible = error;
     }
   }
   throw toReadError(store.location, inaccessible ?? new ZkraftError('log_corrupt', problems.join('; ')));

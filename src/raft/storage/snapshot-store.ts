@@ -77,7 +77,9 @@ export class SnapshotStore {
   async create(metadata: SnapshotMetadata): Promise<SnapshotWriter> {
     this.#throwIfFailed();
     if (this.#writers >= WRITERS_MAX) {
-      throw new ZkraftError('overloaded', `${WRITERS_MAX} snapshots are already being written; retry later`);
+      throw new ZkraftError('overloaded', `${WRITERS_MAX} snapshots are already being written`, {
+        remedy: 'retry later',
+      });
     }
     this.#writers += 1;
     this.#temporaryCount += 1;
@@ -236,8 +238,8 @@ export class SnapshotStore {
     }
     this.#failure ??= new ZkraftError(
       'log_write_failed',
-      `a snapshot in ${this.location} could not be written (${detail}), so this node must stop; check the disk, then restart the node`,
-      { cause: error },
+      `a snapshot in ${this.location} could not be written (${detail}), so this node must stop`,
+      { cause: error, remedy: 'check the disk, then restart the node' },
     );
     return this.#failure;
   }

@@ -30,7 +30,8 @@ const corrupt = (reason: string): ZkraftError => new ZkraftError('log_corrupt', 
 const ENVIRONMENT_ERROR =
   /\b(EACCES|EPERM|EROFS|ENOSPC|EMFILE|ENOTDIR)\b|Permission denied|Read-only file system|No space left|Too many open files/;
 
-export const isEnvironmentError = (error: unknown): boolean => !(error instanceof ZkraftError) && ENVIRONMENT_ERROR.test(String(error));
+export const isEnvironmentError = (error: unknown): boolean =>
+  !(error instanceof ZkraftError) && ENVIRONMENT_ERROR.test(String(error));
 
 /** Converts a read failure into an operator-facing error that includes the location and the recovery steps. */
 export function toReadError(location: string, error: unknown): ZkraftError {
@@ -39,11 +40,11 @@ export function toReadError(location: string, error: unknown): ZkraftError {
   // than `log_corrupt`.
   if (failure.field !== undefined || (failure.code !== 'log_corrupt' && error === failure)) return failure;
   if (isEnvironmentError(error)) {
-    return new ZkraftError(
-      'config_invalid',
-      `${location} cannot be used: ${failure.message}. Nothing was changed; check the directory's owner, permissions and free space`,
-      { field: 'raft_dir', cause: error },
-    );
+    return new ZkraftError('config_invalid', `${location} cannot be used: ${failure.message}. Nothing was changed`, {
+      field: 'raft_dir',
+      cause: error,
+      remedy: "check the directory's owner, permissions and free space",
+    });
   }
   return new ZkraftError(
     'log_corrupt',

@@ -9,7 +9,6 @@ import { ZkraftError } from '../../common/index.ts';
 import { proxyFor } from '../../common/proxy.ts';
 import {
   channelSockets,
-  
   type ProxiedChannel,
   proxiedChannel,
   proxyProblemIn,
@@ -91,15 +90,15 @@ export function operatorChannel(address: string, security: TransportSecurity): O
   });
   const proxy = proxyFor('grpc', address);
   const channel = proxiedChannel(address, credentials);
-return {
-...channel,
+  return {
+    ...channel,
     reason: (thrown) => {
       const error = channel.errorOf(thrown);
       if (proxy === undefined || error.isTyped) return dialFailure(thrown, address, security, OPERATOR);
       const problem = proxyProblemIn(error);
       if (problem === undefined) return dialFailure(thrown, `${address} through ${proxy.label}`, security, OPERATOR);
       const remedy = 'check that variable, the proxy and the node, or add the node to no_proxy';
-      return new ZkraftError('peer_unreachable', `${address} is behind ${proxy.label}, which ${problem}; ${remedy}`);
+      return new ZkraftError('peer_unreachable', `${address} is behind ${proxy.label}, which ${problem}`, { remedy });
     },
   };
 }

@@ -101,7 +101,7 @@ export function checkHello(hello: raftPeer.Hello, presented: AuthenticatedName, 
     );
   }
   if (from.clusterId === undefined) {
-    throw peerRejected(`"${from.name}" does not belong to a cluster; add it to the cluster first`);
+    throw peerRejected(`"${from.name}" does not belong to a cluster`, 'add it to the cluster first');
   }
   if (self.clusterId !== undefined && self.clusterId !== from.clusterId) {
     throw peerRejected(
@@ -116,8 +116,8 @@ export function checkHello(hello: raftPeer.Hello, presented: AuthenticatedName, 
 export function checkVersion(version: number, name: string): void {
   if (version === PROTOCOL_VERSION) return;
   throw peerRejected(
-    `the peer uses Raft protocol version ${version}, but "${name}" uses version ${PROTOCOL_VERSION}; ` +
-      'install the same zkraft release on both nodes',
+    `the peer uses Raft protocol version ${version}, but "${name}" uses version ${PROTOCOL_VERSION}`,
+    'install the same zkraft release on both nodes',
   );
 }
 
@@ -125,9 +125,10 @@ export function checkVersion(version: number, name: string): void {
 export function checkName(name: string, presented: AuthenticatedName): void {
   if (presented.kind === 'none' || presented.name === name) return;
   throw peerRejected(
-    `node name "${name}" does not match the certificate common name "${presented.name}"; ` +
-      `issue a matching certificate with zkraft admin certs issue ${name} --role coordinator, or change the node name`,
+    `node name "${name}" does not match the certificate common name "${presented.name}"`,
+    `issue a matching certificate with zkraft admin certs issue ${name} --role coordinator, or change the node name`,
   );
 }
 
-export const peerRejected = (detail: string): ZkraftError => new ZkraftError('peer_refused', detail);
+export const peerRejected = (detail: string, remedy?: string): ZkraftError =>
+  new ZkraftError('peer_refused', detail, { remedy });

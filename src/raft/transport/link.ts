@@ -151,10 +151,9 @@ export class Link {
     };
     const timeout = setTimeout(() => {
       onClosed(
-        new ZkraftError(
-          'peer_unreachable',
-          `${target.address} did not respond within ${limits.handshakeMs} ms; check that the node is running and that its Raft port is reachable`,
-        ),
+        new ZkraftError('peer_unreachable', `${target.address} did not respond within ${limits.handshakeMs} ms`, {
+          remedy: 'check that the node is running and that its Raft port is reachable',
+        }),
       );
     }, limits.handshakeMs);
     this.#connection = connection;

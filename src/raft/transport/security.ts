@@ -26,16 +26,17 @@ export interface AuthContext {
 /** With TLS, throws `config_invalid` unless the certificate is a coordinator's, for this key and node name. */
 export function checkSecurity(security: TransportSecurity, name: string): void {
   if (security.mode === 'insecure') return;
-  const invalid = (field: string, problem: string, cause?: unknown): ZkraftError =>
-    new ZkraftError('config_invalid', problem, { field: `coordinator.raft.${field}`, cause });
+  const invalid = (field: string, problem: string, cause?: unknown, remedy?: string): ZkraftError =>
+    new ZkraftError('config_invalid', problem, { field: `coordinator.raft.${field}`, cause, remedy });
   let certificate: X509Certificate;
   try {
     certificate = new X509Certificate(security.cert);
   } catch (error) {
     throw invalid(
       'cert_file',
-      'the Raft certificate is not a valid PEM certificate; check coordinator.raft.cert_file',
+      'the Raft certificate is not a valid PEM certificate',
       error,
+      'check coordinator.raft.cert_file',
     );
   }
   try {
@@ -43,8 +44,9 @@ export function checkSecurity(security: TransportSecurity, name: string): void {
   } catch (error) {
     throw invalid(
       'key_file',
-      'the Raft private key is invalid or does not match the certificate; check coordinator.raft.key_file',
+      'the Raft private key is invalid or does not match the certificate',
       error,
+      'check coordinator.raft.key_file',
     );
   }
   const { subject } = certificate.toLegacyObject();
@@ -103,7 +105,8 @@ export function authenticatedName(security: TransportSecurity, context: AuthCont
   const name = commonName(subject);
   if (name !== undefined) return { kind: 'certificate', name };
   throw peerRejected(
-    'the certificate must have exactly one common name, the node name; issue a new certificate with zkraft admin certs issue NAME --role coordinator',
+    'the certificate must have exactly one common name, the node name',
+    'issue a new certificate with zkraft admin certs issue NAME --role coordinator',
   );
 }
 

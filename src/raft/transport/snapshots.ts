@@ -252,10 +252,9 @@ export class SnapshotReceiver {
     const term = number(header.term, 'term');
     const store = host.snapshots();
     if (store === undefined) {
-      throw new ZkraftError(
-        'shutting_down',
-        'the Raft log is not open because this node is starting or stopping; retry later',
-      );
+      throw new ZkraftError('shutting_down', 'the Raft log is not open because this node is starting or stopping', {
+        remedy: 'retry later',
+      });
     }
     const progress = stallTimer(limits.snapshotStallMs, abort);
     try {

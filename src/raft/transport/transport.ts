@@ -103,8 +103,9 @@ class GrpcTransport implements NodeTransport {
         const field = 'coordinator.raft.raft_port';
         reject(
           /EADDRINUSE/.test(error.message)
-            ? new ZkraftError('port_in_use', `${listen} is in use; stop the process that uses it or change ${field}`, {
+            ? new ZkraftError('port_in_use', `${listen} is in use`, {
                 field,
+                remedy: `stop the process that uses it or change ${field}`,
               })
             : new ZkraftError('config_invalid', `cannot listen on ${listen}: ${error.message}`, {
                 field,

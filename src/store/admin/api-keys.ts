@@ -139,8 +139,8 @@ export class ApiKeyStore {
     if (!ID_PREFIX.test(prefix)) {
       throw new ZkraftError(
         'invalid_request',
-        'specify a key by its ID or by at least the first 4 characters of the ID; list IDs with zkraft admin keys ls',
-        { field: 'id' },
+        'specify a key by its ID or by at least the first 4 characters of the ID',
+        { field: 'id', remedy: 'list IDs with zkraft admin keys ls' },
       );
     }
     const found = await this.#database.query(
@@ -150,17 +150,15 @@ export class ApiKeyStore {
     );
     const [only, other] = found.map(apiKeyRowOf);
     if (only === undefined) {
-      throw new ZkraftError(
-        'key_not_found',
-        `no API key ID starts with ${prefix}; list IDs with zkraft admin keys ls`,
-        {
-          field: 'id',
-        },
-      );
+      throw new ZkraftError('key_not_found', `no API key ID starts with ${prefix}`, {
+        field: 'id',
+        remedy: 'list IDs with zkraft admin keys ls',
+      });
     }
     if (other !== undefined) {
-      throw new ZkraftError('invalid_request', `several API key IDs start with ${prefix}; use a longer prefix`, {
+      throw new ZkraftError('invalid_request', `several API key IDs start with ${prefix}`, {
         field: 'id',
+        remedy: 'use a longer prefix',
       });
     }
     const [row] = await this.#database.query(
@@ -217,19 +215,19 @@ export const apiKeyJson = (row: ApiKeyRow) => ({
 const distinct = (scopes: readonly Scope[]): Scope[] => SCOPES.filter((scope) => scopes.includes(scope));
 
 function check({ name, hash, scopes, expiresInMs }: NewApiKey): void {
-  const reject = (field: string, message: string): never => {
-    throw new ZkraftError('invalid_request', message, { field });
+  const reject = (field: string, message: string, remedy?: string): never => {
+    throw new ZkraftError('invalid_request', message, { field, remedy });
   };
   if (!NAME.test(name)) reject('name', 'a key name must be 1 to 64 letters, digits, dots, underscores or hyphens');
   if (name === ANONYMOUS_OWNER) {
-    reject('name', `the name ${name} owns everything submitted without authentication; choose another name`);
+    reject('name', `the name ${name} owns everything submitted without authentication`, 'choose another name');
   }
   if (hash.length !== 32) reject('hash', `the key hash is ${hash.length} bytes; expected 32`);
   const unknown = scopes.find((scope) => !SCOPES.includes(scope));
   if (unknown !== undefined) reject('scopes', `unknown scope "${unknown}"; valid scopes are ${SCOPES.join(', ')}`);
   if (scopes.length === 0) reject('scopes', `a key needs at least one of the scopes ${SCOPES.join(', ')}`);
   if (expiresInMs !== undefined && !(expiresInMs >= 1 && expiresInMs <= EXPIRY_MS_MAX)) {
-    reject('expires', 'the key lifetime must be between 1 ms and 100 years; omit the lifetime for a permanent key');
+    reject('expires', 'the key lifetime must be between 1 ms and 100 years', 'omit the lifetime for a permanent key');
   }
 }
 

@@ -117,7 +117,7 @@ export function prune(target: DatabaseOptions, options: PruneOptions): Promise<P
     await assertSchemaCompatible(client);
     const { rows } = await client.query('SELECT pg_try_advisory_lock($1) AS acquired', [LOCK_KEY]);
     if (!rows[0]?.acquired)
-      throw new ZkraftError('already_running', 'another prune is already running; wait for it to finish');
+      throw new ZkraftError('already_running', 'another prune is already running', { remedy: 'wait for it to finish' });
     const run: Run = async (text, values = []) => (await client.query(text, [...values])).rows;
     await new DatabaseClock(() => databaseTime(run)).requireAgreement();
     // The cutoff is fixed, so a later jump of the clock has no effect.

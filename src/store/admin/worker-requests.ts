@@ -140,7 +140,9 @@ export class WorkerRequestStore {
     const id = await this.#database.transaction('storing a worker request', async (run) => {
       const [inserted] = await run(INSERT, [action, JSON.stringify(args)]);
       if (inserted === undefined) {
-        throw new ZkraftError('overloaded', `${REQUESTS_MAX} worker requests are waiting for the leader; retry later`);
+        throw new ZkraftError('overloaded', `${REQUESTS_MAX} worker requests are waiting for the leader`, {
+          remedy: 'retry later',
+        });
       }
       if (audit !== undefined) await writeAudit(run, audit, `worker.${action}`, audit.target, audit.detail);
       return inserted.id as string;
@@ -189,13 +191,12 @@ export type WorkerRequestQueue = Pick<WorkerRequestStore, 'onRequest' | 'claim' 
 
 /** The error of a request that had no effect, because no leader handled it in time. */
 export const noLeaderError = (): ZkraftError =>
-  new ZkraftError(
-    'no_leader',
-    'no leader handled the request, so nothing was changed; check that a majority of the coordinators is running and can reach the database (zkraft status), then retry',
-  );
+  new ZkraftError('no_leader', 'no leader handled the request, so nothing was changed', {
+    remedy:
+      'check that a majority of the coordinators is running and can reach the database (zkraft status), then retry',
+  });
 
 export const outcomeUnknownError = (): ZkraftError =>
-  new ZkraftError(
-    'outcome_unknown',
-    'the leader did not confirm the request, which may still take effect; check the result with zkraft admin workers ls or zkraft admin workers invitations',
-  );
+  new ZkraftError('outcome_unknown', 'the leader did not confirm the request, which may still take effect', {
+    remedy: 'check the result with zkraft admin workers ls or zkraft admin workers invitations',
+  });

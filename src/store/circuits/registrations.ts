@@ -316,10 +316,9 @@ async function checkQuota(run: Run, circuit: CircuitName, quota: CircuitQuota): 
   const { registrations, circuits, versions, is_known } = (await run(USAGE, keyOf(circuit)))[0] as Row;
   const check = (subject: string, used: number, max: number, remedy: string): void => {
     if (used < max) return;
-    throw new ZkraftError(
-      'circuit_limit_exceeded',
-      `the limit on ${subject} is reached (${used} of ${max}); ${remedy}`,
-    );
+    throw new ZkraftError('circuit_limit_exceeded', `the limit on ${subject} is reached (${used} of ${max})`, {
+      remedy,
+    });
   };
   check(
     'unfinished registrations',

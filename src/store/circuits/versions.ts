@@ -158,8 +158,8 @@ export class CircuitStore implements CircuitRegistry {
       [...values, ...['0', 'f'].map((digit) => fromHex(prefix.padEnd(64, digit)))],
     );
     if (version === undefined || other === undefined) return version;
-    const message = `${field} ${prefix} is ambiguous: it matches ${version.digest} and ${other.digest}; give more digits`;
-    throw new ZkraftError('invalid_request', message, { field });
+    const message = `${field} ${prefix} is ambiguous: it matches ${version.digest} and ${other.digest}`;
+    throw new ZkraftError('invalid_request', message, { field, remedy: 'give more digits' });
   }
 
   /** Lists the default versions of the built-in circuits and the owner's circuits, in ID order. */
@@ -237,10 +237,9 @@ export class CircuitStore implements CircuitRegistry {
     const values = [fromHex(version.digest)];
     return this.#change(version, 'retire', by, async (run) => {
       if ((await run('SELECT FROM circuit_versions WHERE digest = $1 AND is_default', values)).length > 0) {
-        throw new ZkraftError(
-          'circuit_in_use',
-          `the default version of ${version.circuitId} cannot be retired; activate another version first`,
-        );
+        throw new ZkraftError('circuit_in_use', `the default version of ${version.circuitId} cannot be retired`, {
+          remedy: 'activate another version first',
+        });
       }
       return run(
         'UPDATE circuit_versions SET retired_at = now() WHERE digest = $1 AND retired_at IS NULL RETURNING digest',
@@ -340,16 +339,14 @@ export async function insertVersion(run: Run, version: PinnedCircuit & CircuitNa
 export function statusError({ status, circuitId, digest, suspendedReason }: CircuitVersion): ZkraftError | undefined {
   if (status === 'ready') return undefined;
   return status === 'retired'
-    ? new ZkraftError(
-        'circuit_retired',
-        `version ${digest} of ${circuitId} is retired; use a version that zkraft circuits show ${circuitId} lists as ready`,
-        { field: 'circuit_version' },
-      )
-    : new ZkraftError(
-        'circuit_suspended',
-        `circuit ${circuitId} is suspended (${suspendedReason}); add a corrected version, or run zkraft circuits resume ${circuitId}`,
-        { field: 'circuit_id' },
-      );
+    ? new ZkraftError('circuit_retired', `version ${digest} of ${circuitId} is retired`, {
+        field: 'circuit_version',
+        remedy: `use a version that zkraft circuits show ${circuitId} lists as ready`,
+      })
+    : new ZkraftError('circuit_suspended', `circuit ${circuitId} is suspended (${suspendedReason})`, {
+        field: 'circuit_id',
+        remedy: `add a corrected version, or run zkraft circuits resume ${circuitId}`,
+      });
 }
 
 /** Rejects if the version with this digest is suspended or retired. */

@@ -125,11 +125,10 @@ async function runMigrations(
   const conflict = findConflict(migrations, applied, { allowCompatible: direction === 'up' });
   if (conflict !== undefined) throw new ZkraftError('migration_failed', conflict);
   if (direction === 'down' && to === undefined && applied.length === 1) {
-    throw new ZkraftError(
-      'usage',
-      'reverting the first migration drops all zkraft tables and their data; to confirm, run zkraft admin migrate down --to 0',
-      { field: 'to' },
-    );
+    throw new ZkraftError('usage', 'reverting the first migration drops all zkraft tables and their data', {
+      field: 'to',
+      remedy: 'to confirm, run zkraft admin migrate down --to 0',
+    });
   }
   const steps =
     direction === 'up'
@@ -148,7 +147,8 @@ export async function createSchema(client: ClientBase): Promise<void> {
   if (!found && isInPublic) {
     throw new ZkraftError(
       'schema_outdated',
-      'the database has tables from a build before 1.0.0-rc.1, which cannot be upgraded; use a new database and a new data directory',
+      'the database has tables from a build before 1.0.0-rc.1, which cannot be upgraded',
+      { remedy: 'use a new database and a new data directory' },
     );
   }
   if (!allowed) {
@@ -264,11 +264,11 @@ const UP_FILE = /^(\d{4}_[a-z0-9_]+)\.up\.sql$/;
  * file is missing or a `compatible from` version is out of range.
  */
 function readMigrations(dir: string = SQL_DIR): readonly Migration[] {
-  const invalid = (problem: string) =>
-    new ZkraftError('migration_failed', `invalid migration files in ${dir}: ${problem}`);
+  const invalid = (problem: string, remedy?: string) =>
+    new ZkraftError('migration_failed', `invalid migration files in ${dir}: ${problem}`, { remedy });
   const files = readdirSync(dir).sort();
   const names = files.flatMap((file) => UP_FILE.exec(file)?.[1] ?? []);
-  if (names.length === 0) throw invalid('there are none; reinstall or rebuild zkraft');
+  if (names.length === 0) throw invalid('there are none', 'reinstall or rebuild zkraft');
   return names.map((name, i) => {
     const version = i + 1;
     if (Number.parseInt(name, 10) !== version) throw invalid(`${name} must have number ${version}`);

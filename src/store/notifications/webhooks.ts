@@ -160,13 +160,12 @@ export class WebhookStore {
         const existing = webhookOf(key, repeated);
         const fields = ['url', 'headers', 'eventTypes'] as const;
         if (fields.every((field) => isDeepStrictEqual(existing[field], settings[field]))) return existing;
-        const message =
-          'this Idempotency-Key created a webhook with another URL, headers or event types; use a new key';
-        throw new ZkraftError('idempotency_conflict', message, { field: 'Idempotency-Key' });
+        const message = 'this Idempotency-Key created a webhook with another URL, headers or event types';
+        throw new ZkraftError('idempotency_conflict', message, { field: 'Idempotency-Key', remedy: 'use a new key' });
       }
       if (rows.length >= webhooksMax) {
-        const message = `you have ${rows.length} webhooks, and the limit is ${webhooksMax}; delete one first`;
-        throw new ZkraftError('storage_quota_exceeded', message);
+        const message = `you have ${rows.length} webhooks, and the limit is ${webhooksMax}`;
+        throw new ZkraftError('storage_quota_exceeded', message, { remedy: 'delete one first' });
       }
       await writeAudit(run, { actor: owner, requestId }, 'webhook.create', id);
       return await save(run, key, owner, { ...settings, id, previousSecret: undefined }, keyHash);
@@ -199,9 +198,9 @@ export class WebhookStore {
       const next = { ...current, ...changes };
       const keepsHeaders = changes.headers === undefined && Object.keys(current.headers).length > 0;
       if (keepsHeaders && new URL(next.url).origin !== new URL(current.url).origin) {
-        const message =
-          'the stored headers are not sent to another scheme, host or port; send headers together with the new url, or {} to remove them';
-        throw new ZkraftError('invalid_request', message, { field: 'headers' });
+        const message = 'the stored headers are not sent to another scheme, host or port';
+        const remedy = 'send headers together with the new url, or {} to remove them';
+        throw new ZkraftError('invalid_request', message, { field: 'headers', remedy });
       }
       if (next.secret !== current.secret) {
         next.previousSecret = { secret: current.secret, expiresAtMs: Date.now() + PREVIOUS_SECRET_MS };
@@ -280,15 +279,16 @@ export class WebhookStore {
   #queueOne(owner: string, id: string, statement: string, values: unknown[]): Promise<DeliveryRow> {
     return this.#database.transaction('queueing a webhook delivery', async (run) => {
       if (!found(await run(`${SELECT} FOR UPDATE`, [owner, id]), id).enabled) {
-        throw new ZkraftError('webhook_disabled', `webhook ${id} is disabled; enable it first`);
+        throw new ZkraftError('webhook_disabled', `webhook ${id} is disabled`, { remedy: 'enable it first' });
       }
       const [row] = await run(statement, [id, ...values]);
       if (row === undefined) {
         throw new ZkraftError('delivery_not_found', `webhook ${id} has no such delivery, or its log entry has expired`);
       }
       if ((await freeCapacity(run, id)) < 0) {
-        const message = `webhook ${id} has reached the limit of ${PENDING_DELIVERIES_MAX} pending deliveries; retry a pending delivery, or wait until some have finished`;
-        throw new ZkraftError('storage_quota_exceeded', message);
+        const message = `webhook ${id} has reached the limit of ${PENDING_DELIVERIES_MAX} pending deliveries`;
+        const remedy = 'retry a pending delivery, or wait until some have finished';
+        throw new ZkraftError('storage_quota_exceeded', message, { remedy });
       }
       await announceDeliveries(run);
       return deliveryOf(row);

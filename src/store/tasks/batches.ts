@@ -235,7 +235,10 @@ export class BatchStore {
             .catch((error) => rethrowConfirmed(error, this.#keyring, dataKey));
     if (key === undefined && foundId !== id) await this.#database.awaitStandby();
     const found = await this.findBatch(owner, foundId);
-    if (!found) throw new ZkraftError('database_unavailable', 'the batch was deleted concurrently; retry the request');
+    if (!found)
+      throw new ZkraftError('database_unavailable', 'the batch was deleted concurrently', {
+        remedy: 'retry the request',
+      });
     return { batch: found, created: foundId === id };
   }
 
@@ -349,7 +352,8 @@ export class BatchStore {
       if (retries >= MARK_RETRIES_MAX) {
         throw new ZkraftError(
           'database_unavailable',
-          'some batch items stayed locked by other transactions and could not be cancelled; retry the request',
+          'some batch items stayed locked by other transactions and could not be cancelled',
+          { remedy: 'retry the request' },
         );
       }
       await sleep(LOCK_RETRY_MS);
@@ -377,7 +381,8 @@ async function insertOnce(id: string, batch: NewBatch, key: DataKey, run: Run): 
   }
   throw new ZkraftError(
     'database_unavailable',
-    'could not store the batch because an identical batch was modified concurrently; retry the request',
+    'could not store the batch because an identical batch was modified concurrently',
+    { remedy: 'retry the request' },
   );
 }
 

@@ -289,10 +289,12 @@ export class TaskControl {
  * submission normally returns the existing task or batch, which in this case would probably produce no proof.
  */
 export const cancellationPending = (kind: 'task' | 'batch'): ZkraftError =>
-  new ZkraftError('cancellation_pending', `an identical ${kind} is being cancelled; retry shortly`);
+  new ZkraftError('cancellation_pending', `an identical ${kind} is being cancelled`, { remedy: 'retry shortly' });
 
 const concurrentChangeError = (): ZkraftError =>
-  new ZkraftError('database_unavailable', 'the task was repeatedly modified during the request; retry the request');
+  new ZkraftError('database_unavailable', 'the task was repeatedly modified during the request', {
+    remedy: 'retry the request',
+  });
 
 const eventOf = (row: Row): TaskEvent => ({
   taskId: row.task_id as string,

@@ -35,7 +35,9 @@ export async function claimKey(claim: KeyClaim, run: Run): Promise<string | unde
   if (inserted) return undefined;
   const earlier = await findKey(claim, run);
   if (earlier === undefined) {
-    throw new ZkraftError('database_unavailable', 'the idempotency key was deleted concurrently; retry the request');
+    throw new ZkraftError('database_unavailable', 'the idempotency key was deleted concurrently', {
+      remedy: 'retry the request',
+    });
   }
   return earlier;
 }
@@ -51,11 +53,10 @@ export async function findKey(
   const [earlier] = await run(FIND, [owner, key]);
   if (!earlier) return undefined;
   if (Buffer.compare(earlier.body_hash as Buffer, requestHash) === 0) return earlier.id as string;
-  throw new ZkraftError(
-    'idempotency_conflict',
-    'this Idempotency-Key was already used with a different request body; use a new key or resend the original body',
-    { field: 'Idempotency-Key' },
-  );
+  throw new ZkraftError('idempotency_conflict', 'this Idempotency-Key was already used with a different request body', {
+    field: 'Idempotency-Key',
+    remedy: 'use a new key or resend the original body',
+  });
 }
 
 /**
@@ -75,5 +76,7 @@ export async function rebindKey({ owner, key, column }: KeyClaim, id: string, ru
     [owner, key, id],
   );
   if (bound) return;
-  throw new ZkraftError('database_unavailable', 'an identical task was deleted concurrently; retry the request');
+  throw new ZkraftError('database_unavailable', 'an identical task was deleted concurrently', {
+    remedy: 'retry the request',
+  });
 }

@@ -152,7 +152,8 @@ export class InsertBatcher {
         Promise.reject(
           new ZkraftError(
             'database_unavailable',
-            `the task waited more than ${seconds} s to be written to PostgreSQL; retry later`,
+            `the task waited more than ${seconds} s to be written to PostgreSQL`,
+            { remedy: 'retry later' },
           ),
         ),
       );
@@ -178,5 +179,4 @@ export class InsertBatcher {
 }
 
 /** Returns whether the error is a deadlock or serialization failure (SQLSTATE class 40) rather than an outage. */
-const isConflict = (error: unknown): boolean =>
-  error instanceof Error && /^40/.test(Object(error.cause).sqlState);
+const isConflict = (error: unknown): boolean => error instanceof Error && /^40/.test(Object(error.cause).sqlState);

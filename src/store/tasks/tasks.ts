@@ -318,7 +318,8 @@ async function insertOnce(
   }
   throw new ZkraftError(
     'database_unavailable',
-    'could not store the task because an identical task was modified concurrently; retry the request',
+    'could not store the task because an identical task was modified concurrently',
+    { remedy: 'retry the request' },
   );
 }
 
@@ -339,10 +340,9 @@ async function insertUnderKey(task: EncryptedTask, claim: KeyClaim, run: Run): P
   if (earlierId !== undefined) {
     const [row] = await run(FIND, [earlierId]);
     if (!row)
-      throw new ZkraftError(
-        'database_unavailable',
-        'the task for this idempotency key was just deleted; retry the request',
-      );
+      throw new ZkraftError('database_unavailable', 'the task for this idempotency key was just deleted', {
+        remedy: 'retry the request',
+      });
     return duplicateOutcome(row);
   }
   const outcome = await insertOnce(task, async () => (await insertTasks([task], run)).has(id), run);

@@ -153,8 +153,9 @@ export class TreeStore {
   ): Promise<TreeWrite> {
     const { owner, idempotencyKey } = caller;
     if (name !== null && isUuid(name)) {
-      throw new ZkraftError('invalid_request', 'name must not have the form of a UUID; choose another name', {
+      throw new ZkraftError('invalid_request', 'name must not have the form of a UUID', {
         field: 'name',
+        remedy: 'choose another name',
       });
     }
     const state = await emptyTree(shape, hasher);
@@ -175,18 +176,18 @@ export class TreeStore {
       const zeroValue = shape.kind === 'fixed' ? toBytesBE(shape.zeroValue) : null;
       const values = [id, owner, name, depth, zeroValue, publicLeaves, keyHash, provesTransitions, circuitVersions];
       if ((await run(INSERT_TREE, values)).length === 0) {
-        throw new ZkraftError(
-          'tree_name_taken',
-          `you already have a tree named ${name}; choose another name, or delete that tree`,
-          { field: 'name' },
-        );
+        throw new ZkraftError('tree_name_taken', `you already have a tree named ${name}`, {
+          field: 'name',
+          remedy: 'choose another name, or delete that tree',
+        });
       }
       await checkBytes(run, owner, AUDIT_BYTES, quota);
       const [count] = await run('SELECT count(*) AS trees FROM trees WHERE owner = $1 AND deleted_at IS NULL', [owner]);
       if (Number(count?.trees) > quota.ownerTreesMax) {
         throw new ZkraftError(
           'storage_quota_exceeded',
-          `the limit of ${quota.ownerTreesMax} trees per owner is reached; delete a tree`,
+          `the limit of ${quota.ownerTreesMax} trees per owner is reached`,
+          { remedy: 'delete a tree' },
         );
       }
       const key = await this.#keyring.create(id, run);
@@ -322,10 +323,9 @@ export class TreeStore {
     await this.#writer.transaction('deleting a tree', async (run) => {
       await lockTree(run, caller.owner, id);
       if ((await run('SELECT FROM task_trees WHERE tree_id = $1 AND retained_version >= 0 LIMIT 1', [id])).length > 0) {
-        throw new ZkraftError(
-          'tree_in_use',
-          'the tree has unfinished tasks; wait for the tasks or cancel them, then delete the tree',
-        );
+        throw new ZkraftError('tree_in_use', 'the tree has unfinished tasks', {
+          remedy: 'wait for the tasks or cancel them, then delete the tree',
+        });
       }
       await run('UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL WHERE id = $1', [id]);
       await run('DELETE FROM data_keys WHERE id = $1', [id]);
@@ -486,8 +486,9 @@ export class TreeStore {
 
   async #select(owner: string, reference: string, { version, root }: VersionSelector) {
     if (version !== undefined && root !== undefined) {
-      throw new ZkraftError('invalid_request', 'root cannot be combined with version; send only one of them', {
+      throw new ZkraftError('invalid_request', 'root cannot be combined with version', {
         field: 'root',
+        remedy: 'send only one of them',
       });
     }
     const { tree, key, row } = await this.#open(this.#read, owner, reference, version);
@@ -564,9 +565,9 @@ async function applyChange(
 
 function checkReadBytes(bytes: number): void {
   if (bytes <= CHANGE_READ_BYTES_MAX) return;
-  const text =
-    'the change touches too many nodes, because its keys have very long paths; split it into smaller changes';
-  throw new ZkraftError('body_too_large', text);
+  const text = 'the change touches too many nodes, because its keys have very long paths';
+  const remedy = 'split it into smaller changes';
+  throw new ZkraftError('body_too_large', text, { remedy });
 }
 
 async function leafPaths(
@@ -581,8 +582,9 @@ async function leafPaths(
   const leafIndices = selection.map(({ field, ...request }) => {
     const leafIndex = 'leaf' in request ? found?.get(request.leaf) : request.leafIndex;
     if (leafIndex === undefined) {
-      const message = `${field} is not in version ${tree.version} of the tree; check the value, or select a version that has it`;
-      throw new ZkraftError('leaf_not_found', message, { field });
+      const message = `${field} is not in version ${tree.version} of the tree`;
+      const remedy = 'check the value, or select a version that has it';
+      throw new ZkraftError('leaf_not_found', message, { field, remedy });
     }
     checkLeafIndex(leafIndex, tree.size, field);
     return leafIndex;
@@ -615,8 +617,11 @@ function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest
   if (resultingRoot === undefined || resultingRoot === root) return;
   throw new ZkraftError(
     'tree_root_mismatch',
-    `the change would give a tree of size ${size} whose root is not resulting_root, so nothing was changed; check its contents and their order, and the kind, depth and zero value of the tree`,
-    { field: 'resulting_root' },
+    `the change would give a tree of size ${size} whose root is not resulting_root, so nothing was changed`,
+    {
+      field: 'resulting_root',
+      remedy: 'check its contents and their order, and the kind, depth and zero value of the tree',
+    },
   );
 }
 
@@ -628,15 +633,15 @@ function checkChange(tree: StoredTree, change: ChangeRequest): void {
   if (change.type === 'rollback' && tree.provesTransitions) {
     throw new ZkraftError(
       'invalid_request',
-      'a tree with prove_transitions cannot be rolled back, because its verifier accepts only appends and updates; undo the change with an update',
-      { field: 'to_version' },
+      'a tree with prove_transitions cannot be rolled back, because its verifier accepts only appends and updates',
+      { field: 'to_version', remedy: 'undo the change with an update' },
     );
   }
   if ((change.type === 'truncate' || change.syncing) && tree.provesTransitions) {
     throw new ZkraftError(
       'invalid_request',
-      'a tree with prove_transitions cannot be truncated or synced, because its verifier accepts only appends and updates; remove leaves with an update',
-      { field: change.syncing ? 'syncing' : 'count' },
+      'a tree with prove_transitions cannot be truncated or synced, because its verifier accepts only appends and updates',
+      { field: change.syncing ? 'syncing' : 'count', remedy: 'remove leaves with an update' },
     );
   }
   // The rest of the sync would overwrite any other change.
@@ -644,16 +649,16 @@ function checkChange(tree: StoredTree, change: ChangeRequest): void {
   if (change.expectedVersion !== undefined && change.expectedVersion !== tree.version) {
     throw new ZkraftError(
       'tree_version_conflict',
-      `expected_version is ${change.expectedVersion}, but the tree is at version ${tree.version}; read the tree again before changing it`,
-      { field: 'expected_version' },
+      `expected_version is ${change.expectedVersion}, but the tree is at version ${tree.version}`,
+      { field: 'expected_version', remedy: 'read the tree again before changing it' },
     );
   }
   if (change.expectedRoot !== undefined && change.expectedRoot !== tree.root) {
     // Quote neither root, because the root of a lean tree with one leaf is that leaf.
     throw new ZkraftError(
       'tree_version_conflict',
-      `the tree is at version ${tree.version}, whose root is not expected_root; read the tree again before changing it`,
-      { field: 'expected_root' },
+      `the tree is at version ${tree.version}, whose root is not expected_root`,
+      { field: 'expected_root', remedy: 'read the tree again before changing it' },
     );
   }
   if (change.type !== 'append') return;
@@ -662,8 +667,8 @@ function checkChange(tree: StoredTree, change: ChangeRequest): void {
   if (tree.size + count <= capacity) return;
   throw new ZkraftError(
     'tree_full',
-    `the tree holds ${tree.size} of at most ${capacity} leaves and cannot accept ${count} more; reuse removed positions with an update, or create another tree`,
-    { field: 'leaves' },
+    `the tree holds ${tree.size} of at most ${capacity} leaves and cannot accept ${count} more`,
+    { field: 'leaves', remedy: 'reuse removed positions with an update, or create another tree' },
   );
 }
 
@@ -687,11 +692,10 @@ const audit = (run: Run, caller: TreeCaller, action: string, id: string, detail:
   writeAudit(run, { ...caller, actor: caller.owner }, action, id, detail);
 
 const idempotencyConflict = (): ZkraftError =>
-  new ZkraftError(
-    'idempotency_conflict',
-    'the Idempotency-Key was already used for a different request; use a new key',
-    { field: 'Idempotency-Key' },
-  );
+  new ZkraftError('idempotency_conflict', 'the Idempotency-Key was already used for a different request', {
+    field: 'Idempotency-Key',
+    remedy: 'use a new key',
+  });
 
 /**
  * Returns the identity under which a root is encrypted. The identity includes the tree's size and shape, so that

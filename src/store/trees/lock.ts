@@ -13,7 +13,7 @@ export async function lockTree(run: Run, owner: string, id: string): Promise<voi
   await run(`SET LOCAL lock_timeout = ${LOCK_WAIT_MS}`);
   const rows = await run(lock, [id, owner]).catch((error) => {
     if (!isTimeout(error)) throw error;
-    throw new ZkraftError('tree_busy', 'another change to the tree is still in progress; retry later');
+    throw new ZkraftError('tree_busy', 'another change to the tree is still in progress', { remedy: 'retry later' });
   });
   if (rows.length === 0) throw treeNotFound();
   // A later timeout would discard the hashing. The statement timeout still applies.
@@ -21,8 +21,7 @@ export async function lockTree(run: Run, owner: string, id: string): Promise<voi
 }
 
 export const treeNotFound = (): ZkraftError =>
-  new ZkraftError(
-    'tree_not_found',
-    'tree not found; use the tree_id or name of one of your trees, which zkraft trees ls and GET /api/v1/trees list',
-    { field: 'tree_id' },
-  );
+  new ZkraftError('tree_not_found', 'tree not found', {
+    field: 'tree_id',
+    remedy: 'use the tree_id or name of one of your trees, which zkraft trees ls and GET /api/v1/trees list',
+  });

@@ -120,8 +120,9 @@ export class LookupIndex {
     let searches = wanted.map((value, i) => ({ value, entry: entries[i] as Entry, start: 0 }));
     for (let round = 0; searches.length > 0; round++) {
       if (round === FALSE_MATCHES_MAX) {
-        const message = 'the lookup index of the tree is damaged; restore the database from a backup';
-        throw new ZkraftError('data_corrupt', message);
+        const message = 'the lookup index of the tree is damaged';
+        const remedy = 'restore the database from a backup';
+        throw new ZkraftError('data_corrupt', message, { remedy });
       }
       const matches = await this.#pages.select(SELECT_MATCHES, [
         searches.map(({ entry }) => bucketOf(entry)),

@@ -50,11 +50,10 @@ SELECT $1, $2, wanted.id, origin, coalesce(content, '') FROM unnest($4::int[]) A
 LEFT JOIN LATERAL ${newestRow('wanted.id', '$3')} p ON true`;
 
 export const versionRemoved = (version: number): ZkraftError =>
-  new ZkraftError(
-    'tree_version_not_found',
-    `version ${version} of the tree was removed during the request; use a newer version`,
-    { field: 'version' },
-  );
+  new ZkraftError('tree_version_not_found', `version ${version} of the tree was removed during the request`, {
+    field: 'version',
+    remedy: 'use a newer version',
+  });
 
 /** The pages of one tree version, for the duration of one operation. Writes belong to the next version. */
 export class VersionPages {
@@ -79,7 +78,9 @@ export class VersionPages {
     for (const group of groupsOf(missing, STATEMENT_PAGES_MAX)) {
       for (const { id, origin, content } of await this.select(SELECT_PAGES, [group])) {
         if (content === null) {
-          throw new ZkraftError('data_corrupt', 'a page of the tree is missing; restore the database from a backup');
+          throw new ZkraftError('data_corrupt', 'a page of the tree is missing', {
+            remedy: 'restore the database from a backup',
+          });
         }
         this.#decrypted.set(id, this.#key.decrypt(this.#identity(id, origin), contentOf(content)));
       }

@@ -39,15 +39,18 @@ export async function drawReserve(run: Run, owner: string, removal: Removal, quo
   if (usedBytes + bytes > bytesMax) {
     throw new ZkraftError(
       'storage_quota_exceeded',
-      `your storage quota is full (server.storage_bytes_max), and this removal or rollback needs ${bytes} bytes of a reserve of ${bytesMax}, of which ${usedBytes} are used; ` +
-        'remove fewer leaves, delete other data, or wait for old versions to expire',
+      `your storage quota is full (server.storage_bytes_max), and this removal or rollback needs ${bytes} bytes of a reserve of ${bytesMax}, of which ${usedBytes} are used`,
+      { remedy: 'remove fewer leaves, delete other data, or wait for old versions to expire' },
     );
   }
   if (row.proofs + proofs > DAILY_PROOFS) {
     throw new ZkraftError(
       'proof_quota_exceeded',
-      `your daily or pending quota on proofs is full, and this removal needs ${proofs} of a daily reserve of ${DAILY_PROOFS} proofs, of which ${row.proofs} are used; ` +
-        'remove fewer leaves, retry after midnight UTC, or ask the operator to raise the limit (zkraft admin owners set)',
+      `your daily or pending quota on proofs is full, and this removal needs ${proofs} of a daily reserve of ${DAILY_PROOFS} proofs, of which ${row.proofs} are used`,
+      {
+        remedy:
+          'remove fewer leaves, retry after midnight UTC, or ask the operator to raise the limit (zkraft admin owners set)',
+      },
     );
   }
   await run(UPSERT, [owner, baseBytes, usedBytes + bytes, row.proofs + proofs]);

@@ -122,5 +122,7 @@ export const restore = defineCommand(
 function checkStopped(local: LocalNetwork | undefined): void {
   if (local?.running === undefined) return;
   const stop = local.kind === 'dev' ? 'Ctrl-C in its terminal' : `zkraft cluster down --dir ${local.dir}`;
-  throw new ZkraftError('already_running', `the network must be stopped during a restore; stop it with ${stop}`);
+  throw new ZkraftError('already_running', 'the network must be stopped during a restore', {
+    remedy: `stop it with ${stop}`,
+  });
 }

@@ -160,14 +160,15 @@ async function fullId(store: Store, prefix: string): Promise<string> {
   if (!/^[0-9a-f]{8}(-?[0-9a-f]){0,23}-?$/i.test(prefix)) return prefix;
   const [id = prefix, other] = await store.monitoring.idsWithPrefix(undefined, prefix, 2);
   if (other === undefined) return id;
-  const message = `several IDs start with ${prefix}, such as ${id} and ${other}; give more characters`;
-  throw new ZkraftError('invalid_task_id', message, { field: 'id' });
+  const message = `several IDs start with ${prefix}, such as ${id} and ${other}`;
+  throw new ZkraftError('invalid_task_id', message, { field: 'id', remedy: 'give more characters' });
 }
 
 function requireTask<T>(value: T | undefined, id: string): T {
   if (value !== undefined) return value;
-  throw new ZkraftError('task_not_found', `task ${id} not found; run zkraft admin tasks ls to list tasks`, {
+  throw new ZkraftError('task_not_found', `task ${id} not found`, {
     field: 'id',
+    remedy: 'run zkraft admin tasks ls to list tasks',
   });
 }
 

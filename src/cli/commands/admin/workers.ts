@@ -85,8 +85,9 @@ const invite = gatewayCommand(
         // Nobody has seen the token, so it is harmless if the caller lacks the scope to cancel it.
         await client.cancelInvitation(invitation.id).catch(() => {});
         if (systemCodeOf(error) !== 'EEXIST') throw diskFailure(error, `--out ${out}`, 'usage');
-        throw new ZkraftError('file_exists', `--out ${out} already exists; delete the file or choose another name`, {
+        throw new ZkraftError('file_exists', `--out ${out} already exists`, {
           field: 'out',
+          remedy: 'delete the file or choose another name',
         });
       });
       await hideFromGit(out);

@@ -66,11 +66,10 @@ export async function create(context: Context): Promise<Backend> {
 /** Checks the command, and replaces the program's name with its absolute path. Throws `backend_unavailable`. */
 function resolveCommand({ command = [] }: ProverSettings): Command {
   const unavailable = (problem: string): ZkraftError =>
-    new ZkraftError(
-      'backend_unavailable',
-      `zkp.command ${problem}; set it to a program and its arguments, such as prover,{zkey},{wtns},{proof},{public}`,
-      { field: 'zkp.command' },
-    );
+    new ZkraftError('backend_unavailable', `zkp.command ${problem}`, {
+      field: 'zkp.command',
+      remedy: 'set it to a program and its arguments, such as prover,{zkey},{wtns},{proof},{public}',
+    });
   const [name, ...args] = command;
   if (!name) throw unavailable('is not set');
   const missing = ['zkey', ...Object.keys(FILES)].find((file) => !args.some((arg) => arg.includes(`{${file}}`)));
@@ -290,10 +289,9 @@ class Semaphore {
 }
 
 const failed = (problem: string): ZkraftError =>
-  new ZkraftError(
-    'prover_crashed',
-    `the program of zkp.command ${problem}`, { remedy: 'zkraft discards its output, so run it by hand with a test witness' }
-  );
+  new ZkraftError('prover_crashed', `the program of zkp.command ${problem}`, {
+    remedy: 'zkraft discards its output, so run it by hand with a test witness',
+  });
 
 interface PrivateDirectory {
   readonly path: string;
@@ -402,8 +400,9 @@ async function run(
     const problem = `exited with ${killedBy ?? `code ${code}`}`;
     // Some programs refuse a false witness, which must not count as a crash. SIGKILL comes from outside the program.
     if (!isWitnessSupplied || killedBy === 'SIGKILL') throw failed(problem);
-    const message = `the program of zkp.command ${problem}; check that the witness satisfies the circuit, and then the program`;
-    throw new ZkraftError('wtns_invalid', message, { field: 'wtns' });
+    const message = `the program of zkp.command ${problem}`;
+    const remedy = 'check that the witness satisfies the circuit, and then the program';
+    throw new ZkraftError('wtns_invalid', message, { field: 'wtns', remedy });
   } finally {
     signal.removeEventListener('abort', kill);
     forget();

@@ -26,7 +26,11 @@ export async function create(context: BackendContext<AssistedCalls>): Promise<Ba
   const cpu = await createWasmBackend(context);
   const gpu = await openGpu(settings).catch((cause: unknown) => {
     const text = `backend webgpu cannot run here: ${messageOf(cause)}`;
-    throw new ZkraftError('backend_unavailable', text, { field: 'backend', cause, quotes: cause instanceof ZkraftError ? cause : undefined });
+    throw new ZkraftError('backend_unavailable', text, {
+      field: 'backend',
+      cause,
+      quotes: cause instanceof ZkraftError ? cause : undefined,
+    });
   });
   return new WebGpuBackend(deviceOf(gpu), cpu, context);
 }

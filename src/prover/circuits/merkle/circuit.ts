@@ -71,13 +71,10 @@ export function merkleWires(depth: number): MerkleWires {
 /** Returns a `wrong_path` error if the failed constraint is the check of the Merkle root, otherwise undefined. */
 export function explainMerkleFailure(failed: { readonly template: string }): ZkraftError | undefined {
   if (failed.template !== 'TopIsRoot') return undefined;
-  return new ZkraftError(
-    'wrong_path',
-    'the leaf and its path do not lead to the root; check that the leaves, the leaf index and the root belong to the same tree',
-    {
-      field: 'root',
-    },
-  );
+  return new ZkraftError('wrong_path', 'the leaf and its path do not lead to the root', {
+    field: 'root',
+    remedy: 'check that the leaves, the leaf index and the root belong to the same tree',
+  });
 }
 
 /** Standard depths in ascending order. Choosing from this list limits the number of keys that a network needs. */
@@ -95,8 +92,8 @@ export function depthFor(leafCount: number, requested?: number, defaultDepth: nu
     if (fits(requested)) return requested;
     throw new ZkraftError(
       'invalid_depth',
-      `a tree of depth ${requested} holds at most ${2 ** requested} leaves, but ${leafCount} were given; omit the depth or increase it`,
-      { field: 'depth' },
+      `a tree of depth ${requested} holds at most ${2 ** requested} leaves, but ${leafCount} were given`,
+      { field: 'depth', remedy: 'omit the depth or increase it' },
     );
   }
   checkDepth(defaultDepth);

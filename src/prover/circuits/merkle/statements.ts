@@ -49,8 +49,9 @@ export async function resolveBatch(
   const { root } = tree;
   const resolve = ({ leafIndex, externalHash }: MerkleItem): PathStatement => {
     if (tree.root !== root) {
-      const message = 'the tree changed during the batch; change the tree only after the batch has ended';
-      throw new ZkraftError('wrong_path', message, { field: 'tree' });
+      const message = 'the tree changed during the batch';
+      const remedy = 'change the tree only after the batch has ended';
+      throw new ZkraftError('wrong_path', message, { field: 'tree', remedy });
     }
     return readPathStatement(circuitId, { path: tree.path(leafIndex), externalHash });
   };
@@ -76,7 +77,7 @@ function* resolveEach<T>(items: Iterable<T>, resolve: (item: T) => PathStatement
 async function treeOf(circuitId: string, source: MerkleLeaves, build: BuildTree): Promise<ReadonlyMerkleTree> {
   checkCircuitDepth(circuitId, source.depth);
   if (source.leaves.length === 0) {
-    throw new ZkraftError('invalid_leaves', 'leaves is empty; pass at least one leaf', { field: 'leaves' });
+    throw new ZkraftError('invalid_leaves', 'leaves is empty', { field: 'leaves', remedy: 'pass at least one leaf' });
   }
   const tree = await build(source);
   if (source.root === undefined || source.root === tree.root) return tree;
@@ -114,8 +115,8 @@ function readPathStatement(circuitId: string, { path, externalHash }: PathStatem
 /** Throws `invalid_leaf` if the leaf is zero. `field` names the part of the request that selected the leaf. */
 export function checkProvableLeaf(leaf: bigint, field = 'leaf_index'): void {
   if (leaf !== 0n) return;
-  const message = `the leaf at ${field} is zero, which marks a removed leaf or an empty position; choose a non-zero leaf`;
-  throw new ZkraftError('invalid_leaf', message, { field });
+  const message = `the leaf at ${field} is zero, which marks a removed leaf or an empty position`;
+  throw new ZkraftError('invalid_leaf', message, { field, remedy: 'choose a non-zero leaf' });
 }
 
 function checkExternalHash(externalHash: bigint): void {
@@ -125,6 +126,7 @@ function checkExternalHash(externalHash: bigint): void {
 
 function checkCircuitDepth(circuitId: string, depth: number): void {
   if (merkleCircuitDepth(circuitId) === depth) return;
-  const message = `depth ${depth} does not match the circuit ${circuitId}; use the Merkle circuit of that depth`;
-  throw new ZkraftError('invalid_depth', message, { field: 'depth' });
+  const message = `depth ${depth} does not match the circuit ${circuitId}`;
+  const remedy = 'use the Merkle circuit of that depth';
+  throw new ZkraftError('invalid_depth', message, { field: 'depth', remedy });
 }

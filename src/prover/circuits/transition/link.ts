@@ -43,8 +43,8 @@ export type ParsedLink = {
  * of `field`, if the link is malformed or does not fit its circuit.
  */
 export function parseLink(link: TransitionLink, field = 'link'): ParsedLink {
-  const invalid = (name: string, rule: string): ZkraftError =>
-    new ZkraftError('transition_invalid', `${field}.${name} must be ${rule}`, { field: `${field}.${name}` });
+  const invalid = (name: string, rule: string, remedy?: string): ZkraftError =>
+    new ZkraftError('transition_invalid', `${field}.${name} must be ${rule}`, { field: `${field}.${name}`, remedy });
   const element = (text: unknown, name: string): bigint => parseElement(text, `${field}.${name}`, 'transition_invalid');
   const integer = (value: number, name: string, end: number): number => {
     if (Number.isInteger(value) && value >= 0 && value < end) return value;
@@ -76,7 +76,7 @@ export function parseLink(link: TransitionLink, field = 'link'): ParsedLink {
   const leaves = updates.map((update, i) => element(update.leaf, `updates[${i}].leaf`));
   // A repeated last update has the public signals of the padding, so one proof would fit links of several lengths.
   if (indices.at(-1) === indices.at(-2) && leaves.at(-1) === leaves.at(-2)) {
-    throw invalid(`updates[${updates.length - 1}]`, 'different from the previous update; start a new link with it');
+    throw invalid(`updates[${updates.length - 1}]`, 'different from the previous update', 'start a new link with it');
   }
   return { ...common, type: 'update', indices, leaves };
 }

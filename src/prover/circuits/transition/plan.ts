@@ -81,12 +81,13 @@ export function splitTransition(
     const largest = candidates.at(-1);
     if (largest === undefined) {
       const example = transitionCircuitId(type, shape.depth, type === 'append' ? Math.min(16, 2 ** shape.depth) : 1);
-      const message = `no merkle-${type} circuit is available for depth ${shape.depth}; generate keys with zkraft setup --circuit ${example}`;
-      throw new ZkraftError('circuit_not_found', message, { field: 'circuits' });
+      const message = `no merkle-${type} circuit is available for depth ${shape.depth}`;
+      const remedy = `generate keys with zkraft setup --circuit ${example}`;
+      throw new ZkraftError('circuit_not_found', message, { field: 'circuits', remedy });
     }
     if (type === 'append' && end + run.count > capacityOf(shape)) {
-      const message = `the tree has ${end} of at most ${capacityOf(shape)} leaves, so ${run.count} more do not fit; use another tree`;
-      throw new ZkraftError('tree_full', message, { field: 'leaves' });
+      const message = `the tree has ${end} of at most ${capacityOf(shape)} leaves, so ${run.count} more do not fit`;
+      throw new ZkraftError('tree_full', message, { field: 'leaves', remedy: 'use another tree' });
     }
     // An append must stay inside one aligned subtree.
     const roomIn = ({ capacity }: TransitionCircuit): number => capacity - (type === 'append' ? end % capacity : 0);

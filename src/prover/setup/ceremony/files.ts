@@ -51,8 +51,8 @@ const SIZE_MAX = 2 ** 24;
 
 function checkSize(field: string, { wires, domainSize }: Pick<ZkeyHeader, 'wires' | 'domainSize'>): void {
   if (wires <= SIZE_MAX && domainSize <= SIZE_MAX) return;
-  const message = `the circuit has ${wires} wires and a domain of ${domainSize} rows, and the limit for each is 2^24; run this step with snarkjs`;
-  throw new ZkraftError('circuit_too_large', message, { field });
+  const message = `the circuit has ${wires} wires and a domain of ${domainSize} rows, and the limit for each is 2^24`;
+  throw new ZkraftError('circuit_too_large', message, { field, remedy: 'run this step with snarkjs' });
 }
 
 /** Opens a file so that every thread can read it without receiving a copy. */

@@ -63,8 +63,16 @@ export async function deriveBeacon(
 }
 
 /** Throws `key_refused`. `conflict` is the file that may be at fault instead of the key. */
-export function refuse(problem: string, remedy = 'get the key again from its last contributor', conflict?: 'r1cs' | 'ptau'): never {
-  throw new ZkraftError('key_refused', `the key does not verify: ${problem}`, { field: 'zkey', remedy, details: conflict && { conflict } });
+export function refuse(
+  problem: string,
+  remedy = 'get the key again from its last contributor',
+  conflict?: 'r1cs' | 'ptau',
+): never {
+  throw new ZkraftError('key_refused', `the key does not verify: ${problem}`, {
+    field: 'zkey',
+    remedy,
+    details: conflict && { conflict },
+  });
 }
 
 /**

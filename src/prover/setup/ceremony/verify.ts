@@ -89,7 +89,8 @@ export async function verifyCeremony(
     if (isDeepStrictEqual(header[name], initial.header[name])) continue;
     refuse(
       `its point ${name} differs from that of the initial key`,
-      `${OTHER_PTAU} (a development key has no ceremony)`, 'ptau',
+      `${OTHER_PTAU} (a development key has no ceremony)`,
+      'ptau',
     );
   }
   await checkTranscript(pool, transcript, stages.contributions);
@@ -107,7 +108,8 @@ export async function verifyCeremony(
   if (Buffer.compare(transcript.circuitHash, initial.circuitHash()) !== 0) {
     refuse(
       'its circuit hash differs from that of these files',
-      `${OTHER_PTAU}; another size of the same powers can give another hash`, 'ptau',
+      `${OTHER_PTAU}; another size of the same powers can give another hash`,
+      'ptau',
     );
   }
   await checkH(pool, key, initial, ptau, stages['H points']);
@@ -143,7 +145,8 @@ async function checkSection(
   const differs = (): never =>
     refuse(
       `its ${ZKEY_FORMAT.sections[ZKEY_SECTION_IDS[name]]} do not match the circuit, so it is damaged or belongs to another circuit`,
-      OTHER_CIRCUIT, 'r1cs',
+      OTHER_CIRCUIT,
+      'r1cs',
     );
   let done = 0;
   for await (const chunk of chunks) {
@@ -198,7 +201,8 @@ async function checkSubgroup(pool: SetupPool, key: ZkeyFile, report: Report): Pr
   if ((await pool.all(calls, pointWorkBytes(pool.kernels, 'g2', size), report)).includes(false)) {
     refuse(
       'its B2 points are not all in the subgroup of order r, so the ptau file is damaged',
-      'start again from a public ptau file', 'ptau',
+      'start again from a public ptau file',
+      'ptau',
     );
   }
 }

@@ -38,11 +38,10 @@ export class Objects {
 
   get bucket(): S3Bucket {
     if (this.#bucket) return this.#bucket;
-    throw new ZkraftError(
-      'storage_unavailable',
-      'the file is stored in S3, but s3.bucket is not set; use the same s3 settings on every gateway and coordinator',
-      { field: 's3.bucket' },
-    );
+    throw new ZkraftError('storage_unavailable', 'the file is stored in S3, but s3.bucket is not set', {
+      field: 's3.bucket',
+      remedy: 'use the same s3 settings on every gateway and coordinator',
+    });
   }
 
   /** Returns the S3 key for a new object, or null if S3 is not configured. */

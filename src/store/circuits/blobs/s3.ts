@@ -170,15 +170,15 @@ export class S3Bucket {
     if (thrown instanceof ZkraftError) return thrown;
     const { name = 'Error', $metadata } = thrown as Partial<Sdk.S3ServiceException>;
     if (MISSING.test(name)) {
-      const message = `S3 object ${key} is missing (${name}); restore the object or upload the file again`;
-      return new ZkraftError('artifact_not_found', message);
+      const message = `S3 object ${key} is missing (${name})`;
+      return new ZkraftError('artifact_not_found', message, { remedy: 'restore the object or upload the file again' });
     }
     const status = $metadata?.httpStatusCode;
     const reason = status === undefined ? `${systemCodeOf(thrown) ?? name}` : `${name}, HTTP ${status}`;
     const [, field = 's3.endpoint', remedy = 'retry later, or check s3.endpoint'] =
       REMEDIES.find(([pattern]) => pattern.test(reason)) ?? [];
-    const message = `an S3 request failed while ${operation} object ${key} (${reason}); ${remedy}`;
-    return new ZkraftError('storage_unavailable', message, { field });
+    const message = `an S3 request failed while ${operation} object ${key} (${reason})`;
+    return new ZkraftError('storage_unavailable', message, { field, remedy });
   }
 }
 

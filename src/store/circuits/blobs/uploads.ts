@@ -58,11 +58,10 @@ export class UploadStore {
       this.#findOrCreate(run, owner, file, ownerBytesMax),
     );
     if (upload.bytes !== file.bytes) {
-      throw new ZkraftError(
-        'invalid_request',
-        `upload ${upload.id} has the same digest but ${upload.bytes} bytes; correct the size or delete that upload`,
-        { field: 'bytes' },
-      );
+      throw new ZkraftError('invalid_request', `upload ${upload.id} has the same digest but ${upload.bytes} bytes`, {
+        field: 'bytes',
+        remedy: 'correct the size or delete that upload',
+      });
     }
     if (upload.s3Key !== null && upload.s3UploadId === null) {
       const s3UploadId = await this.#objects.bucket.startUpload(upload.s3Key);
@@ -84,7 +83,8 @@ export class UploadStore {
     if (usage?.uploads >= OWNER_UPLOADS_MAX) {
       throw new ZkraftError(
         'storage_quota_exceeded',
-        `the limit of ${OWNER_UPLOADS_MAX} uploads per owner is reached; delete an upload, or wait until one has been unused for 24 hours`,
+        `the limit of ${OWNER_UPLOADS_MAX} uploads per owner is reached`,
+        { remedy: 'delete an upload, or wait until one has been unused for 24 hours' },
       );
     }
     const id = randomUUID();
@@ -170,7 +170,8 @@ export class UploadStore {
       if (!(await this.#discard(id)) || code === 'artifact_not_found') throw notFound(digest);
       throw new ZkraftError(
         'upload_digest_mismatch',
-        `the uploaded content does not have the SHA-256 digest ${digest} and was discarded; upload the file again`,
+        `the uploaded content does not have the SHA-256 digest ${digest} and was discarded`,
+        { remedy: 'upload the file again' },
       );
     }
     // Keep the object of an existing blob, which may have readers, unless that object has disappeared from S3.

@@ -166,7 +166,9 @@ export function blindMsms({ key }: KeyPlan, msms: WitnessMsms, { curve, random }
   if (a === null || b === null || c === null) {
     // With a valid key and random blinding factors, a point at infinity is extremely unlikely, so the key is probably
     // invalid.
-    throw new ZkraftError('self_check_failed', 'the proof has a point at infinity; try again, or check the zkey');
+    throw new ZkraftError('self_check_failed', 'the proof has a point at infinity', {
+      remedy: 'try again, or check the zkey',
+    });
   }
   return { pi_a: g1ToJson(a), pi_b: g2ToJson(b), pi_c: g1ToJson(c), protocol: 'groth16', curve: 'bn128' };
 }

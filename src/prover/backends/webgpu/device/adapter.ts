@@ -61,9 +61,9 @@ function load(): typeof import('webgpu') {
   try {
     return require('webgpu') as typeof import('webgpu');
   } catch (cause) {
-    const text =
-      'the webgpu package is not installed or does not support this platform; run npm install webgpu or use the wasm backend';
-    throw new ZkraftError('backend_unavailable', text, { field: 'backend', cause });
+    const text = 'the webgpu package is not installed or does not support this platform';
+    const remedy = 'run npm install webgpu or use the wasm backend';
+    throw new ZkraftError('backend_unavailable', text, { field: 'backend', cause, remedy });
   }
 }
 
@@ -171,7 +171,8 @@ export async function selectAdapter(selector: string): Promise<readonly string[]
       ? "install mesa-vulkan-drivers, whose device selection layer also works with NVIDIA's driver, or give each worker a container with one card"
       : 'only Linux can select among such adapters';
   throw unavailable(
-    `GPU ${selector} cannot be distinguished from GPU ${matching[0]} by name (${wanted.name}) or by PCI address; ${remedy}`,
+    `GPU ${selector} cannot be distinguished from GPU ${matching[0]} by name (${wanted.name}) or by PCI address`,
+    remedy,
   );
 }
 
@@ -186,8 +187,8 @@ async function exposeOnly({ name, pci }: FoundAdapter): Promise<boolean> {
   const exposed = await dawnAdapters();
   if (exposed.length === 1 && exposed[0]?.name === name) return true;
   const remedy = 'update mesa-vulkan-drivers to 25.0 or later, or use the worker-gpu image';
-  throw unavailable(`Mesa's device selection layer did not select ${name} at ${pci}; ${remedy}`);
+  throw unavailable(`Mesa's device selection layer did not select ${name} at ${pci}`, remedy);
 }
 
-const unavailable = (text: string): ZkraftError =>
-  new ZkraftError('backend_unavailable', text, { field: 'zkp.gpu_adapter' });
+const unavailable = (text: string, remedy?: string): ZkraftError =>
+  new ZkraftError('backend_unavailable', text, { field: 'zkp.gpu_adapter', remedy });

@@ -75,6 +75,7 @@ function checkFirst(bytes: Uint8Array, limbBits: LimbBits, { report }: Gpu): voi
   const expected = Fr.mul(Fr.pow(Fr.square(start), BigInt(ROUNDS + 1)), factor % Fr.modulus);
   const [found] = integersOf(bytes);
   if (found === expected) return;
-  const text = `the GPU ${report.description || report.device} computed an incorrect product in a multiplication test; update its driver or use the wasm backend`;
-  throw new ZkraftError('backend_unavailable', text, { field: 'backend' });
+  const text = `the GPU ${report.description || report.device} computed an incorrect product in a multiplication test`;
+  const remedy = 'update its driver or use the wasm backend';
+  throw new ZkraftError('backend_unavailable', text, { field: 'backend', remedy });
 }

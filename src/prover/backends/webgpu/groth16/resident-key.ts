@@ -96,8 +96,9 @@ class ResidentKey {
     const witnessBytes = this.#wires * SCALAR_BYTES;
     const proofs = witnesses.length / witnessBytes;
     if (!Number.isInteger(proofs) || proofs === 0) {
-      const text = `expected a positive multiple of ${witnessBytes} witness bytes (${this.#wires} wires), got ${witnesses.length}; check that the witness matches the zkey`;
-      throw new ZkraftError('wtns_invalid', text, { field: 'witnesses' });
+      const text = `expected a positive multiple of ${witnessBytes} witness bytes (${this.#wires} wires), got ${witnesses.length}`;
+      const remedy = 'check that the witness matches the zkey';
+      throw new ZkraftError('wtns_invalid', text, { field: 'witnesses', remedy });
     }
     const proofBytes = Math.max(witnessBytes, this.#quotient.points * SCALAR_BYTES);
     const chunkSize = Math.max(1, Math.floor(this.#gpu.report.limits.bindingBytesMax / proofBytes));

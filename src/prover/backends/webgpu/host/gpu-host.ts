@@ -33,8 +33,8 @@ export interface GpuHostOptions {
   readonly backoff?: BackoffOptions;
   /** Receives the child process's filtered standard error output and the reasons for its failures. */
   readonly onWarning?: ((message: string) => void) | undefined;
-/** Called instead of `onWarning` when the process has died or failed to start. */
-readonly onFailure?: ((message: string) => void) | undefined;
+  /** Called instead of `onWarning` when the process has died or failed to start. */
+  readonly onFailure?: ((message: string) => void) | undefined;
   /** Entry module of the child process. Tests override the default, `gpu-process.js`. */
   readonly file?: URL;
 }
@@ -161,7 +161,9 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
       return new ZkraftError(code, `${message}; the GPU can be retried in ${Math.ceil(delayMs / 1000)} s`, { quotes });
     }
     if (this.#waiting.length < (this.#options.queueMax ?? QUEUE_MAX)) return undefined;
-    return new ZkraftError('overloaded', `the GPU queue is full (${this.#waiting.length} calls); retry later`);
+    return new ZkraftError('overloaded', `the GPU queue is full (${this.#waiting.length} calls)`, {
+      remedy: 'retry later',
+    });
   }
 
   /** Rejects a call immediately. If the call is running, the child is killed unless the call stops within `graceMs`. */
@@ -278,7 +280,8 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     const delayMs = backoffMs(this.#crashes, this.#options.backoff ?? defaultBackoff);
     this.#crashes += 1;
     // Warn only when the reason changes, so that a machine without a GPU logs one line.
-    if (this.#backoff?.reason.message !== reason.message) (this.#options.onFailure ?? this.#options.onWarning)?.(reason.message);
+    if (this.#backoff?.reason.message !== reason.message)
+      (this.#options.onFailure ?? this.#options.onWarning)?.(reason.message);
     this.#backoff = { reason, untilMs: performance.now() + delayMs };
     this.#rejectAll(reason);
   }

@@ -69,8 +69,8 @@ export class GpuQuotient {
     const needed = Math.max(proofBytes, rows.terms.byteLength, rows.values.byteLength);
     const { bindingBytesMax } = gpu.report.limits;
     if (needed > bindingBytesMax) {
-      const text = `the circuit needs a ${needed}-byte buffer binding, but this GPU allows at most ${bindingBytesMax} bytes; use the wasm backend`;
-      throw new ZkraftError('backend_unavailable', text, { field: 'backend' });
+      const text = `the circuit needs a ${needed}-byte buffer binding, but this GPU allows at most ${bindingBytesMax} bytes`;
+      throw new ZkraftError('backend_unavailable', text, { field: 'backend', remedy: 'use the wasm backend' });
     }
     const productsMax = productsPerSubmission(productsPerSecond);
     const [rowsKernel, scalarsKernel, transforms] = await Promise.all([

@@ -352,6 +352,10 @@ export interface ErrorDetail {
   /** for not_leader, when a leader is known */
   leaderId: string;
   leaderGrpcAddress: string;
+  /** what to do; `message` is complete without it */
+  remedy: string;
+  /** a JSON object of at most 500 characters, or empty. Receivers ignore unknown members */
+  detailsJson: string;
 }
 
 function createBaseLease(): Lease {
@@ -2689,7 +2693,16 @@ export const FetchArtifactResponse: MessageFns<FetchArtifactResponse> = {
 };
 
 function createBaseErrorDetail(): ErrorDetail {
-  return { code: "", message: "", field: "", retryable: false, leaderId: "", leaderGrpcAddress: "" };
+  return {
+    code: "",
+    message: "",
+    field: "",
+    retryable: false,
+    leaderId: "",
+    leaderGrpcAddress: "",
+    remedy: "",
+    detailsJson: "",
+  };
 }
 
 export const ErrorDetail: MessageFns<ErrorDetail> = {
@@ -2711,6 +2724,12 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     }
     if (message.leaderGrpcAddress !== "") {
       writer.uint32(50).string(message.leaderGrpcAddress);
+    }
+    if (message.remedy !== "") {
+      writer.uint32(58).string(message.remedy);
+    }
+    if (message.detailsJson !== "") {
+      writer.uint32(66).string(message.detailsJson);
     }
     return writer;
   },
@@ -2774,6 +2793,22 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
             }
 
             message.leaderGrpcAddress = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.remedy = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.detailsJson = reader.string();
             continue;
           }
         }
