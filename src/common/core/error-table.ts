@@ -61,7 +61,7 @@ export const ERROR_TABLE = {
   invalid_json: badInput('The request body is not valid JSON.', 'send one JSON object in UTF-8'),
   invalid_request: badInput(
     'The request is malformed, or one of its fields, headers or arguments is missing, unknown or invalid.',
-    'correct the named field; docs/reference/http.md describes the requests',
+    'correct the named field',
   ),
   invalid_leaves: badInput(
     'The leaves must be a list of 1 to 1000 strings (up to 2^24 for a tree built locally).',
