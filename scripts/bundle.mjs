@@ -62,6 +62,7 @@ function __files(name, use) {
 // Test environments such as jsdom remove or replace these globals.
 const { setImmediate, setTimeout, clearTimeout } = require('node:timers');
 const { TextDecoder, TextEncoder } = require('node:util');
+const crypto = require('node:crypto');
 const { URL } = require('node:url');
 const __urlOf = (path) => new URL(path, require('node:url').pathToFileURL(__filename)).href;`;
 

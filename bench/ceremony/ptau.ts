@@ -9,7 +9,8 @@ import { open } from 'node:fs/promises';
 import { Q, viewOf, writeInteger } from '../../src/common/index.ts';
 import { batchInverse, Fr, rootOfUnity } from '../../src/prover/bn254/index.ts';
 import { G1_BYTES, G2_BYTES, SCALAR_BYTES } from '../../src/prover/formats/index.ts';
-import { createKernelMemory, instantiateKernels, selectKernels } from '../../src/prover/kernels/index.ts';
+import { createKernelMemory, instantiateKernels } from '../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../src/prover/node/index.ts';
 import {
   buildFixedBase,
   fixedBaseBytes,

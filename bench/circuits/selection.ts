@@ -2,7 +2,8 @@
 
 import { basename, join } from 'node:path';
 import { viewOf } from '../../src/common/index.ts';
-import { COEFFICIENT_BYTES, openFile, openZkey, readRange, type ZkeyFile } from '../../src/prover/formats/index.ts';
+import { COEFFICIENT_BYTES, openZkey, readRange, type ZkeyFile } from '../../src/prover/formats/index.ts';
+import { openFile } from '../../src/prover/node/index.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { readIntoPageCache } from '../harness/external-process.ts';
 import { type Options, ownCircuitOf } from '../options.ts';

@@ -7,8 +7,8 @@ import {
   type Kernels,
   MemoryRegions,
   RESERVED_BYTES,
-  selectKernels,
 } from '../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../src/prover/node/index.ts';
 
 const BYTES_MAX = 3 * 1024 * 1024 * 1024;
 

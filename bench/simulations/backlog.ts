@@ -6,7 +6,7 @@ import { Scheduler } from '../../src/prover/backends/scheduler.ts';
 import { type SharedCircuit, SharedCircuits } from '../../src/prover/backends/shared-circuits.ts';
 import { WasmBackend } from '../../src/prover/backends/wasm/backend.ts';
 import { circuitFromFiles } from '../../src/prover/internal.ts';
-import { selectKernels } from '../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../src/prover/node/index.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { provingMemoryBytes } from '../../src/worker/index.ts';
 import type { CircuitPaths } from '../circuits/files.ts';

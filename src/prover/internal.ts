@@ -44,7 +44,6 @@ export {
   decodeProofUnchecked,
   encodeWtns,
   type Groth16Proof,
-  openFile,
   openZkey,
   parsePublicSignals,
   parseR1cs,
@@ -56,13 +55,13 @@ export {
   type Witness,
   witnessValue,
 } from './formats/index.ts';
-export { KERNEL_CHOICES, type KernelChoice, selectKernels } from './kernels/index.ts';
 export {
   type BuildOptions,
   type GrowOptions,
   MerkleTree,
   type TreeEdit,
 } from './merkle-tree.ts';
+export { KERNEL_CHOICES, type KernelChoice, openFile, selectKernels } from './node/index.ts';
 export { createProver, type ProverConfig } from './prover.ts';
 export {
   applyBeacon,

@@ -4,10 +4,10 @@
  * The nodes take about 64 bytes per leaf. Changes run in call order and become visible atomically, so a failed or
  * aborted change leaves the tree as it was.
  */
-import { ELEMENT_BYTES, fromBytesBE, toBytesBE, ZkraftError } from '../common/core/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, packElements, toBytesBE, ZkraftError } from '../common/core/index.ts';
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, planTransition } from './circuits/transition/plan.ts';
-import type { KernelChoice } from './kernels/index.ts';
+import type { KernelChoice } from './node/index.ts';
 import { hashBlocks, leavesToBoundary, unlessAborted } from './trees/block-hasher.ts';
 import { createBlockHasher, type GpuOptions } from './trees/gpu-block-hasher.ts';
 import { type Leaf, type Leaves, leafBatches, parseLeaf } from './trees/leaves.ts';
@@ -281,7 +281,7 @@ async function parseEdit(edit: TreeEdit, field: string): Promise<LeafChanges> {
   for await (const batch of leafBatches(edit.leaves)) {
     count += batch.length;
     checkCount(count, TREE_LEAVES_MAX);
-    pieces.push(packLeaves(batch));
+    pieces.push(packElements(batch));
   }
   return { type: 'append', leaves: Buffer.concat(pieces) };
 }
@@ -304,12 +304,12 @@ async function hashLeaves(leaves: Leaves, start: number, capacity: number, optio
       for (const leaf of batch) {
         pending.push(leaf);
         if (leavesToBoundary(start + leavesRead++) > 1) continue;
-        yield packLeaves(pending);
+        yield packElements(pending);
         pending = [];
         report();
       }
     }
-    if (pending.length > 0) yield packLeaves(pending);
+    if (pending.length > 0) yield packElements(pending);
   }
   const hasher = options.hasher ?? (await TreeHasher.create(options));
   try {
@@ -319,18 +319,6 @@ async function hashLeaves(leaves: Leaves, start: number, capacity: number, optio
   } finally {
     if (options.hasher === undefined) await hasher.close();
   }
-}
-
-/** Encodes leaves as `packElements` does, but without intermediate strings. */
-function packLeaves(leaves: readonly bigint[]): Uint8Array {
-  const view = new DataView(new ArrayBuffer(leaves.length * ELEMENT_BYTES));
-  leaves.forEach((leaf, i) => {
-    view.setBigUint64(i * ELEMENT_BYTES, leaf >> 192n);
-    view.setBigUint64(i * ELEMENT_BYTES + 8, leaf >> 128n);
-    view.setBigUint64(i * ELEMENT_BYTES + 16, leaf >> 64n);
-    view.setBigUint64(i * ELEMENT_BYTES + 24, leaf);
-  });
-  return new Uint8Array(view.buffer);
 }
 
 function checkCount(count: number, capacity: number): void {

@@ -33,10 +33,10 @@ import {
   statementInput,
 } from './circuits/merkle/statements.ts';
 import { BATCH_SLICE } from './claims.ts';
-import { type FileSource, isOnDisk, openFile, sharedCopy, type VerificationKey } from './formats/index.ts';
+import { type FileSource, isOnDisk, sharedCopy, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
-import { selectKernels } from './kernels/index.ts';
 import { MerkleTree } from './merkle-tree.ts';
+import { openFile, selectKernels } from './node/index.ts';
 import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
 import { allowManyListeners, InlineExecutor, throwIfAborted } from './threads/executor.ts';
 import { allowedThreads, checkThreads } from './threads/thread-count.ts';

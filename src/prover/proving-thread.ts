@@ -1,4 +1,5 @@
 /** Entry point of a proving thread. Connects the backends' calls to the witness generators of the built-in circuits. */
+import './node/disk-files.ts';
 import { createThreadCalls, type ThreadCalls, type WasmThreadData } from './backends/thread-calls.ts';
 import { builtInWitnesses } from './circuits/witnesses.ts';
 import { type SharedValues, serveCalls } from './threads/calls.ts';

@@ -7,7 +7,7 @@ import { SharedCircuits } from '../../src/prover/backends/shared-circuits.ts';
 import { planKey } from '../../src/prover/backends/wasm/groth16/index.ts';
 import { WasmHost } from '../../src/prover/backends/wasm/index.ts';
 import { circuitFromFiles, createProver, type ProgressPhase, type ProveResult } from '../../src/prover/internal.ts';
-import { selectKernels } from '../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../src/prover/node/index.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { isCodedError } from '../support/coded-errors.ts';

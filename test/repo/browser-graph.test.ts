@@ -1,11 +1,11 @@
-/** Checks that the browser build of `zkraft/verifier` depends on no Node module and no package. */
+/** Checks that the browser verifier, the arithmetic and the file formats depend on no Node module and no package. */
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { type Import, importsOf, read, withoutComments } from './source-tree.ts';
+import { type Import, importsOf, read, sourceFiles, withoutComments } from './source-tree.ts';
 
 const MANIFEST = JSON.parse(read('package.json')) as {
   exports: Record<string, Record<string, string>>;
@@ -21,11 +21,11 @@ interface ImportGraph {
   readonly unavailableGlobals: readonly string[];
 }
 
-function walk(entry: string, follows: (dependency: Import) => boolean): ImportGraph {
+function walk(entries: string | readonly string[], follows: (dependency: Import) => boolean): ImportGraph {
   const files = new Set<string>();
   const outside: string[] = [];
   const unavailableGlobals: string[] = [];
-  const queue = [entry];
+  const queue = [entries].flat();
   for (let path = queue.pop(); path !== undefined; path = queue.pop()) {
     if (files.has(path) || !/\.(ts|js)$/.test(path)) continue;
     files.add(path);
@@ -78,4 +78,20 @@ describe('browser verifier import graph', () => {
     const { outside } = walk('src/prover/verifier/node.ts', ({ typeOnly }) => !typeOnly);
     assert.ok(outside.some((line) => line.includes('node:fs')));
   });
+});
+
+it('the arithmetic, the file formats and all that they import use no Node API and no package', () => {
+  const portable =
+    /^src\/(common\/(core\/|inputs\/core)|prover\/(bn254|kernels|formats|msm|pairing|polynomials|setup\/math|backends\/wasm\/groth16\/prove)\b)/;
+  const entries = sourceFiles()
+    .map(({ path }) => path)
+    .filter((path) => portable.test(path));
+  const { files, outside } = walk(entries, () => true);
+  assert.ok(files.includes('src/prover/backends/wasm/quotient.ts'));
+  assert.deepEqual(outside, []);
+  const nodeGlobals = /(?<![.\w])(Buffer\b|NodeJS\.|process\.\w|setImmediate\b|require\()/;
+  assert.deepEqual(
+    files.filter((path) => nodeGlobals.test(withoutComments(read(path)))),
+    [],
+  );
 });

@@ -40,6 +40,7 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ['trees'],
     ['backends'],
     ['witness', 'threads', 'pairing', 'msm', 'polynomials'],
+    ['node'],
     ['kernels', 'formats'],
     ['bn254'],
     ['types.ts'],

@@ -18,8 +18,8 @@ import { WebGpuBackend } from '../../src/prover/backends/webgpu/backend.ts';
 import type { MsmDevice } from '../../src/prover/backends/webgpu/gpu-proving.ts';
 import { G1 } from '../../src/prover/bn254/index.ts';
 import { g1ToMontgomery, g2ToMontgomery } from '../../src/prover/formats/index.ts';
-import { selectKernels } from '../../src/prover/kernels/index.ts';
 import { g1Of, g2Of, type PlainPoint } from '../../src/prover/msm/index.ts';
+import { selectKernels } from '../../src/prover/node/index.ts';
 import { PooledProver, startThreads } from '../../src/prover/prover.ts';
 import type { Prover } from '../../src/prover/types.ts';
 

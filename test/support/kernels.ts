@@ -3,13 +3,11 @@ import { readInteger, writeInteger } from '../../src/common/index.ts';
 import {
   createKernelMemory,
   instantiateKernels,
-  type KernelChoice,
   type Kernels,
   type KernelTier,
-  loadKernelModule,
   RESERVED_BYTES,
-  selectKernels,
 } from '../../src/prover/kernels/index.ts';
+import { type KernelChoice, loadKernelModule, selectKernels } from '../../src/prover/node/index.ts';
 
 /**
  * Messages that explain which kernel module was selected. `selectKernels` also enables relaxed SIMD on engines that

@@ -1,7 +1,7 @@
 /** Gives tests the `wasm` backend without the checks of `Prover`. */
 import { publicSignalsOf, WasmHost, WasmThread } from '../../src/prover/backends/wasm/index.ts';
 import type { BinaryFile, Witness } from '../../src/prover/formats/index.ts';
-import { selectKernels } from '../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../src/prover/node/index.ts';
 import type { ProofClaim } from '../../src/prover/types.ts';
 import { keyRequest } from './key-request.ts';
 

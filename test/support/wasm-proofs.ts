@@ -24,7 +24,7 @@ import {
   writeWitness,
 } from '../../src/prover/backends/wasm/index.ts';
 import { type BinaryFile, type Groth16Proof, parseWtns, type Witness } from '../../src/prover/formats/index.ts';
-import { loadKernelModule, selectKernels } from '../../src/prover/kernels/index.ts';
+import { loadKernelModule, selectKernels } from '../../src/prover/node/index.ts';
 import { Verifier } from '../../src/prover/pairing/verifier.ts';
 import type { KernelName } from './kernels.ts';
 import { keyRequest } from './key-request.ts';

@@ -1,6 +1,7 @@
 /** The zkraft side of `bench hash`, which computes one hash per SIMD lane. */
 import { VERSION } from '../../../src/common/index.ts';
-import { LaneHasher, selectKernels, WORDS_BYTES } from '../../../src/prover/kernels/index.ts';
+import { LaneHasher, WORDS_BYTES } from '../../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../../src/prover/node/index.ts';
 import type { Contender } from '../contender.ts';
 import { hashesText, PAIRS, pairBytes } from './instance.ts';
 

@@ -5,7 +5,7 @@ import { builtInCircuit } from '../circuits/built-in.ts';
 import { parseWireNames } from '../circuits/wire-names.ts';
 import { type BinaryFile, openZkey, parseVerificationKey, type VerificationKey } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
-import { loadKernelModule } from '../kernels/index.ts';
+import { loadKernelModule } from '../node/index.ts';
 import { runInChild } from '../threads/child.ts';
 import type { WireMap } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';

@@ -13,12 +13,12 @@ import {
   type BinaryFile,
   type FileSource,
   isOnDisk,
-  openFile,
   openZkey,
   parseVerificationKey,
   readRange,
 } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
+import { openFile } from '../node/index.ts';
 import type { CircuitArtifacts } from '../types.ts';
 import { type CheckedFiles, checkCircuitFiles, parseVkeyJson } from './check.ts';
 import { checkCircuitId, parseManifest } from './manifest.ts';

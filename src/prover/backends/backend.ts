@@ -5,7 +5,7 @@
  * anywhere else. The prover validates requests before a backend sees them, and verifies the proofs that it returns.
  */
 import { ZkraftError } from '../../common/core/index.ts';
-import type { KernelChoice, SelectedKernels } from '../kernels/index.ts';
+import type { KernelChoice, SelectedKernels } from '../node/index.ts';
 import { type Executor, runUntilReleased } from '../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveOptions, ProveResult, ProveStage, WarmOptions } from '../types.ts';
 import type { CommonCalls, WarmTarget } from './common-calls.ts';

@@ -2,7 +2,8 @@
 
 import { LRUCache } from 'lru-cache';
 import { circuitFromFiles } from '../artifacts/index.ts';
-import { type BinaryFile, type FileSource, isOnDisk, openFile, sharedCopy } from '../formats/binary-file.ts';
+import { type BinaryFile, type FileSource, isOnDisk, sharedCopy } from '../formats/binary-file.ts';
+import { openFile } from '../node/index.ts';
 import type { CircuitArtifacts } from '../types.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../types.ts';
 

@@ -4,14 +4,9 @@
  * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
 import { formatCalldata, toCalldata, ZkraftError } from '../../common/core/index.ts';
-import {
-  isMalformedClaim,
-  isOnDisk,
-  normalizeVerificationKey,
-  openFile,
-  type VerificationKey,
-} from '../formats/index.ts';
+import { isMalformedClaim, isOnDisk, normalizeVerificationKey, type VerificationKey } from '../formats/index.ts';
 import { checkVerificationKey } from '../formats/verification-key.ts';
+import { openFile } from '../node/index.ts';
 import { createProver } from '../prover.ts';
 import type { CircuitInput, IntegerLike, ProofLike, ProveResult, VerificationKeyLike } from '../types.ts';
 import { runWithLog } from '../validation/circuit-log.ts';

@@ -5,7 +5,8 @@
 
 import { R, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { formatHashRows, fromHex, toHex } from '../../common/node/index.ts';
-import { locateSections, NAME_CHARS_MAX, openFile, prefixReader, R1CS_FORMAT } from '../formats/index.ts';
+import { locateSections, NAME_CHARS_MAX, prefixReader, R1CS_FORMAT } from '../formats/index.ts';
+import { openFile } from '../node/index.ts';
 import {
   applyBeacon,
   type CeremonyOptions,

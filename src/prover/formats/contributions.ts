@@ -5,7 +5,7 @@
  * four points, a 64-byte hash, a type (u32: 0, or 1 for a beacon), and the size (u32) and bytes of its parameters.
  * Each parameter starts with a one-byte tag, and the tags ascend.
  */
-import { ITERATIONS_EXP_MAX } from '../../common/core/index.ts';
+import { concatBytes, ITERATIONS_EXP_MAX } from '../../common/core/index.ts';
 import { readRange } from './binary-file.ts';
 import { SectionReader } from './container.ts';
 import { G1_BYTES, G2_BYTES } from './field-bytes.ts';
@@ -87,12 +87,12 @@ function readParameters(
 export function writeContributions({ circuitHash, records }: ContributionsSection): Uint8Array {
   const u32 = (value: number): Uint8Array => Uint8Array.from([0, 8, 16, 24], (shift) => value >>> shift);
   const parts = records.flatMap(({ delta, s, sd, rd, challenge, name, beacon }) => {
-    const text = Buffer.from(name?.slice(0, NAME_CHARS_MAX) ?? '');
+    const text = new TextEncoder().encode(name?.slice(0, NAME_CHARS_MAX) ?? '');
     const parameters = Uint8Array.from([
       ...(name ? [NAME_TAG, text.length, ...text] : []),
       ...(beacon ? [ITERATIONS_TAG, beacon.iterationsExp, BEACON_TAG, beacon.hash.length, ...beacon.hash] : []),
     ]);
     return [delta, s, sd, rd, challenge, u32(beacon ? 1 : 0), u32(parameters.length), parameters];
   });
-  return Buffer.concat([circuitHash, u32(records.length), ...parts]);
+  return concatBytes([circuitHash, u32(records.length), ...parts]);
 }

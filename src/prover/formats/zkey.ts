@@ -14,9 +14,18 @@
  * n. After the constraints, each public wire has an extra row whose only entry is that wire in the first matrix.
  */
 
-import { randomBytes } from 'node:crypto';
 import type { G1Json, VerificationKey } from '../../common/core/index.ts';
-import { type ErrorCode, Q, R, readInteger, viewOf, writeInteger, ZkraftError } from '../../common/core/index.ts';
+import {
+  concatBytes,
+  type ErrorCode,
+  Q,
+  R,
+  readInteger,
+  secureRandomBytes,
+  viewOf,
+  writeInteger,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import {
   areAllInG2,
   G1,
@@ -328,7 +337,7 @@ export function zkeyHeaderSections(header: ZkeyHeader): (readonly [id: number, p
   view.setUint32(72, header.wires, true);
   view.setUint32(76, header.publics, true);
   view.setUint32(80, header.domainSize, true);
-  const headerSection = Buffer.concat([
+  const headerSection = concatBytes([
     numbers,
     g1ToMontgomery([header.alpha1, header.beta1]),
     g2ToMontgomery([header.beta2, header.gamma2]),
@@ -426,7 +435,7 @@ function checkB2Points(bytes: Uint8Array, code: ErrorCode): void {
     points.push(point);
   }
   // The subgroup test is batched, so it cannot identify the offending point.
-  if (!areAllInG2(points, randomBytes)) rejectPoint('B2', 'has points outside the subgroup of order r', code);
+  if (!areAllInG2(points, secureRandomBytes)) rejectPoint('B2', 'has points outside the subgroup of order r', code);
 }
 
 /** Throws an error with `code` that names an invalid point of a proving key. */

@@ -13,4 +13,3 @@ export {
   sboxOutputPack,
   writePoseidonParameters,
 } from './poseidon-trace.ts';
-export { KERNEL_CHOICES, type KernelChoice, loadKernelModule, type SelectedKernels, selectKernels } from './tiers.ts';

@@ -11,7 +11,7 @@
  * bucket, as does the usual running-sum method. However, the additions within one step of the tree are independent and
  * do not systematically produce equal operands.
  */
-import { randomFillSync } from 'node:crypto';
+import { secureRandomBytes } from '../../common/core/index.ts';
 import type { Kernels } from '../kernels/index.ts';
 import { align, GROUPS, type PlainPoint } from './groups.ts';
 import { bucketsOf, digitWidths, type MsmShape, slotsOf } from './plan.ts';
@@ -97,7 +97,7 @@ export class BucketMsm {
    */
   addRandomCombination(table: Pick<PointTable, 'at' | 'points'>): void {
     this.#requireFit({ ...this.#shape, points: table.points });
-    const weights = randomFillSync(new Uint16Array(table.points));
+    const weights = new Uint16Array(secureRandomBytes(2 * table.points).buffer);
     for (let i = 0; i < table.points; i++) {
       this.#recoded[i * RECODED_WORDS] = weights[i] as number;
       this.#references[i] = (table.at >>> 4) + i * this.#batch.referenceStep;

@@ -3,7 +3,6 @@
  * points on the kernels.
  */
 
-import type { Hash } from 'node:crypto';
 import { G1, G2, isInG2 } from '../bn254/index.ts';
 import {
   type BinaryFile,
@@ -86,7 +85,7 @@ export function readPoints(
   source: PointSource,
   table: PointTable,
   workAt: number,
-  hash?: Hash,
+  hash?: { update(bytes: Uint8Array): unknown },
 ): void {
   const { buffer } = kernels.memory;
   const { fileBytes } = GROUPS[source.group];

@@ -4,7 +4,7 @@
  * The verifier has its own memory and its own kernel instance, so it shares no state with the prover whose output it
  * checks. The verifier also provides the prover's variable-base G1 multiplication.
  */
-import { ZkraftError } from '../../common/core/index.ts';
+import { secureRandomBytes, ZkraftError } from '../../common/core/index.ts';
 import type { G1Point, G2Point } from '../bn254/core.ts';
 import { isMalformedClaim, normalizeVerificationKey } from '../formats/core.ts';
 import {
@@ -31,9 +31,6 @@ interface Entry {
   readonly region: Region;
   readonly work: Region;
 }
-
-/** Returns random bytes from Web Crypto, which both Node and browsers provide. */
-const randomBytes = (count: number): Uint8Array => crypto.getRandomValues(new Uint8Array(count));
 
 export class Verifier {
   readonly #kernels: Kernels;
@@ -77,7 +74,7 @@ export class Verifier {
     const { prepared } = this.#entry(key);
     const work = this.#regions.allocate(batchWorkBytes(this.#kernels, prepared, items.length));
     try {
-      return verifyBatch(this.#kernels, prepared, items, randomBytes, work.at);
+      return verifyBatch(this.#kernels, prepared, items, secureRandomBytes, work.at);
     } finally {
       // No wipe is needed: proofs are public, and the random weights of a batch are never reused.
       this.#regions.free(work, { wipe: false });

@@ -5,7 +5,8 @@
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
 import { ZkraftError } from '../../common/core/index.ts';
-import { type FileSource, openFile, readChunks } from '../formats/binary-file.ts';
+import { type FileSource, readChunks } from '../formats/binary-file.ts';
+import { openFile } from '../node/index.ts';
 
 export interface HermezFile {
   /** The published file name, such as `powersOfTau28_hez_final_13.ptau`. */

@@ -7,10 +7,10 @@ import {
   type Kernels,
   MemoryRegions,
   RESERVED_BYTES,
-  selectKernels,
   wipeMemory,
 } from '../kernels/index.ts';
 import type { Region } from '../kernels/memory-regions.ts';
+import { selectKernels } from '../node/index.ts';
 import { runUntilReleased } from '../threads/executor.ts';
 import { type Call, type CallResult, type Executor, InlineExecutor, ThreadPool } from '../threads/index.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';

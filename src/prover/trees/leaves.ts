@@ -13,7 +13,8 @@ import {
   openLeaves,
   openRowFile,
 } from '../../common/inputs/index.ts';
-import { LaneHasher, selectKernels } from '../kernels/index.ts';
+import { LaneHasher } from '../kernels/index.ts';
+import { selectKernels } from '../node/index.ts';
 
 /** An element of the BN254 scalar field, as a bigint or a string matching `0|[1-9][0-9]*` or `0x[0-9a-fA-F]{1,64}`. */
 export type Leaf = bigint | string;

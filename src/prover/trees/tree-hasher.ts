@@ -1,7 +1,8 @@
 /** Runs the hashing of any number of Merkle trees in one thread pool, or in short slices on the calling thread. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ELEMENT_BYTES, ZkraftError } from '../../common/core/index.ts';
-import { type KernelChoice, type KernelModule, LaneHasher, selectKernels } from '../kernels/index.ts';
+import { type KernelModule, LaneHasher } from '../kernels/index.ts';
+import { type KernelChoice, selectKernels } from '../node/index.ts';
 import { type Call, type CallResult, handleCall, ThreadPool } from '../threads/index.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import type { MerklePath } from '../types.ts';

@@ -7,17 +7,9 @@ import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } f
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
 import { Scheduler } from '../backends/scheduler.ts';
 import { incrementalBytes, WasmBackend } from '../backends/wasm/backend.ts';
-import {
-  openFile,
-  openR1cs,
-  openZkey,
-  readChunks,
-  readRange,
-  type VerificationKey,
-  type ZkeyFile,
-} from '../formats/index.ts';
+import { openR1cs, openZkey, readChunks, readRange, type VerificationKey, type ZkeyFile } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
-import { selectKernels } from '../kernels/index.ts';
+import { openFile, selectKernels } from '../node/index.ts';
 import { PooledProver, startThreads } from '../prover.ts';
 import { checkFoldedPoints, verifyCeremony } from '../setup/ceremony/index.ts';
 import { countConstraints, requireSameConstraints, requireSameSizes } from '../setup/same-circuit.ts';

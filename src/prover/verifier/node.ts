@@ -3,7 +3,7 @@
  * `kernelUrl` or `load` is set, `createVerifier` delegates to the browser entry point.
  */
 
-import { selectKernels } from '../kernels/index.ts';
+import { selectKernels } from '../node/index.ts';
 import { Verifier } from '../pairing/verifier.ts';
 import { createVerifier as createPageVerifier } from './index.ts';
 import { readKernelChoice, ThreadlessVerifier } from './proof-verifier.ts';

@@ -26,9 +26,10 @@ import {
   WasmHost,
 } from '../../../src/prover/backends/wasm/index.ts';
 import { COEFFICIENT_BYTES, G1_BYTES, G2_BYTES, type ZkeyFile } from '../../../src/prover/formats/index.ts';
-import { RESERVED_BYTES, selectKernels } from '../../../src/prover/kernels/index.ts';
+import { RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 import type { Region } from '../../../src/prover/kernels/memory-regions.ts';
 import { type PointTable, precomputeWorkBytes, readWorkBytes, tableBytes } from '../../../src/prover/msm/index.ts';
+import { selectKernels } from '../../../src/prover/node/index.ts';
 import { abortedError, allowManyListeners } from '../../../src/prover/threads/executor.ts';
 import type { Call, CallOptions } from '../../../src/prover/threads/index.ts';
 

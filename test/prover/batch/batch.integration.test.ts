@@ -3,8 +3,6 @@
  * proves in one call.
  */
 import assert from 'node:assert/strict';
-import crypto from 'node:crypto';
-import { syncBuiltinESMExports } from 'node:module';
 import { after, before, describe, it } from 'node:test';
 import { R, ZkraftError } from '../../../src/common/index.ts';
 import { IncrementalState, incrementalBytes } from '../../../src/prover/backends/wasm/index.ts';
@@ -342,23 +340,20 @@ describe('batch isolation', () => {
     await watched.close();
   });
 
-  it('the prover draws at least two fresh random values per proof in a batch, as blinding requires', async () => {
+  it('the prover draws at least two fresh random values per proof in a batch, as blinding requires', async (t) => {
     const drawn = new Set<string>();
-    const { randomFillSync } = crypto;
+    const getRandomValues = crypto.getRandomValues.bind(crypto);
     const independent = await createProver({ threads: 0 });
-    crypto.randomFillSync = ((bytes: Uint8Array) => {
-      randomFillSync(bytes);
+    t.mock.method(crypto, 'getRandomValues', (bytes: Uint8Array) => {
+      getRandomValues(bytes);
       if (bytes.length === 32) drawn.add(Buffer.from(bytes).toString('hex'));
       return bytes;
-    }) as typeof randomFillSync;
-    syncBuiltinESMExports();
+    });
     try {
       const items = await all(independent.proveMerkleBatch(circuit, batchOf([2, 2, 2, 2, 2, 2])));
       await assertProved(items, 6);
       assert.ok(drawn.size >= 12, `${drawn.size} draws for six proofs`);
     } finally {
-      crypto.randomFillSync = randomFillSync;
-      syncBuiltinESMExports();
       await independent.close();
     }
   });

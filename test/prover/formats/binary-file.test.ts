@@ -14,7 +14,8 @@ import { join, relative } from 'node:path';
 import { describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { runInNewContext } from 'node:vm';
-import { type FileSource, openFile, readChunks, readRange } from '../../../src/prover/formats/index.ts';
+import { type FileSource, readChunks, readRange } from '../../../src/prover/formats/index.ts';
+import { openFile } from '../../../src/prover/node/index.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const CONTENTS = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);

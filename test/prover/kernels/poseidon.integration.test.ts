@@ -14,13 +14,13 @@ import {
   instantiateKernels,
   type Kernels,
   LaneHasher,
-  loadKernelModule,
   POSEIDON_TRACE_PACKS,
   partialSboxPack,
   poseidonParameterBytes,
   sboxOutputPack,
   writePoseidonParameters,
 } from '../../../src/prover/kernels/index.ts';
+import { loadKernelModule } from '../../../src/prover/node/index.ts';
 import { allKernels, KERNEL_NAMES, TestMemory } from '../../support/kernels.ts';
 import { oraclePoseidon } from '../../support/merkle-circuits.ts';
 import { scaled } from '../../support/scale.ts';

@@ -4,7 +4,6 @@ import { describe, it } from 'node:test';
 import { Q, R, readInteger, viewOf, writeInteger } from '../../../src/common/index.ts';
 import { Fq2, G1, G2, type G2Point } from '../../../src/prover/bn254/index.ts';
 import { g2ToMontgomery, readG1Montgomery, readG2Montgomery } from '../../../src/prover/formats/index.ts';
-import { selectKernels } from '../../../src/prover/kernels/index.ts';
 import {
   BucketMsm,
   GROUPS,
@@ -16,6 +15,7 @@ import {
   readWorkBytes,
   subgroupWorkBytes,
 } from '../../../src/prover/msm/index.ts';
+import { selectKernels } from '../../../src/prover/node/index.ts';
 import { Verifier } from '../../../src/prover/pairing/verifier.ts';
 import { allKernels, TestMemory } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';

@@ -3,7 +3,7 @@
  * and a proof from each kernel tier. Selecting a tier runs its known-answer tests.
  */
 import { createProver, loadCircuit, openDirectoryArtifacts } from '../../../src/prover/index.ts';
-import { selectKernels } from '../../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../../src/prover/node/index.ts';
 import { KERNEL_NAMES } from '../../support/kernels.ts';
 
 const [dir = '', depth] = process.argv.slice(2);

@@ -3,7 +3,8 @@ import { after, before, describe, it } from 'node:test';
 import { viewOf } from '../../../src/common/index.ts';
 import { Fr, rootOfUnity, verifyGroth16Reference } from '../../../src/prover/bn254/index.ts';
 import { parseR1cs, parseZkey, visitTerms } from '../../../src/prover/formats/index.ts';
-import { type KernelModule, loadKernelModule, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
+import { type KernelModule, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
+import { loadKernelModule } from '../../../src/prover/node/index.ts';
 import {
   checkProvingKey,
   type SetupProgress,

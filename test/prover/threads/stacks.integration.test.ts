@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { inspect } from 'node:util';
 import { ZkraftError } from '../../../src/common/index.ts';
-import { selectKernels } from '../../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../../src/prover/node/index.ts';
 import { startThreads } from '../../../src/prover/prover.ts';
 import { runInChild } from '../../../src/prover/threads/child.ts';
 import { packError, unpackError } from '../../../src/prover/threads/stacks.ts';

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { PUBLIC_SIGNALS_MAX } from '../../../src/prover/artifacts/types.ts';
-import { createKernelMemory, selectKernels } from '../../../src/prover/kernels/index.ts';
+import { createKernelMemory } from '../../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../../src/prover/node/index.ts';
 import { Verifier } from '../../../src/prover/pairing/verifier.ts';
 import { writeR1cs } from '../../support/chain-circuit.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';

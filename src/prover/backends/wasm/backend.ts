@@ -5,7 +5,7 @@
  * previous one (batch-run.ts).
  */
 import { invariant } from '../../../common/core/index.ts';
-import { selectKernels } from '../../kernels/index.ts';
+import { selectKernels } from '../../node/index.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
 import {

@@ -1,13 +1,15 @@
 /** Uniform sampling of the scalars that blind a proof. */
-import { randomFillSync } from 'node:crypto';
-import { R, readInteger, viewOf } from '../../../common/core/index.ts';
+import { R, readInteger, secureRandomBytes, viewOf } from '../../../common/core/index.ts';
 import { SCALAR_BYTES } from '../../formats/index.ts';
 
 /** A function that fills a buffer with random bytes. Only tests replace the system CSPRNG. */
 export type RandomSource = (bytes: Uint8Array) => void;
 
 const systemRandom: RandomSource = (bytes) => {
-  randomFillSync(bytes);
+  // The target can be shared memory, which the generator does not fill.
+  const sample = secureRandomBytes(bytes.length);
+  bytes.set(sample);
+  sample.fill(0);
 };
 
 /**

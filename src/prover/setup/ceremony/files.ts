@@ -10,7 +10,6 @@ import {
   containerHeader,
   type FileSource,
   isOnDisk,
-  openFile,
   openPtau,
   openR1cs,
   openZkey,
@@ -28,6 +27,7 @@ import {
   zkeyHeaderSections,
 } from '../../formats/index.ts';
 import type { PointSource } from '../../msm/index.ts';
+import { openFile } from '../../node/index.ts';
 import { hermezFileFor } from '../hermez.ts';
 import { partsOf } from '../math/index.ts';
 import type { SetupPool, SetupPoolOptions } from '../pool.ts';

@@ -9,7 +9,7 @@ import {
   WasmThread,
 } from '../../../../src/prover/backends/wasm/index.ts';
 import type { BinaryFile } from '../../../../src/prover/formats/index.ts';
-import { selectKernels } from '../../../../src/prover/kernels/index.ts';
+import { selectKernels } from '../../../../src/prover/node/index.ts';
 import type { Call } from '../../../../src/prover/threads/index.ts';
 import { keyRequest } from '../../../support/key-request.ts';
 

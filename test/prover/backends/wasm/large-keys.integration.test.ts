@@ -14,15 +14,9 @@ import {
   type WasmHost,
 } from '../../../../src/prover/backends/wasm/index.ts';
 import { verifyGroth16Reference } from '../../../../src/prover/bn254/index.ts';
-import {
-  G2_BYTES,
-  g2ToMontgomery,
-  openFile,
-  parseWtns,
-  parseZkey,
-  SCALAR_BYTES,
-} from '../../../../src/prover/formats/index.ts';
+import { G2_BYTES, g2ToMontgomery, parseWtns, parseZkey, SCALAR_BYTES } from '../../../../src/prover/formats/index.ts';
 import { circuitFromFiles, createProver } from '../../../../src/prover/index.ts';
+import { openFile } from '../../../../src/prover/node/index.ts';
 import { chainCase } from '../../../support/proof-cases.ts';
 import { proveGroth16Reference } from '../../../support/reference-prover.ts';
 import { FULL_SIZE } from '../../../support/scale.ts';

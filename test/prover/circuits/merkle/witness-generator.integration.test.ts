@@ -12,7 +12,8 @@ import {
   readMerkleInputs,
 } from '../../../../src/prover/circuits/merkle/index.ts';
 import { encodeWireNames } from '../../../../src/prover/circuits/wire-names.ts';
-import { createKernelMemory, loadKernelModule } from '../../../../src/prover/kernels/index.ts';
+import { createKernelMemory } from '../../../../src/prover/kernels/index.ts';
+import { loadKernelModule } from '../../../../src/prover/node/index.ts';
 import type { CircuitInput } from '../../../../src/prover/types.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
 import {

@@ -1,4 +1,5 @@
 /** Handlers for the `has-key`, `load-key` and `msm` calls. They run in the GPU process. */
+import '../../../node/disk-files.ts';
 import { readRange } from '../../../formats/index.ts';
 import { type Gpu, tune } from '../device/index.ts';
 import type { CallHandler, GpuCalls } from '../host/protocol.ts';

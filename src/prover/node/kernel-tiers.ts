@@ -13,11 +13,13 @@ import { messageOf, ZkraftError } from '../../common/core/index.ts';
 import {
   compileKernelModule,
   createKernelMemory,
+  fusesMultiplyAdd,
+  hasRelaxedSimd,
   instantiateKernels,
   type KernelModule,
   type KernelTier,
-} from './kernels.ts';
-import { fusesMultiplyAdd, hasRelaxedSimd, requireKnownAnswers } from './known-answers.ts';
+  requireKnownAnswers,
+} from '../kernels/core.ts';
 
 export const KERNEL_CHOICES = ['auto', 'fma2', 'int2'] as const;
 export type KernelChoice = (typeof KERNEL_CHOICES)[number];
@@ -95,9 +97,9 @@ async function probeModule(name: KernelTier, log: (reason: string) => void): Pro
 }
 
 /**
- * Compiles `binaries/NAME.wasm`. Set any V8 flags first, because V8 reuses the compiled code when the same bytes are
+ * Compiles `kernels/binaries/NAME.wasm`. Set any V8 flags first, because V8 reuses the compiled code when the same bytes are
  * compiled again.
  */
 export async function loadKernelModule(name: KernelTier): Promise<KernelModule> {
-  return await compileKernelModule(name, await readFile(new URL(`./binaries/${name}.wasm`, import.meta.url)));
+  return await compileKernelModule(name, await readFile(new URL(`../kernels/binaries/${name}.wasm`, import.meta.url)));
 }
