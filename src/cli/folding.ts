@@ -32,7 +32,7 @@ export async function foldFile({ zkey, r1cs, out }: FoldFiles, context: KeyConte
   openFile(plain.zkey, 'zkey');
   const estimate = await runOnKey({ r1cs }, context, async () => estimateFolding(plain.r1cs, threads));
   terminal.note(`Folding ${describeEstimate(estimate)}`);
-  await runOnKey({ zkey, r1cs }, context, (options) => foldKey({ ...plain, out: { newFile: out } }, options));
+  await runOnKey({ zkey, r1cs }, context, (options) => foldKey({ ...plain, out }, options));
   terminal.result({ success: true, out, estimated_gain: estimate.gain }, [
     `Wrote ${out}. It has the same verification key and setup status as ${zkey}.`,
   ]);

@@ -134,11 +134,11 @@ describe('a ceremony', () => {
     const onProgress = (stage: string, fraction: number): void => {
       if (stage === 'H points' && fraction < 1) assert.equal(spawnSync(process.execPath, args, { cwd: dir }).status, 0);
     };
-    const [zkey, out] = [at('0.zkey'), { newFile: at('raced.zkey') }];
+    const [zkey, out] = [at('0.zkey'), at('raced.zkey')];
     await assert.rejects(contributeToKey({ zkey, out, name: 'Alice' }, { threads: 0, onProgress }), {
       code: 'file_exists',
     });
-    const { contributions } = await verifyCeremony({ zkey: out.newFile, r1cs: at('c.r1cs'), ptau }, { threads: 0 });
+    const { contributions } = await verifyCeremony({ zkey: out, r1cs: at('c.r1cs'), ptau }, { threads: 0 });
     assert.deepEqual(
       contributions.map(({ name }) => name),
       ['Bob'],
@@ -149,7 +149,7 @@ describe('a ceremony', () => {
     const name = '\u00e9'.repeat(60);
     await contributeToKey({ zkey: at('0.zkey'), out: at('named.zkey'), name }, { threads: 0 });
     const zkey = read('named.zkey').fill(0xff, read('named.zkey').length - Buffer.byteLength(name));
-    await contributeToKey({ zkey, out: at('named.zkey') }, { threads: 0 });
+    await contributeToKey({ zkey, out: { replace: at('named.zkey') } }, { threads: 0 });
     const { contributions } = await verifyCeremony(
       { zkey: at('named.zkey'), r1cs: at('c.r1cs'), ptau },
       { threads: 0 },

@@ -308,7 +308,8 @@ describe('registered circuits', () => {
     const [ptau, zkey] = [join(dir, 'own.ptau'), join(dir, 'ceremony.zkey')];
     writeFileSync(ptau, await smallPtau(4));
     await initCeremony({ r1cs: files.r1cs, ptau, out: zkey }, { threads: 0 });
-    for (const name of ['first', 'second']) await contributeToKey({ zkey, out: zkey, name }, { threads: 0 });
+    for (const name of ['first', 'second'])
+      await contributeToKey({ zkey, out: { replace: zkey }, name }, { threads: 0 });
     const circuit = await client.addCircuit({ circuit_id: 'own', zkey, ptau, wasm: files.wasm, r1cs: files.r1cs });
     writeJson('own-template.json', { input: { a: 6, b: rowRef('b') } });
     writeJson('own-rows.json', [{ b: 7 }]);

@@ -46,8 +46,8 @@ it('set-key folds the key of a built-in circuit, and for another circuit prints 
     wasm: square.wasm,
     zkey: (await cachedSetup(square.r1cs)).zkey,
   });
-  await initCeremony({ r1cs: square.r1cs, ptau: PTAU, out: initial }, { threads: 0 });
-  await contributeToKey({ zkey: initial, out: zkey }, { threads: 0 });
+  await initCeremony({ r1cs: square.r1cs, ptau: PTAU, out: { replace: initial } }, { threads: 0 });
+  await contributeToKey({ zkey: initial, out: { replace: zkey } }, { threads: 0 });
   const foreign = await run(`circuits set-key merkle-4 --zkey m1.zkey --ptau ${PTAU}`, env);
   assert.match(foreign.stderr, /Validating.*\n.*another circuit.*circuits add merkle-4 .*\[zkey_invalid\]/);
   let { stderr } = await run(`circuits set-key square --zkey m1.zkey --ptau ${PTAU}`, env);
@@ -57,7 +57,7 @@ it('set-key folds the key of a built-in circuit, and for another circuit prints 
   assert.ok(parseZkey(read('square-folded.zkey')).sections.folded);
   assert.equal(await keyDigest('square'), sha256Hex(read('square-folded.zkey')));
 
-  await contributeToKey({ zkey, out }, { threads: 0 });
+  await contributeToKey({ zkey, out: { replace: out } }, { threads: 0 });
   const upgrade = await run(`circuits set-key square --zkey m2.zkey --ptau ${PTAU}`, env);
   const downgrade = await run(`circuits set-key square --zkey m1.zkey --ptau ${PTAU}`, env);
   assert.doesNotMatch(upgrade.stderr, /single_party_key/);
@@ -67,7 +67,7 @@ it('set-key folds the key of a built-in circuit, and for another circuit prints 
 
 it('init --circuit compiles the r1cs file that a network has for that circuit', async () => {
   const { r1cs } = await cachedCompile(merkleSource(4));
-  const { circuitHash } = await initCeremony({ r1cs, ptau: PTAU, out: at('m0.zkey') });
+  const { circuitHash } = await initCeremony({ r1cs, ptau: PTAU, out: at('expected.zkey') });
   const finished = await run(`ceremony init --circuit merkle-4 --ptau ${PTAU} --out built-in.zkey --json`);
   assert.equal(finished.json().circuit_hash, toHex(circuitHash));
 });

@@ -56,7 +56,7 @@ const init = defineCommand(
     await checkNewKey(out);
     const { initCeremony } = await loadProver();
     const { result, ptauName } = await withOrigin(argv, context, (r1cs, options) =>
-      initCeremony({ r1cs, ptau, out: { newFile: out } }, options),
+      initCeremony({ r1cs, ptau, out }, options),
     );
     context.terminal.result(
       { success: true, out, circuit_hash: toHex(result.circuitHash), ptau_file: ptauName ?? UNRECOGNIZED_PTAU },
@@ -82,7 +82,7 @@ const contribute = defineCommand(
   async (argv, context) => {
     const { out, name } = argv;
     const { contributeToKey } = await loadProver();
-    await runStep(argv, context, (zkey, options) => contributeToKey({ zkey, out: { newFile: out }, name }, options));
+    await runStep(argv, context, (zkey, options) => contributeToKey({ zkey, out, name }, options));
     context.terminal.note('Publish the hash of your contribution, and check that the final key lists it.');
   },
 );
@@ -116,7 +116,7 @@ const beacon = defineCommand(
     }
     const { applyBeacon } = await loadProver();
     await runStep(argv, context, (zkey, options) =>
-      applyBeacon({ zkey, out: { newFile: out }, name, hash: fromHex(hex), iterationsExp }, options),
+      applyBeacon({ zkey, out, name, hash: fromHex(hex), iterationsExp }, options),
     );
   },
 );

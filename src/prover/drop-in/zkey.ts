@@ -68,7 +68,7 @@ function toOutput(file: ZKArtifact): KeyOutput {
     };
   }
   const path = toFileSource(file);
-  if (typeof path === 'string') return path;
+  if (typeof path === 'string') return { replace: path };
   throw new ZkraftError('file_invalid', "the new key must be a path or { type: 'mem' }", { field: 'zkey' });
 }
 

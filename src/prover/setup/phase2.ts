@@ -40,7 +40,7 @@ export async function phase2Setup(
     const [initial, final] = [join(directory, 'initial.zkey'), join(directory, 'final.zkey')];
     await initCeremony({ r1cs, ptau, out: initial }, during('key'));
     await contributeToKey({ zkey: initial, out: final, name: 'zkraft' }, during('contribution'));
-    if (isQuick) await foldKey({ zkey: final, r1cs, out: final }, during('folding'));
+    if (isQuick) await foldKey({ zkey: final, r1cs, out: { replace: final } }, during('folding'));
     await verifyCeremony({ zkey: final, r1cs, ptau }, during('verification'));
     const zkey = await readFile(final);
     return { zkey, verificationKey: checkKeyHeader(openZkey(zkey)) };

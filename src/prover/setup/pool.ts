@@ -22,6 +22,7 @@ export interface SetupPoolOptions {
   /**
    * Kernel module to use. Default: the result of `selectKernels`. That selection may set process-wide V8 flags, so a
    * caller in a worker thread should pass a module that was selected on the main thread.
+   * @internal
    */
   readonly kernel?: KernelModule | undefined;
   /** If this signal is aborted, the threads are terminated and the operation rejects with `cancelled`. */

@@ -11,6 +11,7 @@ import {
   contributeToKey,
   foldKey,
   initCeremony,
+  type KeyOutput,
   verifyCeremony,
 } from '../../../src/prover/setup/index.ts';
 import {
@@ -128,7 +129,10 @@ describe('ceremonies of both tools', () => {
     const out = join(temporaryDirectory('ceremony'), 'next.zkey');
     const deltas = new Set<bigint | undefined>();
     for (let i = 0; i < 2; i++) {
-      const result = await contributeToKey({ zkey: initial, out, entropy: 'the same' }, { threads: 0 });
+      const result = await contributeToKey(
+        { zkey: initial, out: { replace: out }, entropy: 'the same' },
+        { threads: 0 },
+      );
       const { isFolded: _, ...transcript } = await verifyCeremony({ zkey: out, ...inputs }, { threads: 0 });
       assert.deepEqual(result, { ...transcript, isFromCeremony: true });
       deltas.add(parseZkey(readFileSync(out)).header.delta1?.x);
@@ -188,6 +192,8 @@ describe('bad input', () => {
       ['iterationsExp', 9],
       ['iterationsExp', 10.5],
       ['iterationsExp', 64],
+      ['hash', '0102'],
+      ['name', 7],
       ['name', 'x'.repeat(65)],
     ] as const) {
       await assert.rejects(ours.beacon(initial, { ...BEACON, [field]: value }), { code: 'invalid_input', field });
@@ -196,7 +202,7 @@ describe('bad input', () => {
 });
 
 describe('cancellation', () => {
-  const OPERATIONS: Record<string, (out: string, options: CeremonyOptions) => Promise<unknown>> = {
+  const OPERATIONS: Record<string, (out: KeyOutput, options: CeremonyOptions) => Promise<unknown>> = {
     init: (out, options) => initCeremony({ ...inputs, out }, options),
     contribute: (out, options) => contributeToKey({ zkey: initial, out }, options),
     beacon: (out, options) => applyBeacon({ zkey: initial, out, ...BEACON }, options),
@@ -205,7 +211,7 @@ describe('cancellation', () => {
   };
   for (const [name, operation] of Object.entries(OPERATIONS)) {
     for (const threads of FULL_SIZE ? [0, 2] : [0]) {
-      it(`${name} with ${threads} threads reports progress, and keeps the previous output if it is cancelled`, async () => {
+      it(`${name} with ${threads} threads reports progress, and keeps the previous output unless it is told to replace it and is not cancelled`, async () => {
         const directory = temporaryDirectory('ceremony');
         const out = join(directory, 'key');
         const fractions: number[] = [];
@@ -217,12 +223,13 @@ describe('cancellation', () => {
         assert.ok(fractions.length > 1 && fractions.every((fraction) => fraction >= 0 && fraction <= 1));
 
         writeFileSync(out, 'previous');
+        if (name !== 'verify') await assert.rejects(operation(out, { threads }), isCodedError('file_exists'));
         for (const reports of [0, 1, fractions.length >> 1]) {
           const controller = new AbortController();
           let left = reports;
           if (left === 0) controller.abort();
           const onProgress = () => --left === 0 && controller.abort();
-          const running = operation(out, { threads, signal: controller.signal, onProgress });
+          const running = operation({ replace: out }, { threads, signal: controller.signal, onProgress });
           await assert.rejects(running, isCodedError('cancelled'));
           assert.deepEqual([readdirSync(directory), readFileSync(out, 'utf8')], [['key'], 'previous']);
         }

@@ -6,6 +6,7 @@
  * memory however the step ends. The arithmetic is not constant-time; see variable-base.ts.
  */
 import { randomBytes } from 'node:crypto';
+import { isUint8Array } from 'node:util/types';
 import {
   BEACON_BYTES_MAX,
   ITERATIONS_EXP_MAX,
@@ -70,13 +71,15 @@ const invalid = (field: string, reason: string): ZkraftError =>
  * weaken it. Folded points are dropped. The function does not verify the earlier contributions.
  *
  * Rejects with `zkey_invalid`, `key_refused` (a point is invalid), `invalid_input`, `circuit_too_large`,
- * `file_not_found`, `file_invalid`, `disk_full` or `cancelled`.
+ * `file_not_found`, `file_invalid`, `file_exists`, `disk_full` or `cancelled`.
  */
-export function contributeToKey(
-  { entropy, ...request }: ContributionRequest & { readonly entropy?: string | undefined },
+export async function contributeToKey(
+  request: ContributionRequest & { readonly entropy?: string | undefined },
   options: CeremonyOptions = {},
 ): Promise<ContributionResult> {
-  return contribute(request, undefined, options, async (_pool, factor) => {
+  const { entropy } = request;
+  if (entropy !== undefined && typeof entropy !== 'string') throw invalid('entropy', 'must be a string');
+  return await contribute(request, undefined, options, async (_pool, factor) => {
     const pad = entropy === undefined ? new Uint8Array(SCALAR_BYTES) : sha256(entropy);
     drawScalar(factor, (count) => {
       const bytes = randomBytes(count);
@@ -93,9 +96,11 @@ export function contributeToKey(
  * has no secret, so it does not make a key secure. `iterationsExp` is from 10 to 63. Rejects as `contributeToKey` does.
  */
 export async function applyBeacon(
-  { hash, iterationsExp, ...request }: ContributionRequest & Beacon,
+  request: ContributionRequest & Beacon,
   options: CeremonyOptions = {},
 ): Promise<ContributionResult> {
+  const { hash, iterationsExp } = request;
+  if (!isUint8Array(hash)) throw invalid('hash', "must be a Uint8Array; convert text with Buffer.from(text, 'hex')");
   if (hash.length < 1 || hash.length > BEACON_BYTES_MAX) {
     throw invalid('hash', `has ${hash.length} bytes; it must have from 1 to ${BEACON_BYTES_MAX}`);
   }
@@ -120,6 +125,7 @@ async function contribute(
   options: CeremonyOptions,
   draw: (pool: SetupPool, factor: Uint8Array, report: Report) => Promise<G1Point>,
 ): Promise<ContributionResult> {
+  if (name !== undefined && typeof name !== 'string') throw invalid('name', 'must be a string');
   if (name !== undefined && name.length > NAME_CHARS_MAX) {
     throw invalid('name', `has ${name.length} characters; the limit is ${NAME_CHARS_MAX}`);
   }

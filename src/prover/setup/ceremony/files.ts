@@ -40,11 +40,11 @@ export interface CeremonyOptions extends SetupPoolOptions {
 
 /**
  * Where a new key goes:
- * - a path, whose file is replaced atomically. A failure leaves no file behind.
- * - `newFile`, a path at which no file may exist when the key is complete. Otherwise the step rejects with `file_exists`.
+ * - the path of a new file. If a file exists there, the step rejects with `file_exists`. A failure leaves no file behind.
+ * - `{ replace: path }`, which atomically replaces any file at that path. A contribution cannot be made again.
  * - a function, which must consume each chunk before it requests the next, because chunks share memory.
  */
-export type KeyOutput = string | { readonly newFile: string } | ((chunks: AsyncIterable<Uint8Array>) => Promise<void>);
+export type KeyOutput = string | { readonly replace: string } | ((chunks: AsyncIterable<Uint8Array>) => Promise<void>);
 
 /** Maximum number of rows and of wires. One G2 point per wire must fit in an array, which Node.js 20 limits to 4 GiB. */
 const SIZE_MAX = 2 ** 24;
@@ -69,9 +69,9 @@ export function openCircuit(source: FileSource): R1csFile & { readonly domainSiz
 }
 export type Circuit = ReturnType<typeof openCircuit>;
 
-export function openKey(source: FileSource): ZkeyFile {
-  const key = openZkey(openShared(source, 'zkey'));
-  checkSize('zkey', key.header);
+export function openKey(source: FileSource, field = 'zkey'): ZkeyFile {
+  const key = openZkey(openShared(source, field));
+  checkSize(field, key.header);
   return key;
 }
 
@@ -162,19 +162,22 @@ export async function writeKey(
     }
   }
   if (typeof out === 'function') return await out(chunks());
-  const path = typeof out === 'string' ? out : out.newFile;
+  const path = typeof out === 'string' ? out : out?.replace;
+  if (typeof path !== 'string' || path === '') {
+    throw new ZkraftError('invalid_input', 'out must be a path, { replace: path } or a function', { field: 'out' });
+  }
+  function checkIsNew(): void {
+    if (path !== out || !existsSync(path)) return;
+    const message = `${path} already exists and was not changed; choose another file name`;
+    throw new ZkraftError('file_exists', message, { field: 'out' });
+  }
+  checkIsNew();
   // The random name keeps concurrent steps with the same output apart.
   const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
   try {
     await writeFile(temporary, chunks(), { flag: 'wx', flush: true });
     // A hard link would make the check atomic, but the file systems of removable drives have none.
-    if (path !== out && existsSync(path)) {
-      throw new ZkraftError(
-        'file_exists',
-        `${path} was created meanwhile and was not changed; choose another file name`,
-        { field: 'out' },
-      );
-    }
+    checkIsNew();
     renameSync(temporary, path);
   } catch (error) {
     await rm(temporary, { force: true }).catch(() => {});

@@ -54,7 +54,7 @@ import { refuse } from './transcript.ts';
  * Rejects with `zkey_invalid` if the key is malformed or its matrices A and B differ from the circuit's. A key does not
  * contain the matrix C, so a circuit that differs only there gives a key whose proofs fail their self-check. Also rejects
  * with `key_refused` (a point is invalid), `r1cs_invalid`, `circuit_too_large`, `file_not_found`, `file_invalid`,
- * `disk_full` or `cancelled`.
+ * `file_exists`, `disk_full` or `cancelled`.
  */
 export async function foldKey(
   files: { readonly zkey: FileSource; readonly r1cs: FileSource; readonly out: KeyOutput },

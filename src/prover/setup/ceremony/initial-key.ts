@@ -51,7 +51,7 @@ import type { Transcript } from './transcript.ts';
  * this key until it has a contribution.
  *
  * Rejects with `r1cs_invalid`, `ptau_invalid`, `ptau_unsuitable`, `circuit_too_large`, `file_not_found`,
- * `file_invalid`, `disk_full` or `cancelled`.
+ * `file_invalid`, `file_exists`, `disk_full` or `cancelled`.
  */
 export async function initCeremony(
   files: { readonly r1cs: FileSource; readonly ptau: FileSource; readonly out: KeyOutput },

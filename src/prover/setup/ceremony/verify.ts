@@ -1,5 +1,7 @@
 /** Verifies that a key results from an r1cs file, a ptau file and the contributions that it records. */
+
 import { isDeepStrictEqual } from 'node:util';
+import { ZkraftError } from '../../../common/core/index.ts';
 import { G1, type G1Point, G2 } from '../../bn254/index.ts';
 import {
   checkHeaderPoints,
@@ -62,6 +64,9 @@ export async function verifyCeremony(
   request: VerificationRequest,
   options: CeremonyOptions = {},
 ): Promise<Transcript & { readonly isFolded: boolean }> {
+  if (!('r1cs' in request || 'initial' in request)) {
+    throw new ZkraftError('file_invalid', "r1cs is missing; pass the circuit's r1cs file", { field: 'r1cs' });
+  }
   await using pool = await SetupPool.create(options);
   const key = openKey(request.zkey);
   const { header } = key;
@@ -74,7 +79,7 @@ export async function verifyCeremony(
     'G2 subgroup': 2,
     'folded points': isFolded ? 5 : 0,
   });
-  const origin = 'r1cs' in request ? openCircuit(request.r1cs) : openKey(request.initial);
+  const origin = 'r1cs' in request ? openCircuit(request.r1cs) : openKey(request.initial, 'initial');
   const sizes = [header, 'header' in origin ? origin.header : origin].map(
     ({ wires, publics, domainSize }) => `${wires} wires, ${publics} public signals and a domain of ${domainSize} rows`,
   );
