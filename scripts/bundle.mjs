@@ -11,6 +11,7 @@ const INSTALLED_BUNDLES = {
   'client-node': 'src/client/node.js',
   commands: 'src/cli/bundled-commands.js',
   prover: 'src/prover/index.js',
+  'prover-standalone': 'src/prover/standalone.js',
   'proving-thread': 'src/prover/proving-thread.js',
   'setup-thread': 'src/prover/setup/setup-thread.js',
   snarkjs: 'src/prover/drop-in/index.js',

@@ -1,5 +1,6 @@
 /**
- * Writes the tarballs of `@zkraft/client` and `@zkraft/snarkjs` to a directory: `node scripts/pack.mjs [DIRECTORY]`.
+ * Writes the tarballs of `@zkraft/client`, `@zkraft/prover` and `@zkraft/snarkjs` to a directory:
+ * `node scripts/pack.mjs [DIRECTORY]`.
  * Each package is a subset of an up-to-date `dist/`, plus its files in `packages/`. See docs/design/build.md.
  */
 import { execFileSync } from 'node:child_process';
@@ -27,10 +28,17 @@ const dependencies = (...names) => Object.fromEntries(names.map((name) => [name,
 /** The name of the original snarkjs in `@zkraft/snarkjs`, which an override of `snarkjs` would otherwise replace too. */
 const SNARKJS_ALIAS = 'snarkjs-original';
 
+// Deno resolves package.json from the location of package.js only if that directory exists.
+const PROVER_MODULES = [
+  'dist/bundles/proving-thread.cjs',
+  'dist/bundles/setup-thread.cjs',
+  'dist/src/common/node/package.js',
+];
+
 /**
- * - `subpaths` maps each export to the export of zkraft that it equals.
+ * - `subpaths` maps each export to the export of zkraft that it equals, or to its own conditions.
  * - `modules` lists the modules that no export imports.
- * - `vendored` lists packages that are imported on first use, and of which only the needed code is included.
+ * - `vendored` lists packages of which only the needed code is included.
  * - `copies` maps paths in the package to paths in the repository.
  */
 const PACKAGES = {
@@ -48,17 +56,30 @@ const PACKAGES = {
       dependencies: dependencies('eventsource-parser'),
     },
   },
+  prover: {
+    subpaths: {
+      '.': { types: './dist/bundles/types/prover/standalone.d.ts', default: './dist/bundles/prover-standalone.cjs' },
+    },
+    modules: [
+      ...PROVER_MODULES,
+      'dist/src/prover/artifacts/check.js',
+      'dist/src/prover/backends/webgpu/host/gpu-process.js',
+      'dist/src/prover/threads/child-entry.js',
+      'dist/src/prover/trees/tree-thread.js',
+    ],
+    vendored: ['@noble/hashes/sha3', 'csv-parse', 'lru-cache'],
+    manifest: {
+      description: 'A Groth16 prover and verifier for circom circuits, with Merkle trees and trusted setup ceremonies.',
+      dependencies: dependencies('piscina'),
+      peerDependencies: zkraft.peerDependencies,
+      peerDependenciesMeta: zkraft.peerDependenciesMeta,
+    },
+  },
   snarkjs: {
     subpaths: { '.': './snarkjs' },
     // Libraries locate the templates relative to the main file, which must therefore be where snarkjs has it.
     main: './build/main.cjs',
-    // Deno resolves package.json from the location of package.js only if that directory exists.
-    modules: [
-      'dist/bundles/proving-thread.cjs',
-      'dist/bundles/setup-thread.cjs',
-      'dist/bundles/snarkjs-command.cjs',
-      'dist/src/common/node/package.js',
-    ],
+    modules: [...PROVER_MODULES, 'dist/bundles/snarkjs-command.cjs'],
     copies: Object.fromEntries(
       ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
     ),
@@ -81,7 +102,7 @@ const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.value
  * Copies the modules or declarations in `paths`, and all that they import, to `stage`. `redirects` maps the specifier of
  * a package to the file in `stage` that replaces it.
  */
-function copyModules(paths, stage, redirects) {
+function copyModules(paths, stage, redirects, hasSnarkjs) {
   const found = new Set(paths.map((path) => join(path)));
   for (const path of found) {
     let text = readFileSync(join(ROOT, path), 'utf8').replace(/^\/\/# sourceMappingURL=.*/m, '');
@@ -89,11 +110,14 @@ function copyModules(paths, stage, redirects) {
       found.add(join(dirname(path), path.endsWith('.d.ts') ? specifier.replace(/\.[jt]s$/, '.d.ts') : specifier));
     }
     for (const [specifier, target] of Object.entries(redirects)) {
-      text = text.replace(new RegExp(`(?<=\\()['"]${specifier}['"]`, 'g'), `'${relative(dirname(path), target)}'`);
+      text = text.replace(
+        new RegExp(`(?<=\\(|from )['"]${specifier}['"]`, 'g'),
+        `'${relative(dirname(path), target)}'`,
+      );
     }
     // src/common/node/package.ts resolves this specifier from its own location, also when it is in a bundle.
     text = text.replaceAll('zkraft/package.json', '../../../../package.json');
-    text = text.replace(SNARKJS_SPECIFIER, `'${SNARKJS_ALIAS}'`);
+    if (hasSnarkjs) text = text.replace(SNARKJS_SPECIFIER, `'${SNARKJS_ALIAS}'`);
     mkdirSync(join(stage, dirname(path)), { recursive: true });
     writeFileSync(join(stage, path), text);
   }
@@ -120,7 +144,9 @@ function copyInstalled(name, stage) {
 
 async function assemble(name, stage) {
   const { subpaths, main, modules = [], vendored = [], copies, manifest } = PACKAGES[name];
-  const exports = Object.fromEntries(Object.entries(subpaths).map(([subpath, of]) => [subpath, zkraft.exports[of]]));
+  const exports = Object.fromEntries(
+    Object.entries(subpaths).map(([subpath, of]) => [subpath, of.types ? of : zkraft.exports[of]]),
+  );
   const redirects = {};
   const included = [];
   for (const specifier of vendored) {
@@ -138,8 +164,9 @@ async function assemble(name, stage) {
     included.push(...Object.keys(metafile.inputs));
   }
   if (included.length > 0) writeFileSync(join(stage, 'licences.txt'), `${licenceNotices(ROOT, included)}\n`);
-  copyModules([...targetsOf(exports).filter((path) => !path.includes('*')), ...modules], stage, redirects);
-  if (manifest.bundleDependencies !== undefined) {
+  const hasSnarkjs = SNARKJS_ALIAS in manifest.dependencies;
+  copyModules([...targetsOf(exports).filter((path) => !path.includes('*')), ...modules], stage, redirects, hasSnarkjs);
+  if (hasSnarkjs) {
     copyInstalled('snarkjs', stage);
     renameSync(join(stage, 'node_modules/snarkjs'), join(stage, 'node_modules', SNARKJS_ALIAS));
   }
@@ -154,7 +181,7 @@ async function assemble(name, stage) {
   // `main`, `types` and `typesVersions` are for tools that ignore `exports`.
   const legacyTypes = Object.entries(subpaths).map(([path, of]) => [
     path.slice(2),
-    zkraft.typesVersions['*'][of.slice(2)],
+    of.types ? [of.types] : zkraft.typesVersions['*'][of.slice(2)],
   ]);
   const {
     '': [types],

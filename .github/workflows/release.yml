@@ -90,7 +90,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        package: [zkraft, zkraft-client, zkraft-snarkjs]
+        package: [zkraft, zkraft-client, zkraft-prover, zkraft-snarkjs]
     steps:
       - uses: actions/setup-node@v5
         with:

@@ -44,7 +44,8 @@ const ENTRY_POINTS: readonly EntryPoint[] = [
   {
     name: 'zkraft/prover',
     file: 'src/prover/index.ts',
-    summary: 'Proves and builds trees locally, in Node.js.',
+    summary:
+      'Proves, verifies, builds trees and runs ceremonies locally, in Node.js. Also packed as `@zkraft/prover`, without `setUpCircuit`.',
   },
   {
     name: 'zkraft/snarkjs',

@@ -1,61 +1,9 @@
 /**
  * The `zkraft/prover` library: proving, verification, Merkle trees and key generation. See README.md.
  *
- * Every export is documented in docs/reference/sdk.md and must be kept until the next major version. zkraft's own code
+ * Every export is documented in docs/reference/sdk.md, and is part of the API baseline. zkraft's own code
  * imports internal.ts. Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
-export {
-  type ErrorCode,
-  type ErrorDetails,
-  type Groth16Proof,
-  hashLeaf,
-  type VerificationKey,
-  ZkraftError,
-} from '../common/core/index.ts';
-export {
-  type Entry,
-  type EntrySource,
-  type UnpackedFile,
-  type UnpackOptions,
-  unpackFile,
-} from '../common/inputs/index.ts';
-export {
-  type ArtifactStore,
-  type CircuitFromFilesOptions,
-  circuitFromFiles,
-  type LoadOptions,
-  loadCircuit,
-  openDirectoryArtifacts,
-  type PinnedCircuit,
-} from './artifacts/index.ts';
-export { type PlannedLink, type ProvedLink, proveTransition } from './circuits/transition/index.ts';
-export { parsePublicSignals } from './formats/index.ts';
-export { type BuildOptions, type GrowOptions, MerkleTree, type TreeEdit } from './merkle-tree.ts';
-export { createProver, type ProverConfig } from './prover.ts';
 export { type SetUpOptions, type SetUpResult, setUpCircuit } from './setup/index.ts';
-export { type SetOptions, type SparseBuildOptions, SparseMerkleTree } from './sparse-tree.ts';
-export {
-  createLeafHash,
-  EntryFile,
-  type EntryFileOptions,
-  type Leaf,
-  LeafFile,
-  type LeafFileOptions,
-  type Leaves,
-} from './trees/leaves.ts';
-export { pathToJson, type SparsePath, type TreePath } from './trees/path.ts';
-export type {
-  BadProof,
-  BatchItem,
-  BatchOptions,
-  CircuitArtifacts,
-  CircuitInput,
-  MerkleBatch,
-  MerkleStatement,
-  ProveOptions,
-  ProveResult,
-  Prover,
-  TreeShape,
-  VerifyOptions,
-} from './types.ts';
+export * from './standalone.ts';

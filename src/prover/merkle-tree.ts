@@ -4,7 +4,7 @@
  * The nodes take about 64 bytes per leaf. Changes run in call order and become visible atomically, so a failed or
  * aborted change leaves the tree as it was.
  */
-import { ELEMENT_BYTES, fromBytesBE, packElements, toBytesBE, ZkraftError } from '../common/core/index.ts';
+import { fromBytesBE, packElements, toBytesBE, ZkraftError } from '../common/core/index.ts';
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './node/index.ts';
@@ -83,6 +83,12 @@ export class MerkleTree {
    * Rejects with `invalid_request`, `invalid_depth`, `invalid_leaf`, `invalid_leaves`, `config_invalid`,
    * `backend_unavailable`, `cancelled`, `prover_crashed` or `prover_timeout`. A `LeafFile` can also cause
    * `file_not_found` or `file_invalid`. Exceptions from the iterator and from callbacks also reject the build.
+   *
+   * @example
+   * const tree = await MerkleTree.build({ leaves: [11n, 22n, 33n], depth: 20 });
+   * await tree.append([44n]);
+   * const { root, siblings } = tree.path(tree.indexOf(22n));
+   * console.log(root === tree.root, siblings.length); // true 20
    */
   static async build(options: BuildOptions): Promise<MerkleTree> {
     let shape = treeShape(options);

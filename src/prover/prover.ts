@@ -83,6 +83,13 @@ export interface ProverConfig extends ProverSettings {
 /**
  * Creates a prover and starts its threads. Rejects with `backend_unavailable` or `config_invalid`. Close the prover to
  * free its memory; idle threads do not prevent the process from exiting.
+ *
+ * @example
+ * const circuit = await circuitFromFiles({ zkey: 'circuit.zkey', wasm: 'circuit.wasm' });
+ * const prover = await createProver();
+ * const { proof, publicSignals } = await prover.prove(circuit, { a: 6n });
+ * console.log(await prover.verify(circuit.verificationKey, proof, publicSignals)); // true
+ * await prover.close();
  */
 export function createProver(config: ProverConfig = {}): Promise<Prover> {
   return createProverOn(startThreads, config);

@@ -42,7 +42,15 @@ export class SparseMerkleTree {
   #state: TreeState;
   #queue: Promise<unknown> = Promise.resolve();
 
-  /** Builds a tree. Rejects with `invalid_depth` or an error of `set`. */
+  /**
+   * Builds a tree. Rejects with `invalid_depth` or an error of `set`.
+   *
+   * @example
+   * const tree = await SparseMerkleTree.build({ entries: [{ key: 7n, value: 70n }] });
+   * await tree.set([{ key: 8n, value: 80n }]);
+   * const { value } = await tree.lookup(8n);
+   * console.log(value); // 80n
+   */
   static async build({ entries = [], depth, ...options }: SparseBuildOptions = {}): Promise<SparseMerkleTree> {
     const { threads, kernel } = options;
     const hasher = await TreeHasher.create({ threads: 0, kernel });

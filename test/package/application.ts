@@ -21,7 +21,7 @@ import { makeOnce } from '../support/fixture-cache.ts';
 /** Time after which a process is assumed to hang. */
 const HANG_TIMEOUT_MS = 480_000;
 
-export type PackageName = 'zkraft' | '@zkraft/client' | '@zkraft/snarkjs';
+export type PackageName = 'zkraft' | '@zkraft/client' | '@zkraft/prover' | '@zkraft/snarkjs';
 
 const NPM_FLAGS = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=warn'];
 
@@ -131,7 +131,7 @@ export class Application {
     if (own.includes('zkraft'))
       await this.#packOnce(['zkraft'], 'npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']);
     if (own.some((name) => name !== 'zkraft'))
-      await this.#packOnce(['@zkraft/client', '@zkraft/snarkjs'], process.execPath, [
+      await this.#packOnce(['@zkraft/client', '@zkraft/prover', '@zkraft/snarkjs'], process.execPath, [
         join(PACKAGE_ROOT, 'scripts/pack.mjs'),
       ]);
     const dependencies = Object.fromEntries(

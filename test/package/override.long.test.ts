@@ -1,5 +1,5 @@
 /**
- * Installs `@zkraft/client` and `@zkraft/snarkjs` with npm, and runs published libraries whose dependency on snarkjs is
+ * Installs the small packages with npm, and runs published libraries whose dependency on snarkjs is
  * overridden. Downloads the libraries and the key of Semaphore's ceremony from npm.
  */
 import assert from 'node:assert/strict';
@@ -15,6 +15,7 @@ after(closeSnarkjs);
 
 for (const [name, megabytes] of [
   ['@zkraft/client', 10],
+  ['@zkraft/prover', 8],
   ['@zkraft/snarkjs', 50],
 ] as const) {
   it(`${name} installs without warnings in at most ${megabytes} MB, and its types are right in every resolution mode`, async (t) => {

@@ -33,7 +33,7 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
   'src/prover/': [
     ['drop-in'],
     ['index.ts', 'internal.ts', 'verifier'],
-    ['validation'],
+    ['standalone.ts', 'validation'],
     ['prover.ts', 'setup'],
     ['proving-thread.ts', 'merkle-tree.ts', 'sparse-tree.ts', 'artifacts'],
     ['circuits'],

@@ -36,6 +36,11 @@ export interface LoadOptions {
  *
  * The key of an inclusion circuit is small and is read into memory. Any other key in a local store stays on disk. The
  * witness calculator of a custom circuit, which may be untrusted, does not run until a prover uses the circuit.
+ *
+ * @example
+ * // `zkraft setup --depth 4` writes this store.
+ * const store = await openDirectoryArtifacts('.zkraft/artifacts');
+ * const circuit = await loadCircuit(store, 'merkle-4');
  */
 export async function loadCircuit(
   store: ArtifactStore,
@@ -136,7 +141,7 @@ export interface CircuitFromFilesOptions extends KeyPolicy {
   readonly zkey: FileSource;
   /** The circom 2 witness calculator. Without it, the circuit works only with `Prover.proveWitness`. */
   readonly wasm?: FileSource | undefined;
-  /** ID to give the loaded circuit. Defaults to `custom`. */
+  /** ID to give the loaded circuit. Defaults to `custom`. `proveMerkle` needs that of the built-in circuit, such as `merkle-20`. */
   readonly circuitId?: string;
 }
 
@@ -144,6 +149,10 @@ export interface CircuitFromFilesOptions extends KeyPolicy {
  * Opens any circom circuit and validates the header of its key. Rejects with `file_not_found`, `file_invalid`,
  * `zkey_invalid`, `zkey_curve_unsupported` or `key_refused`. The witness calculator and the rest of the key are
  * validated when a prover first uses the circuit. Pass a compressed or chunked file through `unpackFile` first.
+ *
+ * @example
+ * const circuit = await circuitFromFiles({ zkey: 'circuit.zkey', wasm: 'circuit.wasm' });
+ * console.log(circuit.verificationKey.protocol); // groth16
  */
 export async function circuitFromFiles(options: CircuitFromFilesOptions): Promise<CircuitArtifacts> {
   const { circuitId = 'custom', allowInsecureKey = false } = options;

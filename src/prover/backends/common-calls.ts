@@ -1,4 +1,5 @@
 /** The calls that a proving thread serves with every backend: warming up and verifying. */
+import type { ErrorJson } from '../../common/core/index.ts';
 import { verifyGroth16Reference } from '../bn254/index.ts';
 import { parseProof, parsePublicSignals, parseVerificationKey, type VerificationKey } from '../formats/index.ts';
 import type { BadProof, ProofClaim, UncheckedClaim } from '../types.ts';
@@ -51,7 +52,12 @@ export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider
   async 'verify-batch'(call: BatchCall) {
     const rejected = await verifier.verifyBatch(call.verificationKey, call.items);
     const bad = call.recheck ? recheck(call, rejected) : rejected;
-    return bad.map(({ index, confirmed, error }) => ({ index, confirmed, error: error?.toJSON() }));
+    // For an inferred type, the declarations would import all of `common`.
+    return bad.map(({ index, confirmed, error }) => ({
+      index,
+      confirmed,
+      error: error?.toJSON() as ErrorJson | undefined,
+    }));
   },
 
   'self-check': (call: WithKey & ProofClaim & { readonly circuitId: string }, onStage: OnStage) =>

@@ -82,6 +82,10 @@ const STAGE_STARTS: Readonly<Record<SetUpStage, number>> = { compile: 0, key: 0.
  * built in although `source` is omitted. Also rejects with `invalid_input` for an invalid `threads`,
  * `artifact_not_found` if a pinned circuit's file is missing, `compile_failed` or `cancelled`. Errors from key
  * generation, the check of the new files and the artifact store are passed on.
+ *
+ * @example
+ * const artifacts = await openDirectoryArtifacts('.zkraft/artifacts');
+ * const circuit = await loadCircuit(artifacts, await setUpCircuit({ circuitId: 'merkle-4', artifacts }));
  */
 export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> {
   const { artifacts, circuitId, signal } = options;

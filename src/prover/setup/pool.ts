@@ -51,7 +51,8 @@ export class SetupPool {
   readonly #onAbort = (): void => void this.#executor.close();
 
   /** Starts the threads. Rejects with `invalid_input` for an invalid `threads`, `backend_unavailable` or `cancelled`. */
-  static async create({ threads = allowedThreads(), kernel, signal }: SetupPoolOptions): Promise<SetupPool> {
+  static async create(options: SetupPoolOptions): Promise<SetupPool> {
+    const { threads = allowedThreads(), kernel, signal } = options;
     checkThreads(threads, 'invalid_input');
     const module = kernel ?? (await selectKernels()).kernel;
     return new SetupPool(module, await instantiateKernels(module, createKernelMemory()), threads, signal);

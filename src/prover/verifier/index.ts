@@ -38,6 +38,10 @@ export type { ProofVerifier, VerifierKernel, VerifierOptions, VerifierTier } fro
  * Creates a Groth16 verifier. Downloads a kernel module (0.7 MB; 0.2 MB compressed) and runs its known-answer
  * tests. Rejects with `backend_unavailable` if loading or testing fails, and with `config_invalid` for an invalid
  * option.
+ *
+ * @example
+ * const verifier = await createVerifier();
+ * const isValid = await verifier.verify(verificationKey, proof, publicSignals);
  */
 export async function createVerifier(options: VerifierOptions = {}): Promise<ProofVerifier> {
   const choice = readKernelChoice(options);

@@ -72,6 +72,10 @@ const invalid = (field: string, reason: string): ZkraftError =>
  *
  * Rejects with `zkey_invalid`, `key_refused` (a point is invalid), `invalid_input`, `circuit_too_large`,
  * `file_not_found`, `file_invalid`, `file_exists`, `disk_full` or `cancelled`.
+ *
+ * @example
+ * const { contributions } = await contributeToKey({ zkey: '0.zkey', out: '1.zkey', name: 'Alice' });
+ * const hashToPublish = Buffer.from(contributions.at(-1).hash).toString('hex');
  */
 export async function contributeToKey(
   request: ContributionRequest & { readonly entropy?: string | undefined },
@@ -94,6 +98,11 @@ export async function contributeToKey(
 /**
  * Adds a contribution that is derived from public randomness. The bytes equal those of `snarkjs zkey beacon`. A beacon
  * has no secret, so it does not make a key secure. `iterationsExp` is from 10 to 63. Rejects as `contributeToKey` does.
+ *
+ * @example
+ * // Use a value that was announced before anyone could know it, such as the hash of a future block.
+ * const hash = Buffer.from('9c22ff5f21f0b81b113e63f7db6da94f', 'hex');
+ * await applyBeacon({ zkey: '1.zkey', out: 'final.zkey', hash, iterationsExp: 10 });
  */
 export async function applyBeacon(
   request: ContributionRequest & Beacon,

@@ -55,6 +55,9 @@ import { refuse } from './transcript.ts';
  * contain the matrix C, so a circuit that differs only there gives a key whose proofs fail their self-check. Also rejects
  * with `key_refused` (a point is invalid), `r1cs_invalid`, `circuit_too_large`, `file_not_found`, `file_invalid`,
  * `file_exists`, `disk_full` or `cancelled`.
+ *
+ * @example
+ * await foldKey({ zkey: 'final.zkey', r1cs: 'circuit.r1cs', out: 'folded.zkey' });
  */
 export async function foldKey(
   files: { readonly zkey: FileSource; readonly r1cs: FileSource; readonly out: KeyOutput },

@@ -52,6 +52,9 @@ import type { Transcript } from './transcript.ts';
  *
  * Rejects with `r1cs_invalid`, `ptau_invalid`, `ptau_unsuitable`, `circuit_too_large`, `file_not_found`,
  * `file_invalid`, `file_exists`, `disk_full` or `cancelled`.
+ *
+ * @example
+ * await initCeremony({ r1cs: 'circuit.r1cs', ptau: 'pot.ptau', out: '0.zkey' });
  */
 export async function initCeremony(
   files: { readonly r1cs: FileSource; readonly ptau: FileSource; readonly out: KeyOutput },

@@ -59,6 +59,10 @@ const OTHER_PTAU = 'use the ptau file from which the ceremony started';
  * Rejects with `key_refused` if the key does not verify. Malformed files give `zkey_invalid`, `r1cs_invalid` or
  * `ptau_invalid`. Also rejects with `ptau_unsuitable`, `circuit_too_large`, `file_not_found`, `file_invalid` or
  * `cancelled`.
+ *
+ * @example
+ * const { contributions } = await verifyCeremony({ zkey: 'final.zkey', r1cs: 'circuit.r1cs', ptau: 'pot.ptau' });
+ * console.log(contributions.length); // 2
  */
 export async function verifyCeremony(
   request: VerificationRequest,

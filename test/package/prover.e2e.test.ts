@@ -1,0 +1,152 @@
+/** Tests the tarball of `@zkraft/prover` as an application's only dependency. The long tier installs it with npm. */
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, it } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { poseidon2, poseidon3 } from 'poseidon-lite';
+import { semaphorePathSignals } from '../../bench/circuits/semaphore.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { withPtau } from '../support/ceremonies.ts';
+import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
+import { semaphoreKeys } from '../support/foreign-packages.ts';
+import { onEachGpuAdapter } from '../support/gpu-adapters.ts';
+import { FULL_SIZE } from '../support/scale.ts';
+import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
+import { closeSnarkjs, inMemory, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { Application } from './application.ts';
+
+const NAME = '@zkraft/prover';
+/** A tree of this depth has enough blocks to start the hashing threads. */
+const TREE_DEPTH = 14;
+
+const app = new Application({ [NAME]: NAME });
+const installed = (path: string): string => readFileSync(app.path(`node_modules/${NAME}/${path}`), 'utf8');
+
+before(async () => {
+  await (FULL_SIZE ? app.install([]) : app.link([]));
+  const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
+  const { zkey } = await cachedSetup(r1cs);
+  await putBuiltInKeys(await putMerkleKeys(app.path('.zkraft/artifacts'), [4]), 'merkle-append-1-1');
+  let root = 1n;
+  for (let level = 0; level < TREE_DEPTH; level++) root = poseidon2([root, root]);
+  const [hash, sparseRoot] = [`${poseidon2([1, 2])}`, `${poseidon3([1, 2, 1])}`];
+  for (const [name, contents] of Object.entries({
+    'checks.cjs': readFileSync(new URL('./prover-checks.cjs', import.meta.url)),
+    'circuit.r1cs': r1cs,
+    'circuit.wasm': wasm,
+    'circuit.zkey': zkey,
+    'circuit.zkey.gz': gzipSync(zkey),
+    'entries.csv': 'key,value\n1,2\n',
+    'expected.json': JSON.stringify({ leafCount: 2 ** TREE_DEPTH, root: `${root}`, hash, sparseRoot }),
+    'pot.ptau': (await withPtau(r1cs)).ptau,
+    // The checksum of this address is wrong.
+    'rows.csv': `address,amount\n0x${'aB'.repeat(20)},1\n`,
+  })) {
+    app.write(name, contents);
+  }
+});
+after(() => app.remove());
+after(closeSnarkjs);
+
+/** Runs the body of an ES module in which the package's exports are globals. */
+const run = (body: string): Promise<string> =>
+  app.node(app.write('program.mjs', `Object.assign(globalThis, await import('${NAME}'));\n${body}`));
+
+/** Adds one of this checkout's packages to the application, until the result is disposed. */
+function withPackage(name: string): Disposable {
+  symlinkSync(join(PACKAGE_ROOT, 'node_modules', name), app.path(`node_modules/${name}`));
+  return { [Symbol.dispose]: () => rmSync(app.path(`node_modules/${name}`)) };
+}
+
+const proveWith = (
+  backend: string,
+): string => `const prover = await createProver({ backend: '${backend}', forceGpu: true });
+  const circuit = await circuitFromFiles({ zkey: 'circuit.zkey', wasm: 'circuit.wasm' });
+  const { backend, publicSignals } = await prover.prove(circuit, { a: 6 });
+  console.log(backend, ...publicSignals);
+  await prover.close();`;
+
+it('the installation has at most 8 MB, no GPL package and no install script', async (t) => {
+  const bytes = 1024 * Number.parseInt(await app.run('du', ['-skL', 'node_modules']), 10);
+  t.diagnostic(`${bytes} bytes on disk`);
+  assert.ok(bytes <= 8e6, `${bytes} bytes`);
+  assert.deepEqual(Object.keys(JSON.parse(installed('package.json')).dependencies), ['piscina']);
+  const paths = readdirSync(app.path('node_modules'), { recursive: true, encoding: 'utf8' });
+  for (const path of paths.filter((path) => /^(@[^/]+\/)?[^/]+\/package\.json$/.test(path))) {
+    const { license, scripts = {} } = JSON.parse(readFileSync(app.path(`node_modules/${path}`), 'utf8'));
+    assert.equal(license, 'MIT', path);
+    assert.doesNotMatch(Object.keys(scripts).join(), /install/, path);
+  }
+  assert.doesNotMatch(installed('licences.txt'), /GPL/);
+  assert.match(await app.check('publint', NAME, '--strict'), /All good/);
+});
+
+for (const [file, program] of Object.entries({
+  'exports.mjs': `import * as zk from '${NAME}'; import check from './checks.cjs'; await check(zk);`,
+  'exports.cjs': `require('./checks.cjs')(require('${NAME}'));`,
+})) {
+  it(`${file} uses every export, and snarkjs verifies its proofs`, async () => {
+    const claims: Parameters<typeof snarkjsVerify>[] = JSON.parse(await app.node(app.write(file, program)));
+    assert.equal(claims.length, 3);
+    for (const claim of claims) assert.equal(await snarkjsVerify(...claim), true);
+  });
+}
+
+it('the examples in the README and the reference print what their comments say', async () => {
+  const reference = readFileSync(join(PACKAGE_ROOT, 'docs/reference/sdk.md'), 'utf8').split(/^#+ /m);
+  const names =
+    'createProver circuitFromFiles loadCircuit MerkleTree.build SparseMerkleTree.build initCeremony contributeToKey applyBeacon verifyCeremony foldKey';
+  const sections = names.split(' ').map((name) => reference.find((text) => text.startsWith(`${name}\n`)) ?? '');
+  const examples = sections.map((text) => /Example:\s+```ts\n([\s\S]*?)```/.exec(text)?.[1] ?? assert.fail(text));
+  const readme =
+    installed('README.md').match(/(?<=```js\n)[\s\S]*?(?=```)/g) ?? assert.fail('the README has no example');
+  for (const code of [`{${examples.join('}{')}}`, ...readme]) {
+    assert.equal(await run(code), code.match(/(?<=; \/\/ ).*/g)?.join('\n'));
+  }
+});
+
+it('an absent optional backend names the package to install', async () => {
+  const output =
+    await run(`const report = ({ code, message }) => console.log(code, message.match(/npm install \\w+/)?.[0] ?? message);
+    for (const backend of ['snarkjs', 'webgpu']) await createProver({ backend }).catch(report);
+    await MerkleTree.build({ leaves: Array(4096).fill(1n), backend: 'webgpu' }).catch(report);`);
+  assert.deepEqual(
+    output.split('\n'),
+    ['snarkjs', 'webgpu', 'webgpu'].map((name) => `backend_unavailable npm install ${name}`),
+  );
+});
+
+it('the snarkjs backend proves once snarkjs is installed', async () => {
+  using _ = withPackage('snarkjs');
+  assert.equal(await run(proveWith('snarkjs')), 'snarkjs 36');
+});
+
+it('TypeScript finds valid declarations, from an ES module and from CommonJS', async () => {
+  using _ = withPackage('@types');
+  const program = `import * as zk from '${NAME}';
+    zk.contributeToKey({ zkey: 'a.zkey', out: 'b.zkey' }).then(({ contributions }) => contributions[0].hash.length);
+    ${["zk.createProver({ backend: 'none' })", 'zk.setUpCircuit'].map((call) => `// @ts-expect-error\n${call};`).join('\n')}`;
+  const files = ['typed.mts', 'typed.cts'].map((name) => app.write(name, program));
+  const flags = ['--noEmit', '--strict', '--module', 'node16', '--target', 'es2022', '--types', 'node'];
+  assert.equal(await app.node(join(PACKAGE_ROOT, 'node_modules/typescript/bin/tsc'), ...flags, ...files), '');
+});
+
+if (FULL_SIZE) {
+  it("it proves with Semaphore's published key, and snarkjs verifies the proof", async () => {
+    const files = await semaphoreKeys();
+    const path = semaphorePathSignals({ index: 5, siblings: Array(20).fill('7') });
+    const input = { secret: 1, message: 2, scope: 3, ...path };
+    const output = await run(`const circuit = await circuitFromFiles(${JSON.stringify(files)});
+      console.log(JSON.stringify(await (await createProver()).prove(circuit, ${JSON.stringify(input)})));`);
+    const { proof, publicSignals } = JSON.parse(output);
+    assert.deepEqual(publicSignals.slice(1), [`${poseidon2([3, 1])}`, '2', '3']);
+    const key = await (await loadSnarkjs()).zKey.exportVerificationKey(inMemory(readFileSync(files.zkey)));
+    assert.equal(await snarkjsVerify(key, publicSignals, proof), true);
+  });
+
+  onEachGpuAdapter('the webgpu backend proves once webgpu is installed', async (_run, { env }) => {
+    using _ = withPackage('webgpu');
+    assert.equal(await run(`Object.assign(process.env, ${JSON.stringify(env)});\n${proveWith('webgpu')}`), 'webgpu 36');
+  });
+}
