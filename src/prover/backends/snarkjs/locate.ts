@@ -12,8 +12,12 @@ export function findSnarkjs(): { readonly file: string; readonly isOverridden: b
   try {
     installed = createRequire(import.meta.url).resolve('snarkjs');
   } catch (cause) {
-    const message = 'the snarkjs package is not installed; run npm install snarkjs (GPL-3.0) or use the wasm backend';
-    throw new ZkraftError('backend_unavailable', message, { field: 'backend', cause });
+    const remedy = 'run npm install snarkjs (GPL-3.0) or use the wasm backend';
+    throw new ZkraftError('backend_unavailable', 'the snarkjs package is not installed', {
+      field: 'backend',
+      cause,
+      remedy,
+    });
   }
   try {
     return { file: createRequire(installed).resolve('snarkjs-original'), isOverridden: true };

@@ -168,8 +168,8 @@ export async function writeKey(
   }
   function checkIsNew(): void {
     if (path !== out || !existsSync(path)) return;
-    const message = `${path} already exists and was not changed; choose another file name`;
-    throw new ZkraftError('file_exists', message, { field: 'out' });
+    const remedy = 'choose another file name';
+    throw new ZkraftError('file_exists', `${path} already exists and was not changed`, { field: 'out', remedy });
   }
   checkIsNew();
   // The random name keeps concurrent steps with the same output apart.

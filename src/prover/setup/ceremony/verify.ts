@@ -69,7 +69,7 @@ export async function verifyCeremony(
   options: CeremonyOptions = {},
 ): Promise<Transcript & { readonly isFolded: boolean }> {
   if (!('r1cs' in request || 'initial' in request)) {
-    throw new ZkraftError('file_invalid', "r1cs is missing; pass the circuit's r1cs file", { field: 'r1cs' });
+    throw new ZkraftError('file_invalid', 'r1cs is missing', { field: 'r1cs', remedy: "pass the circuit's r1cs file" });
   }
   await using pool = await SetupPool.create(options);
   const key = openKey(request.zkey);
