@@ -124,7 +124,7 @@ interface Call extends Work {
 }
 
 export type QueueContext = Pick<BackendContext<AssistedCalls>, 'threads' | 'scheduler'> & {
-  readonly settings: Pick<BackendContext['settings'], 'forceGpu' | 'queueMax' | 'onWarning' | 'onGpuFailure'>;
+  readonly settings: Omit<BackendContext['settings'], 'circuitsMax'>;
 };
 
 export class SharedQueue {
