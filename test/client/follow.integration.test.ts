@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { after, before, beforeEach, describe, it, type TestContext } from 'node:test';
-import { type Chain, type Contract, deploySemaphore } from '../../examples/chain.ts';
+import type { Chain, Contract } from '../../examples/chain.ts';
 import {
   type Client,
   createClient,
@@ -21,6 +21,7 @@ import { ANNOUNCED, DEPOSIT, deployPool, NOTED, POOL_DEPTH } from '../support/po
 import { execute } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { type RpcCall, rpcProxy } from '../support/rpc-proxy.ts';
+import { deploySemaphore } from '../support/semaphore-contract.ts';
 
 const CHECKED = { indexArg: 'position', rootArg: 'root', firstIndex: 1 };
 const ANNOUNCEMENTS = { event: ANNOUNCED, leafArg: 'leaves', indexArg: 'index' };

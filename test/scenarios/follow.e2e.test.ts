@@ -10,7 +10,6 @@ import { Identity } from '@semaphore-protocol/identity';
 import { LeanIMT } from '@zk-kit/lean-imt';
 import { poseidon2 } from 'poseidon-lite';
 import { SEMAPHORE_DEPTH } from '../../bench/circuits/semaphore.ts';
-import { deploySemaphore } from '../../examples/chain.ts';
 import { type BatchResult, createClient, ref, toCalldata } from '../../src/client/node.ts';
 import { R, toBytesBE } from '../../src/common/index.ts';
 import { Anvil } from '../support/anvil.ts';
@@ -19,6 +18,7 @@ import { RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
+import { deploySemaphore } from '../support/semaphore-contract.ts';
 import { until } from './probes.ts';
 
 const MEMBERS = scaled(100, 5_000);
