@@ -74,15 +74,13 @@ function declare(sources) {
   const isDeclared = (path) => path.endsWith('.ts') && DECLARED_SUBSYSTEMS.some((start) => path.startsWith(start));
   const files = sources.filter(isDeclared);
   const read = tsc(files, { declaration: true, emitDeclarationOnly: true, listFiles: true });
-  const outputs = ['dist/bundles/types/package.json'];
+  const outputs = [];
   for (const file of files.filter((path) => !path.endsWith('.d.ts'))) {
     const declaration = `dist/${file.replace(/\.ts$/, '.d.ts')}`;
     const copy = declaration.replace('dist/src/', 'dist/bundles/types/');
     cpSync(join(ROOT, declaration), join(ROOT, copy));
     outputs.push(declaration, copy);
   }
-  // TypeScript takes the module format of a declaration file from the nearest package.json.
-  writeFileSync(join(ROOT, outputs[0]), '{ "type": "commonjs" }\n');
   return { inputs: [...DECLARED_SUBSYSTEMS, ...read.map((path) => relative(ROOT, path))], outputs };
 }
 

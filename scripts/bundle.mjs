@@ -2,7 +2,7 @@
  * Bundles the compiled entry points in `dist/src`, and the sources of the console, into `dist/bundles`. See
  * docs/design/build.md.
  */
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
@@ -95,12 +95,21 @@ export function licenceNotices(root, paths) {
   return ['The files in this directory include the following packages.', ...notices].join(`\n\n${'-'.repeat(80)}\n`);
 }
 
-/** Runs esbuild, and returns the files that it has read and written, relative to `root`. */
+/** Runs esbuild, and returns the files on which its output depends and those that it has written, relative to `root`. */
 async function build(root, options) {
   const esbuild = await import('esbuild');
   const common = { absWorkingDir: root, bundle: true, metafile: true, sourcemap: true, sourcesContent: false };
   const { metafile } = await esbuild.build({ ...common, ...options });
-  return { inputs: Object.keys(metafile.inputs), outputs: Object.keys(metafile.outputs) };
+  // esbuild also reads the dynamic imports of unused code, which cannot affect the output. A static import can.
+  const inputs = new Set(
+    Object.values(metafile.outputs).flatMap((file) => Object.keys(file.inputs).concat(file.entryPoint ?? [])),
+  );
+  for (const input of inputs) {
+    for (const { path, kind, external } of metafile.inputs[input].imports) {
+      if (!external && kind !== 'dynamic-import') inputs.add(path);
+    }
+  }
+  return { inputs: [...inputs], outputs: Object.keys(metafile.outputs) };
 }
 
 /** Writes the files that the gateway serves at `/assets`. */
@@ -168,6 +177,12 @@ async function bundleEdge(root) {
 export async function bundle(root, step) {
   await step('keccak', () => inlineKeccak(root));
   const outdir = join(root, 'dist/bundles');
+  // TypeScript takes the module format of a declaration file from the nearest package.json. `prologue` needs it too.
+  await step('types-manifest', () => {
+    mkdirSync(join(outdir, 'types'), { recursive: true });
+    writeFileSync(join(outdir, 'types/package.json'), '{ "type": "commonjs" }\n');
+    return { inputs: [], outputs: ['dist/bundles/types/package.json'] };
+  });
   const forNode = (name, entry, options) =>
     step(name, () =>
       build(root, {

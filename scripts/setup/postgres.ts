@@ -22,7 +22,7 @@ import {
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { describePostgresBinaries, downloadPath } from '../../src/dev/postgres/index.ts';
+import { describePostgresBinaries, downloadPath } from '../../src/dev/postgres/binaries.ts';
 import { run, unpackPackages } from './debian-packages.ts';
 
 const CONDA_PACKAGE = 'postgresql=18';

@@ -5,7 +5,7 @@ import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import yargs from 'yargs';
 import { ensurePostgres } from '../../scripts/setup/postgres.ts';
-import { describePostgresBinaries } from '../../src/dev/postgres/index.ts';
+import { describePostgresBinaries } from '../../src/dev/postgres/binaries.ts';
 import { readDurations, recordDuration, slowestFirst } from './durations.ts';
 import { GROUPS, groupOf, listLongFiles, minutesOf } from './groups.ts';
 import { NO_REASON, type TestResult } from './reporter.ts';

@@ -12,7 +12,7 @@ import { dirname, join } from 'node:path';
 import { ZkraftError } from '../../common/index.ts';
 import { binDirectories, FETCHED, installServer, MAJOR_MIN, PROBE_MS } from '../../deploy/postgres-programs.ts';
 import { type Account, canEnter, chooseAccount, spawnIdentity, USE_ANOTHER_DATABASE } from './account.ts';
-import { openSystemRoot } from './layout.ts';
+import { chooseLayout, dataMajor, openSystemRoot, readLayoutRecord } from './layout.ts';
 
 export interface Binaries {
   readonly bin: string;
@@ -93,5 +93,28 @@ function probe(bin: string, account: Account): Binaries | string {
   } catch (error) {
     const stderr = (error as { stderr?: string }).stderr?.trim().split('\n')[0];
     return `cannot run the executables in ${bin} as user ${account.name}: ${stderr || ((error as NodeJS.ErrnoException).code ?? 'it failed')}`;
+  }
+}
+
+export interface PostgresBinaries {
+  /** Full version, such as 18.6. */
+  readonly version: string;
+  /** Directory that contains the binaries. */
+  readonly source: string;
+}
+
+/** Returns the binaries that `startPrivatePostgres` would use with these options, or undefined if none are usable. */
+export async function describePostgresBinaries(
+  options: { readonly dir?: string | undefined; readonly binDir?: string } = {},
+): Promise<PostgresBinaries | undefined> {
+  const { dir, binDir } = options;
+  try {
+    const record = dir === undefined ? undefined : readLayoutRecord(dir);
+    const account = chooseAccount(record?.uid);
+    const data = dir === undefined || !record ? undefined : dataMajor(chooseLayout(dir, account, record));
+    const { version, bin } = findBinaries({ account, dataMajor: data, binDir });
+    return { version, source: bin };
+  } catch {
+    return undefined;
   }
 }

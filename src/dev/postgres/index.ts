@@ -25,7 +25,7 @@ import {
   startSupervisedServer,
 } from './server-process.ts';
 
-export { downloadPath } from './binaries.ts';
+export { describePostgresBinaries } from './binaries.ts';
 export { startEmbeddedPostgres } from './embedded.ts';
 
 export interface PrivatePostgresOptions {
@@ -146,28 +146,5 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
     throw new ZkraftError('postgres_failed', `PostgreSQL could not be started: ${(error as Error).message}`, {
       cause: error,
     });
-  }
-}
-
-export interface PostgresBinaries {
-  /** Full version, such as 18.6. */
-  readonly version: string;
-  /** Directory that contains the binaries. */
-  readonly source: string;
-}
-
-/** Returns the binaries that `startPrivatePostgres` would use with these options, or undefined if none are usable. */
-export async function describePostgresBinaries(
-  options: { readonly dir?: string | undefined; readonly binDir?: string } = {},
-): Promise<PostgresBinaries | undefined> {
-  const { dir, binDir } = options;
-  try {
-    const record = dir === undefined ? undefined : readLayoutRecord(dir);
-    const account = chooseAccount(record?.uid);
-    const data = dir === undefined || !record ? undefined : dataMajor(chooseLayout(dir, account, record));
-    const { version, bin } = findBinaries({ account, dataMajor: data, binDir });
-    return { version, source: bin };
-  } catch {
-    return undefined;
   }
 }
