@@ -30,8 +30,9 @@ export async function makeGpuTree(spec: ContenderSpec): Promise<Contender> {
     run: async () => {
       const tree = await build({ backend: 'webgpu', gpu, onFallback });
       if (tree.backend !== 'webgpu') {
-        throw new ZkraftError('usage', 'the GPU hashes blocks of 2^12 leaves; use --trees 12 or more', {
+        throw new ZkraftError('usage', 'the GPU hashes blocks of 2^12 leaves', {
           field: 'trees',
+          remedy: 'use --trees 12 or more',
         });
       }
       root = String(tree.root);

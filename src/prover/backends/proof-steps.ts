@@ -125,9 +125,10 @@ function readWitness(wtns: BinaryFile, { key: { header } }: SharedCircuit): Witn
   try {
     const witness = parseWtns(bytes);
     if (witness.wires === header.wires) return witness;
-    const message = `the witness has ${witness.wires} wires, but the zkey has ${header.wires}; use a witness and a zkey of the same circuit`;
+    const message = `the witness has ${witness.wires} wires, but the zkey has ${header.wires}`;
+    const remedy = 'use a witness and a zkey of the same circuit';
     const details = { reason: 'wires', expected: header.wires, given: witness.wires } as const;
-    throw new ZkraftError('wtns_invalid', message, { field: 'wtns', details });
+    throw new ZkraftError('wtns_invalid', message, { field: 'wtns', details, remedy });
   } catch (error) {
     bytes.fill(0);
     throw error;

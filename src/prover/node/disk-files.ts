@@ -28,8 +28,9 @@ export function openFile(source: FileSource, field: string): BinaryFile {
   }
   const isFileUrl = location.startsWith('file:');
   if (!isFileUrl && (typeof source !== 'string' || /^https?:\/\//i.test(location))) {
-    const message = `${field} is a URL with an unsupported scheme; download the file and pass its path or its contents`;
-    throw new ZkraftError('file_invalid', message, { field });
+    const message = `${field} is a URL with an unsupported scheme`;
+    const remedy = 'download the file and pass its path or its contents';
+    throw new ZkraftError('file_invalid', message, { field, remedy });
   }
   return withFileErrors(location, field, () => {
     const path = isFileUrl ? fileURLToPath(location) : resolve(location);

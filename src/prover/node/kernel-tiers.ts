@@ -65,8 +65,9 @@ async function select(choice: KernelChoice): Promise<SelectedKernels> {
     if (found !== undefined) return chosen(found);
   }
   if (choice === 'fma2') {
-    throw new ZkraftError('backend_unavailable', `kernel fma2 cannot run here: ${reasons.join('; ')}; use auto`, {
+    throw new ZkraftError('backend_unavailable', `kernel fma2 cannot run here: ${reasons.join('; ')}`, {
       field: 'kernel',
+      remedy: 'use auto',
     });
   }
   return chosen(await probeModule('int2', log));

@@ -523,7 +523,11 @@ export function requireSameCircuit(calculator: WitnessCalculator, key: { readonl
   if (calculator.wires === key.wires) return;
   throw new ZkraftError(
     'circuit_wasm_invalid',
-    `the witness calculator and the zkey belong to different circuits: they have ${calculator.wires} and ${key.wires} wires; use the two files from the same compilation, because --O0, --O1 and --O2 give different wires`,
-    { field: 'wasm', details: { reason: 'wires', expected: key.wires, given: calculator.wires } },
+    `the witness calculator and the zkey belong to different circuits: they have ${calculator.wires} and ${key.wires} wires`,
+    {
+      field: 'wasm',
+      details: { reason: 'wires', expected: key.wires, given: calculator.wires },
+      remedy: 'use the two files from the same compilation, because --O0, --O1 and --O2 give different wires',
+    },
   );
 }

@@ -118,7 +118,12 @@ const startsWithBus = (value: unknown): value is object =>
 function readValue(value: unknown, name: string): bigint {
   if (typeof value === 'number' && !Number.isSafeInteger(value)) {
     const details = Number.isInteger(value) ? {} : ({ reason: 'fraction' } as const);
-    throw inputError(name, 'is a number but not a safe integer; write an integer of 2^53 or more as a string', details);
+    throw inputError(
+      name,
+      'is a number but not a safe integer',
+      details,
+      'write an integer of 2^53 or more as a string',
+    );
   }
   if (typeof value === 'string' && value.length > TEXT_CHARS_MAX) {
     throw inputError(name, `is longer than ${TEXT_CHARS_MAX} characters`);
@@ -129,9 +134,14 @@ function readValue(value: unknown, name: string): bigint {
   } catch {
     const reason = value === null ? 'null' : value === undefined ? 'undefined' : 'text';
     // The error from `BigInt` quotes the value, so do not attach that error as the cause.
-    throw inputError(name, 'is not an integer; use a bigint, a number, a boolean or a string such as "7" or "0x1f"', {
-      reason,
-    });
+    throw inputError(
+      name,
+      'is not an integer',
+      {
+        reason,
+      },
+      'use a bigint, a number, a boolean or a string such as "7" or "0x1f"',
+    );
   }
   if (integer >= R || integer <= -R) {
     throw inputError(
@@ -143,9 +153,14 @@ function readValue(value: unknown, name: string): bigint {
 }
 
 /** Creates an `invalid_input` error about the signal `name`. */
-export function inputError(name: string, reason: string, details?: ZkraftError['details']): ZkraftError {
+export function inputError(
+  name: string,
+  reason: string,
+  details?: ZkraftError['details'],
+  remedy?: string,
+): ZkraftError {
   const field = name.slice(0, NAME_CHARS_MAX);
-  return new ZkraftError('invalid_input', `${field} ${reason}`, { field, details });
+  return new ZkraftError('invalid_input', `${field} ${reason}`, { field, details, remedy });
 }
 
 /** Computes the 64-bit FNV-1a hash (RFC 9923) of an ASCII signal name, as the two halves that circom expects. */

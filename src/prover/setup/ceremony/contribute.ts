@@ -63,8 +63,8 @@ export interface ContributionResult extends Transcript {
   readonly isFromCeremony: boolean;
 }
 
-const invalid = (field: string, reason: string): ZkraftError =>
-  new ZkraftError('invalid_input', `${field} ${reason}`, { field });
+const invalid = (field: string, reason: string, remedy?: string): ZkraftError =>
+  new ZkraftError('invalid_input', `${field} ${reason}`, { field, remedy });
 
 /**
  * Adds a contribution whose secret comes from the operating system. `entropy` is mixed into that randomness, and cannot
@@ -109,7 +109,7 @@ export async function applyBeacon(
   options: CeremonyOptions = {},
 ): Promise<ContributionResult> {
   const { hash, iterationsExp } = request;
-  if (!isUint8Array(hash)) throw invalid('hash', "must be a Uint8Array; convert text with Buffer.from(text, 'hex')");
+  if (!isUint8Array(hash)) throw invalid('hash', 'must be a Uint8Array', "convert text with Buffer.from(text, 'hex')");
   if (hash.length < 1 || hash.length > BEACON_BYTES_MAX) {
     throw invalid('hash', `has ${hash.length} bytes; it must have from 1 to ${BEACON_BYTES_MAX}`);
   }
