@@ -63,7 +63,7 @@ const proveWith = (
   backend: string,
 ): string => `const prover = await createProver({ backend: '${backend}', forceGpu: true, onWarning: console.log });
   const circuit = await circuitFromFiles({ zkey: 'circuit.zkey', wasm: 'circuit.wasm' });
-  const { backend, publicSignals } = await prover.prove(circuit, { a: 6 }, { timeoutMs: 400_000 });
+  const { backend, publicSignals } = await prover.prove(circuit, { a: 6 });
   console.log(backend, ...publicSignals);
   await prover.close();`;
 

@@ -7,7 +7,6 @@ import { after, before, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, smallPtau, snarkjsWtns } from '../support/snarkjs-oracle.ts';
 import { Application } from './application.ts';
 
@@ -53,7 +52,7 @@ before(async () => {
   const files = {
     'circuit.r1cs': r1cs,
     'circuit.wasm': wasm,
-    'powersoftau.ptau': await cachedFixture(['ptau', 2], () => smallPtau(2)),
+    'powersoftau.ptau': await smallPtau(2),
     'input.json': '{ "a": 6 }',
     'witness.wtns': await snarkjsWtns(wasm, { a: 6 }),
     'large.r1cs': chainCircuit(20).r1cs,
@@ -118,6 +117,7 @@ for (const [args, phrase] of [
   ['g16v verification_key.json false.json', /ERROR.*: Invalid proof\n/],
   ['g16f wrong.json root.wasm root.zkey', /ERROR.*: Error: Error: Assert Failed. Error in template Root_0 line: 1\n/],
   ['g16f broken.json', /ERROR.*: SyntaxError: .*is not valid JSON/],
+  ['g16f "$(cat wrong.json)"', /ERROR/],
   ['g16s large.r1cs powersoftau.ptau large.zkey', /ERROR.*: circuit too big for this power of tau ceremony/],
   ['zkb circuit_0000.zkey unused.zkey 0a 9', /ERROR.*: Invalid numIterationsExp/],
   ['zkc circuit_0000.zkey', /^Invalid number of parameters/],

@@ -9,7 +9,6 @@ import dropIn from '../../src/prover/drop-in/index.ts';
 import { locateSections, ZKEY_FORMAT } from '../../src/prover/formats/index.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { cachedFixture } from '../support/fixture-cache.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, smallPtau, snarkjsWtns } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -59,8 +58,8 @@ async function output(create: (out: object) => Promise<unknown>): Promise<Uint8A
 
 const { r1cs, wasm } = await cachedCompile({ text: CIRCUIT });
 const square = await cachedCompile(SQUARE_CIRCUIT);
-const ptau = (await cachedFixture(['ptau', 4], () => smallPtau(4))).slice();
-const blsPtau = (await cachedFixture(['ptau', 2, 'bls12381'], () => smallPtau(2, 'bls12381'))).slice();
+const ptau = (await smallPtau(4)).slice();
+const blsPtau = (await smallPtau(2, 'bls12381')).slice();
 const curve = await snarkjs.curves.getCurveFromName('bn128');
 const unprepared = await output((out) => snarkjs.powersOfTau.newAccumulator(curve, 4, out));
 const initial = await output((out) => snarkjs.zKey.newZKey(r1cs, ptau, out));

@@ -600,7 +600,7 @@ export const ERROR_TABLE = {
   // Proving.
   invalid_input: badInput(
     'A circuit input or a field of a task assignment is missing, unknown, malformed or out of range, or has the wrong number of values.',
-    "compare the input with the signals of the circuit's main component",
+    "correct the named value; a circuit's input must match the signals of its main component",
   ),
   wrong_path: badInput(
     'The root computed from the leaves, or from a leaf and its Merkle path, differs from the given root, so membership cannot be proved.',

@@ -114,7 +114,7 @@ export class ZkraftError extends Error {
   readonly code: ErrorCode;
   /** The setting, JSON field, flag or file that caused the error. */
   readonly field: string | undefined;
-  /** What to do, such as `retry later`: the advice in `message`, or else the general advice for `code`, if it has any. */
+  /** What to do, such as `retry later`: advice for this error, or else the general advice for `code`, if it has any. */
   readonly remedy: string | undefined;
   readonly details: ErrorDetails;
 

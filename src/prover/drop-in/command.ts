@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describeJsonError, ZkraftError } from '../../common/core/index.ts';
 import { findSnarkjs } from '../backends/snarkjs/locate.ts';
+import { looksLikeContents } from '../node/index.ts';
 import { fflonk, groth16, plonk, zKey } from './index.ts';
 
 const args = process.argv.slice(2);
@@ -37,6 +38,7 @@ const printer = (level: string, colour: number) => (message: string) => {
 const logger = { debug: printer('DEBUG', 36), info: printer('INFO', 32), error: printer('ERROR', 31) };
 
 function readJson(path: string) {
+  if (looksLikeContents(path)) throw new Error('an argument is JSON; write it to a file, and pass the path');
   const text = readFileSync(path, 'utf8');
   try {
     return JSON.parse(text);

@@ -136,7 +136,8 @@ export const beacon = withFallback(
       return reportContribution(await applyBeacon(request, optionsFor(logger)), logger);
     } catch (error) {
       if (!(error instanceof ZkraftError && error.code === 'invalid_input')) throw error;
-      logger?.error?.(`${beaconPhrase(error, hash.length)}\n${error.message}`);
+      const reason = hash.length > 0 ? error.message : 'write the hash as pairs of hexadecimal digits, without 0x';
+      logger?.error?.(`${beaconPhrase(error, hash.length)}\n${reason}`);
       return false;
     }
   },
@@ -181,9 +182,6 @@ export const verifyFromR1cs = withFallback(
 export const verifyFromInit = withFallback(
   'verifyFromInit',
   ['initial', 'ptau', 'zkey'],
-  async (initial: ZKArtifact, ptau: ZKArtifact, zkey: ZKArtifact, logger?: Logger | null) => {
-    // Both keys are otherwise reported under the field `zkey`, and a missing initial key would get the other's path.
-    openFile(toFileSource(initial), 'initial');
-    return await verify({ initial: toFileSource(initial), ptau: toFileSource(ptau), zkey: toFileSource(zkey) }, logger);
-  },
+  async (initial: ZKArtifact, ptau: ZKArtifact, zkey: ZKArtifact, logger?: Logger | null) =>
+    await verify({ initial: toFileSource(initial), ptau: toFileSource(ptau), zkey: toFileSource(zkey) }, logger),
 );

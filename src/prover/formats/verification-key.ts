@@ -36,7 +36,7 @@ export function checkVerificationKey(key: VerificationKey): void {
       {
         field: 'delta',
         remedy:
-          'first run zkraft ceremony contribute KEY --out FILE, or pass --allow-insecure-key (library: allowInsecureKey) for local development',
+          'first run zkraft ceremony contribute KEY --out FILE (library: contributeToKey), or pass --allow-insecure-key (library: allowInsecureKey) for local development',
       },
     );
   }

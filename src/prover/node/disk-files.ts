@@ -13,6 +13,10 @@ const PATH_CHARS_MAX = 4096;
 
 setDiskReader(readFromDisk);
 
+/** Returns whether a path seems to be the contents of a file, which may be private, so that no error may quote it. */
+export const looksLikeContents = (path: string): boolean =>
+  /^\s*[[{]\s*"|[\0\n]/.test(path) || path.length > PATH_CHARS_MAX;
+
 /**
  * Resolves `source` without reading or copying its contents. `field` names the source in error messages. Throws
  * `file_not_found` or `file_invalid`.
@@ -21,8 +25,7 @@ export function openFile(source: FileSource, field: string): BinaryFile {
   if (ArrayBuffer.isView(source)) return new Uint8Array(source.buffer, source.byteOffset, source.byteLength);
   if (isAnyArrayBuffer(source)) return new Uint8Array(source);
   const location: unknown = typeof source === 'string' ? source : source?.href;
-  // Later errors quote the path, so reject a string that looks like the contents of a file, which may be private.
-  if (typeof location !== 'string' || /^\s*[[{]\s*"|[\0\n]/.test(location) || location.length > PATH_CHARS_MAX) {
+  if (typeof location !== 'string' || looksLikeContents(location)) {
     const message = `${field} must be a path, a file: URL, an ArrayBuffer or a typed array`;
     throw new ZkraftError('file_invalid', message, { field });
   }

@@ -1,6 +1,6 @@
 /** Compares the keys of a ceremony with those of snarkjs, and tests bad input and cancellation. */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { type ErrorCode, PACKAGE_ROOT } from '../../../src/common/index.ts';
@@ -199,6 +199,23 @@ describe('bad input', () => {
       await assert.rejects(ours.beacon(initial, { ...BEACON, [field]: value }), { code: 'invalid_input', field });
     }
   });
+});
+
+it('a step writes through a symbolic link, and refuses an output before it computes', async () => {
+  const directory = temporaryDirectory('ceremony');
+  const [link, target] = [join(directory, 'link'), join(directory, 'target')];
+  writeFileSync(target, 'previous');
+  symlinkSync(target, link);
+  const options = { threads: 0, onProgress: () => assert.fail('the step has started') };
+  for (const [out, code] of [
+    [link, 'file_exists'],
+    [{ replace: directory }, 'file_invalid'],
+    ['', 'invalid_input'],
+  ] as const) {
+    await assert.rejects(applyBeacon({ zkey: initial, out, ...BEACON }, options), { code, field: 'out' });
+  }
+  await initCeremony({ ...inputs, out: { replace: link } }, { threads: 0 });
+  assertSameBytes(readFileSync(target), initial);
 });
 
 describe('cancellation', () => {

@@ -40,6 +40,7 @@ import {
   type KeyOutput,
   keyPoints,
   openKey,
+  outputPath,
   type Report,
   reportTo,
   SCALED_POINTS,
@@ -138,6 +139,8 @@ async function contribute(
   if (name !== undefined && name.length > NAME_CHARS_MAX) {
     throw invalid('name', `has ${name.length} characters; the limit is ${NAME_CHARS_MAX}`);
   }
+  // A beacon can take hours, so check the output first.
+  if (typeof out !== 'function') outputPath(out);
   await using pool = await SetupPool.create(options);
   const { kernels } = pool;
   const key = openKey(zkey);

@@ -1,6 +1,6 @@
 /** The inputs, outputs and progress reports that all ceremony steps share. */
 import { randomBytes } from 'node:crypto';
-import { existsSync, renameSync } from 'node:fs';
+import { existsSync, realpathSync, renameSync, statSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { ZkraftError } from '../../../common/core/index.ts';
@@ -142,6 +142,19 @@ export function copiedSection({ file, ranges }: ZkeyFile, name: ZkeySectionName)
   return { name, length: range.length, chunks: readChunks(file, range, 2 ** 22) };
 }
 
+/** Returns the file that an output names, following symbolic links. Throws unless that file may be written now. */
+export function outputPath(out: string | { readonly replace: string }): string {
+  const path = typeof out === 'string' ? out : out?.replace;
+  if (typeof path !== 'string' || path === '') {
+    throw new ZkraftError('invalid_input', 'out must be a path, { replace: path } or a function', { field: 'out' });
+  }
+  if (!existsSync(path)) return path;
+  const options = { field: 'out', remedy: 'choose another file name' };
+  if (path === out) throw new ZkraftError('file_exists', `${path} already exists and was not changed`, options);
+  if (!statSync(path).isFile()) throw new ZkraftError('file_invalid', `${path} is not a regular file`, options);
+  return realpathSync(path);
+}
+
 /** Writes a key. Rejects with the error of a section, `cancelled`, `disk_full`, `file_exists` or `file_invalid`. */
 export async function writeKey(
   pool: SetupPool,
@@ -162,23 +175,13 @@ export async function writeKey(
     }
   }
   if (typeof out === 'function') return await out(chunks());
-  const path = typeof out === 'string' ? out : out?.replace;
-  if (typeof path !== 'string' || path === '') {
-    throw new ZkraftError('invalid_input', 'out must be a path, { replace: path } or a function', { field: 'out' });
-  }
-  function checkIsNew(): void {
-    if (path !== out || !existsSync(path)) return;
-    const remedy = 'choose another file name';
-    throw new ZkraftError('file_exists', `${path} already exists and was not changed`, { field: 'out', remedy });
-  }
-  checkIsNew();
+  const path = outputPath(out);
   // The random name keeps concurrent steps with the same output apart.
   const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
   try {
     await writeFile(temporary, chunks(), { flag: 'wx', flush: true });
     // A hard link would make the check atomic, but the file systems of removable drives have none.
-    checkIsNew();
-    renameSync(temporary, path);
+    renameSync(temporary, outputPath(out));
   } catch (error) {
     await rm(temporary, { force: true }).catch(() => {});
     throw diskFailure(error, path, 'file_invalid');

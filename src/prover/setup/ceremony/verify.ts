@@ -87,7 +87,7 @@ export async function verifyCeremony(
   const sizes = [header, 'header' in origin ? origin.header : origin].map(
     ({ wires, publics, domainSize }) => `${wires} wires, ${publics} public signals and a domain of ${domainSize} rows`,
   );
-  if (sizes[0] !== sizes[1]) refuse(`it has ${sizes[0]}, but the circuit has ${sizes[1]}`, OTHER_CIRCUIT);
+  if (sizes[0] !== sizes[1]) refuse(`it has ${sizes[0]}, but the circuit has ${sizes[1]}`, OTHER_CIRCUIT, 'r1cs');
   if (isFolded && !key.isFolded)
     refuse('its folded points belong to another delta', 'verify the key from before it was folded');
   const ptau = openPowers(request.ptau, header.domainSize);
