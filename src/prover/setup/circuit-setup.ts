@@ -22,7 +22,7 @@ import { builtInCircuit, requireBuiltInCircuit } from '../circuits/built-in.ts';
 import { signalLengths } from '../circuits/ids.ts';
 import { encodeWireNames, wireNamesOf } from '../circuits/wire-names.ts';
 import { parseR1cs, type VerificationKey } from '../formats/index.ts';
-import { type KernelModule } from '../kernels/index.ts';
+import type { KernelModule } from '../kernels/index.ts';
 import { selectKernels } from '../node/index.ts';
 import { runInChild } from '../threads/child.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';

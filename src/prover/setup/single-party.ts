@@ -15,7 +15,7 @@ import {
   type VerificationKey,
   writeZkey,
 } from '../formats/index.ts';
-import { type KernelModule } from '../kernels/index.ts';
+import type { KernelModule } from '../kernels/index.ts';
 import { selectKernels } from '../node/index.ts';
 import { allowedThreads } from '../threads/thread-count.ts';
 import { KeyArithmetic, type PreparedKey } from './arithmetic.ts';

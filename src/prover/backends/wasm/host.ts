@@ -8,7 +8,7 @@ import { chooseEviction } from '../../../common/core/index.ts';
 import { fileVersionOf, type VerificationKey, type ZkeyFile } from '../../formats/index.ts';
 import { createKernelMemory, instantiateKernels, type Kernels, RESERVED_BYTES } from '../../kernels/index.ts';
 import { aligned, MemoryRegions, type Region } from '../../kernels/memory-regions.ts';
-import { type SelectedKernels } from '../../node/index.ts';
+import type { SelectedKernels } from '../../node/index.ts';
 import { type FreeSpace, fits, type MemoryState, type Room } from '../policy.ts';
 import { type KeyPlan, type MemoryLimits, planKey } from './groth16/index.ts';
 import { type KeyEnvironment, LoadedKey, type PrepareRunner } from './loaded-key.ts';
