@@ -8,12 +8,14 @@
  * Differences from Fastify's defaults: Ajv does not coerce types or remove properties; json-body.ts parses bodies;
  * and the error messages of 4xx responses are not logged, because they can quote client input.
  */
+
 import { randomUUID } from 'node:crypto';
 import { lookup } from 'node:dns/promises';
 import { setMaxListeners } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { Server as HttpsServer } from 'node:https';
 import type { AddressInfo, Socket } from 'node:net';
+import { SerializerSelector } from '@fastify/fast-json-stringify-compiler';
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox';
 import fastify, {
   type FastifyBaseLogger,
@@ -209,6 +211,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
             keywords: ['x-error-code', 'x-sdk-type'],
           },
         },
+        schemaController: { compilersFactory: { buildSerializer } },
         clientErrorHandler: (error, socket) => handleSocketError(error, socket, logger),
         frameworkErrors: (error, request, reply) => {
           setHeaders(reply, request.id);
@@ -230,6 +233,21 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
     }
   }
 }
+
+/**
+ * Fastify's own serializers, each compiled on first use. A route has one for every status, and compiling them all would
+ * take half of a gateway's start.
+ */
+const buildSerializer: ReturnType<typeof SerializerSelector> = (...options) => {
+  const compile = SerializerSelector()(...options);
+  return (route) => {
+    let serialize: ReturnType<typeof compile> | undefined;
+    return (body) => {
+      serialize ??= compile(route);
+      return serialize(body);
+    };
+  };
+};
 
 function requestIdOf(raw: IncomingMessage): string {
   const header = raw.headers['x-request-id'];
