@@ -290,6 +290,10 @@ export class PooledProver implements Prover {
 
   /** Makes a circuit available to the threads. */
   async #share(circuit: CircuitArtifacts, { witnessLimits }: BatchOptions): Promise<SharedCircuit> {
+    if (typeof circuit?.digest !== 'string') {
+      const remedy = 'pass the awaited result of circuitFromFiles or loadCircuit';
+      throw new ZkraftError('invalid_input', 'circuit is not a loaded circuit', { field: 'circuit', remedy });
+    }
     return { ...(await this.#circuits.get(circuit)), witnessLimits };
   }
 

@@ -43,7 +43,7 @@ export class SparseMerkleTree {
   #queue: Promise<unknown> = Promise.resolve();
 
   /**
-   * Builds a tree. Rejects with `invalid_depth` or an error of `set`.
+   * Builds a tree. Rejects with `invalid_depth`, `wrong_tree_kind` or an error of `set`.
    *
    * @example
    * const tree = await SparseMerkleTree.build({ entries: [{ key: 7n, value: 70n }] });
@@ -52,6 +52,12 @@ export class SparseMerkleTree {
    * console.log(value); // 80n
    */
   static async build({ entries = [], depth, ...options }: SparseBuildOptions = {}): Promise<SparseMerkleTree> {
+    if ('leaves' in options) {
+      throw new ZkraftError('wrong_tree_kind', 'a sparse tree has no leaves', {
+        field: 'leaves',
+        remedy: 'pass entries, or use MerkleTree',
+      });
+    }
     const { threads, kernel } = options;
     const hasher = await TreeHasher.create({ threads: 0, kernel });
     const tree = new SparseMerkleTree(await emptyTree(treeShape({ kind: 'sparse', depth }), hasher), hasher, {

@@ -347,6 +347,14 @@ export interface Prover extends AsyncDisposable {
   /**
    * Proves membership of one leaf. `circuit` must be the Merkle circuit of the tree's depth. Rejects with `wrong_path`
    * if the path does not lead to its root, or with `invalid_leaf` if the leaf was removed.
+   *
+   * @example
+   * const circuit = await loadCircuit(await openDirectoryArtifacts('.zkraft/artifacts'), 'merkle-4');
+   * const tree = await MerkleTree.build({ leaves: [11n, 22n, 33n], depth: 4 });
+   * const prover = await createProver();
+   * const { publicSignals } = await prover.proveMerkle(circuit, { path: tree.path(1), externalHash: 0n });
+   * console.log(publicSignals[0] === `${tree.root}`); // true
+   * await prover.close();
    */
   proveMerkle(circuit: CircuitArtifacts, statement: MerkleStatement, options?: ProveOptions): Promise<ProveResult>;
   /**

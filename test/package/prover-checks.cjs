@@ -30,6 +30,7 @@ module.exports = async function check(zk) {
       const result = await prover.prove(circuit, { a: 6n });
       assert.equal(await prover.verify(circuit.verificationKey, result.proof, ['36']), true);
       assert.equal(await prover.verify(circuit.verificationKey, result.proof, ['37']), false);
+      await assert.rejects(prover.prove(Promise.resolve(circuit), { a: 6n }), { field: 'circuit' });
       keep(circuit, result);
     },
     ZkraftError: () => assert.rejects(zk.circuitFromFiles({ zkey: key(0) }), zk.ZkraftError),
@@ -66,6 +67,7 @@ module.exports = async function check(zk) {
       assert.match(warnings.join(), /checksum/);
     },
     async SparseMerkleTree() {
+      await assert.rejects(zk.SparseMerkleTree.build({ leaves: [1n] }), { code: 'wrong_tree_kind' });
       const tree = await zk.SparseMerkleTree.build({ entries: [{ key: 1n, value: 2n }] });
       assert.equal(`${tree.root}`, expected.sparseRoot);
     },

@@ -96,7 +96,7 @@ for (const [file, program] of Object.entries({
 it('the examples in the README and the reference print what their comments say', async () => {
   const reference = readFileSync(join(PACKAGE_ROOT, 'docs/reference/sdk.md'), 'utf8').split(/^#+ /m);
   const names =
-    'createProver circuitFromFiles loadCircuit MerkleTree.build SparseMerkleTree.build initCeremony contributeToKey applyBeacon verifyCeremony foldKey';
+    'createProver prover.proveMerkle circuitFromFiles loadCircuit MerkleTree.build SparseMerkleTree.build initCeremony contributeToKey applyBeacon verifyCeremony foldKey';
   const sections = names.split(' ').map((name) => reference.find((text) => text.startsWith(`${name}\n`)) ?? '');
   const examples = sections.map((text) => /Example:\s+```ts\n([\s\S]*?)```/.exec(text)?.[1] ?? assert.fail(text));
   const readme =

@@ -656,7 +656,7 @@ export const ERROR_TABLE = {
   ),
   proof_malformed: badInput(
     'The proof is not a well-formed BN254 Groth16 proof: its encoding or one of its points is invalid.',
-    'use the proof as the prover wrote it',
+    'use the proof as the prover wrote it, and check that it is not swapped with the public signals',
   ),
   public_signals_malformed: badInput(
     'The public signals are not a list of the expected number of BN254 scalar field elements.',

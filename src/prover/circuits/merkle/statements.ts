@@ -121,12 +121,16 @@ export function checkProvableLeaf(leaf: bigint, field = 'leaf_index'): void {
 
 function checkExternalHash(externalHash: bigint): void {
   if (isElement(externalHash)) return;
-  throw new ZkraftError('invalid_external_hash', `external_hash must be ${ELEMENT_RANGE}`, { field: 'external_hash' });
+  const remedy = typeof externalHash === 'bigint' ? undefined : 'pass externalHash as a bigint, such as 0n';
+  throw new ZkraftError('invalid_external_hash', `external_hash must be ${ELEMENT_RANGE}`, {
+    field: 'external_hash',
+    remedy,
+  });
 }
 
 function checkCircuitDepth(circuitId: string, depth: number): void {
   if (merkleCircuitDepth(circuitId) === depth) return;
   const message = `depth ${depth} does not match the circuit ${circuitId}`;
-  const remedy = 'use the Merkle circuit of that depth';
+  const remedy = 'use the Merkle circuit of that depth; with circuitFromFiles, pass its circuitId';
   throw new ZkraftError('invalid_depth', message, { field: 'depth', remedy });
 }
