@@ -38,7 +38,7 @@ describe('malformed requests', () => {
       assert.equal(response.json.code, code, JSON.stringify(response.json));
       assert.ok(isErrorCode(code));
       assert.equal(response.status, ERROR_TABLE[code].http);
-      const { field: _optional, ...required } = response.json;
+      const { field: _field, remedy: _remedy, details: _details, ...required } = response.json;
       assert.deepEqual(Object.keys(required).sort(), ['code', 'error', 'request_id', 'success']);
       assert.equal(response.json.success, false);
       assert.match(response.json.request_id, UUID);
