@@ -29,7 +29,7 @@ export const follow = gatewayCommand(
       .option('once', { type: 'boolean', describe: 'Exit when the tree has all confirmed events' })
       .option('poll-interval', stringOption('Time between checks for a new block [default: 1s]'))
       .option('block-range', stringOption("Most blocks in one request for logs [default: the provider's limit]"))
-      .option('mapping', stringOption('JavaScript module whose default export maps events to changes (experimental)'))
+      .option('mapping', stringOption('JavaScript module that maps events to changes (experimental)'))
       .option('preset', { choices: ['semaphore'] as const, implies: 'group', describe: 'A known contract' })
       .option('group', { ...stringOption('ID of the Semaphore group'), implies: 'preset' })
       .option('event', { ...stringOption('Solidity declaration of the event that adds leaves'), implies: 'leaf-arg' })
