@@ -151,13 +151,14 @@ export class PeerEnroller {
   }
 
   #logFailure({ name }: ListedPeer, { code, message }: ZkraftError): void {
-    const isNew = this.#lastErrors.get(name) !== message;
-    this.#lastErrors.set(name, message);
+    // An unreachable peer is routine while a cluster starts, and the text of its error varies.
+    const isRefused = code === 'membership_refused' || code === 'peer_refused';
+    const error = code === 'membership_refused' ? message : code;
+    if (this.#lastErrors.get(name) === error) return;
+    this.#lastErrors.set(name, error);
     const fields = { node: name, code, reason: message };
-    // Warn only about `membership_refused`. Other errors, such as an unreachable peer or lost leadership, are routine.
-    if (isNew && code === 'membership_refused')
-      this.#options.logger.warn(fields, 'cannot add a configured peer to the cluster');
-    else this.#options.logger.debug(fields, 'could not add a configured peer to the cluster; will retry');
+    if (isRefused) this.#options.logger.warn(fields, 'cannot add a configured peer to the cluster');
+    else this.#options.logger.info(fields, 'could not add a configured peer to the cluster; will retry');
   }
 }
 
