@@ -126,19 +126,21 @@ const dayLines = ({ days }: Usage): string[] =>
     ]),
   );
 
-function clusterLines({ members, workers, worker_count }: ClusterStatus): string[] {
+function clusterLines({ members, workers, worker_count, failures_tolerated: tolerated }: ClusterStatus): string[] {
   const shown = workers.slice(0, WORKERS_SHOWN_MAX);
   return [
     '',
     ...table(
-      ['COORDINATOR', 'ROLE', 'STATE', 'LAG'],
-      members.map(({ name, role, is_leader, is_active, lag_entries }) => [
+      ['COORDINATOR', 'ROLE', 'STATE', 'LAG', 'RELEASE'],
+      members.map(({ name, role, is_leader, is_active, is_disk_full, lag_entries, software_version }) => [
         shorten(name),
         is_leader ? 'leader' : role.replace(/^voter$/, 'follower'),
-        is_active ? 'active' : 'unreachable',
+        is_disk_full ? 'disk full' : is_active ? 'active' : 'unreachable',
         String(lag_entries),
+        software_version ?? '',
       ]),
     ),
+    ...(tolerated === undefined ? [] : [`Coordinators that can still be lost: ${tolerated}.`]),
     '',
     ...table(
       ['WORKER', 'STATE', 'SLOTS', 'LAST MINUTE', 'MS/PROOF'],
@@ -151,8 +153,17 @@ function clusterLines({ members, workers, worker_count }: ClusterStatus): string
       ]),
     ),
     ...(worker_count > shown.length ? [`${worker_count - shown.length} more; run zkraft admin workers ls.`] : []),
+    ...releaseLines(workers, members.find((member) => member.is_leader)?.software_version),
     ...reasonLines(workers),
   ];
+}
+
+/** Counts the workers of each release, unless all run the leader's. It is no warning, because their operators choose it. */
+function releaseLines(workers: readonly ClusterWorker[], leaderVersion: string | null | undefined): string[] {
+  const versions = workers.flatMap((worker) => worker.software_version || []).sort();
+  if (!leaderVersion || versions.every((version) => version === leaderVersion)) return [];
+  const counts = [...new Set(versions)].map((one) => `${one} (${versions.filter((other) => other === one).length})`);
+  return wrapText(`Releases of the workers: ${counts.slice(0, WORKERS_SHOWN_MAX).join(', ')}.`, COLUMNS);
 }
 
 /** Says why workers have no tasks. Each reason appears once, because a fleet usually shares it. */

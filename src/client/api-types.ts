@@ -484,6 +484,8 @@ export interface ClusterStatus {
   updated_at: null | string;
   /** True if the status is absent or over 6 s old: there is no leader, or it cannot reach the database. */
   is_stale: boolean;
+  /** Number of coordinators that can still be lost without losing the majority; 0 if the status is stale. */
+  failures_tolerated?: number;
   members: readonly ClusterMember[];
   /** The first 1,000 workers in order of ID. */
   workers: readonly ClusterWorker[];
@@ -502,6 +504,10 @@ export interface ClusterMember {
   /** Number of the leader's log entries that the member lacks. */
   lag_entries: number;
   raft_address: string;
+  /** Release that the member reported last, if any. */
+  software_version?: null | string;
+  /** Whether the disk of the member's Raft directory is too full to store entries. */
+  is_disk_full?: boolean;
 }
 
 export interface ClusterWorker {
@@ -975,7 +981,18 @@ export interface Problem {
     | 'circuit_suspended'
     | 'certificate_expiring'
     | 'certificate_expired'
-    | 'clock_skew';
+    | 'clock_skew'
+    | 'disk_full'
+    | 'coordinator_not_voter'
+    | 'coordinator_no_database'
+    | 'mixed_releases'
+    | 'submissions_failing'
+    | 'tasks_stalled'
+    | 'tasks_unschedulable'
+    | 'attempts_failing'
+    | 'worker_excluded'
+    | 'worker_test_failed'
+    | 'gpu_stopped';
   /** With an error, the network cannot prove or cannot be reached. */
   severity: 'error' | 'warning';
   /** What is wrong, in a few words. */

@@ -73,7 +73,8 @@ export const StaleContext = createContext(false);
 /** Returns whether figures that the leader reports, such as the queue, describe the present. If not, they are unknown. */
 export function useIsLive(): boolean {
   const isStale = useContext(StaleContext);
-  return !useAccess().health?.problems.some(({ code }) => code === 'no_majority') && !isStale;
+  const errors = useAccess().health?.problems.filter(({ severity }) => severity === 'error');
+  return !errors?.some(({ code }) => code === 'no_majority' || code === 'coordinator_no_database') && !isStale;
 }
 
 export const useCircuits = () => useReading(['circuits'], (client, call) => client.circuits(call), SLOW_POLL_MS);

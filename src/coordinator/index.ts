@@ -175,18 +175,19 @@ class CoordinatorNode implements Coordinator {
     logger.info({ grpc_port: this.grpcPort, http_port: this.#httpPort, id }, 'coordinator started');
   }
 
-  /** Tells the gateways, through the database, that this node runs, and what its clock and its certificates are. */
+  /** Tells the gateways, through the database, that this node runs, and in what condition. */
   async #keepReporting(replica: Replica, address: string): Promise<void> {
     const { store, certificates = [] } = this.#options;
+    const peers = this.#options['coordinator.raft.peers'].map(({ id }) => id);
     while (!this.#isClosed) {
       const lacksMasterKey = await store.checkEncryptionKey().then(
         () => false,
         (thrown) => isEncryptionKeyError(ZkraftError.from(thrown)),
       );
-      const { nodeId: name, clusterId } = replica.status();
-      const { isLeader } = replica;
+      const { nodeId: name, clusterId, leaderId: leader, isFull: isDiskFull } = replica.status();
+      const state = { isLeader: replica.isLeader, leader, isDiskFull, error: this.#leader?.databaseError?.message };
       await store.leaderStatus
-        .report({ role: 'coordinator', name, address, isLeader, lacksMasterKey, certificates }, clusterId)
+        .report({ role: 'coordinator', name, address, peers, lacksMasterKey, certificates, ...state }, clusterId)
         .catch((error: unknown) => this.#logger.debug({ err: error }, 'could not store the report; will retry'));
       await sleep(REPORT_INTERVAL_MS, undefined, { ref: false });
     }
@@ -360,6 +361,7 @@ class CoordinatorNode implements Coordinator {
       fleet,
       speeds: leader.speeds,
       suspender: leader.suspender,
+      progress: leader.progress,
       metrics: this.#metrics,
       logger: this.#logger,
       now,
@@ -490,6 +492,7 @@ class CoordinatorNode implements Coordinator {
 
   #updateGauges(): void {
     this.#metrics.set('coordinator_state_version', this.#replica?.state.version ?? 0);
+    this.#metrics.set('coordinator_disk_full', Number(this.#log?.briefStatus().isFull === true));
     // Report the verification queue even on a non-leader, because the queue can still hold proofs from an earlier term.
     this.#metrics.set('coordinator_verify_waiting', this.#validator?.waiting ?? 0);
     // Set the leader-only gauges to 0 on a non-leader. Otherwise a former leader would keep its last values, and a sum

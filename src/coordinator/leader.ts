@@ -13,6 +13,7 @@ import { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { CoordinatorMetrics, LeaderGauges, QueueGauges } from './metrics.ts';
 import type { LeaderLimits } from './options.ts';
+import { ProgressMonitor } from './progress.ts';
 import { DatabaseOwnership } from './projection/index.ts';
 import type { Replica } from './replica.ts';
 import {
@@ -93,6 +94,7 @@ export class Leader {
   readonly speeds = new WorkerSpeeds();
   readonly suspender: CircuitSuspender;
   readonly status: StatusPublisher;
+  readonly progress: ProgressMonitor;
   readonly #cancellations: Cancellations;
   readonly #database: DatabaseOwnership;
   readonly #monitor: LivenessMonitor;
@@ -146,6 +148,7 @@ export class Leader {
       leases: this.leases,
       catalog,
       limitsOf,
+      onOutcome: (error) => this.progress.recordStep('delivery', error),
       now,
       logger,
     });
@@ -198,6 +201,7 @@ export class Leader {
       speeds,
       evicted: this.#evicted,
     });
+    this.progress = new ProgressMonitor({ ...options, scheduler, policy, fleet, leases, wallNow });
     this.#database = new DatabaseOwnership({
       replica,
       store,
@@ -206,6 +210,7 @@ export class Leader {
       metrics,
       logger,
       random: options.random,
+      onOutcome: (error) => this.progress.recordStep('results', error),
       onBlocked: (error) => streams.endAll(error),
       onRecovered: () => {
         this.scheduler.rescan();
@@ -221,6 +226,7 @@ export class Leader {
       policy: this.policy,
       breaker: fleet.breaker,
       backlog: () => this.#backlog,
+      progress: this.progress,
       speeds: this.speeds,
       ownsDatabase,
       logger,
@@ -255,6 +261,11 @@ export class Leader {
   /** The error that prevents this leader from serving, for example a database that belongs to another cluster. */
   get blockedBy(): ZkraftError | undefined {
     return this.#database.blockedBy;
+  }
+
+  /** The last error that has kept this leader from claiming the database, or from publishing its status there. */
+  get databaseError(): ZkraftError | undefined {
+    return this.#database.claimError ?? this.status.databaseError;
   }
 
   /**
@@ -393,6 +404,7 @@ export class Leader {
       case 'assigned':
         this.leases.grant(event.lease, now());
         this.speeds.leased(event.lease, now());
+        this.progress.recordAssignment(event.lease);
         this.deliveries.send(event.lease);
         break;
       case 'started':
@@ -513,13 +525,16 @@ export class Leader {
     const { spec, failures } = this.#taskOf(lease);
     if (code === 'prover_timeout' || code === 'witness_timeout')
       this.speeds.missed(workerId, spec.circuitDigest, this.leases.ageMs(lease, now()));
-    if (fault !== 'worker' && !(fault === 'infrastructure' && reported)) return;
+    if (fault !== 'worker' && fault !== 'infrastructure') return;
     // A crash is attributed to the registered circuits that were running, if they have one owner.
     const isCrash = CRASH_CODES.has(code) || code === 'delivery_failed';
     const ended = entry.flatMap((event) => (event.kind === 'lease_ended' ? this.#taskOf(event.lease) : []));
     const suspects = code === 'shutting_down' ? [] : [...ended, ...(isCrash ? tasksOf(replica.state, workerId) : [])];
     const owners = new Set(suspects.map((task) => scopeOf(this.fleet.taskViewOf(task.spec))));
     owners.delete(ALL_OWNERS);
+    if (code !== 'shutting_down' && code !== 'task_skipped')
+      this.progress.recordFailure(lease, spec.circuitDigest, code, isCrash || fault === 'worker' ? owners : new Set());
+    if (fault === 'infrastructure' && !reported) return;
     const [scope = ALL_OWNERS] = owners;
     // A task that fails everywhere must not eject one worker after another.
     const isRepeat = failures?.recent.some((other) => other.workerId !== workerId && other.code === code);
@@ -570,6 +585,7 @@ export class Leader {
     this.leases.end(lease);
     this.fleet.recordSuccess(lease.workerId, circuitDigest);
     this.status.recordProof(lease.workerId, circuitDigest);
+    this.progress.recordProof(lease.workerId, circuitDigest);
     const { spec, provingMs, failures } = this.#taskOf(lease);
     const scope = scopeOf(this.fleet.taskViewOf(spec));
     this.fleet.breaker.recordProof(lease.workerId, scope);
@@ -669,7 +685,9 @@ export class Leader {
           proofMs: this.speeds.estimateMs(circuit),
         });
       }
+      this.progress.recordStep('queue', await this.progress.check(pending).catch(ZkraftError.from));
     } catch (error) {
+      this.progress.recordStep('queue', error);
       this.#backlog = null;
       if (this.#closed || startMs < this.#nextQueueWarningMs) return;
       this.#nextQueueWarningMs = startMs + QUEUE_WARNING_INTERVAL_MS;

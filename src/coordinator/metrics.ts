@@ -61,6 +61,10 @@ export const COORDINATOR_METRICS = {
     type: 'gauge',
     help: "Time by which the leader's clock is ahead of the database's; negative if it is behind. Beyond 300 s, the leader issues no invitations or certificates. Always 0 on a non-leader.",
   },
+  coordinator_disk_full: {
+    type: 'gauge',
+    help: "1 if the disk of this coordinator's Raft directory has less than 512 MiB free, so that the coordinator stores no log entries; otherwise 0.",
+  },
   coordinator_outbox_size: {
     type: 'gauge',
     help: 'Tasks with changes that are committed to the Raft log but not yet written to the database. Always 0 on a non-leader.',

@@ -11,10 +11,12 @@ import {
   type WorkerAdvice,
   type WorkerFigures,
   workerAdvice,
+  ZkraftError,
 } from '../common/index.ts';
 import type { DatabaseClock, PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
 import type { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
+import type { ProgressMonitor } from './progress.ts';
 import type { Replica } from './replica.ts';
 import type { CircuitBreaker, HeartbeatTable, SchedulingPolicy, WorkerSpeeds } from './scheduler/index.ts';
 import type { TaskStreams } from './service/index.ts';
@@ -36,6 +38,7 @@ export interface StatusPublisherOptions {
   readonly breaker: Pick<CircuitBreaker, 'ejectionsOf' | 'stateOf'>;
   /** Returns the last count of the pending tasks: undefined before the first, and null if the count failed. */
   readonly backlog: () => Backlog | null | undefined;
+  readonly progress: Pick<ProgressMonitor, 'symptoms' | 'restart'>;
   readonly store: StatusStore;
   readonly catalog: Pick<CircuitCatalog, 'cached'>;
   readonly speeds: Pick<WorkerSpeeds, 'of'>;
@@ -71,6 +74,10 @@ export class StatusPublisher {
   /** The latest publication that was requested, and the same promise for as long as it has not started. */
   #latest = Promise.resolve();
   #queued: Promise<void> | undefined;
+  /** Time since which every publication has succeeded. */
+  #steadySinceMs: number | undefined;
+  /** The error with which the database rejected the last publication, if it did. */
+  databaseError: ZkraftError | undefined;
 
   constructor(options: StatusPublisherOptions) {
     this.#options = options;
@@ -139,7 +146,7 @@ export class StatusPublisher {
    * status cannot overwrite a newer one, and concurrent callers share a publication.
    */
   publish(): Promise<void> {
-    const { replica, store, logger } = this.#options;
+    const { replica, store, progress, logger } = this.#options;
     this.#queued ??= this.#latest
       .then(async () => {
         this.#queued = undefined;
@@ -147,28 +154,40 @@ export class StatusPublisher {
         await replica.log.readIndex();
         const status = await this.#status();
         // A deposed leader already knows the next term, and must not publish a status under it.
-        if (replica.isLeader) await store.publishStatus(replica.status().clusterId, status);
+        if (!replica.isLeader) return;
+        this.databaseError = await store
+          .publishStatus(replica.status().clusterId, status)
+          .then(() => undefined, ZkraftError.from);
+        if (this.databaseError) throw this.databaseError;
       })
-      .catch((error: unknown) => logger.debug({ err: error }, 'could not publish the status; will retry'));
+      .catch((error: unknown) => {
+        this.#steadySinceMs = undefined;
+        progress.restart();
+        logger.debug({ err: error }, 'could not publish the status; will retry');
+      });
     this.#latest = this.#queued;
     return this.#latest;
   }
 
   async #status(): Promise<PublishedStatus> {
-    const { replica } = this.#options;
+    const { replica, now } = this.#options;
+    this.#steadySinceMs ??= now();
     const peers = await replica.log.peers();
     const { nodeId, term } = replica.status();
     const ids = knownWorkerIds(replica.state, this.#options.clock.wallNow());
     return {
       leader: nodeId,
       term,
-      members: peers.map(({ name, role, isLeader, raftAddress, progress }) => ({
+      steady_ms: now() - this.#steadySinceMs,
+      symptoms: this.#options.progress.symptoms(),
+      members: peers.map(({ name, role, isLeader, raftAddress, progress, link }) => ({
         name,
         role,
         is_leader: isLeader,
         is_active: progress?.isActive ?? isLeader,
         lag_entries: progress?.lagEntries ?? 0,
         raft_address: raftAddress,
+        ...(link?.problem && { link_problem: link.problem }),
       })),
       // The diagnosis needs the quarantined invitations, however many workers there are.
       workers: [...new Set([...ids.filter(isInvitationName), ...ids])]

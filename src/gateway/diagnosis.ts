@@ -4,9 +4,18 @@
  */
 import type { Static } from 'typebox';
 import type { problem } from '../api/service.ts';
-import { isInvitationName, plural, type ZkraftError } from '../common/index.ts';
+import { ERROR_TABLE, isErrorCode, isInvitationName, plural, type ZkraftError } from '../common/index.ts';
 import { merkleCircuitId, sparseCircuitId } from '../prover/internal.ts';
-import type { HealthFacts, ServiceFacts, WorkerStatus } from '../store/index.ts';
+import type {
+  FailedAttempts,
+  HealthFacts,
+  LeaderStep,
+  OwnedCircuit,
+  PublishedStatus,
+  ServiceFacts,
+  Symptoms,
+  WorkerStatus,
+} from '../store/index.ts';
 
 export type Problem = Static<typeof problem>;
 
@@ -24,6 +33,8 @@ const EXPIRY_WARNING_MS = 30 * 86_400_000;
 const SKEW_MS_MAX = 60_000;
 /** Age from which a report is out of date. A coordinator reports every 2 s, and a gateway between its cleanups. */
 const SILENT_MS = { coordinator: 5_000, gateway: 60_000 };
+/** Time without a report after which a coordinator that still follows the leader is said to lack the database. */
+const UNREPORTED_MS = 20_000;
 const NAMES_MAX = 5;
 
 const RESTART = {
@@ -49,19 +60,32 @@ export const databaseProblem = ({ code, message }: ZkraftError): Problem => ({
  * that every caller is warned about the workers, because its own tasks may wait.
  */
 export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boolean): Problem[] {
-  const live = facts.services.filter(({ role, ageMs }) => ageMs < SILENT_MS[role]);
+  const live = liveOf(facts.services);
   const members = facts.status?.members.map(({ name }) => name) ?? [];
   // A coordinator cannot start with an expired certificate, so the last report of a silent member still counts.
   const known = facts.services.filter((service) => live.includes(service) || members.includes(service.name));
-  const found = [
-    coordinatorProblem(facts, live),
-    facts.hasLeader && workerProblem(facts, live),
-    facts.hasLeader && invitationProblem(facts),
+  const status = facts.hasLeader ? facts.status : null;
+  const disk = diskProblem(facts, live);
+  // With full disks, no leader can confirm its majority, and no worker can register.
+  const isFull = disk?.severity === 'error';
+  const causes = [
+    disk,
+    !facts.hasLeader && leaderProblem(facts, live, isFull),
+    facts.hasLeader && !isFull && workerProblem(facts, live),
     masterKeyProblem(live, gateway),
+  ];
+  const hasCause = causes.some((cause) => cause && cause.severity === 'error');
+  const found = [
+    ...causes,
+    ...(hasCause ? [] : progressProblems(status?.symptoms ?? {})),
+    submissionProblem(live),
+    ...(status ? [...memberProblems(status, facts.services), ...fleetProblems(status)] : []),
+    facts.hasLeader && invitationProblem(facts),
     ...circuitProblems(facts, gateway),
     certificateProblem(known, gateway.nowMs),
-    facts.hasLeader && workerCertificateProblem(facts.status?.workers ?? [], gateway.nowMs),
+    workerCertificateProblem(status?.workers ?? [], gateway.nowMs),
     clockProblem(live),
+    releaseProblem(live),
   ].filter((one) => typeof one === 'object');
   const errors = found.filter(({ severity }) => severity === 'error');
   const warnings = found.filter(({ severity, code }) => severity === 'warning' && (isAdmin || code === 'no_worker'));
@@ -70,32 +94,112 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
   return [...errors, ...warnings].map(({ code, severity, summary }) => ({ code, severity, summary, remedy }));
 }
 
-function coordinatorProblem({ hasLeader, status }: HealthFacts, live: readonly ServiceFacts[]): Problem | undefined {
-  const members = status?.members.toSorted((a, b) => a.name.localeCompare(b.name)) ?? [];
-  if (hasLeader) {
-    const lost = members.filter((member) => !member.is_active).map(({ name }) => name);
-    if (lost.length === 0) return undefined;
-    return {
+/**
+ * Adds the coordinators' own reports to the leader's list of members, and counts the voters that can still be lost. The
+ * count is negative if fewer than a majority can store entries.
+ */
+export function describeMembers(status: Pick<PublishedStatus, 'members'>, services: readonly ServiceFacts[]) {
+  const members = status.members.map((member) => ({
+    ...member,
+    software_version: reportOf(member.name, services)?.version ?? null,
+    is_disk_full: reportOf(member.name, liveOf(services))?.isDiskFull === true,
+  }));
+  const voters = members.filter(({ role }) => role === 'voter');
+  const working = voters.filter((voter) => voter.is_active && !voter.is_disk_full);
+  return { members, tolerated: working.length - majorityOf(voters.length) };
+}
+
+function diskProblem({ status, hasLeader }: HealthFacts, live: readonly ServiceFacts[]): Problem | undefined {
+  const members = (status?.members ?? []).map((member) =>
+    hasLeader ? member : { ...member, is_active: reportOf(member.name, live) !== undefined },
+  );
+  const full = members.flatMap(({ name }) => reportOf(name, live) ?? []).filter(({ isDiskFull }) => isDiskFull);
+  if (full.length === 0) return undefined;
+  const { tolerated } = describeMembers({ members }, live);
+  const isStopped = tolerated < 0 || full.some(({ isLeader }) => isLeader);
+  return {
+    code: 'disk_full',
+    severity: isStopped ? 'error' : 'warning',
+    summary: "A coordinator's disk is full",
+    detail: `The Raft directory of ${listOf(full.map(({ name }) => name).sort())} has less than 512 MiB free. ${isStopped ? 'Tasks wait.' : toleranceText(tolerated)}`,
+    remedy:
+      'Free space on the disk of coordinator.raft.raft_dir, or enlarge it, but delete nothing in that directory. The coordinator resumes by itself.',
+  };
+}
+
+/** Describes the coordinators that a working leader cannot rely on. */
+function memberProblems(status: PublishedStatus, services: readonly ServiceFacts[]): Problem[] {
+  const members = status.members.toSorted((a, b) => a.name.localeCompare(b.name));
+  const tolerance = toleranceText(describeMembers(status, services).tolerated);
+  const problems: Problem[] = [];
+  const lost = members.filter((member) => !member.is_active);
+  if (lost.length > 0) {
+    const names = listOf(lost.map(({ name }) => name));
+    const link = lost.find((member) => member.link_problem)?.link_problem;
+    const areRunning = lost.every(({ name }) => reportOf(name, liveOf(services)));
+    problems.push({
       code: 'coordinator_unreachable',
       severity: 'warning',
       summary: 'A coordinator is unreachable',
-      detail: `The leader cannot reach ${listOf(lost)}.`,
-      remedy: `Start ${listOf(lost)}, or check the Raft port. ${RESTART.remedy}`,
-      command: RESTART.command,
+      detail: `The leader cannot reach ${names}. ${link ? `${sentence(link)} ` : ''}${tolerance}`,
+      ...(areRunning
+        ? { remedy: `Check the Raft port and the log of ${names}, which reported to the database a moment ago.` }
+        : { ...RESTART, remedy: `Start ${names}, or if it runs, read its log. ${RESTART.remedy}` }),
+    });
+  }
+  const listed = new Set(members.flatMap(({ name }) => reportOf(name, liveOf(services))?.peers ?? []));
+  for (const { name, role } of members) if (role === 'voter') listed.delete(name);
+  if (listed.size > 0) {
+    problems.push({
+      code: 'coordinator_not_voter',
+      severity: 'warning',
+      summary: 'A configured coordinator is not a voter',
+      detail: `The voters do not include ${listOf([...listed].sort())}, which coordinator.raft.peers lists. ${tolerance}`,
+      remedy: `Start that coordinator and open its Raft port; the log of the leader, ${status.leader}, says why it cannot join. If you have removed it on purpose, take it out of the other coordinators' settings, and restart them.`,
+    });
+  }
+  const silentMs = (name: string): number =>
+    Math.min(status.steady_ms ?? 0, reportOf(name, services)?.ageMs ?? Number.POSITIVE_INFINITY);
+  const silent = members.filter(({ name, is_active }) => is_active && silentMs(name) >= UNREPORTED_MS);
+  if (silent.length > 0) {
+    problems.push({
+      code: 'coordinator_no_database',
+      severity: 'warning',
+      summary: 'A coordinator does not write to the database',
+      detail: `The cluster is in contact with ${listOf(silent.map(({ name }) => name))}, but the database has no recent report from there. A leader without the database schedules no tasks.`,
+      remedy: 'Check the database settings of that coordinator, and its connection to PostgreSQL.',
+    });
+  }
+  return problems;
+}
+
+/** Explains why no leader has published a status recently, unless the full disks already do. */
+function leaderProblem({ status }: HealthFacts, live: readonly ServiceFacts[], isFull: boolean): Problem | undefined {
+  const base = { code: 'no_majority', severity: 'error', summary: 'The coordinators have no majority' } as const;
+  const voters = status?.members.flatMap(({ name, role }) => (role === 'voter' ? name : [])).sort() ?? [];
+  const running = voters.flatMap((voter) => reportOf(voter, live) ?? []);
+  const silent = voters.filter((voter) => !reportOf(voter, live));
+  if (isFull && running.length >= majorityOf(voters.length)) return undefined;
+  const failing = running.find(({ isLeader, error }) => isLeader && error);
+  // A leader keeps its followers while it cannot reach the database.
+  const leader = failing?.name ?? silent.find((name) => running.some((report) => report.leader === name));
+  if (leader !== undefined) {
+    return {
+      code: 'coordinator_no_database',
+      severity: 'error',
+      summary: 'The leader does not write to the database',
+      detail: failing
+        ? `The leader, ${leader}, reports: ${failing.error}. Tasks wait.`
+        : `The other coordinators follow ${leader}, but the database has no recent report from it. Tasks wait.`,
+      remedy: `Read the log of ${leader}, and check its database settings and its connection to PostgreSQL.${failing ? '' : ' If you stop it, the others elect a new leader.'}`,
     };
   }
-  const base = { code: 'no_majority', severity: 'error', summary: 'The coordinators have no majority' } as const;
-  const voters = members.filter(({ role }) => role === 'voter').map(({ name }) => name);
-  const silent = voters.filter((voter) => !live.some(({ role, name }) => role === 'coordinator' && name === voter));
-  if (status && 2 * silent.length < voters.length) {
-    // A leader keeps its followers while it cannot reach the database.
-    const leader = silent.includes(status.leader)
-      ? `If the last leader, ${status.leader}, still runs, restore its connection to PostgreSQL or stop it. `
-      : '';
+  if (running.length >= majorityOf(voters.length)) {
     return {
       ...base,
-      detail: `${voters.length - silent.length} of ${plural(voters.length, 'coordinator')} can reach the database, but none is leading. Tasks wait.`,
-      remedy: `${leader}Check that the coordinators can reach each other on the Raft port. Their logs name any certificate that they reject.`,
+      detail: `${running.length} of ${plural(voters.length, 'coordinator')} can reach the database, but none is leading. Tasks wait.`,
+      remedy:
+        'Check that the coordinators can reach each other on the Raft port. Their logs name a rejected certificate or a stalled disk.',
     };
   }
   return {
@@ -124,7 +228,10 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
     command: `zkraft admin workers release ${held.worker_id}`,
   };
   const reasons = connected.flatMap(({ worker_id: id, unschedulable_reason: why }) => (why ? `${id} (${why})` : []));
-  const detail = reasons.length > 0 ? `Connected: ${listOf(reasons)}.` : 'No worker is connected.';
+  const detail =
+    reasons.length > 0
+      ? `Connected: ${listOf(reasons)}.`
+      : 'No worker is connected. If workers are running, their logs say why.';
   const problem = { code: 'no_worker', severity: 'warning', detail, ...(release ?? add) } as const;
   if (capacity.length === 0) return { ...problem, severity: 'error', summary: 'No worker is available' };
   if (capacity.every((key) => key.includes('/'))) {
@@ -132,6 +239,120 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
     return { ...problem, summary: 'No shared worker is available', detail };
   }
   return undefined;
+}
+
+/** Describes the workers that are out of service or slow, other than by an administrator's choice. */
+function fleetProblems({ workers }: PublishedStatus): Problem[] {
+  const problems: Problem[] = [];
+  const excluded = workers.filter(
+    ({ worker_id: id, state, bad_proofs: badProofs }) =>
+      state === 'ejected' ||
+      state === 'incompatible' ||
+      (state === 'quarantined' && badProofs > 0 && !isInvitationName(id)),
+  );
+  if (excluded[0] !== undefined) {
+    problems.push({
+      code: 'worker_excluded',
+      severity: 'warning',
+      summary: 'The leader keeps tasks from a worker',
+      detail: `This applies to ${listOf(excluded.map(({ worker_id: id, state, unschedulable_reason: why }) => `${id} (${why ?? state})`))}.`,
+      remedy: 'This command gives the reason and the remedy.',
+      command: `zkraft admin workers show ${excluded[0].worker_id}`,
+    });
+  }
+  return problems;
+}
+
+const STEPS: Readonly<Record<LeaderStep, string>> = {
+  queue: 'read the queue',
+  delivery: 'send tasks to workers',
+  verification: 'verify proofs',
+  results: 'store results',
+};
+
+/** Says what the leader has observed, and does not guess at a cause. The first error hides its possible effects. */
+function progressProblems(symptoms: Symptoms): Problem[] {
+  const { failing_step: step, failing_network: network, failing_circuits: circuits = [], unassigned } = symptoms;
+  const seconds = (ms: number): string => `${Math.round(ms / 1_000)} s`;
+  const stalled = { code: 'tasks_stalled', severity: 'error' } as const;
+  if (step) {
+    const summary = `The leader cannot ${STEPS[step.step] ?? 'process tasks'}`;
+    const remedy = 'Read the logs of the leader and of PostgreSQL. The leader keeps trying.';
+    return [{ ...stalled, summary, detail: sentence(step.error), remedy }];
+  }
+  if (unassigned) {
+    const detail = `Task ${unassigned.task_id} has waited for at least ${seconds(unassigned.ms)}, although ${unassigned.worker_id} is free and may run it. The cause is unknown.`;
+    const remedy = "Read the leader's log. Restarting the leader loses no task.";
+    return [{ ...stalled, summary: 'Tasks are not being assigned', detail, remedy }];
+  }
+  if (network) return [{ ...attemptProblem(network), severity: 'error', summary: 'All recent attempts have failed' }];
+  const problems: Problem[] = [];
+  const [worst, ...others] = circuits.toSorted((a, b) => b.failures - a.failures);
+  if (worst) {
+    const problem = attemptProblem(worst);
+    const more = others.length > 0 ? ` Also failing: ${listOf(others.map((one) => circuitText(one.circuit)))}.` : '';
+    const cause = worst.circuit.owner ? ' The cause can be the circuit or the network.' : '';
+    const summary = "A circuit's recent attempts have failed";
+    problems.push({ ...problem, severity: 'warning', summary, detail: `${problem.detail}${cause}${more}` });
+  }
+  const { unstarted, unschedulable = [] } = symptoms;
+  if (unstarted) {
+    problems.push({
+      ...stalled,
+      severity: 'warning',
+      summary: 'A worker is slow to start a task',
+      detail: `Task ${unstarted.task_id} was assigned to ${unstarted.worker_id} ${seconds(unstarted.ms)} ago, which is longer than downloading and loading its circuit should take.`,
+      remedy: "Read that worker's log.",
+    });
+  }
+  if (unschedulable.length > 0) {
+    const needs = unschedulable.map(
+      ({ circuit, needed_bytes: bytes }) =>
+        `${circuitText(circuit)} (${bytes === null ? 'no worker serves that owner' : `no worker offers the ${Math.ceil(bytes / 2 ** 20)} MiB of memory that they need`})`,
+    );
+    problems.push({
+      code: 'tasks_unschedulable',
+      severity: 'warning',
+      summary: 'Some tasks have no suitable worker',
+      detail: `Tasks are waiting for ${listOf(needs)}.`,
+      remedy: 'Start a worker whose invitation covers the owner, and whose worker.memory_mb is large enough.',
+    });
+  }
+  return problems;
+}
+
+function attemptProblem({ failures, code, circuit, task_id, worker_id }: FailedAttempts) {
+  return {
+    code: 'attempts_failing',
+    detail: `${plural(failures, 'attempt')} failed, with no proof since. The last was of task ${task_id}, for ${circuitText(circuit)}, on ${worker_id}, with ${code}.${isErrorCode(code) ? ` ${ERROR_TABLE[code].text}` : ''}`,
+    remedy: `Read the logs of ${worker_id} and of the leader. After the repair, requeue the failed tasks with zkraft admin tasks requeue --since TIME. The next proof clears this message.`,
+  } as const;
+}
+
+function submissionProblem(live: readonly ServiceFacts[]): Problem | undefined {
+  const failing = live.filter(({ role, error }) => role === 'gateway' && error);
+  return (
+    failing[0] && {
+      code: 'submissions_failing',
+      severity: 'warning',
+      summary: 'A gateway could not store its latest submission',
+      detail: `The error on ${nameOf(failing[0])} was: ${failing[0].error}.`,
+      remedy: 'Read the logs of that gateway and of PostgreSQL. The next task that it stores clears this message.',
+    }
+  );
+}
+
+function releaseProblem(live: readonly ServiceFacts[]): Problem | undefined {
+  const versions = [...new Set(live.map(({ version }) => version))].sort();
+  if (versions.length < 2) return undefined;
+  const namesOf = (version: string) => live.flatMap((one) => (one.version === version ? nameOf(one) : [])).sort();
+  return {
+    code: 'mixed_releases',
+    severity: 'warning',
+    summary: 'The hosts run different releases',
+    detail: versions.map((version) => `${version} runs on ${listOf(namesOf(version))}.`).join(' '),
+    remedy: 'Finish the upgrade or the rollback, one host at a time.',
+  };
 }
 
 function invitationProblem({ status }: HealthFacts): Problem | undefined {
@@ -161,35 +382,36 @@ function masterKeyProblem(live: readonly ServiceFacts[], { keyError }: GatewayFa
   };
 }
 
-function circuitProblems({ hasCircuit, builtIn, treeShapes }: HealthFacts, gateway: GatewayFacts): Problem[] {
+function circuitProblems({ hasCircuit, circuits, treeShapes }: HealthFacts, gateway: GatewayFacts): Problem[] {
   const base = { code: 'no_circuit_key', severity: hasCircuit ? 'warning' : 'error' } as const;
   const allow = 'set circuits.allow_single_party_keys on the gateways if every verifier trusts that party';
+  const asOwner = ({ owner }: OwnedCircuit): string => owner && ` and an API key of the owner ${owner}`;
   const problems: Problem[] = [];
-  const rejected = builtIn.filter(({ isSingleParty }) => isSingleParty && !gateway.allowsSingleParty);
+  const rejected = circuits.filter(({ isSingleParty }) => isSingleParty && !gateway.allowsSingleParty);
   if (rejected[0] !== undefined) {
     problems.push({
       ...base,
       summary: 'A circuit has no trusted key',
-      detail: `The gateway rejects tasks for ${listOf(rejected.map(({ id }) => id))}, because one party generated the keys.`,
-      remedy: `Install a ceremony key with this command, or ${allow}.`,
+      detail: `The gateway rejects tasks for ${listOf(rejected.map(circuitText))}, because one party generated the keys.`,
+      remedy: `Install a ceremony key with this command${asOwner(rejected[0])}, or ${allow}.`,
       command: `zkraft circuits set-key ${rejected[0].id} --zkey FILE --ptau FILE`,
     });
   }
-  const suspended = builtIn.filter(({ isSuspended }) => isSuspended);
+  const suspended = circuits.filter(({ isSuspended }) => isSuspended);
   if (suspended[0] !== undefined) {
     problems.push({
       ...base,
       code: 'circuit_suspended',
-      summary: 'A built-in circuit is suspended',
-      detail: `The tasks of ${listOf(suspended.map(({ id }) => id))} are rejected or wait.`,
-      remedy: 'Resume the circuit when the reason for its suspension is gone.',
+      summary: 'A circuit is suspended',
+      detail: `The tasks of ${listOf(suspended.map(circuitText))} are rejected or wait.`,
+      remedy: `When the reason for the suspension is gone, resume the circuit with this command${asOwner(suspended[0])}.`,
       command: `zkraft circuits resume ${suspended[0].id}`,
     });
   }
   const missing = treeShapes
     .filter(({ isSparse }) => !(isSparse && gateway.providesKeys))
     .map(({ depth, isSparse }) => (isSparse ? sparseCircuitId : merkleCircuitId)(depth))
-    .filter((circuitId) => !builtIn.some(({ id }) => id === circuitId));
+    .filter((circuitId) => !circuits.some(({ id, owner }) => owner === '' && id === circuitId));
   if (missing.length > 0 || (!hasCircuit && problems.length === 0)) {
     problems.push({
       ...base,
@@ -273,6 +495,13 @@ function clockProblem(live: readonly ServiceFacts[]): Problem | undefined {
   };
 }
 
+const liveOf = (services: readonly ServiceFacts[]) => services.filter(({ role, ageMs }) => ageMs < SILENT_MS[role]);
+const reportOf = (member: string, services: readonly ServiceFacts[]) =>
+  services.find(({ role, name }) => role === 'coordinator' && name === member);
+const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
+const toleranceText = (count: number): string =>
+  `${count > 0 ? plural(count, 'more coordinator') : 'No further coordinator'} can be lost.`;
+const circuitText = ({ id, owner }: OwnedCircuit): string => (owner ? `${id} of the owner ${owner}` : id);
 const nameOf = ({ role, name }: ServiceFacts): string => (name.startsWith(role) ? name : `${role} ${name}`);
 const sentence = (text: string): string => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 

@@ -90,10 +90,11 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     isConnectionInUse,
   });
   const resources = createResources(options, (resource) => metrics.rejections.inc({ resource }));
-  const metrics: GatewayMetrics = createGatewayMetrics(registry, resources);
+  const metrics: GatewayMetrics = createGatewayMetrics(registry, resources, () => checks.health(true));
   const isLocal = isPlainLoopback(host) && trustProxy.length === 0;
   const allowsSingleParty = isLocal || options['circuits.allow_single_party_keys'];
   const circuits = new Circuits(options.artifacts, { provideKeys: options.provideKeys, allowsSingleParty });
+  const checks = new HealthChecks(options, circuits, allowsSingleParty);
   const validators = new Validators({ ...options, metrics });
   const { notifications, notificationLimits } = options;
   const dispatcher =
@@ -113,7 +114,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       addMetricsRoute(scope as HttpServer, registry, path, { schema: metricsSchema, config: { scope: 'admin' } });
     });
   }
-  await addServiceRoutes(app, new HealthChecks(options, circuits, allowsSingleParty), access);
+  await addServiceRoutes(app, checks, access);
   addAssetRoute(app);
   addApiReferenceRoute(app);
   await app.register(
@@ -133,7 +134,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       addAdmission(api, resources, quotas, options.admissionWaitMs);
       if (owners) addOwnerRoutes(api, { ...options, owners });
       const transitions = new Transitions({ ...options, circuits });
-      addTaskRoutes(api, { ...options, circuits, resources, metrics, transitions });
+      addTaskRoutes(api, { ...options, circuits, resources, metrics, transitions, checks });
       addUploadRoutes(api, options.uploads, options);
       addTreeRoutes(api, { ...options, metrics, transitions });
       addOnChainRoutes(api, { ...options, circuits });
@@ -168,7 +169,8 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
         throw error;
       });
       metrics.clockSkew.set(clock.skewMs / 1_000);
-      await options.monitoring.report({ role: 'gateway', name: `${hostname()}:${port}`, certificates });
+      const error = checks.submissionError;
+      await options.monitoring.report({ role: 'gateway', name: `${hostname()}:${port}`, certificates, error });
       return false;
     };
     metrics.clockSkew.remove({});

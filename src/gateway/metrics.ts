@@ -1,12 +1,37 @@
 /** Prometheus metrics of the gateway. Label values come from fixed sets, so clients cannot create new series. */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
+import { type Metrics, registerMetrics } from '../common/metrics/index.ts';
 import type { Resources } from './admission.ts';
+import type { Problem } from './diagnosis.ts';
 
 const METHODS = new Set(['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS']);
 
 export type GatewayMetrics = ReturnType<typeof createGatewayMetrics>;
 
-export function createGatewayMetrics(registry: Registry, resources: Partial<Resources>) {
+const DIAGNOSIS_METRICS = {
+  gateway_can_prove: {
+    type: 'gauge',
+    help: "1 if this gateway's diagnosis, which zkraft status shows, says that the network can prove; otherwise 0.",
+  },
+  gateway_problems: {
+    type: 'gauge',
+    help: "1 for each problem in this gateway's diagnosis, by its code and its level (error or warning). Other series are absent.",
+    labels: ['code', 'level'],
+  },
+} as const;
+
+/** `diagnose` runs before each scrape. */
+export function createGatewayMetrics(
+  registry: Registry,
+  resources: Partial<Resources>,
+  diagnose?: () => Promise<{ can_prove: boolean; problems: readonly Problem[] }>,
+) {
+  const gauges: Metrics<typeof DIAGNOSIS_METRICS> = registerMetrics(registry, DIAGNOSIS_METRICS, async () => {
+    const { can_prove: canProve = false, problems = [] } = (await diagnose?.()) ?? {};
+    gauges.set('gateway_can_prove', Number(canProve));
+    gauges.clear('gateway_problems');
+    for (const { code, severity } of problems) gauges.set('gateway_problems', 1, { code, level: severity });
+  });
   const registers = [registry];
   new Gauge({
     name: 'gateway_admission_used',

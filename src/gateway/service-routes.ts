@@ -123,6 +123,14 @@ export async function addServiceRoutes(app: HttpServer, checks: HealthChecks, ac
 /** Time for which a check result is reused, so that frequent probes do not load the database. */
 const CHECK_CACHE_MS = 250;
 const CHECK_TIMEOUT_MS = 2_000;
+/** The errors of a submission that are not the client's doing, and the time for which the diagnosis shows one. */
+const STORE_ERRORS: ReadonlySet<string> = new Set([
+  'database_unavailable',
+  'schema_outdated',
+  'data_corrupt',
+  'internal',
+]);
+const SUBMISSION_ERROR_MS = 120_000;
 
 export interface CheckResult {
   /** Result of each dependency check: `ok` or an error code. */
@@ -140,6 +148,7 @@ export class HealthChecks {
   readonly #checkCircuits: Check<void>;
   readonly #readFacts: Readonly<Record<'brief' | 'detailed', Check<HealthFacts>>>;
   readonly #policy: { readonly allowsSingleParty: boolean; readonly providesKeys: boolean };
+  #failedSubmission: { readonly message: string; readonly atMs: number } | undefined;
 
   constructor({ health, monitoring, provideKeys }: GatewayOptions, circuits: Circuits, allowsSingleParty: boolean) {
     this.#checkDatabase = cachedCheck(() => health.ping());
@@ -153,6 +162,24 @@ export class HealthChecks {
     const read = (withDetail: boolean) => cachedCheck(() => monitoring.healthFacts(withDetail, allowsSingleParty));
     this.#readFacts = { brief: read(false), detailed: read(true) };
     this.#policy = { allowsSingleParty, providesKeys: provideKeys !== undefined };
+  }
+
+  /** Records that a submission has failed, or without `error`, that it was stored. */
+  recordSubmission(error?: unknown): void {
+    if (error === undefined) this.#failedSubmission = undefined;
+    if (!(error instanceof ZkraftError && STORE_ERRORS.has(error.code))) return;
+    // The text of an unexpected error could quote a private input.
+    const message = error.code === 'internal' ? 'an internal error' : error.message;
+    // An outage of the database is a problem of its own, which must not leave a warning behind.
+    void this.#checkDatabase().then((outage) => {
+      this.#failedSubmission = outage ? undefined : { message, atMs: performance.now() };
+    });
+  }
+
+  /** The error of the last submission, if that was recent and the database responded but did not store it. */
+  get submissionError(): string | undefined {
+    const { message, atMs = 0 } = this.#failedSubmission ?? {};
+    return performance.now() - atMs < SUBMISSION_ERROR_MS ? message : undefined;
   }
 
   async health(isAdmin: boolean): Promise<CheckResult & { can_prove: boolean; problems: Problem[] }> {

@@ -58,6 +58,8 @@ export interface LogPeer {
   readonly raftAddress: string;
   readonly role: 'voter' | 'learner';
   readonly isLeader: boolean;
+  /** The connection from this node to the member. `problem` is empty unless it has failed. */
+  readonly link?: { readonly problem: string };
   /** Replication progress, reported only by the leader. */
   readonly progress?: { readonly lagEntries: number; readonly isActive: boolean };
 }

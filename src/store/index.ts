@@ -11,12 +11,16 @@ export {
   type Scope,
 } from './admin/api-keys.ts';
 export type {
+  FailedAttempts,
   HealthFacts,
+  LeaderStep,
   MonitoringStore,
+  OwnedCircuit,
   PublishedStatus,
   ServiceFacts,
   StatusStore,
   SubmissionRow,
+  Symptoms,
   WorkerStatus,
 } from './admin/monitoring.ts';
 export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';

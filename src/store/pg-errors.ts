@@ -95,7 +95,8 @@ const STATES: readonly Cause[] = [
   [/^55P03$/, 'timed out waiting for a lock'],
   [/^25P0[34]$/, 'the transaction timed out'],
   [/^53300$/, 'the server has too many connections: lower database.max_open_conns or raise max_connections'],
-  [/^53/, 'the server has run out of a resource such as disk space or memory: check the PostgreSQL log'],
+  [/^53100$/, "the server's disk is full: free disk space"],
+  [/^53/, 'the server has run out of a resource such as memory: check the PostgreSQL log'],
   [/^40/, 'the transaction conflicted with another transaction'],
   [/^ZKKEY$/, 'the database was replaced or restored, and this process is reloading its data keys'],
   [

@@ -3,38 +3,45 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ZkraftError } from '../../src/common/index.ts';
 import { diagnose, type GatewayFacts } from '../../src/gateway/diagnosis.ts';
-import type { HealthFacts, ServiceFacts, WorkerStatus } from '../../src/store/index.ts';
+import type { HealthFacts, PublishedStatus, ServiceFacts, Symptoms, WorkerStatus } from '../../src/store/index.ts';
 import { sampleWorker } from '../support/store-samples.ts';
 
 const DAY_MS = 86_400_000;
 const NAMES = ['a', 'b', 'c'];
-const MERKLE = { id: 'merkle-8', isSingleParty: true, isSuspended: false };
+const MERKLE = { id: 'merkle-8', owner: '', isSingleParty: true, isSuspended: false };
 
 interface Changes extends Partial<HealthFacts>, Partial<GatewayFacts> {
   /** Changes to the reports of the coordinators a (the leader), b and c, and of the gateway g. */
   readonly reports?: Readonly<Record<string, Partial<ServiceFacts>>>;
   readonly workers?: readonly Partial<WorkerStatus>[];
   readonly inactive?: string;
+  readonly voters?: readonly string[];
+  readonly published?: Partial<PublishedStatus>;
 }
 
 /** Diagnoses a healthy network with some changes. */
-function problemsOf({ reports = {}, workers = [{}], inactive, ...changes }: Changes, isAdmin = true) {
+function problemsOf(
+  { reports = {}, workers = [{}], inactive, voters = NAMES, published, ...changes }: Changes,
+  isAdmin = true,
+) {
   const active = { state: 'active', liveness: 'active', drained: false, unschedulable_reason: null } as const;
   const all = {
     ...{ nowMs: 0, allowsSingleParty: true, providesKeys: false, keyError: undefined },
-    ...{ hasLeader: true, capacity: ['merkle'], hasCircuit: true, builtIn: [MERKLE], treeShapes: [] },
+    ...{ hasLeader: true, capacity: ['merkle'], hasCircuit: true, circuits: [MERKLE], treeShapes: [] },
     services: [...NAMES, 'g'].map((name) => ({
       role: name === 'g' ? ('gateway' as const) : ('coordinator' as const),
       ...{ name, address: `${name}:9090`, isLeader: name === 'a', certificates: [], ageMs: 0, skewMs: 0 },
+      ...{ version: '1.0.0', peers: voters },
       ...reports[name],
     })),
     status: {
       ...{ leader: 'a', term: 1, worker_count: workers.length },
-      members: NAMES.map((name) => ({
+      members: voters.map((name) => ({
         ...{ name, role: 'voter' as const, is_leader: name === 'a', is_active: name !== inactive },
         ...{ lag_entries: 0, raft_address: '' },
       })),
       workers: workers.map((fields, i) => sampleWorker(`w${i}`, { ...active, ...fields })),
+      ...published,
     },
     ...changes,
   };
@@ -46,12 +53,22 @@ const expiring = (days: number, setting = 'tls.cert_file', isCa = false) => ({
 });
 const silent = { ageMs: 3_600_000 };
 const fast = { skewMs: 90_000 };
+const full = { isDiskFull: true };
+const showing = (symptoms: Symptoms) => ({ published: { symptoms } });
+const AGE = { id: 'age', owner: 'acme' };
+const DELAYED = { task_id: 't', worker_id: 'w0', ms: 61_000 };
+const ATTEMPTS = { failures: 5, code: 'disk_full', circuit: AGE, task_id: 't', worker_id: 'w0' };
 const unserved = { capacity: [], workers: [] };
 const due = new Date(DAY_MS).toISOString();
 
 const HEALTHY: Readonly<Record<string, Changes>> = {
   'nothing changed': {},
-  'one of two workers is ejected': { workers: [{ state: 'ejected' }, {}] },
+  'an administrator has taken workers out': {
+    workers: [{ state: 'drained' }, { state: 'quarantined', bad_proofs: 0 }, {}],
+  },
+  'a removed coordinator still runs': { voters: ['a', 'b'], reports: { c: { peers: NAMES, isDiskFull: true } } },
+  'a gateway that is gone ran another release': { reports: { g: { ...silent, version: '0.9.0' } } },
+  'the database has just returned': { published: { steady_ms: 1_000 }, reports: { b: silent } },
   'a certificate has 31 days left': { reports: { a: expiring(31) } },
   'a gateway that is gone had an expired certificate': { reports: { g: { ...silent, ...expiring(-1) } } },
   'a worker that is gone has an old certificate': {
@@ -80,9 +97,68 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     /2 of 3 coordinators can reach.*wait\. Check.*Raft port/,
     { hasLeader: false, reports: { c: silent } },
   ],
-  ['error no_majority', /last leader, a, still runs.*PostgreSQL/, { hasLeader: false, reports: { a: silent } }],
+  [
+    'error coordinator_no_database',
+    /follow a, but.*PostgreSQL/,
+    { hasLeader: false, reports: { a: silent, b: { leader: 'a' } } },
+  ],
+  [
+    'error coordinator_no_database',
+    /a, reports: an older copy/,
+    { hasLeader: false, reports: { a: { error: 'an older copy' } } },
+  ],
+  [
+    'warning coordinator_no_database',
+    /contact with b, but/,
+    { published: { steady_ms: 30_000 }, reports: { b: silent } },
+  ],
+  [
+    'warning coordinator_not_voter',
+    /not include c,.*No further coordinator/,
+    { voters: ['a', 'b'], reports: { b: { peers: NAMES } } },
+  ],
+  [
+    'warning coordinator_unreachable',
+    /1 more coordinator can be lost.*Start e/,
+    { voters: [...NAMES, 'd', 'e'], inactive: 'e' },
+  ],
+  ['warning disk_full', /directory of c has.*No further coordinator/, { reports: { c: full } }],
+  ['error disk_full', /of b and c has/, { reports: { b: full, c: full }, ...showing({ unassigned: DELAYED }) }],
+  ['error disk_full', /of a has/, { ...unserved, voters: ['a'], reports: { a: full } }],
+  ['error disk_full', /of a, b and c has/, { hasLeader: false, reports: { a: full, b: full, c: full } }],
+  [
+    'warning mixed_releases',
+    /1.1.0 runs on coordinator b and gateway g\./,
+    { reports: { b: { version: '1.1.0' }, g: { version: '1.1.0' } } },
+  ],
+  ['warning submissions_failing', /gateway g was: no privilege/, { reports: { g: { error: 'no privilege' } } }],
+  ['warning worker_excluded', /w0 \(ejected\).*show w0$/, { workers: [{ state: 'ejected' }, {}] }],
+  ['error tasks_stalled', /61 s, although w0 is free.*unknown/, showing({ unassigned: DELAYED })],
+  [
+    'error tasks_stalled',
+    /cannot verify proofs No key\./,
+    showing({ failing_step: { step: 'verification', error: 'no key' }, failing_network: ATTEMPTS }),
+  ],
+  ['warning tasks_stalled', /assigned to w0 61 s ago/, showing({ unstarted: DELAYED })],
+  [
+    'error attempts_failing',
+    /on w0, with disk_full. The disk is full/,
+    showing({ failing_network: ATTEMPTS, failing_circuits: [ATTEMPTS] }),
+  ],
+  ['warning attempts_failing', /age of the owner acme/, showing({ failing_circuits: [ATTEMPTS] })],
+  ['warning tasks_unschedulable', /the 3 MiB/, showing({ unschedulable: [{ circuit: AGE, needed_bytes: 3e6 }] })],
+  [
+    'warning no_circuit_key',
+    /key of the owner acme.*set-key age/,
+    { allowsSingleParty: false, circuits: [{ ...MERKLE, ...AGE }] },
+  ],
+  [
+    'error circuit_suspended',
+    /key of the owner acme.*resume age$/,
+    { hasCircuit: false, circuits: [{ ...MERKLE, ...AGE, isSuspended: true }] },
+  ],
   ['error no_majority', /No leader has used.*another cluster/, { hasLeader: false, status: null, capacity: [] }],
-  ['warning coordinator_unreachable', /cannot reach b\./, { inactive: 'b' }],
+  ['warning coordinator_unreachable', /cannot reach b\..*Check the Raft port/, { inactive: 'b' }],
   ['error no_worker', /zkraft worker --worker-coordinator-address a:9090$/, unserved],
   [
     'error no_worker',
@@ -103,14 +179,14 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ['error no_master_key', /by coordinator a\./, { reports: { a: { lacksMasterKey: true } } }],
   ['warning no_master_key', /by coordinator b\./, { reports: { b: { lacksMasterKey: true } } }],
   ['error no_master_key', /by this gateway\./, { keyError: new ZkraftError('encryption_key_missing', '') }],
-  ['error no_circuit_key', /setup --circuit merkle-20 --publish$/, { hasCircuit: false, builtIn: [] }],
+  ['error no_circuit_key', /setup --circuit merkle-20 --publish$/, { hasCircuit: false, circuits: [] }],
   [
     'error no_circuit_key',
     /allow_single_party_keys.*set-key merkle-8/,
     { hasCircuit: false, allowsSingleParty: false },
   ],
   ['warning no_circuit_key', /--circuit merkle-sparse-9 --publish$/, { treeShapes: [{ depth: 9, isSparse: true }] }],
-  ['error circuit_suspended', /resume merkle-8$/, { hasCircuit: false, builtIn: [{ ...MERKLE, isSuspended: true }] }],
+  ['error circuit_suspended', /resume merkle-8$/, { hasCircuit: false, circuits: [{ ...MERKLE, isSuspended: true }] }],
   [
     'warning certificate_expiring',
     /tls.cert_file of gateway g expires at 1970-01-30.*--renew$/,

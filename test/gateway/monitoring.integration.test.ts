@@ -5,6 +5,7 @@ import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as Pg, Pool } from 'pg';
+import { statusLines } from '../../src/cli/status-view.ts';
 import {
   type Client,
   createClient,
@@ -19,6 +20,7 @@ import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from 
 import { openTestStore } from '../store/support.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
+import { until } from '../support/polling.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { scaled } from '../support/scale.ts';
 import { assigned, completed, failed, sampleBatch, sampleTask, sampleWorker } from '../support/store-samples.ts';
@@ -304,6 +306,68 @@ test('/health diagnoses from the database, in detail only for a valid admin key'
       [['no_majority', undefined]],
     );
   }
+});
+
+test("the status, the metrics and a task's reason agree on full disks, releases and unusable circuits", async (t) => {
+  const apiKey = await keyOf('root', ['admin']);
+  const { leaderStatus } = store.scheduling;
+  const member = { role: 'voter', is_active: true, lag_entries: 0, raft_address: '' } as const;
+  const members = ['c1', 'c2', 'c3'].map((name) => ({ ...member, name, is_leader: name === 'c2' }));
+  const publish = async (isDiskFull: boolean) => {
+    await leaderStatus.publishStatus(CLUSTER.clusterId, { ...statusOf('c2', 2), members });
+    for (const { name, is_leader: isLeader } of members)
+      await leaderStatus.report(
+        { role: 'coordinator', name, certificates: [], isLeader, isDiskFull },
+        CLUSTER.clusterId,
+      );
+    await pg.query(`UPDATE service_reports SET report = report - 'version' WHERE name = 'c3'`);
+    await sleep(300);
+  };
+  t.after(() => pg.query(`DELETE FROM service_reports; DELETE FROM circuit_versions WHERE owner = 'acme'`));
+  await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 40 });
+  const digest = Buffer.from(await store.artifacts.blobs.put(Buffer.from('age')), 'hex');
+  await pg.query(
+    `INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, is_default) VALUES ($1, 'acme', 'age', $2, true)`,
+    [digest, { circuitId: 'age', owner: 'acme', trustedSetup: 'single-party' }],
+  );
+  const listed = async (allowsSingleParty: boolean) =>
+    (await store.monitoring.healthFacts(true, allowsSingleParty)).circuits.map(({ id }) => id);
+  assert.deepEqual([await listed(true), await listed(false)], [['merkle-4'], ['merkle-4', 'age']]);
+
+  const admin = createClient({ url, apiKey });
+  const metrics = async () =>
+    (await fetch(`${url}/metrics`, { headers: { authorization: `Bearer ${apiKey}` } })).text();
+  const taskId = await insert('root', 'full');
+  await pg.query(
+    `UPDATE tasks SET circuit_digest = (SELECT digest FROM circuit_versions WHERE owner = '') WHERE id = $1`,
+    [taskId],
+  );
+  await publish(true);
+  assert.equal((await createClient({ url }).health()).problems[0]?.code, 'disk_full');
+  assert.match(await metrics(), /^gateway_can_prove 0$.*^gateway_problems{code="disk_full",level="error"} 1$/ms);
+  assert.match(JSON.stringify(await admin.getTask(taskId)), /no coordinator is scheduling/);
+  assert.equal((await admin.clusterStatus()).failures_tolerated, 0);
+  await publish(false);
+  assert.doesNotMatch(await metrics(), /disk_full|^gateway_can_prove 0/m);
+  const [health, identity, cluster] = await Promise.all([admin.health(), admin.identity(), admin.clusterStatus()]);
+  const text = statusLines({ ...health, identity, cluster, window: '15m' }, { withDays: false }).join('\n');
+  assert.match(text, /different releases.*^c3 +follower +active +0 +1\.0\.0-rc\.1\n.*can still be lost: 1\./ms);
+  assert.match(text, /^Releases of the workers: \S+ \(1\)/m);
+});
+
+test('a gateway warns while the database responds but stores no submission', async () => {
+  await using gateway = await gatewayOn(store, { artifacts: store.artifacts, maintenanceIntervalMs: 100 });
+  const client = createClient({ url: gateway.url, retry: { retriesMax: 0 } });
+  const submit = () => client.submitMerkleTask({ leaves: [1n, 2n], leaf_index: 0, depth: 4 });
+  const warns = async () => (await client.health()).problems.some(({ code }) => code === 'submissions_failing');
+  await pg.query('ALTER TABLE tasks ADD CONSTRAINT broken CHECK (false) NOT VALID');
+  await assert.rejects(
+    submit().finally(() => pg.query('ALTER TABLE tasks DROP CONSTRAINT broken')),
+    { code: 'internal' },
+  );
+  await until(warns, 'the warning');
+  await submit();
+  await until(async () => !(await warns()), 'the end of the warning');
 });
 
 test('only the admin scope reaches the routes under /cluster', async () => {

@@ -949,6 +949,16 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/gateway/diagnosis.ts', find: 'if (isAdmin) return', replace: 'if (isAdmin || found) return' }],
   },
   {
+    id: 'progress-owner',
+    description: "One owner's crashing circuit makes the diagnosis say that the network cannot prove.",
+    edits: [{ file: 'src/coordinator/progress.ts', find: ' - Math.max(0, ...streak.explained.values())', replace: '' }],
+  },
+  {
+    id: 'progress-unassigned',
+    description: "The tasks of a suspended circuit hide the owner's other unassigned tasks from the diagnosis.",
+    edits: [{ file: 'src/coordinator/progress.ts', find: 'exceptCircuits: [...others], ', replace: '' }],
+  },
+  {
     id: 'cursor-moves-back',
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [

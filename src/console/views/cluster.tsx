@@ -118,17 +118,21 @@ export function WorkerAction({ worker_id: workerId, state, drained, quarantined 
   );
 }
 
-function Members({ members, term, is_stale: isStale }: ClusterStatus) {
+function Members({ members, term, is_stale: isStale, failures_tolerated: tolerated }: ClusterStatus) {
   function role({ is_leader: isLeader, role }: ClusterMember) {
     if (!isLeader) return role === 'voter' ? 'Follower' : labelOf(role);
     return isStale ? 'Former leader' : <Badge tone="busy">Leader</Badge>;
   }
-  function health({ is_active: isActive }: ClusterMember) {
+  function health({ is_active: isActive, is_disk_full: isDiskFull }: ClusterMember) {
     if (isStale) return <Status status="unknown" />;
+    if (isDiskFull) return <Badge tone="bad">Disk full</Badge>;
     return isActive ? <Status status="active" /> : <Badge tone="bad">Unreachable</Badge>;
   }
   return (
-    <Card title="Coordinators" note={`Raft term ${term}`}>
+    <Card
+      title="Coordinators"
+      note={`Raft term ${term}${isStale || tolerated === undefined ? '' : ` · ${tolerated || 'none'} can be lost`}`}
+    >
       <Table
         rows={members.toSorted((a, b) => a.name.localeCompare(b.name))}
         keyOf={({ name }) => name}
@@ -136,6 +140,7 @@ function Members({ members, term, is_stale: isStale }: ClusterStatus) {
           { title: 'Member', cell: ({ name }) => <b>{name}</b> },
           { title: 'Status', cell: health },
           { title: 'Role', cell: role },
+          { title: 'Release', cell: (member) => member.software_version },
           {
             title: 'Raft address',
             className: 'minor',

@@ -31,6 +31,8 @@ export class DatabaseOwnership {
   readonly #stop = new AbortController();
   #claiming: Promise<void> | undefined;
   #blockedBy: ZkraftError | undefined;
+  /** The error of the last claim, or undefined if it succeeded. */
+  claimError: ZkraftError | undefined;
 
   constructor(options: DatabaseOwnershipOptions) {
     this.#options = options;
@@ -75,6 +77,7 @@ export class DatabaseOwnership {
       await this.projector.claim();
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
+      this.claimError = error;
       if (blocksLeadership(error)) this.#block(error);
       else if (this.#blockedBy === undefined)
         logger.warn(
@@ -84,6 +87,7 @@ export class DatabaseOwnership {
       return false;
     }
     this.#blockedBy = undefined;
+    this.claimError = undefined;
     this.projector.wake();
     await this.#reconcile('warn');
     return true;

@@ -25,6 +25,8 @@ export interface ProjectorOptions {
   readonly random: () => number;
   /** Callback for an error that matches `blocksLeadership`. The projector then pauses until `claim` succeeds. */
   readonly onBlocked: (error: ZkraftError) => void;
+  /** Callback for each write, with the error if it failed. */
+  readonly onOutcome?: (error?: ZkraftError) => void;
 }
 
 const BATCH_ROWS = 256;
@@ -180,6 +182,7 @@ export class Projector {
   #resetFailures(): void {
     if (this.#failures > 0) this.#options.logger.info('database writes have resumed');
     this.#failures = 0;
+    this.#options.onOutcome?.();
   }
 
   async #afterFailure(error: ZkraftError): Promise<void> {
@@ -198,6 +201,7 @@ export class Projector {
     else if (error.code !== 'database_unavailable') logger.error({ err: error }, message);
     else if (this.#failures === 0) logger.warn({ err: error }, message);
     this.#failures += 1;
+    this.#options.onOutcome?.(error);
     // Claim the database again before retrying. The claim terminates any database connection of a deposed leader,
     // because that connection may hold the locks that blocked this write. The claim also detects a database that was
     // replaced or restored during the outage.

@@ -49,6 +49,12 @@ const WITNESS_MS_MIN = 10_000;
  */
 const SHARING_MS = 30_000;
 
+/** Returns the time in which even a slow worker downloads and loads a circuit. */
+export function preparationMsOf({ cost, manifest }: Pick<ScheduledVersion, 'cost' | 'manifest'>): number {
+  const { zkey, wasm } = manifest.files;
+  return (zkey.bytes + (wasm?.bytes ?? 0)) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX.unmeasured * cost.loadMs;
+}
+
 /**
  * Computes the limits of an assignment. The deadlines in `defaults` come from the coordinator's settings, and are
  * extended if the circuit or the worker needs more time. So is the calculator's time limit, unless the circuit's owner
@@ -59,7 +65,6 @@ export function circuitLimits(
   defaults: Deadlines,
   { tasks, hasCircuit, workerMs, fleetMs = 0, missedMs = 0, retries = 0, confirmsTimeout }: Expectation,
 ): CircuitLimits {
-  const { zkey, wasm } = manifest.files;
   const slowdown = workerMs === undefined ? SLOWDOWN_MAX.unmeasured : SLOWDOWN_MAX.measured;
   const registeredMs = timeoutMs === undefined ? 0 : timeoutMs + SHARING_MS;
   const baseMs = Math.max(defaults.timeoutMs, registeredMs, slowdown * tasks * (cost.witnessMs + cost.proveMs));
@@ -68,8 +73,7 @@ export function circuitLimits(
     VARIATION_MAX * tasks * (workerMs ?? fleetMs),
     Math.min(2 * missedMs, GROWTH_MAX.missed * baseMs),
   );
-  const preparationMs =
-    (zkey.bytes + (wasm?.bytes ?? 0)) / DOWNLOAD_BYTES_PER_MS_MIN + SLOWDOWN_MAX.unmeasured * cost.loadMs;
+  const preparationMs = preparationMsOf({ cost, manifest });
   const memoryBytes = witnessBytesMax(manifest, cost);
   const witnessBaseMs = Math.max(WITNESS_MS_MIN, SLOWDOWN_MAX.unmeasured * cost.witnessMs);
   const witnessMs = Math.ceil(timeoutMs ?? witnessBaseMs * (missedMs > 0 || confirmsTimeout ? GROWTH_MAX.missed : 1));

@@ -33,6 +33,8 @@ export interface DeliveriesOptions {
   readonly leases: LeaseTable;
   readonly catalog: Pick<CircuitCatalog, 'require'>;
   readonly limitsOf: (lease: LeaseRef, circuit: ScheduledVersion) => CircuitLimits;
+  /** Callback for each read of an assignment's inputs, with the error if it failed. */
+  readonly onOutcome: (error?: ZkraftError) => void;
   readonly now: () => number;
   readonly logger: Logger;
 }
@@ -121,6 +123,7 @@ export class Deliveries {
       for (const live of this.#chunkOf(lease)) leases.restartDelivery(live, now());
       return;
     }
+    this.#options.onOutcome(error);
     if (error.retryable) {
       // A database outage also delays the queued assignments.
       const queued = [...this.#waiting.values()].flatMap((byEpoch) => [...byEpoch.values()]);
@@ -157,6 +160,7 @@ export class Deliveries {
         await replica.propose({ kind: 'tasks_preempted', leases: this.#chunkOf(lease), isWithdrawn: true });
       });
     if (inputs === undefined) return;
+    this.#options.onOutcome();
     await this.#failLostInputs(this.#chunkOf(lease).filter(({ taskId }) => !inputs.has(taskId)));
     // Read the state again: tasks may have been cancelled while the inputs were loading.
     const items = tasksSharingEpoch(replica.state, lease).flatMap(({ spec, attempt }): AssignmentItem[] => {

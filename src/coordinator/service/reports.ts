@@ -15,6 +15,7 @@ import { isBackendName } from '../../prover/backends/registry.ts';
 import { type Failure, kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
+import type { ProgressMonitor } from '../progress.ts';
 import type { Decision, Replica } from '../replica.ts';
 import type { Fleet, LeaseTable, WorkerSpeeds } from '../scheduler/index.ts';
 import {
@@ -39,6 +40,7 @@ export interface ReportsOptions {
   readonly fleet: Fleet;
   readonly speeds: WorkerSpeeds;
   readonly suspender: CircuitSuspender;
+  readonly progress: Pick<ProgressMonitor, 'recordStep'>;
   readonly metrics: CoordinatorMetrics;
   readonly logger: Logger;
   readonly now: () => number;
@@ -168,6 +170,7 @@ export class Reports {
     const submitted = { workerId: lease.workerId, proof, signals, isWanted };
     const verdict = await validator.validate(task.spec, submitted).catch((thrown: unknown): never => {
       const error = ZkraftError.from(thrown);
+      this.#options.progress.recordStep('verification', error);
       if (!isTransient(error)) throw thrown;
       logger.warn(
         { ...fields, err: error },

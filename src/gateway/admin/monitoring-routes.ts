@@ -5,6 +5,7 @@ import { taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { VERSION, ZkraftError } from '../../common/index.ts';
 import type { MonitoringStore, SubmissionRow, TaskStore } from '../../store/index.ts';
+import { describeMembers } from '../diagnosis.ts';
 import { collectMetadata } from '../tasks/metadata.ts';
 import { readCursor, summarize, writeCursor } from '../tasks/routes.ts';
 
@@ -190,8 +191,11 @@ function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies
   api.get('/cluster', { config: { scope: 'admin' }, schema }, async (request) => {
     const stored = await monitoring.clusterStatus();
     const status = stored?.status ?? { leader: null, term: 0, members: [], workers: [], worker_count: 0 };
+    const { members, tolerated } = describeMembers(status, stored?.services ?? []);
     return successBody(request, {
       ...status,
+      members,
+      failures_tolerated: stored?.hasLeader ? Math.max(0, tolerated) : 0,
       updated_at: stored?.updatedAt.toISOString() ?? null,
       is_stale: stored?.hasLeader !== true,
     });

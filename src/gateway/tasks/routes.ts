@@ -19,6 +19,7 @@ import {
   type TaskSummary,
   type TreeStore,
 } from '../../store/index.ts';
+import type { HealthChecks } from '../service-routes.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
 import { collectMetadata, readMetadata } from './metadata.ts';
@@ -51,6 +52,7 @@ export interface TaskRouteDependencies
     Pick<Settings, 'server.body_limit_bytes'> {
   readonly trees: Pick<TreeStore, 'get' | 'paths'>;
   readonly transitions: Transitions;
+  readonly checks: Pick<HealthChecks, 'recordSubmission'>;
   readonly leavesMax: number;
   readonly longPollMaxMs: number;
 }
@@ -187,7 +189,9 @@ function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void 
 
 const submitHooks = (deps: TaskRouteDependencies) => ({
   preValidation: async (request: FastifyRequest) => checkIdempotencyKey(request),
+  onError: async (_request: FastifyRequest, _reply: FastifyReply, error: Error) => deps.checks.recordSubmission(error),
   onResponse: async (request: FastifyRequest, reply: FastifyReply) => {
+    if (reply.statusCode === 202) deps.checks.recordSubmission();
     if (reply.statusCode === 202) deps.metrics.submissions.inc({ outcome: 'created' });
     else if (reply.statusCode === 200) deps.metrics.submissions.inc({ outcome: 'repeated' });
     else deps.metrics.submissions.inc({ outcome: reply.statusCode >= 500 ? 'failed' : 'refused' });

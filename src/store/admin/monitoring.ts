@@ -5,6 +5,7 @@
  * The cost of these queries does not grow with the number of finished tasks. The projection maintains the statistics as
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
+import { VERSION } from '../../common/index.ts';
 import type { CertificateExpiry } from '../../common/x509/index.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
@@ -24,6 +25,8 @@ export interface MemberStatus {
   readonly is_active: boolean;
   readonly lag_entries: number;
   readonly raft_address: string;
+  /** Why the leader cannot connect to the member. Only the diagnosis reads it. */
+  readonly link_problem?: string;
 }
 
 /** A worker, as the API describes it. */
@@ -51,10 +54,51 @@ export interface WorkerStatus {
   readonly certificate_expires_at: string | null;
 }
 
+/** A circuit's ID and owner. The owner of a built-in circuit is empty. */
+export interface OwnedCircuit {
+  readonly id: string;
+  readonly owner: string;
+}
+
+/** The number of failed attempts since the last proof, and the last of them. */
+export interface FailedAttempts {
+  readonly failures: number;
+  readonly code: string;
+  readonly circuit: OwnedCircuit;
+  readonly task_id: string;
+  readonly worker_id: string;
+}
+
+/** The leader's own work on a task: reading the queue, sending the input, verifying the proof and storing the result. */
+export type LeaderStep = 'queue' | 'delivery' | 'verification' | 'results';
+
+interface DelayedTask {
+  readonly task_id: string;
+  readonly worker_id: string;
+  readonly ms: number;
+}
+
+/** The ways in which tasks currently do not become proofs, as src/coordinator/progress.ts observes them. */
+export interface Symptoms {
+  readonly failing_step?: { readonly step: LeaderStep; readonly error: string } | undefined;
+  /** A task that stays pending although a free worker may run it. */
+  readonly unassigned?: DelayedTask | undefined;
+  /** An attempt that should have started by now. */
+  readonly unstarted?: DelayedTask | undefined;
+  /** Present if all recent attempts have failed, and no single owner's circuits can be the cause. */
+  readonly failing_network?: FailedAttempts | undefined;
+  readonly failing_circuits?: readonly FailedAttempts[];
+  /** Pending tasks that no worker may run, by circuit and task owner. `needed_bytes` is null if no worker serves the owner. */
+  readonly unschedulable?: readonly { readonly circuit: OwnedCircuit; readonly needed_bytes: number | null }[];
+}
+
 /** The leader's description of the cluster. The database stores it as JSON, and gateways pass it on. */
 export interface PublishedStatus {
   readonly leader: string;
   readonly term: number;
+  /** Time for which the leader has published without a failure. Like `symptoms`, it is absent in 1.0.0-rc.1. */
+  readonly steady_ms?: number;
+  readonly symptoms?: Symptoms;
   readonly members: MemberStatus[];
   readonly workers: WorkerStatus[];
   readonly worker_count: number;
@@ -62,6 +106,7 @@ export interface PublishedStatus {
 
 export interface StoredStatus {
   readonly status: PublishedStatus;
+  readonly services: readonly ServiceFacts[];
   readonly updatedAt: Date;
   readonly hasLeader: boolean;
 }
@@ -75,9 +120,17 @@ export interface ServiceReport {
   readonly address?: string;
   readonly isLeader?: boolean;
   readonly lacksMasterKey?: boolean;
+  /** The names in `coordinator.raft.peers`, and that of the leader which the coordinator follows. */
+  readonly peers?: readonly string[];
+  readonly leader?: string | undefined;
+  /** Whether the disk of the Raft directory is too full to store entries. */
+  readonly isDiskFull?: boolean | undefined;
+  /** The error that keeps a leader from using the database, or with which a gateway's recent submissions failed. */
+  readonly error?: string | undefined;
 }
 
 export interface ServiceFacts extends ServiceReport {
+  readonly version: string;
   readonly ageMs: number;
   /** Time by which the service's clock was ahead of the database's. */
   readonly skewMs: number;
@@ -91,8 +144,9 @@ export interface HealthFacts {
   readonly services: readonly ServiceFacts[];
   /** Whether any circuit of any owner accepts tasks. */
   readonly hasCircuit: boolean;
-  readonly builtIn: readonly { readonly id: string; readonly isSingleParty: boolean; readonly isSuspended: boolean }[];
-  /** The leader's last status, however old. Null without `withDetail`. */
+  /** The built-in circuits, and up to 100 registered ones that accept no tasks. */
+  readonly circuits: readonly (OwnedCircuit & { readonly isSingleParty: boolean; readonly isSuspended: boolean })[];
+  /** The leader's last status, however old. */
   readonly status: PublishedStatus | null;
   /** The stored trees that only a built-in circuit can prove. Empty without `withDetail`. */
   readonly treeShapes: readonly { readonly depth: number; readonly isSparse: boolean }[];
@@ -294,17 +348,25 @@ ON CONFLICT (role, name) DO UPDATE SET report = excluded.report, updated_at = no
 const IS_SINGLE_PARTY = `manifest ->> 'trustedSetup' IS NOT DISTINCT FROM 'single-party'`;
 const arrayOf = (query: string): string => `(SELECT coalesce(json_agg(found), '[]') FROM (${query}) AS found)`;
 
+/** Only 1.0.0-rc.1 reports no version. */
+const SERVICES = `ARRAY(
+  SELECT '{"version": "1.0.0-rc.1"}' || report || jsonb_build_object(
+    'ageMs', abs(date_part('epoch', now() - updated_at)) * 1000,
+    'skewMs', (report ->> 'clockMs')::float8 - date_part('epoch', updated_at) * 1000)
+  FROM service_reports ORDER BY role, abs(date_part('epoch', now() - updated_at)) LIMIT 100) AS services`;
+const DEFAULT_VERSIONS = `SELECT circuit_id AS id, owner, ${IS_SINGLE_PARTY} AS "isSingleParty",
+  suspended_reason IS NOT NULL AS "isSuspended" FROM circuit_versions WHERE is_default`;
+const IS_USABLE = `suspended_reason IS NULL AND ($2 OR NOT ${IS_SINGLE_PARTY})`;
+
 /** $1 selects the facts that are expensive to read, and $2 says whether single-party keys are usable. */
 const HEALTH_FACTS = `
-SELECT ${HAS_LEADER} AS "hasLeader", (SELECT status FROM cluster_status WHERE $1) AS status,
+WITH usable AS (SELECT FROM circuit_versions WHERE is_default AND ${IS_USABLE} ORDER BY owner, circuit_id LIMIT 1)
+SELECT ${HAS_LEADER} AS "hasLeader", EXISTS (TABLE usable) AS "hasCircuit", ${SERVICES},
+  (SELECT status FROM cluster_status) AS status,
   ARRAY(SELECT jsonb_object_keys(capacity) FROM cluster) AS capacity,
-  ARRAY(SELECT report || jsonb_build_object('ageMs', abs(date_part('epoch', now() - updated_at)) * 1000,
-          'skewMs', (report ->> 'clockMs')::float8 - date_part('epoch', updated_at) * 1000)
-        FROM service_reports ORDER BY role, abs(date_part('epoch', now() - updated_at)) LIMIT 100) AS services,
-  (SELECT true FROM circuit_versions WHERE is_default AND suspended_reason IS NULL AND ($2 OR NOT ${IS_SINGLE_PARTY})
-   ORDER BY owner, circuit_id LIMIT 1) IS TRUE AS "hasCircuit",
-  ${arrayOf(`SELECT circuit_id AS id, ${IS_SINGLE_PARTY} AS "isSingleParty", suspended_reason IS NOT NULL AS "isSuspended"
-    FROM circuit_versions WHERE owner = '' AND is_default ORDER BY 1`)} AS "builtIn",
+  ${arrayOf(`${DEFAULT_VERSIONS} AND owner = '' UNION ALL (
+    ${DEFAULT_VERSIONS} AND owner > '' AND ($1 OR NOT EXISTS (TABLE usable)) AND NOT (${IS_USABLE}) ORDER BY 2, 1 LIMIT 100
+  ) ORDER BY 2, 1`)} AS circuits,
   ${arrayOf(`SELECT DISTINCT depth, zero_value IS NULL AS "isSparse" FROM (SELECT * FROM trees WHERE $1 LIMIT 10000) AS trees
     WHERE deleted_at IS NULL AND depth IS NOT NULL AND coalesce(btrim(zero_value, '\\x00'), '') = ''
       AND owner NOT IN (SELECT owner FROM circuit_versions WHERE is_default) ORDER BY 1, 2`)} AS "treeShapes"`;
@@ -396,14 +458,15 @@ export class MonitoringStore {
   async clusterStatus(): Promise<StoredStatus | undefined> {
     const [row] = await this.#database.query(
       "reading the cluster's status",
-      `SELECT status, updated_at, ${HAS_LEADER} AS has_leader FROM cluster_status`,
+      `SELECT status, updated_at, ${SERVICES}, ${HAS_LEADER} AS has_leader FROM cluster_status`,
     );
-    return row && { status: row.status, updatedAt: row.updated_at, hasLeader: row.has_leader };
+    return row && { status: row.status, services: row.services, updatedAt: row.updated_at, hasLeader: row.has_leader };
   }
 
-  /** Stores a report with this host's time. Ignores a coordinator whose cluster does not own the database. */
+  /** Stores a report with this host's time and release. Ignores a coordinator whose cluster does not own the database. */
   async report(report: ServiceReport, clusterId?: string): Promise<void> {
-    const values = [clusterId ?? null, report.role, report.name, JSON.stringify({ ...report, clockMs: Date.now() })];
+    const json = JSON.stringify({ ...report, version: VERSION, clockMs: Date.now() });
+    const values = [clusterId ?? null, report.role, report.name, json];
     await this.#database.query("storing a service's report", REPORT, values);
   }
 

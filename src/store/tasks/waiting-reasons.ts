@@ -22,6 +22,9 @@ export const capacityKey = (kind: string, owner?: string): string => (owner === 
 export const HAS_LEADER = `EXISTS (SELECT FROM cluster_status
   WHERE updated_at BETWEEN now() - interval '6 s' AND now() + interval '6 s')`;
 
+const IS_LEADER_FULL = `EXISTS (SELECT FROM service_reports
+  WHERE role = 'coordinator' AND report @> '{"isLeader": true, "isDiskFull": true}' AND updated_at > now() - interval '6 s')`;
+
 /**
  * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query must read a relation named `tasks`
  * with `owner`, `circuit_digest`, `error_code`, `failures` and `not_before`, and return `payload`. The column is null unless
@@ -32,7 +35,7 @@ export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPendi
                            'owner', tasks.owner, 'dedicated', ${hasDedicatedWorkers()},
                            'manifest', CASE WHEN cost IS NULL THEN manifest END,
                            'lastError', error_code, 'isDelayed', not_before > now(), 'hasFault', ${HAS_REPORTED_FAULT},
-                           'hasLeader', ${HAS_LEADER})
+                           'hasLeader', ${HAS_LEADER} AND NOT ${IS_LEADER_FULL})
   FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
 
 const MIB = 1024 * 1024;

@@ -22,7 +22,7 @@ import {
 import type { StateEvent } from '../../../src/coordinator/state/index.ts';
 import type { CircuitCost } from '../../../src/prover/artifacts/types.ts';
 import type { StateMachine } from '../../../src/raft/index.ts';
-import { DatabaseClock, type ScheduledVersion } from '../../../src/store/index.ts';
+import { DatabaseClock, type ScheduledVersion, type Symptoms } from '../../../src/store/index.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { VirtualClock } from './clock.ts';
 import { SimulatedStore, type SimulatedTask } from './store.ts';
@@ -77,6 +77,7 @@ class SimulatedLog {
 export class Network {
   readonly clock = new VirtualClock();
   readonly store = new SimulatedStore(this.clock);
+  readonly validator = { validate: () => this.clock.sleep(VERIFY_MS).then(() => ({ ok: true })) };
   readonly workers: SimulatedWorker[] = [];
   /** The slot time that passed while tasks were waiting: `idle`, or by the way in which its attempt ended. */
   readonly slotMs = new Map<string, number>();
@@ -142,8 +143,7 @@ export class Network {
       random: () => this.random.below(1_000) / 1_000,
     });
     await leader.start();
-    const validator = { validate: () => clock.sleep(VERIFY_MS).then(() => ({ ok: true })) };
-    const reports = new Reports({ ...shared, ...leader, validator: validator as never });
+    const reports = new Reports({ ...shared, ...leader, validator: this.validator as never });
     this.#leader = Object.assign(leader, { replica: shared.replica, reports });
   }
 
@@ -215,6 +215,23 @@ export class Network {
       isBad ? written?.errorCode !== 'unsatisfied_constraint' : written?.status !== 'completed',
     );
     assert.equal(wrong.length, 0, `${wrong.length} tasks ended wrongly, such as ${JSON.stringify(wrong[0]?.written)}`);
+  }
+
+  symptoms(): Symptoms {
+    return this.#leader?.progress.symptoms() ?? {};
+  }
+
+  symptomNames(): string[] {
+    return Object.entries(this.symptoms()).flatMap(([name, value]) => ([value ?? []].flat().length > 0 ? name : []));
+  }
+
+  /** Returns a set to which the names of the symptoms are added every second, as often as the leader publishes them. */
+  watchSymptoms(): Set<string> {
+    const seen = new Set<string>();
+    this.clock.every(SECOND, () => {
+      for (const name of this.symptomNames()) seen.add(name);
+    });
+    return seen;
   }
 
   isEjected({ id }: SimulatedWorker): boolean {

@@ -133,6 +133,20 @@ export class SimulatedStore implements SchedulingStore {
     });
   }
 
+  async countPending() {
+    return [...this.#ready].flatMap(([owner, rows]) => {
+      const counts = new Map<string, number>();
+      for (const { circuitDigest } of rows) counts.set(circuitDigest, (counts.get(circuitDigest) ?? 0) + 1);
+      return [...counts].map(([circuitDigest, tasks]) => ({
+        owner,
+        circuitDigest,
+        tasks,
+        isDedicated: false,
+        ageMs: 0,
+      }));
+    });
+  }
+
   async readyOwners() {
     await this.ping();
     return { owners: [...this.#ready].flatMap(([owner, rows]) => (rows.length > 0 ? owner : [])), weights: new Map() };
@@ -194,9 +208,8 @@ export class SimulatedStore implements SchedulingStore {
   readonly claimCluster = async (clusterId: string) => ({ clusterId, generation: 1, cursor: this.#cursor });
   readonly cancelRequests = async () => [...this.#cancelling.values()];
   readonly onCancelRequested = () => () => {};
-  // These serve restores, encryption and autoscaling, which are not simulated.
+  // These serve restores, encryption and waiting reasons, which are not simulated.
   readonly leasedTasks = async () => [];
-  readonly countPending = async () => [];
   readonly checkEncryptionKey = async () => {};
   readonly publishCapacity = async () => {};
 }

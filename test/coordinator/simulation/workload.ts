@@ -87,6 +87,7 @@ export function runWorkload(workload: Workload, print: (figures: string) => void
   return Network.run(async (network) => {
     const { store, slotMs } = network;
     const submitters = keepSubmitting(network, workload);
+    const symptoms = network.watchSymptoms();
     await runFleet(network, workload);
     for (const timer of submitters) timer.cancel();
     await network.until(
@@ -101,6 +102,9 @@ export function runWorkload(workload: Workload, print: (figures: string) => void
     print(`${store.tasks.size} tasks; ${percent(usefulMs)} of the slot time was useful (${uses.join(', ')})`);
     await network.finish([...store.tasks.values()], 0);
     assert.equal(await network.count('ejections'), 0, 'an honest worker was ejected');
+    // A crash during a long proof is worth this warning.
+    symptoms.delete('failing_circuits');
+    assert.deepEqual([...symptoms], [], 'the diagnosis reported a working network');
     assert.ok(store.backlogMs() >= 0.9 * workload.durationMs, 'the workload did not keep tasks waiting');
     assert.ok(usefulMs >= 0.9 * totalMs, `only ${percent(usefulMs)} of the slot time was useful`);
   }, workload.seed);
