@@ -1,6 +1,25 @@
 # Severity `page` means that task processing has stopped or is at risk; `ticket` can wait for working hours. Rules use
 # max() to select the leader's value for worker and queue metrics.
 groups:
+  # These rules follow the diagnosis of `zkraft status`. Like that command, they trust the gateway with the best result.
+  # Having no worker is normal for an idle fleet, so ZkraftNoWorkers and ZkraftPoolNotStarting cover that error.
+  - name: zkraft-diagnosis
+    rules:
+      - alert: ZkraftCannotProve
+        expr: max(gateway_can_prove) == 0 and max(gateway_problems{level="error", code!="no_worker"})
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: The network cannot prove
+          description: Run `zkraft status` with an admin key for the problem and its remedy.
+      - alert: ZkraftDegraded
+        expr: max by (code) (gateway_problems{level="warning"} or (gateway_problems and on () max(gateway_can_prove) == 1))
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The diagnosis warns of {{ $labels.code }}'
+          description: Run `zkraft status` with an admin key for the details and the remedy.
+
   - name: zkraft-consensus
     rules:
       - alert: ZkraftNoLeader
@@ -24,6 +43,13 @@ groups:
         annotations:
           summary: 'Only {{ $value }} coordinators are up, fewer than the cluster has members'
           description: A member is down or missing from the scrape targets. Start it, or remove it with `zkraft admin raft remove-peer`.
+      - alert: ZkraftRaftDiskFull
+        expr: coordinator_disk_full == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: 'The Raft disk of {{ $labels.instance }} has less than 512 MiB free'
+          description: The coordinator stores no log entries. Free space or enlarge the disk, but delete nothing in the Raft directory.
       - alert: ZkraftLeaderChanges
         expr: max(increase(raft_leader_changes_total[15m])) > 3
         labels: { severity: ticket }
@@ -55,19 +81,19 @@ groups:
   - name: zkraft-tasks
     rules:
       - alert: ZkraftNoWorkers
-        expr: max(coordinator_workers_active) < 1 and max(coordinator_database_ready) == 1 unless max(coordinator_queue_depth) == 0 unless max(coordinator_workers_wanted{pool!=""}) > 0
+        expr: (max(coordinator_workers_active) < 1 or max(gateway_problems{level="error", code="no_worker"})) and max(coordinator_database_ready) == 1 unless max(coordinator_queue_depth) == 0 unless max(coordinator_workers_wanted{pool!=""}) > 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: No worker is active, and tasks are pending or cannot be counted
-          description: Check the worker logs and the worker_connected metric.
+          summary: No worker is available, and tasks are pending or cannot be counted
+          description: Run `zkraft status`, and check the worker logs and the worker_connected metric.
       - alert: ZkraftPoolNotStarting
         # A pool that scales from zero may need a new node first.
-        expr: max(coordinator_workers_active) < 1 and max(last_over_time(coordinator_workers_wanted{pool!=""}[5m])) > 0
+        expr: (max(coordinator_workers_active) < 1 or max(gateway_problems{level="error", code="no_worker"})) and max(last_over_time(coordinator_workers_wanted{pool!=""}[5m])) > 0
         for: 15m
         labels: { severity: page }
         annotations:
-          summary: No worker is active, and tasks are waiting for a worker pool
+          summary: No worker is available, and tasks are waiting for a worker pool
           description: Check the autoscaler, the events of the pool's pods and the log of the pod `invitations`.
       - alert: ZkraftTooFewWorkers
         # One failed count of the queue must not restart the 15 minutes.
@@ -94,10 +120,10 @@ groups:
       - alert: ZkraftTasksFail
         expr: sum(rate(coordinator_tasks_total{outcome="failed"}[15m])) / sum(rate(coordinator_tasks_total[15m])) > 0.05
         for: 15m
-        labels: { severity: page }
+        labels: { severity: ticket }
         annotations:
           summary: '{{ $value | humanizePercentage }} of tasks are failing'
-          description: List them with `zkraft admin tasks ls --status failed`, and find the cause with `zkraft admin tasks show`.
+          description: An owner's bad inputs count too. List the tasks with `zkraft admin tasks ls --status failed`, and find the cause with `zkraft admin tasks show`.
       - alert: ZkraftBadProofs
         expr: sum(increase(coordinator_bad_proofs_total[10m])) > 0
         labels: { severity: ticket }

@@ -167,7 +167,7 @@ describe('alert rules', () => {
       [...expr.matchAll(/(\w+)="([^"]+)"/g)].map(([, label, value]) => ({ label, value })),
     );
     for (const { label, value } of values.filter((entry) => entry.label !== 'job')) {
-      const isProduced = sources.some((text) => text.includes(`${label}: '${value}'`));
+      const isProduced = sources.some((text) => text.includes(`${label === 'level' ? 'severity' : label}: '${value}'`));
       const isStatus =
         label === 'status' && /^[1-5]xx$/.test(value ?? '') && sources.some((text) => text.includes('}xx`'));
       assert.ok(isProduced || isStatus, `${label}="${value}"`);
