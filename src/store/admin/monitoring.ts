@@ -102,6 +102,8 @@ export interface PublishedStatus {
   readonly members: MemberStatus[];
   readonly workers: WorkerStatus[];
   readonly worker_count: number;
+  /** What workers report about their backends. A worker that stopped after a failed test stays listed for some minutes. */
+  readonly backend_problems?: { worker_id: string; problem: 'test_failed' | 'gpu_stopped' }[];
 }
 
 export interface StoredStatus {
