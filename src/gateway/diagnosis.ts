@@ -79,7 +79,10 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
     ...causes,
     ...(hasCause ? [] : progressProblems(status?.symptoms ?? {})),
     submissionProblem(live),
-    ...(status ? [...memberProblems(status, facts.services), ...fleetProblems(status)] : []),
+    ...(status ? memberProblems(status, facts.services) : []),
+    facts.capacity.length > 0 && backendProblem(status, 'test_failed'),
+    backendProblem(status, 'gpu_stopped'),
+    exclusionProblem(status?.workers ?? []),
     facts.hasLeader && invitationProblem(facts),
     ...circuitProblems(facts, gateway),
     certificateProblem(known, gateway.nowMs),
@@ -233,7 +236,8 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
       ? `Connected: ${listOf(reasons)}.`
       : 'No worker is connected. If workers are running, their logs say why.';
   const problem = { code: 'no_worker', severity: 'warning', detail, ...(release ?? add) } as const;
-  if (capacity.length === 0) return { ...problem, severity: 'error', summary: 'No worker is available' };
+  const none = { code: 'no_worker', severity: 'error', summary: 'No worker is available' } as const;
+  if (capacity.length === 0) return { ...(backendProblem(status, 'test_failed') ?? problem), ...none };
   if (capacity.every((key) => key.includes('/'))) {
     const detail = "Every available worker is limited to certain owners, so other owners' tasks wait.";
     return { ...problem, summary: 'No shared worker is available', detail };
@@ -241,26 +245,46 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
   return undefined;
 }
 
-/** Describes the workers that are out of service or slow, other than by an administrator's choice. */
-function fleetProblems({ workers }: PublishedStatus): Problem[] {
-  const problems: Problem[] = [];
+const BACKEND_PROBLEMS = {
+  test_failed: {
+    code: 'worker_test_failed',
+    summary: "A worker's prover is broken",
+    effect: 'failed a test proof and stopped. The tasks returned to the queue',
+  },
+  gpu_stopped: {
+    code: 'gpu_stopped',
+    summary: "A worker's GPU process has stopped",
+    effect: 'must prove on CPU threads',
+  },
+} as const;
+
+function backendProblem(status: PublishedStatus | null, kind: keyof typeof BACKEND_PROBLEMS): Problem | undefined {
+  const ids = status?.backend_problems?.flatMap(({ worker_id: id, problem }) => (problem === kind ? id : [])) ?? [];
+  if (ids.length === 0) return undefined;
+  const { code, summary, effect } = BACKEND_PROBLEMS[kind];
+  const remedy = "Find the cause in the worker's log, repair its backend, and restart the worker.";
+  return { code, severity: 'warning', summary, detail: `${listOf(ids)} ${effect}.`, remedy };
+}
+
+/** Describes the workers that are out of service, other than by an administrator's choice. */
+function exclusionProblem(workers: readonly WorkerStatus[]): Problem | undefined {
   const excluded = workers.filter(
     ({ worker_id: id, state, bad_proofs: badProofs }) =>
       state === 'ejected' ||
       state === 'incompatible' ||
       (state === 'quarantined' && badProofs > 0 && !isInvitationName(id)),
   );
-  if (excluded[0] !== undefined) {
-    problems.push({
+  const reasons = excluded.map(({ worker_id: id, state, unschedulable_reason: why }) => `${id} (${why ?? state})`);
+  return (
+    excluded[0] && {
       code: 'worker_excluded',
       severity: 'warning',
       summary: 'The leader keeps tasks from a worker',
-      detail: `This applies to ${listOf(excluded.map(({ worker_id: id, state, unschedulable_reason: why }) => `${id} (${why ?? state})`))}.`,
+      detail: `This applies to ${listOf(reasons)}.`,
       remedy: 'This command gives the reason and the remedy.',
       command: `zkraft admin workers show ${excluded[0].worker_id}`,
-    });
-  }
-  return problems;
+    }
+  );
 }
 
 const STEPS: Readonly<Record<LeaderStep, string>> = {

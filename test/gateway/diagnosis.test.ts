@@ -55,6 +55,9 @@ const silent = { ageMs: 3_600_000 };
 const fast = { skewMs: 90_000 };
 const full = { isDiskFull: true };
 const showing = (symptoms: Symptoms) => ({ published: { symptoms } });
+const backend = (problem: 'test_failed' | 'gpu_stopped') => ({
+  published: { backend_problems: [{ worker_id: 'w9', problem }] },
+});
 const AGE = { id: 'age', owner: 'acme' };
 const DELAYED = { task_id: 't', worker_id: 'w0', ms: 61_000 };
 const ATTEMPTS = { failures: 5, code: 'disk_full', circuit: AGE, task_id: 't', worker_id: 'w0' };
@@ -132,6 +135,9 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     { reports: { b: { version: '1.1.0' }, g: { version: '1.1.0' } } },
   ],
   ['warning submissions_failing', /gateway g was: no privilege/, { reports: { g: { error: 'no privilege' } } }],
+  ['error no_worker', /w9 failed a test proof.*restart the worker. $/, { ...unserved, ...backend('test_failed') }],
+  ['warning worker_test_failed', /w9 failed a test proof/, backend('test_failed')],
+  ['warning gpu_stopped', /w9 must prove on CPU/, backend('gpu_stopped')],
   ['warning worker_excluded', /w0 \(ejected\).*show w0$/, { workers: [{ state: 'ejected' }, {}] }],
   ['error tasks_stalled', /61 s, although w0 is free.*unknown/, showing({ unassigned: DELAYED })],
   [
