@@ -1,19 +1,36 @@
 /** Lets `zkraft status` reach a worker on this host, through a record that `zkraft worker` leaves in its data directory. */
 import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { replaceFile, tryReadFile, type WorkerAdvice, type WorkerHealth, workerAdvice } from '../common/index.ts';
+import {
+  makePrivateDirectory,
+  replaceFile,
+  tryReadFile,
+  type WorkerAdvice,
+  type WorkerHealth,
+  workerAdvice,
+} from '../common/index.ts';
 
 const RECORD_FILE = 'endpoint.json';
+const FAILURE_FILE = 'backend-failure.txt';
 const RESPONSE_MS_MAX = 5_000;
 
 /** Returns whether `zkraft worker` has run with this data directory, or has begun to join with it. */
 export const isWorkerDirectory = (dataDir: string): boolean =>
-  [RECORD_FILE, 'joining.key', 'identity.json'].some((file) => existsSync(join(dataDir, 'worker', file)));
+  [RECORD_FILE, FAILURE_FILE, 'joining.key', 'identity.json'].some((file) => existsSync(join(dataDir, 'worker', file)));
 
 /** Records where a worker serves HTTP. The record stays after the worker has stopped, and still identifies the directory. */
 export function recordWorker(dataDir: string, workerId: string, httpUrl: string): Promise<void> {
   const url = httpUrl.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
   return replaceFile(join(dataDir, 'worker', RECORD_FILE), `${JSON.stringify({ worker_id: workerId, url })}\n`);
+}
+
+/** Records why the backend failed its test, or with undefined, that it passed. Never rejects, because the log says it too. */
+export async function recordBackendFailure(dataDir: string, message: string | undefined): Promise<void> {
+  const dir = join(dataDir, 'worker');
+  if (message === undefined) return await rm(join(dir, FAILURE_FILE)).catch(() => {});
+  for (const path of [dataDir, dir]) await makePrivateDirectory(path).catch(() => {});
+  await replaceFile(join(dir, FAILURE_FILE), `${new Date().toISOString()}: ${message}`).catch(() => {});
 }
 
 /** Asks the worker that last started in `dataDir` for its health. Rejects only if `signal` is aborted. */
@@ -38,9 +55,12 @@ export async function readLocalWorker(
       ...workerAdvice(reason, 'Check whether its process is suspended, or the host is out of memory.'),
     };
   }
+  const failure = tryReadFile(join(dataDir, 'worker', FAILURE_FILE));
   const advice = workerAdvice(
-    `The worker in ${dataDir} is not running, or is still starting, joining or waiting for a place.`,
-    'Read its log. Start its service, or run this command with your usual options:',
+    failure
+      ? `The worker in ${dataDir} stopped at ${failure}`
+      : `The worker in ${dataDir} is not running, or is still starting, joining or waiting for a place.`,
+    `${failure ? 'Repair its backend' : 'Read its log'}. Start its service, or run this command with your usual options:`,
     `zkraft worker --data-dir ${/^[\w./-]+$/.test(dataDir) ? dataDir : JSON.stringify(dataDir)}`,
   );
   return { state: 'stopped', ...advice };

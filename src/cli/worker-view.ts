@@ -1,5 +1,6 @@
 /** Formats a worker for `zkraft worker`, `zkraft status` and `zkraft admin workers show`, within 80 columns. */
 import {
+  BACKEND_ADVICE,
   describeFigures,
   describeShares,
   formatBytes,
@@ -23,10 +24,17 @@ export const conditionLines = ({
   ...(remedy === null ? [] : remedyLines(remedy, command)),
 ];
 
+function gpuFailureLines({ gpu_failure }: WorkerHealth): string[] {
+  const { reason, remedy, command } = BACKEND_ADVICE.gpu_stopped;
+  if (gpu_failure === undefined) return [];
+  return [...fact('Warning', `${reason} Cause: ${gpu_failure}.`), ...remedyLines(remedy as string, command)];
+}
+
 /** Formats what a worker says about itself. */
 export const healthLines = (health: WorkerHealth): string[] => [
   ...fact('Worker', health.worker_id),
   ...conditionLines(health),
+  ...gpuFailureLines(health),
   ...factLines({
     ...describeFigures(health, health.memory_bytes),
     Slots: `${health.running + health.queued} of ${health.slots} in use`,
@@ -53,6 +61,7 @@ export const newsLines = ({ state, reason, remedy, command }: WorkerHealth, time
 /** Returns the parts of the live line, the most important first. */
 export const statusLineParts = (health: WorkerHealth): string[] => [
   health.state === 'active' && health.reason !== null ? 'active, idle' : health.state,
+  ...(health.gpu_failure === undefined ? [] : ['GPU stopped']),
   `${health.busy_threads}/${health.threads} threads busy`,
   plural(health.proofs_completed, 'proof'),
   `${health.proofs_per_minute.toLocaleString('en')}/min`,

@@ -22,7 +22,7 @@ export interface WorkerFigures {
 
 /** The body of a worker's `GET /health`. */
 export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
-  /** The state in which the leader sees the worker, or `disconnected`. */
+  /** The state in which the leader sees the worker, or else `disconnected` or `paused`. */
   readonly state: string;
   readonly worker_id: string;
   readonly version: string;
@@ -38,6 +38,8 @@ export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
   readonly reports_pending: number;
   /** The part of `proofs_completed` that the GPU proved. Present only with the experimental `webgpu` backend. */
   readonly proofs_on_gpu?: number;
+  /** Why the threads prove without the GPU. Present only while they do. */
+  readonly gpu_failure?: string;
 }
 
 /** Formats the shares of the GPU and the threads in a worker's proofs. Returns undefined without a GPU or a proof. */
@@ -48,7 +50,14 @@ export function describeShares({ proofs_completed, proofs_on_gpu }: WorkerHealth
 }
 
 /** The states in which a worker receives no tasks. An ejected worker still does if no other worker can take them. */
-export const OUT_OF_SERVICE: readonly string[] = ['drained', 'quarantined', 'incompatible', 'stopping', 'disconnected'];
+export const OUT_OF_SERVICE: readonly string[] = [
+  'drained',
+  'quarantined',
+  'incompatible',
+  'stopping',
+  'disconnected',
+  'paused',
+];
 
 export const workerAdvice = (reason?: string, remedy?: string, command?: string): WorkerAdvice => ({
   reason: reason || null,
@@ -57,6 +66,25 @@ export const workerAdvice = (reason?: string, remedy?: string, command?: string)
 });
 
 export const STOPPING_ADVICE = workerAdvice('The worker is shutting down, and only finishes its running tasks.');
+
+/** The problems that a worker can report about its backend. */
+export const BACKEND_ADVICE = {
+  test_failed: workerAdvice(
+    "The worker's backend failed its test proof, so the worker returned its tasks.",
+    "Repair the backend, and start the worker again. For the cause, run this command in the worker's directory:",
+    'zkraft status',
+  ),
+  gpu_stopped: workerAdvice(
+    "The worker's GPU has stopped, so only its CPU threads prove.",
+    "If the GPU does not return with later tasks, restart the worker. To test the GPU, run this command on the worker's host:",
+    'zkraft info --gpu-test',
+  ),
+};
+export type BackendProblem = keyof typeof BACKEND_ADVICE;
+
+/** Returns a worker's reason if it is a problem of the backend. Lists show it, because no state implies it. */
+export const backendNote = ({ reason }: { readonly reason?: string | null }): string | undefined =>
+  Object.values(BACKEND_ADVICE).find((advice) => advice.reason === reason)?.reason ?? undefined;
 
 /** `name` is the worker ID or the identity that is quarantined. */
 export const quarantineAdvice = (name: string): WorkerAdvice =>

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
+  BACKEND_ADVICE,
   isInvitationName,
   type Logger,
   quarantineAdvice,
@@ -14,6 +15,7 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import type { DatabaseClock, PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
+import { BackendProblems } from './backend-problems.ts';
 import type { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { ProgressMonitor } from './progress.ts';
@@ -67,6 +69,7 @@ interface Output {
 }
 
 export class StatusPublisher {
+  readonly backendProblems: BackendProblems;
   readonly #options: StatusPublisherOptions;
   readonly #outputs = new Map<string, Output>();
   readonly #usages = new WeakMap<Worker, WorkerFigures | undefined>();
@@ -81,6 +84,7 @@ export class StatusPublisher {
 
   constructor(options: StatusPublisherOptions) {
     this.#options = options;
+    this.backendProblems = new BackendProblems(options.now);
   }
 
   start(): void {
@@ -120,6 +124,7 @@ export class StatusPublisher {
 
   forget(workerId: string): void {
     this.#outputs.delete(workerId);
+    this.backendProblems.removed(workerId);
   }
 
   #window(): number {
@@ -194,6 +199,7 @@ export class StatusPublisher {
         .slice(0, WORKERS_MAX)
         .map((id) => this.describeWorker(id)),
       worker_count: ids.length,
+      backend_problems: this.backendProblems.list(),
     };
   }
 
@@ -228,6 +234,10 @@ export class StatusPublisher {
     }
     const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
     const isConnected = liveness === 'active' && (isCalling || streams.isOpen(workerId));
+    // The worker itself knows more about its backend.
+    const problem = isCalling ? undefined : this.backendProblems.of(workerId);
+    if (problem === 'test_failed')
+      return { state: liveness === 'active' ? 'stopping' : liveness, ...BACKEND_ADVICE[problem] };
     if (worker?.draining && liveness === 'active') return { state: 'stopping', ...STOPPING_ADVICE };
     if (isConnected && breaker.stateOf(workerId) === 'ejected') {
       const reason = 'The leader ejected the worker, for some or all owners, after repeated failures.';
@@ -235,7 +245,8 @@ export class StatusPublisher {
         "Find the cause in the worker's log. Then wait for its trial task, or release the worker, with an admin key:";
       return { state: 'ejected', ...workerAdvice(reason, remedy, release(workerId)) };
     }
-    if (worker !== undefined && isConnected) return { state: 'active', ...this.#explainIdle(worker) };
+    if (worker !== undefined && isConnected)
+      return { state: 'active', ...(problem ? BACKEND_ADVICE[problem] : this.#explainIdle(worker)) };
     const remedy = "On the worker's host, run this command in its directory:";
     return { state: liveness, ...workerAdvice('The worker is not connected to the leader.', remedy, 'zkraft status') };
   }
@@ -270,7 +281,9 @@ export class StatusPublisher {
             remainingMs > 0 &&
             `ejected after repeated failures${scope && ` from the circuits of owner ${scope}`}, for another ${Math.ceil(remainingMs / 1_000)} s`,
         ),
-      worker?.draining && 'stopping',
+      this.backendProblems.of(workerId) === 'test_failed'
+        ? 'its backend failed a test proof'
+        : worker?.draining && 'stopping',
       worker && policy.versionProblem(worker)?.join('; '),
     ];
     const { circuitDigest = '', proofsByWindow = [] } = this.#outputs.get(workerId) ?? {};

@@ -2,7 +2,6 @@
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { join, resolve } from 'node:path';
-import { stripVTControlCharacters } from 'node:util';
 import { listenHttp } from '../common/http/index.ts';
 import {
   checkBindAddress,
@@ -19,21 +18,19 @@ import {
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
 import {
-  circuitFromFiles,
-  compileCircuit,
   createProver,
   openDirectoryArtifacts,
   type Prover,
+  type ProverConfig,
   requireDeadlines,
-  singlePartySetup,
 } from '../prover/internal.ts';
 import {
   checkOptions,
   createStartingHttp,
   JoinedIdentity,
   offeredMemoryBytes,
-  printable,
   readBudget,
+  runTestProof,
   startWorker,
   type WorkerAccess,
   type WorkerOptions,
@@ -46,21 +43,6 @@ import { commonNameOf, readTlsIdentity } from './tls.ts';
 const CLOSE_MARGIN_MS = 15_000;
 /** Circuits whose keys a worker loads before it is ready: enough for the usual ones, without delaying start-up much. */
 const PRELOAD_CIRCUITS = 3;
-/** The circuit that the program of `zkp.command` must prove before the worker accepts tasks. */
-const TEST_CIRCUIT = `pragma circom 2.1.6;
-template Power() {
-  signal input x;
-  signal s[1000];
-  for (var i = 0; i < 1000; i++) s[i] <== (i == 0 ? x : s[i - 1]) * x;
-  signal output y <== s[999] * x;
-}
-component main = Power();`;
-/** Time limit on the test proof. It allows for a driver that compiles its kernels on first use. */
-const TEST_TIMEOUT_MS = 120_000;
-/** A program that prints more during the test proof is assumed to be in an endless loop. */
-const TEST_OUTPUT_MIB_MAX = 16;
-/** Limits on the output that a failed test proof quotes. */
-const [TEST_TAIL_BYTES, TEST_TAIL_LINES] = [2_048, 20];
 /** A worker that has any of these settings is meant to run without joining. */
 const NETWORK_SETTINGS = ['worker.coordinator_address', 'worker.token', 'tls.cert_file'] as const;
 
@@ -78,7 +60,7 @@ export async function launchWorker(
     limits?: Pick<WorkerOptions, 'worker.drain_timeout' | 'flushMs'>;
     display?: Pick<WorkerOptions, 'onHealth' | 'healthLogger'> | undefined;
   },
-): Promise<RunningService & { health(): WorkerHealth }> {
+): Promise<RunningService & { readonly done: Promise<void>; health(): WorkerHealth }> {
   const { joined } = dependencies;
   const identity = readTlsIdentity(config);
   const id =
@@ -105,6 +87,8 @@ export async function launchWorker(
     concurrency: dependencies.prover.threads,
     memoryBytes: memoryBytesOf(config),
     prover: dependencies.prover,
+    // The threads finish whatever the GPU fails, so only they can explain a failed task.
+    testBackend: (signal) => runTestProof(testConfigOf(config, dependencies.logger, false), signal),
     artifacts: await openDirectoryArtifacts(join(dir, 'artifacts')),
     preloadCircuits: PRELOAD_CIRCUITS,
     keyDir: dir,
@@ -236,13 +220,13 @@ function accessLoader(config: Config): () => WorkerAccess {
 
 /**
  * Creates a worker's prover. If `worker.concurrency` is 0, the thread count is derived from available CPUs and memory.
- * Rejects with `backend_unavailable` if the prover would fail every task.
+ * Rejects with `backend_unavailable` if the backend fails a test proof. A caller that gives `gpu` tests the GPU itself.
  */
 export async function createWorkerProver(
   config: Config,
   logger: Logger,
   signal: AbortSignal = new AbortController().signal,
-  gpu: { forceGpu?: boolean; onGpuFailure?: (message: string) => void } = {},
+  gpu?: { forceGpu?: boolean; onGpuFailure?: (message: string) => void },
 ): Promise<Prover> {
   requireDeadlines();
   const [configuredMb, offeredMb] = [config.get('worker.memory_mb'), Math.floor(memoryBytesOf(config) / 2 ** 20)];
@@ -251,63 +235,36 @@ export async function createWorkerProver(
       `worker.memory_mb is ${configuredMb}, but the worker offers only the ${offeredMb} MiB that its container or machine has room for; lower the setting or add memory`,
     );
   }
-  const prover = await createProver({
-    backend: config.get('zkp.backend'),
-    kernel: config.get('zkp.kernel'),
-    rewriteCalculators: config.get('zkp.rewrite_calculators'),
-    gpuAdapter: config.get('zkp.gpu_adapter'),
+  logger.info('testing the backend with a proof');
+  await runTestProof(testConfigOf(config, logger, gpu === undefined), signal);
+  return await createProver({
+    ...backendConfigOf(config, logger),
     ...gpu,
-    command: config.get('zkp.command'),
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: threadsOf(config),
     hasSpareThread: config.get('zkp.backend') !== 'command',
     memoryBytesMax: memoryBytesOf(config),
-    cacheDir: join(config.get('data.dir'), 'key-checks'),
-    onWarning: (message) => logger.warn(message),
+    cacheDir: cacheDirOf(config),
   });
-  if (prover.backend !== 'command') return prover;
-  try {
-    logger.info('running a test proof with zkp.command');
-    await proveTestCircuit(prover, signal);
-    return prover;
-  } catch (error) {
-    await prover.close();
-    signal.throwIfAborted();
-    throw error;
-  }
 }
 
-/** Rejects with `backend_unavailable`, and quotes the program's last output, which is safe because the input is public. */
-async function proveTestCircuit(prover: Prover, signal: AbortSignal): Promise<void> {
-  const flooded = new AbortController();
-  let [tail, outputBytes] = [Buffer.alloc(0), 0];
-  const onOutput = (chunk: Uint8Array): void => {
-    tail = Buffer.concat([tail, chunk]).subarray(-TEST_TAIL_BYTES);
-    outputBytes += chunk.length;
-    if (outputBytes > TEST_OUTPUT_MIB_MAX * 2 ** 20) flooded.abort();
-  };
-  try {
-    const { r1cs, wasm } = await compileCircuit({ text: TEST_CIRCUIT }, { signal });
-    const { zkey } = await singlePartySetup(r1cs, { threads: 0, signal });
-    const options = { signal: AbortSignal.any([signal, flooded.signal]), timeoutMs: TEST_TIMEOUT_MS, onOutput };
-    await prover.prove(await circuitFromFiles({ zkey, wasm }), { x: 3 }, options);
-  } catch (cause) {
-    const error = ZkraftError.from(cause);
-    // The remedy for a failed program is to get its output, which this error includes.
-    const reason = error.code === 'prover_crashed' ? error.problem : error.message;
-    const problem = flooded.signal.aborted
-      ? `the program of zkp.command printed more than ${TEST_OUTPUT_MIB_MAX} MiB; if it reads commands from standard input, it needs a wrapper (see docs/guides/gpu.md)`
-      : reason;
-    const lines = stripVTControlCharacters(tail.toString())
-      .split(/[\r\n]+/)
-      .filter((line) => line.trim() !== '')
-      .slice(-TEST_TAIL_LINES)
-      .map((line) => `\n  | ${printable(line)}`);
-    const output = lines.length > 0 ? `. The program's output ended with:${lines.join('')}` : '';
-    const message = `the worker's test proof failed: ${problem}${output}`;
-    throw new ZkraftError('backend_unavailable', message, { field: 'zkp.command', cause });
-  }
-}
+const cacheDirOf = (config: Config): string => join(config.get('data.dir'), 'key-checks');
+
+const backendConfigOf = (config: Config, logger: Logger): ProverConfig => ({
+  backend: config.get('zkp.backend'),
+  kernel: config.get('zkp.kernel'),
+  rewriteCalculators: config.get('zkp.rewrite_calculators'),
+  gpuAdapter: config.get('zkp.gpu_adapter'),
+  command: config.get('zkp.command'),
+  onWarning: (message) => logger.warn(message),
+});
+
+const testConfigOf = (config: Config, logger: Logger, withGpu: boolean): ProverConfig => ({
+  ...backendConfigOf(config, logger),
+  ...(config.get('zkp.backend') === 'webgpu' && !withGpu && { backend: 'wasm' }),
+  // A resident prover keeps keys by path, so the path must be stable. In its own directory, the key evicts no other.
+  cacheDir: join(cacheDirOf(config), 'test'),
+});
 
 /**
  * Appends a random suffix to the certificate name or host name, so that workers with the same certificate or host get

@@ -190,6 +190,10 @@ export class PooledProver implements Prover {
     return this.#backend.device;
   }
 
+  get gpuFailure(): string | undefined {
+    return this.#backend.gpuFailure;
+  }
+
   get loadedCircuits(): readonly string[] | undefined {
     return this.#backend.loadedCircuits;
   }

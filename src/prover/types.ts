@@ -140,8 +140,8 @@ export interface ProveOptions extends WarmOptions {
    */
   readonly boundSignals?: readonly BoundSignal[];
   /**
-   * Time limit on waiting for a thread and memory, and then on proving, excluding key preparation. On expiry, the call
-   * rejects with `prover_timeout`. Default: 10 minutes.
+   * Time limit on waiting for a thread, memory, the GPU or a program, and separately on computing the witness and the
+   * proof. It excludes key preparation. On expiry, the call rejects with `prover_timeout`. Default: 10 minutes.
    */
   readonly timeoutMs?: number;
   readonly onStage?: (stage: ProveStage) => void;
@@ -321,6 +321,8 @@ export interface Prover extends AsyncDisposable {
    * @experimental
    */
   readonly device?: string | undefined;
+  /** @internal Why the threads prove without the GPU: its process has died and not worked since, or it miscalculated. */
+  readonly gpuFailure?: string | undefined;
   /**
    * Digests of the circuits whose keys are loaded, least recently used first. Undefined for the `snarkjs` backend.
    * @internal

@@ -1,9 +1,9 @@
 /** The worker: receives tasks from the coordinator, proves them and reports the results. See README.md. */
 export { offeredMemoryBytes, provingMemoryBytes, readBudget } from './budget.ts';
 export { type Clock, systemClock } from './clock.ts';
-export { printable } from './connection-faults.ts';
 export { createStartingHttp } from './http.ts';
 export { JoinedIdentity } from './joined-identity.ts';
 export { WORKER_METRICS } from './metrics.ts';
 export { checkOptions, type WorkerAccess, type WorkerOptions } from './options.ts';
+export { runTestProof } from './test-proof.ts';
 export { startWorker, type Worker } from './worker.ts';

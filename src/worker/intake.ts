@@ -117,7 +117,13 @@ export class AssignmentIntake {
     const limits = assignment.witnessLimits;
     const witnessLimits = limits && { memoryBytes: Number(limits.memoryBytes), timeoutMs: Number(limits.timeoutMs) };
     const circuitId = assignment.circuit?.circuitId ?? '';
-    const shared = { timeoutMs, preparationMs, witnessLimits, ownerTag: assignment.ownerTag };
+    const shared = {
+      timeoutMs,
+      leaseMs: assignedTimeoutMs || timeoutMs,
+      preparationMs,
+      witnessLimits,
+      ownerTag: assignment.ownerTag,
+    };
     const accepted: Task[] = [];
     for (const { item, lease, requestId } of chunk) {
       const fields = taskLogFields({ lease, requestId });

@@ -11,6 +11,7 @@
  * - Messages from an older term than the highest seen since registration are ignored.
  */
 import {
+  type BackendProblem,
   type BackoffOptions,
   backoffMs,
   type Logger,
@@ -54,6 +55,7 @@ export interface LinkHost {
   /** Returns the manifest digests of the circuits whose keys are in memory. */
   loadedCircuits(): Uint8Array[];
   figures(): WorkerFigures;
+  backendProblem(): BackendProblem | undefined;
   /** Returns the number of slots that the worker offers now, and the fewest and the most that it has offered. */
   slots(): { readonly now: number; readonly least: number; readonly peak: number };
   onAssignment(assignment: TaskAssignment, connection: Connection): void;
@@ -137,7 +139,7 @@ export class Link {
   #leaderLost = false;
   /** Recent times at which another process registered under this worker's ID. */
   #evictedMs: number[] = [];
-  #heartbeatNow: () => void = () => undefined;
+  #heartbeatNow: () => Promise<void> | undefined = () => undefined;
 
   constructor(options: LinkOptions, host: LinkHost) {
     this.#options = options;
@@ -191,15 +193,15 @@ export class Link {
     }
   }
 
-  /** Makes all further heartbeats report that the worker is draining, and sends a heartbeat at once if connected. */
-  drain(): void {
+  /** Makes all further heartbeats report that the worker is draining. If connected, sends one and waits for it. */
+  async drain(): Promise<void> {
     this.#draining = true;
-    this.#heartbeatNow();
+    await this.#heartbeatNow();
   }
 
   /** Sends a heartbeat at once if connected, so that the leader learns the worker's slots. */
   announceSlots(): void {
-    this.#heartbeatNow();
+    void this.#heartbeatNow();
   }
 
   close(): void {
@@ -478,7 +480,7 @@ export class Link {
     };
     // `#heartbeatNow` announces a change, such as draining. The function sends a heartbeat even if another is in
     // flight, because the earlier heartbeat may have been sent before the change.
-    this.#heartbeatNow = () => void this.#sendHeartbeat(connection, intervalMs, 0);
+    this.#heartbeatNow = () => this.#sendHeartbeat(connection, intervalMs, 0);
     schedule();
     return () => {
       this.#heartbeatNow = () => undefined;
@@ -494,6 +496,7 @@ export class Link {
         const status = {
           heldLeases: this.#host.heldLeases(),
           draining: this.#draining,
+          backendProblem: this.#host.backendProblem(),
           slots: this.#host.slots().now,
           loadedCircuits: this.#host.loadedCircuits(),
           usage: toUsage(this.#host.figures()),

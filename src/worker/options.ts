@@ -29,6 +29,8 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly coordinatorAddresses: readonly string[];
   /** The prover to use. The caller remains responsible for closing it. */
   readonly prover: Prover;
+  /** Rejects if the prover's backend does not work; see `runTestProof`. Default: failures are reported without a test. */
+  readonly testBackend?: (signal: AbortSignal) => Promise<void>;
   /** The local cache of circuits. */
   readonly artifacts: LocalArtifactStore;
   /** Maximum number of circuits whose keys the worker loads before it is ready; see preload.ts. Default 0. */

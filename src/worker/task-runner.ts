@@ -6,12 +6,16 @@
  * (nothing is reported), when the assignment times out (`preparation_timeout` or `prover_timeout`) or when the worker
  * stops (reported as `shutting_down`, so that the coordinator reassigns the tasks). If the prover still produces a
  * proof despite the abort, the proof is reported, unless the lease was revoked.
+ *
+ * A failure that a broken backend could explain is *withheld* until the backend has passed a test. The task keeps its
+ * lease, but no slot. While the test fails, no assignment starts to prove.
  */
-import { ZkraftError } from '../common/index.ts';
+import { type ErrorCode, untilAborted, ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
 import type { CircuitArtifacts, ProveResult, Prover, WitnessLimits } from '../prover/types.ts';
 import { kindOf } from '../tasks/index.ts';
 import type { CheckedItem, CircuitName } from './assignment.ts';
+import type { BackendTester } from './backend-tester.ts';
 import type { Clock } from './clock.ts';
 import type { Outcome, Stage } from './metrics.ts';
 import { leaseKey } from './report.ts';
@@ -28,6 +32,18 @@ const RESTART_DELAY_MS = 500;
  * that finishes sooner, the worker sends only the results.
  */
 export const NOTICE_DELAY_MS = 200;
+/** The errors that a broken backend can cause. It cannot explain a calculator's verdict on an input. */
+const BACKEND_CODES: ReadonlySet<ErrorCode> = new Set([
+  'prover_crashed',
+  'self_check_failed',
+  'wtns_invalid',
+  'zkey_invalid',
+  'backend_unavailable',
+  'storage_unavailable',
+  'internal',
+]);
+/** The part of a lease's time limit after which a task no longer waits for a test. The rest is for its report. */
+const TEST_WAIT_SHARE = 0.9;
 
 export interface Task extends CheckedItem {
   readonly lease: Lease;
@@ -36,6 +52,8 @@ export interface Task extends CheckedItem {
   readonly preparationMs: number;
   /** Time limit for proving the whole assignment, measured from the moment the circuit is loaded. */
   readonly timeoutMs: number;
+  /** The leader's time limit, measured likewise. It is at least `timeoutMs`. */
+  readonly leaseMs: number;
   readonly witnessLimits: WitnessLimits | undefined;
   /** Equal for the tasks of one owner. */
   readonly ownerTag: string;
@@ -51,6 +69,7 @@ export interface TaskRunnerOptions {
   readonly concurrency: () => number;
   readonly queueMax: () => number;
   readonly prover: Prover;
+  readonly tester?: BackendTester | undefined;
   readonly circuit: (name: CircuitName, signal: AbortSignal) => Promise<CircuitArtifacts>;
   readonly clock: Clock;
   readonly onStart: (task: Task) => void;
@@ -83,8 +102,9 @@ interface Chunk {
   readonly begun: Set<Task | undefined>;
   readonly abort: AbortController;
   running: boolean;
-  /** True once the circuit is loaded and proving has started. */
-  started: boolean;
+  /** Time at which the circuit was loaded and proving started. */
+  startedAtMs: number | undefined;
+  hasReportedStart: boolean;
   /** Restarts the running proofs without the revoked tasks. Defined while the chunk is proving. */
   restartSoon?: (() => void) | undefined;
 }
@@ -94,6 +114,8 @@ export class TaskRunner {
   /** Queued and running chunks in arrival order. */
   readonly #chunks = new Set<Chunk>();
   readonly #byKey = new Map<string, Chunk>();
+  /** The tasks whose failures are withheld, by lease key. */
+  readonly #withheld = new Map<string, { readonly lease: Lease; readonly end: (result: TaskResult) => void }>();
   #running = 0;
   #draining = false;
   #idleWaiters: (() => void)[] = [];
@@ -111,6 +133,10 @@ export class TaskRunner {
     return this.#chunks.size - this.#running;
   }
 
+  get isProving(): boolean {
+    return [...this.#chunks].some(({ startedAtMs }) => startedAtMs !== undefined);
+  }
+
   get draining(): boolean {
     return this.#draining;
   }
@@ -120,16 +146,17 @@ export class TaskRunner {
   }
 
   has(key: string): boolean {
-    return this.#byKey.has(key);
+    return this.#byKey.has(key) || this.#withheld.has(key);
   }
 
   /** Returns whether the task is waiting for a slot or for its circuit. */
   isWaiting(key: string): boolean {
-    return this.#byKey.get(key)?.started === false;
+    return this.#byKey.has(key) && this.#byKey.get(key)?.startedAtMs === undefined;
   }
 
   leases(): Lease[] {
-    return [...this.#chunks].flatMap(({ unfinished }) => [...unfinished.values()].map(({ lease }) => lease));
+    const tasks = [...this.#chunks].flatMap(({ unfinished }) => [...unfinished.values()]);
+    return [...tasks, ...this.#withheld.values()].map(({ lease }) => lease);
   }
 
   /** Queues the tasks of one assignment as a single `Chunk`. The tasks must share an owner, a kind and a circuit. */
@@ -144,7 +171,8 @@ export class TaskRunner {
       begun: new Set(),
       abort: new AbortController(),
       running: false,
-      started: false,
+      startedAtMs: undefined,
+      hasReportedStart: false,
     };
     this.#chunks.add(chunk);
     for (const key of unfinished.keys()) this.#byKey.set(key, chunk);
@@ -157,11 +185,12 @@ export class TaskRunner {
   }
 
   /**
-   * Stops starting tasks and returns to the coordinator those on which the prover has not begun. Resolves when no
-   * task is running or `signal` is aborted.
+   * Stops starting tasks and returns to the coordinator those on which the prover has not begun, or whose failures are
+   * withheld. Resolves when no task is running or `signal` is aborted.
    */
   async drain(signal: AbortSignal): Promise<void> {
     this.#draining = true;
+    for (const key of this.#withheld.keys()) this.#release(key);
     for (const [key, { begun, unfinished }] of [...this.#byKey])
       if (!begun.has(unfinished.get(key))) this.#release(key);
     while (this.#running > 0 && !signal.aborted) {
@@ -175,16 +204,18 @@ export class TaskRunner {
   /** Returns all tasks to the coordinator for reassignment, aborting those that are running. */
   releaseAll(): void {
     this.#draining = true;
-    for (const key of [...this.#byKey.keys()]) this.#release(key);
+    for (const key of [...this.#withheld.keys(), ...this.#byKey.keys()]) this.#release(key);
   }
 
   #release(key: string): void {
-    this.#abortTask(key, { kind: 'failed', error: releasedError(), outcome: 'released' });
+    this.#abortTask(key, released());
   }
 
   #abortTask(key: string, result: TaskResult): boolean {
+    const withheld = this.#withheld.get(key);
+    withheld?.end(result);
     const chunk = this.#byKey.get(key);
-    if (chunk === undefined) return false;
+    if (chunk === undefined) return withheld !== undefined;
     if (chunk.running && chunk.unfinished.size === 1) chunk.abort.abort(new RunAborted(result));
     else {
       this.#finish(chunk, key, result);
@@ -217,17 +248,59 @@ export class TaskRunner {
     if (task === undefined) return;
     // Report the result before removing the task, so that an unacknowledged lease is always listed by this runner or by
     // the outbox.
-    this.#options.onEnd(task, result);
+    this.#reportOrWithhold(chunk, task, result);
     chunk.unfinished.delete(key);
     this.#byKey.delete(key);
     if (chunk.unfinished.size === 0) this.#chunks.delete(chunk);
+  }
+
+  #reportOrWithhold(chunk: Chunk, task: Task, result: TaskResult): void {
+    const { tester, clock, onEnd } = this.#options;
+    const code = result.kind === 'failed' ? result.error.code : undefined;
+    // The backend may hang, but the lease has no time left to wait for the test.
+    if (code === 'prover_timeout') tester?.request();
+    if (tester === undefined || code === undefined || !BACKEND_CODES.has(code)) onEnd(task, result);
+    else if (this.#draining) onEnd(task, released());
+    else {
+      const key = leaseKey(task.lease);
+      const end = (final: TaskResult): void => {
+        for (const cancel of cancels) cancel();
+        onEnd(task, final);
+        this.#withheld.delete(key);
+      };
+      const usedMs = clock.nowMs() - (chunk.startedAtMs ?? clock.nowMs());
+      const cancels = [
+        tester.afterPass(() => end(result)),
+        clock.after(Math.max(0, TEST_WAIT_SHARE * task.leaseMs - usedMs), () => end(skipped(UNTESTED))),
+      ];
+      this.#withheld.set(key, { lease: task.lease, end });
+      // `leaseMs` applies only to a task that the leader knows to have started.
+      this.#reportStart(chunk, task);
+    }
+  }
+
+  #reportStart(chunk: Chunk, task: Task): void {
+    if (!chunk.hasReportedStart) this.#options.onLongRunning(task);
+    chunk.hasReportedStart = true;
+  }
+
+  /** Waits until the backend passes a test. Aborts the chunk at `deadlineMs`, and throws if the chunk is aborted. */
+  async #untilPassed(tester: BackendTester, { abort }: Chunk, deadlineMs: number): Promise<void> {
+    const { clock } = this.#options;
+    const giveUp = (): void => abort.abort(new RunAborted(skipped(UNTESTED)));
+    const cancels = [clock.after(Math.max(0, deadlineMs - clock.nowMs()), giveUp)];
+    try {
+      await untilAborted(new Promise<void>((resolve) => cancels.push(tester.afterPass(resolve))), abort.signal);
+    } finally {
+      for (const cancel of cancels) cancel();
+    }
   }
 
   /** Runs a chunk and resolves with the result for all tasks that are still unfinished. Never rejects. */
   async #run(chunk: Chunk): Promise<TaskResult> {
     const { abort, tasks } = chunk;
     const [first] = tasks;
-    const { clock, circuit, prover, onStart, onLongRunning, onStageMs } = this.#options;
+    const { clock, circuit, prover, tester, onStart, onStageMs } = this.#options;
     const abortAfter = (ms: number, code: 'preparation_timeout' | 'prover_timeout', message: string, remedy?: string) =>
       clock.after(ms, () => {
         abort.abort(
@@ -248,6 +321,7 @@ export class TaskRunner {
         const options = { signal: abort.signal, witnessLimits: first.witnessLimits, precompute: false };
         await this.#withGrace(prover.warm(artifacts, options), abort.signal);
       }
+      if (tester?.isFailing) await this.#untilPassed(tester, chunk, startMs + TEST_WAIT_SHARE * first.preparationMs);
       cancelTimeout();
       cancelTimeout = abortAfter(
         first.timeoutMs,
@@ -256,12 +330,12 @@ export class TaskRunner {
       );
       const fetchMs = clock.nowMs() - startMs;
       onStageMs('fetch', fetchMs);
-      chunk.started = true;
+      chunk.startedAtMs = clock.nowMs();
       const [firstUnfinished = first] = chunk.unfinished.values();
       onStart(firstUnfinished);
       const notify = (): void => {
         const [unfinished] = chunk.unfinished.values();
-        if (unfinished) onLongRunning(unfinished);
+        if (unfinished) this.#reportStart(chunk, unfinished);
       };
       // If loading the circuit was slow, send the start report immediately. Without that report, the coordinator would
       // count the loading time as proving time.
@@ -327,7 +401,7 @@ export class TaskRunner {
       }
       // Keep the slot until the prover has freed the chunk's memory, which the next assignment may need.
       await this.#withGrace(Promise.resolve(items.return?.()), signal);
-      if (hasTimedOut) return skipped();
+      if (hasTimedOut) return skipped('another task of its chunk timed out');
     } catch (error) {
       if (signal.aborted && !chunk.abort.signal.aborted && chunk.unfinished.size > 0) return undefined;
       throw error;
@@ -360,17 +434,19 @@ export class TaskRunner {
   }
 }
 
-const skipped = (): TaskResult => ({
+const UNTESTED = "the backend did not pass a test before the task's deadline";
+
+const skipped = (cause: string): TaskResult => ({
   kind: 'failed',
-  error: new ZkraftError(
-    'task_skipped',
-    'returned the task to the coordinator because another task of its chunk timed out',
-  ),
+  error: new ZkraftError('task_skipped', `returned the task to the coordinator because ${cause}`),
   outcome: 'released',
 });
 
-const releasedError = (): ZkraftError =>
-  new ZkraftError('shutting_down', 'the worker is stopping and returned the unfinished task to the coordinator');
+const released = (): TaskResult => ({
+  kind: 'failed',
+  error: new ZkraftError('shutting_down', 'the worker is stopping and returned the unfinished task to the coordinator'),
+  outcome: 'released',
+});
 
 /** Converts an exception from circuit loading or proving into the error to report. */
 function failureOf(thrown: unknown): ZkraftError {

@@ -3,18 +3,22 @@ import { hostname } from 'node:os';
 import { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
 import {
+  BACKEND_ADVICE,
   fromHex,
   isLoopback,
   type Logger,
   OUT_OF_SERVICE,
   plural,
   SLOTS_MAX,
+  untilAborted,
   type WorkerHealth,
+  workerAdvice,
   ZkraftError,
 } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry, registerMetrics } from '../common/metrics/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { loadCircuit } from '../prover/internal.ts';
+import { BackendTester } from './backend-tester.ts';
 import { provingMemoryBytes, readBudget } from './budget.ts';
 import { Circuits } from './circuits.ts';
 import { type Clock, sleep, systemClock } from './clock.ts';
@@ -40,6 +44,13 @@ const SLOTS_SURPLUS_MAX = 0.5;
 const PRELOAD_MS_MAX = 120_000;
 /** Time for which a stopping worker waits for a leader to accept its last proofs. It covers a coordinator's restart. */
 const DELIVERY_MS_MAX = 60_000;
+const PAUSED = {
+  state: 'paused',
+  ...workerAdvice(
+    "The worker's backend failed a test proof. The worker starts no task, and stops if the test still fails after its running proofs.",
+    "Find the cause in the worker's log.",
+  ),
+};
 
 export interface Worker extends AsyncDisposable {
   readonly id: string;
@@ -48,7 +59,7 @@ export interface Worker extends AsyncDisposable {
   /**
    * Resolves when the worker has stopped. Rejects if `worker.register_retries` is exhausted, if another process keeps using the
    * worker's ID, if the worker is revoked, or if a coordinator refuses the ID or credentials before the worker has ever
-   * registered.
+   * registered. Also rejects, after the worker has returned its tasks, if `testBackend` keeps failing.
    */
   readonly done: Promise<void>;
   /**
@@ -90,6 +101,7 @@ class RunningWorker implements Worker {
   readonly #link: Link;
   readonly #circuits: Circuits;
   readonly #tasks: TaskRunner;
+  readonly #tester: BackendTester | undefined;
   readonly #intake: AssignmentIntake;
   readonly #reporter: Reporter;
   readonly #abort = new AbortController();
@@ -104,6 +116,8 @@ class RunningWorker implements Worker {
   #sampler: NodeJS.Timeout | undefined;
   #listening: Listening | undefined;
   #closing: Promise<void> | undefined;
+  /** The failed test because of which the worker stops. */
+  #backendError: ZkraftError | undefined;
   #isPreloaded = false;
   #resolveReady: () => void = () => undefined;
   #resolveDone: () => void = () => undefined;
@@ -169,6 +183,7 @@ class RunningWorker implements Worker {
         cachedCircuits: () => this.#circuits.cachedCircuits(),
         loadedCircuits: () => (prover.loadedCircuits ?? []).slice(-LOADED_CIRCUITS_MAX).map(fromHex),
         figures: () => this.state(),
+        backendProblem: () => (this.#backendError ? 'test_failed' : prover.gpuFailure ? 'gpu_stopped' : undefined),
         slots: () => this.#slots,
         onAssignment: (assignment, connection) => this.#intake.receive(assignment, connection),
         onCancellation: ({ lease, reason }) => {
@@ -202,13 +217,28 @@ class RunningWorker implements Worker {
       metrics,
       currentConnection: () => this.#link.current,
       isActive: (key) => this.#tasks.has(key),
+      onProofRefused: () => this.#tester?.request(),
     });
+    this.#tester =
+      options.testBackend &&
+      new BackendTester({
+        test: options.testBackend,
+        isProving: () => this.#tasks.isProving,
+        onBroken: (error) => {
+          logger.error({ code: error.code }, `returning all tasks and stopping, because ${error.message}`);
+          this.#backendError = error;
+          void this.close();
+        },
+        clock,
+        logger,
+      });
     this.#tasks = new TaskRunner({
       // The leader can lend a spare slot to an owner whose task would otherwise wait for long proofs.
       concurrency: () => this.#slots.now + 1,
       // The leader may have filled slots that the worker no longer offers.
       queueMax: () => options.queueMax + this.#slots.peak - this.#slots.now,
       prover,
+      tester: this.#tester,
       circuit: (name, signal) => this.#circuits.get(name, signal),
       clock,
       onStart: (task) =>
@@ -333,7 +363,8 @@ class RunningWorker implements Worker {
     return {
       worker_id: this.id,
       ...condition,
-      ...(condition.state === 'stopping' && { reason: this.#describeDrain() }),
+      ...(condition.state === 'stopping' ? { reason: this.#describeDrain() } : this.#tester?.isFailing && PAUSED),
+      ...(this.#backendError && BACKEND_ADVICE.test_failed),
       version: softwareVersion,
       backend: prover.backend,
       connected: current !== undefined && condition.state !== 'disconnected',
@@ -349,6 +380,7 @@ class RunningWorker implements Worker {
       memory_used_bytes: Math.round(usage.memoryBytes),
       proofs_completed: this.#reporter.totals.completed,
       ...(prover.backend === 'webgpu' && { proofs_on_gpu: this.#reporter.totals.onGpu }),
+      ...(prover.gpuFailure && { gpu_failure: prover.gpuFailure }),
       proofs_failed: this.#reporter.totals.failed,
       proofs_per_minute: this.#monitor.proofsPerMinute,
       uptime_seconds: Math.floor((this.#clock.nowMs() - this.#startedMs) / 1_000),
@@ -385,11 +417,13 @@ class RunningWorker implements Worker {
       'the worker is shutting down and accepts no new tasks',
     );
     this.#stopPreloading.abort();
-    this.#link.drain();
+    const testEnded = this.#tester?.close();
+    const announced = this.#link.drain();
     const { outbox } = this.#reporter;
     await this.#withTimeout(this.#options['worker.drain_timeout'], async (signal) => {
       await this.#tasks.drain(signal);
-      if (outbox.hasProofs) await this.#withTimeout(DELIVERY_MS_MAX, (limit) => outbox.drained(limit), signal);
+      if (outbox.hasProofs || this.#backendError)
+        await this.#withTimeout(DELIVERY_MS_MAX, (limit) => outbox.drained(limit), signal);
     });
     const tasks = this.#tasks.leases().length;
     if (tasks > 0 && !this.#abort.signal.aborted)
@@ -402,6 +436,8 @@ class RunningWorker implements Worker {
     await this.#withTimeout(this.#options.flushMs, async (signal) => {
       await this.#tasks.drain(signal);
       await this.#reporter.outbox.drained(signal);
+      // Only the heartbeat tells the leader of a failed test.
+      await untilAborted(Promise.all([testEnded, this.#backendError && announced]), signal).catch(() => {});
     });
     this.#reporter.outbox.close();
     this.#circuits.close();
@@ -410,7 +446,8 @@ class RunningWorker implements Worker {
     await this.#http?.close();
     this.#monitor.summarize(this.state());
     this.#logger.info({ unreported: this.#reporter.outbox.size }, 'worker stopped');
-    this.#resolveDone();
+    if (this.#backendError) this.#rejectDone(this.#backendError);
+    else this.#resolveDone();
   }
 
   /** Runs `work` with a signal that is aborted after `ms`, or as soon as `outer` is. */

@@ -926,6 +926,11 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/client/values.ts', find: "value.startsWith('$')", replace: "value.startsWith('$$')" }],
   },
   {
+    id: 'untested-failure',
+    description: 'A worker reports a crash or a rejected witness without testing its backend.',
+    edits: [{ file: 'src/worker/task-runner.ts', find: '!BACKEND_CODES.has(code)', replace: 'BACKEND_CODES.size > 0' }],
+  },
+  {
     id: 'command-inherits-secrets',
     description: "The program of the command backend inherits the worker's whole environment.",
     edits: [

@@ -118,7 +118,7 @@ it("while one task's witness occupies a thread, the worker's other thread proves
       ...circuitTask(PRODUCT_MANIFEST, await encodeSignals({ a: '6', b })),
       circuit: { circuitId: circuit.circuitId, manifestDigest: circuit.digest },
       lease: { taskId, workerId: 'w1', attempt: 1, epoch: 1n },
-      ...{ requestId: '', ownerTag: '', preparationMs: 600_000, timeoutMs: 600_000 },
+      ...{ requestId: '', ownerTag: '', leaseMs: 600_000, preparationMs: 600_000, timeoutMs: 600_000 },
       witnessLimits: { memoryBytes: 2 ** 24, timeoutMs: 600_000 },
     });
   try {

@@ -11,7 +11,7 @@ import {
 } from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
 import { parseThreads } from '../inputs.ts';
-import { recordWorker } from '../local-worker.ts';
+import { recordBackendFailure, recordWorker } from '../local-worker.ts';
 import { stringOption, usageError } from '../options.ts';
 import { extendShutdown } from '../run.ts';
 import { serviceCommand } from '../service-command.ts';
@@ -71,12 +71,20 @@ export const worker = serviceCommand({
     const { createWorkerProver, launchWorker, openJoinedIdentity, whileStarting } = await import(
       '../../launch/worker.ts'
     );
+    const recordFailure = async (thrown: unknown): Promise<never> => {
+      const { code, message } = ZkraftError.from(thrown);
+      if (code === 'backend_unavailable') await recordBackendFailure(config.get('data.dir'), message);
+      throw thrown;
+    };
     const { joined, prover } = await whileStarting(config, async () => {
+      // A worker that cannot prove must not use its invitation.
+      const prover = await createWorkerProver(config, logger, signal).catch(recordFailure);
+      group.addClosable('prover', () => prover.close());
+      await recordBackendFailure(config.get('data.dir'), undefined);
       const joined = await openJoinedIdentity(config, logger, signal);
       if (joined !== undefined) group.addClosable('identity', () => joined.close());
-      return { joined, prover: await createWorkerProver(config, logger, signal) };
+      return { joined, prover };
     });
-    group.addClosable('prover', () => prover.close());
     const display = line && {
       healthLogger: logsToTerminal ? logger.child({}, { level: 'silent' }) : undefined,
       onHealth: (health: WorkerHealth, isNews: boolean): void => {
@@ -98,7 +106,7 @@ export const worker = serviceCommand({
       (error) =>
         logger.warn(`zkraft status will not find this worker, because data.dir is not writable: ${messageOf(error)}`),
     );
-    return service;
+    return { ...service, done: service.done.catch(recordFailure) };
   },
 });
 

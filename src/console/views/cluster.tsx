@@ -1,7 +1,9 @@
 /** The workers and the Raft members, which only administrators see. */
+
 import { useContext, useState } from 'react';
 import { Link } from 'wouter';
 import type { ClusterMember, ClusterStatus, ClusterWorker } from '../../client/index.ts';
+import { backendNote } from '../../common/worker-facts.ts';
 import { POLL_MS, StaleContext, useIsLive, useReading } from '../api.ts';
 import { Badge, Bar, Card, Empty, Loaded, Stale, Status, Table } from '../components.tsx';
 import { formatCount, formatMs, labelOf, plural } from '../format.ts';
@@ -98,11 +100,13 @@ function Workers({ workers, worker_count: workerCount, is_stale: isStale }: Clus
   );
 }
 
-function WorkerStatus({ state, unschedulable_reason: reason, owners }: ClusterWorker) {
+function WorkerStatus(worker: ClusterWorker) {
+  const { state, unschedulable_reason: reason, owners } = worker;
+  const note = state === 'incompatible' || state === 'ejected' ? reason : backendNote(worker);
   return (
     <>
       <Status status={state} />
-      {(state === 'incompatible' || state === 'ejected') && reason !== null && <small>{reason}</small>}
+      {note && <small>{note}</small>}
       {owners !== null && <small>only for {owners.join(', ')}</small>}
     </>
   );

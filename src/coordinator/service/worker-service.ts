@@ -25,6 +25,7 @@ import {
   type WorkerCondition,
 } from '../../common/rpc/index.ts';
 import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
+import type { BackendProblems } from '../backend-problems.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
 import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler, SchedulingPolicy } from '../scheduler/index.ts';
@@ -68,6 +69,7 @@ export interface LeaderContext {
   readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
   readonly reports: Reports;
   readonly status: {
+    readonly backendProblems: BackendProblems;
     recordUsage(workerId: string, usage: WorkerFigures | undefined): void;
     conditionOf(workerId: string, isCalling: boolean): WorkerAdvice & { readonly state: string };
   };
@@ -264,6 +266,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const kept = event?.kind === 'worker_added' ? event.kept.filter(isListed) : [];
     for (const lease of kept) leader.leases.renew(lease, now());
     leader.status.recordUsage(id, readUsage(request.usage));
+    leader.status.backendProblems.registered(command.worker);
     const { term, clusterId } = replica.status();
     return {
       sessionId: BigInt(index),
@@ -301,6 +304,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     leader.heartbeats.seen(worker.id, now());
     leader.fleet.recordLoaded(worker, checkLoadedCircuits(request.loadedCircuits));
     leader.status.recordUsage(worker.id, readUsage(request.usage));
+    leader.status.backendProblems.record(worker, request.backendProblem);
     const drop: LeaseRef[] = [];
     for (const lease of held) {
       if (taskUnder(replica.state, lease) === undefined) drop.push(lease);

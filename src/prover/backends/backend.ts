@@ -4,7 +4,7 @@
  * A backend turns circuits and inputs into proofs. It may compute in the prover's threads (see thread-calls.ts) or
  * anywhere else. The prover validates requests before a backend sees them, and verifies the proofs that it returns.
  */
-import { ZkraftError } from '../../common/core/index.ts';
+import { timerMs, ZkraftError } from '../../common/core/index.ts';
 import type { KernelChoice, SelectedKernels } from '../node/index.ts';
 import { type Executor, runUntilReleased } from '../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveOptions, ProveResult, ProveStage, WarmOptions } from '../types.ts';
@@ -19,6 +19,8 @@ export interface Backend {
   readonly verifiesProofs?: boolean;
   /** See `Prover.device`. */
   readonly device?: string | undefined;
+  /** See `Prover.gpuFailure`. */
+  readonly gpuFailure?: string | undefined;
   /** See `ProverUsage.busyThreads`. Default: the number of the prover's threads that are running a call. */
   readonly busyThreads?: number;
   /** Number of requests that wait in a queue of the backend's own. */
@@ -140,6 +142,36 @@ export type BatchInput = ProofInput | ZkraftError;
 export const PROVE_TIMEOUT_MS = 600_000;
 /** Number of inputs that a batch reads at a time, so that memory use does not depend on the size of the batch. */
 export const BATCH_WINDOW = 256;
+
+/** Applies `ProveOptions.timeoutMs` to a proof that alternates between waiting and proving. Each has the whole limit. */
+export class ProofTimer {
+  readonly #leftMs: { waiting: number; proving: number };
+  readonly #onTimeout: () => void;
+  #leave = (): void => {};
+  #isStopped = false;
+
+  constructor(timeoutMs: number, onTimeout: () => void, waitedMs = 0) {
+    this.#leftMs = { waiting: timeoutMs - waitedMs, proving: timeoutMs };
+    this.#onTimeout = onTimeout;
+  }
+
+  /** Counts the time from now on toward `phase`. Has no effect after `stop`. */
+  enter(phase: 'waiting' | 'proving'): void {
+    if (this.#isStopped) return;
+    this.#leave();
+    const startMs = performance.now();
+    const timer = setTimeout(this.#onTimeout, timerMs(Math.max(1, this.#leftMs[phase])));
+    this.#leave = () => {
+      clearTimeout(timer);
+      this.#leftMs[phase] -= performance.now() - startMs;
+    };
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#leave();
+  }
+}
 
 /** Returns the next `count` values of an iterator, or fewer at its end. */
 export function readNext<T>(iterator: Iterator<T>, count: number): T[] {

@@ -6,8 +6,9 @@ import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileS
 import { join } from 'node:path';
 import { after, afterEach, before, it } from 'node:test';
 import { snarkjsCli } from '../../../bench/prover/snarkjs-curve.ts';
+import { readLocalWorker } from '../../../src/cli/local-worker.ts';
 import { createClient } from '../../../src/client/index.ts';
-import { isProcessAlive, PACKAGE_ROOT, sha256Hex, tryReadFile } from '../../../src/common/index.ts';
+import { encodeJoinToken, isProcessAlive, PACKAGE_ROOT, sha256Hex, tryReadFile } from '../../../src/common/index.ts';
 import { type CircuitArtifacts, circuitFromFiles, createProver, type Prover } from '../../../src/prover/index.ts';
 import { areaCircuit } from '../../support/area-circuit.ts';
 import { start, startDev, zkraft } from '../../support/cli.ts';
@@ -224,14 +225,24 @@ it('a signal that the application does not handle ends the program and removes t
   }
 });
 
-it('a worker does not start if its program cannot prove, and shows the end of its output', async () => {
+it('a worker does not join if its program cannot prove, and its log and status show the end of the output', async () => {
   const flags = ['--data-dir', join(dir, 'worker'), '--zkp-backend', 'command', '--worker-concurrency', '1'];
   setPlan(valid);
-  const run = await zkraft(['worker', ...flags, '--zkp-command', JSON.stringify(SCRIPTED)]);
+  const token = { secret: 'a'.repeat(43), caFingerprint: '0'.repeat(64), addresses: ['127.0.0.1:1'], serverNames: [] };
+  const run = await zkraft([
+    'worker',
+    ...flags,
+    '--join',
+    encodeJoinToken(token),
+    '--zkp-command',
+    JSON.stringify(SCRIPTED),
+  ]);
   assert.equal(run.code, 4);
   assert.match(run.stderr, /test proof failed: the program of zkp.command wrote other public signals/);
   assert.match(run.stderr, /output ended with:\\n +\| .*secret secret/);
   assert.ok(run.stderr.length < 4_096);
+  const { reason } = await readLocalWorker(join(dir, 'worker'), new AbortController().signal);
+  assert.match(reason ?? '', /stopped at .*test proof failed.*secret/s);
 });
 
 it('a missing program or placeholder is an error at start-up', async () => {

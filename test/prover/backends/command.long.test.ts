@@ -87,8 +87,8 @@ test('a resident prover that rejects unknown sections and caches keys by path se
       assert.equal((await client.waitForTask(task_id)).status, 'completed');
     }
     assert.equal(await worker.stop(), 0, worker.tail());
-    // Each start has a test proof with a new key.
-    assert.deepEqual([proofs, keys.size], [13 * run, 3 + run]);
+    // Each start has a test proof with the same key.
+    assert.deepEqual([proofs, keys.size], [13 * run, 4]);
   }
   for (const [path, key] of keys) assert.ok(basename(path).startsWith(sha256Hex(key)), path);
   t.diagnostic(`${proofs} proofs, ${keys.size} key loads`);

@@ -220,13 +220,14 @@ export class ModelThreads implements ProvingThreads<ThreadCalls> {
     return Math.min(this.threads, this.calls.length);
   }
 
-  run(call: Call<ThreadCalls>, { signal, onReleased }: CallOptions): Promise<never> {
+  run(call: Call<ThreadCalls>, { signal, onReleased, onEvent }: CallOptions<'witness'>): Promise<never> {
     return new Promise((resolve, reject) => {
       const onAbort = (): void => reject(abortedError());
       if (signal?.aborted) {
         onReleased?.();
         return onAbort();
       }
+      if (call.kind === 'prove' || call.kind === 'write-witness') onEvent?.('witness');
       const effect = effectOf(call);
       const memory = 'memory' in call ? this.memories.get(call.memory) : undefined;
       const end = (crashes = false): void => {

@@ -138,6 +138,7 @@ describe('the webgpu backend', () => {
     const backends = await backendsOf(prover, await proved(prover, { ...batch, leafIndices: [0, 1, 2, 3] }));
     assert.deepEqual(backends, ['webgpu', 'wasm', 'webgpu', 'webgpu']);
     assert.match(warnings.join('\n'), /^the GPU computed an incorrect result[^\n]*$/);
+    assert.match(prover.gpuFailure ?? '', /incorrect result/);
     assert.equal(count(await proveSquares(prover), 'webgpu'), 0);
     await prover.close();
   });

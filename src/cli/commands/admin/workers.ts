@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
 import {
+  backendNote,
   describeFigures,
   diskFailure,
   hideFromGit,
@@ -183,7 +184,9 @@ const ls = gatewayCommand(
       worker.software_version,
       worker.backends.join(','),
       worker.host,
-      [noteOf(worker), limitsText(worker.owners, worker.slots_max)].filter(Boolean).join('; '),
+      [noteOf(worker) || (backendNote(worker) ?? ''), limitsText(worker.owners, worker.slots_max)]
+        .filter(Boolean)
+        .join('; '),
     ]);
     terminal.result(
       { success: true, workers: all },

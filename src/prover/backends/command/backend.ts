@@ -14,7 +14,7 @@ import { lstat, mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { delimiter, join, resolve, sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { systemCodeOf, timerMs, ZkraftError } from '../../../common/core/index.ts';
+import { systemCodeOf, ZkraftError } from '../../../common/core/index.ts';
 import { diskFailure, lockDir, lockHolder, tryReadFile } from '../../../common/node/index.ts';
 import { parseProof, parsePublicSignals } from '../../formats/index.ts';
 import {
@@ -31,6 +31,7 @@ import {
   type BackendContext,
   type BatchInput,
   PROVE_TIMEOUT_MS,
+  ProofTimer,
   type ProverSettings,
   type TimedProveOptions,
   warmThreads,
@@ -215,20 +216,17 @@ class CommandBackend implements Backend {
     const limits = { signal, timeoutMs: Number.POSITIVE_INFINITY, accepted: true, onEvent: onStage };
     const reservation = await scheduler.admit({ circuit, allocate: () => null }, { signal, timeoutMs });
     let hasProgram = false;
-    let timer: NodeJS.Timeout | undefined;
-    const restartTimer = (): void => {
-      clearTimeout(timer);
-      timer = setTimeout(() => stop.abort(timeoutError(timeoutMs)), timerMs(timeoutMs));
-    };
+    const timer = new ProofTimer(timeoutMs, () => stop.abort(timeoutError(timeoutMs)), reservation.job.queueMs);
     const proveIn = async (directory: string, zkey: string) => {
-      restartTimer();
+      timer.enter('proving');
       const call = { kind: 'save-witness', ...request, path: join(directory, FILES.wtns) } as const;
       const { publicSignals, witnessMs } = await runUntilReleased(threads, call, limits);
       const queuedAtMs = performance.now();
+      timer.enter('waiting');
       await this.#programs.acquire(signal);
       hasProgram = true;
       reservation.release();
-      restartTimer();
+      timer.enter('proving');
       const startedAtMs = performance.now();
       onStage?.('prove');
       await run(this.#command, zkey, directory, { ...options, signal, isWitnessSupplied: 'wtns' in request.input });
@@ -256,7 +254,7 @@ class CommandBackend implements Backend {
         });
       return { ...claim, backend: 'command', timings: { ...timings, verifyMs } };
     } finally {
-      clearTimeout(timer);
+      timer.stop();
     }
   }
 }

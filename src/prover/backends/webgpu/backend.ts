@@ -4,10 +4,17 @@
  * The backend does not start without a GPU. If the GPU fails later, the backend warns, and the threads finish the work.
  * They prove as the `wasm` backend, which also validates the proving keys.
  */
-import { invariant, messageOf, timerMs, ZkraftError } from '../../../common/core/index.ts';
+import { invariant, messageOf, ZkraftError } from '../../../common/core/index.ts';
 import { timeoutError, unlessAborted } from '../../threads/executor.ts';
-import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
-import type { Backend, BackendContext, BatchInput, ProverSettings, TimedProveOptions } from '../backend.ts';
+import type { BatchItem, BatchOptions, ProveResult, ProveStage, WarmOptions } from '../../types.ts';
+import {
+  type Backend,
+  type BackendContext,
+  type BatchInput,
+  ProofTimer,
+  type ProverSettings,
+  type TimedProveOptions,
+} from '../backend.ts';
 import type { ProofInput } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { create as createWasmBackend, type WasmBackend } from '../wasm/backend.ts';
@@ -65,6 +72,10 @@ export class WebGpuBackend implements Backend {
     return this.#gpu.name;
   }
 
+  get gpuFailure(): string | undefined {
+    return this.#queue.gpuFailure;
+  }
+
   get loadedCircuits(): readonly string[] {
     return this.#cpu.loadedCircuits;
   }
@@ -91,18 +102,25 @@ export class WebGpuBackend implements Backend {
       await this.#cpu.withKey(circuit, options, (loading) => loading.then(() => {}));
     if (this.#isForced) await unlessAborted(this.#queue.warm(circuit), signal);
     const timeout = new AbortController();
-    const timer = setTimeout(() => timeout.abort(), timerMs(timeoutMs));
+    const timer = new ProofTimer(timeoutMs, () => timeout.abort());
+    timer.enter('waiting');
     const either = signal === undefined ? timeout.signal : AbortSignal.any([timeout.signal, signal]);
+    // Once the threads have begun, they apply the limit themselves.
+    const onThreadStage = (stage: ProveStage): void => {
+      timer.stop();
+      onStage?.(stage);
+    };
     const onItemStart = () => onStage?.('prove');
+    const single = { timer, ...options, onStage: onThreadStage };
     try {
-      for await (const item of this.#queue.prove(circuit, [input], { signal: either, owner, onItemStart }, options)) {
+      for await (const item of this.#queue.prove(circuit, [input], { signal: either, owner, onItemStart }, single)) {
         if ('error' in item) throw item.error;
         return item.result;
       }
     } catch (error) {
       throw timeout.signal.aborted && !signal?.aborted ? timeoutError(timeoutMs) : error;
     } finally {
-      clearTimeout(timer);
+      timer.stop();
     }
     invariant(false, 'a request with one input must produce an outcome');
   }

@@ -24,6 +24,8 @@ const SLICE_ITEMS = 16;
 /** The GPU as the backend uses it. It runs its calls in order, and receives one while it runs another. */
 export interface MsmDevice {
   readonly name: string | undefined;
+  /** See `GpuHost.failure`. */
+  readonly failure?: string | undefined;
   /** Loads a validated key, unless the GPU holds it. The GPU may evict other keys. */
   loadKey(circuit: SharedCircuit, signal: AbortSignal): Promise<void>;
   /**
@@ -124,6 +126,9 @@ const MSM_LAYOUT = [
 /** Returns the device of a GPU process. */
 export const deviceOf = (gpu: GpuHost): MsmDevice => ({
   name: gpu.device,
+  get failure() {
+    return gpu.failure;
+  },
   async loadKey({ digest, key: { file } }, signal) {
     if (await gpu.run('has-key', { digest }, { signal })) return;
     // The GPU process reads a key on disk itself, because copying it would block this thread for seconds.

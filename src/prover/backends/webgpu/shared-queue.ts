@@ -11,7 +11,14 @@ import { LRUCache } from 'lru-cache';
 import { SLOTS_MAX, ZkraftError } from '../../../common/core/index.ts';
 import { abortedError, closedError, queueFullError, throwIfAborted, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult } from '../../types.ts';
-import { BATCH_WINDOW, type BackendContext, type BatchInput, readNext, type TimedProveOptions } from '../backend.ts';
+import {
+  BATCH_WINDOW,
+  type BackendContext,
+  type BatchInput,
+  type ProofTimer,
+  readNext,
+  type TimedProveOptions,
+} from '../backend.ts';
 import type { ProofInput } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import type { WasmBackend } from '../wasm/backend.ts';
@@ -61,12 +68,14 @@ interface Item {
   isSuspect?: boolean;
 }
 
+type SingleOptions = TimedProveOptions & { readonly timer: ProofTimer };
+
 class Request {
   readonly circuit: SharedCircuit;
   readonly key: Key;
   readonly options: BatchOptions;
   /** The options of a single proof. Undefined for a batch. */
-  readonly single: TimedProveOptions | undefined;
+  readonly single: SingleOptions | undefined;
   readonly queuedAtMs = performance.now();
   readonly stop = new AbortController();
   /** The items that neither side has taken, in order. */
@@ -79,7 +88,7 @@ class Request {
   avoidsGpu = false;
   wake = (): void => {};
 
-  constructor(circuit: SharedCircuit, key: Key, options: BatchOptions, single: TimedProveOptions | undefined) {
+  constructor(circuit: SharedCircuit, key: Key, options: BatchOptions, single: SingleOptions | undefined) {
     this.circuit = circuit;
     this.key = key;
     this.options = options;
@@ -151,6 +160,8 @@ export class SharedQueue {
   /** Time at which the GPU last ended a call, and at which it is expected to end all that it has taken. */
   #gpuEndedAtMs = 0;
   #gpuFreeAtMs = 0;
+  /** Resolves when the GPU has ended the calls that were sent so far. */
+  #sentEnded = Promise.resolve();
   /** A clock that advances at the real rate divided by the number of runs, and the real time of its last update. */
   #shared = { ms: 0, atMs: 0 };
 
@@ -167,6 +178,11 @@ export class SharedQueue {
     return [...this.#requests].filter(({ hasStarted }) => !hasStarted).length;
   }
 
+  /** See `Prover.gpuFailure`. */
+  get gpuFailure(): string | undefined {
+    return this.#hasMiscalculated ? 'the GPU computed an incorrect result' : this.#gpu.failure;
+  }
+
   /** Resolves when the GPU has loaded and measured the key, or has failed to. Never rejects. */
   warm(circuit: SharedCircuit): Promise<void> {
     const key = this.#keyOf(circuit);
@@ -179,7 +195,7 @@ export class SharedQueue {
     circuit: SharedCircuit,
     inputs: Iterable<BatchInput>,
     options: BatchOptions,
-    single?: TimedProveOptions,
+    single?: SingleOptions,
   ): AsyncGenerator<BatchItem, void> {
     throwIfAborted(options.signal);
     this.#closing.signal.throwIfAborted();
@@ -487,8 +503,12 @@ export class SharedQueue {
     const computeMsms = async (witnesses: Uint8Array, count: number) => {
       beforeMs = performance.now() - startedAtMs;
       call.isSent = true;
+      enterPhase(items, 'waiting');
+      const turn = this.#sentEnded.then(() => this.#calls.has(call) && enterPhase(items, 'proving'));
+      const computing = this.#compute(key, circuit, witnesses, count, stop.signal);
+      this.#sentEnded = Promise.allSettled([turn, computing]).then(() => {});
       try {
-        const computed = await this.#compute(key, circuit, witnesses, count, stop.signal);
+        const computed = await computing;
         gpuMs = computed.ms;
         return computed;
       } catch (error) {
@@ -501,6 +521,7 @@ export class SharedQueue {
     };
     let computedAtMs = startedAtMs;
     const returned: Item[] = [];
+    enterPhase(items, 'proving');
     for (const { request } of items) request.itemsOnGpu += 1;
     try {
       for (const { request, position } of items) {
@@ -536,6 +557,7 @@ export class SharedQueue {
       if (error !== KEY_EVICTED) for (const { request } of items) request.avoidsGpu = true;
     }
     for (const { request } of items) request.itemsOnGpu -= 1;
+    enterPhase(returned, 'waiting');
     for (const item of returned.reverse()) item.request.waiting.unshift(item);
     this.#calls.delete(call);
     leaveGpu();
@@ -647,6 +669,10 @@ export class SharedQueue {
     const { onGpuFailure, onWarning = (text: string) => process.emitWarning(text) } = this.#context.settings;
     (onGpuFailure ?? onWarning)(message);
   }
+}
+
+function enterPhase(items: readonly Item[], phase: 'waiting' | 'proving'): void {
+  for (const { request } of items) request.single?.timer.enter(phase);
 }
 
 /** Reasons for losing a key that are not the GPU's fault. */

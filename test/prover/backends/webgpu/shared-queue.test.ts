@@ -177,6 +177,24 @@ describe('a GPU call', () => {
     assert.deepEqual([host.gpuCalls.map(({ ids }) => ids.length), host.warnings], [[3], []]);
   });
 
+  for (const forceGpu of [true, false]) {
+    it(`has separate time limits for waiting and for proving ${forceGpu ? 'on the GPU' : 'on the threads'}`, async (t) => {
+      const shape = forceGpu ? { gpuMs: 1_000 } : { gpuMs: 1e5, costs: { ...MERKLE, singleMs: 2_000 } };
+      const host = await warmHost(t, shape, { forceGpu });
+      const timeoutMs = 5_000;
+      const simulatedMs = async (i: number): Promise<number | string> => {
+        await host.sleep(50 * i);
+        const startMs = performance.now();
+        return await host.prove(`task ${i}`, { owner: `${i}`, timeoutMs }).then(
+          () => performance.now() - startMs,
+          ({ code }) => code,
+        );
+      };
+      const ends = await host.simulate(Promise.all(Array.from({ length: 20 }, (_, i) => simulatedMs(i))));
+      assert.ok(ends.some((ms) => Number(ms) > timeoutMs) && ends.includes('prover_timeout'), ends.join());
+    });
+  }
+
   it('that fails leaves its tasks to the threads, and the GPU is used again later', async (t) => {
     const host = await warmHost(t, { gpuMs: 1 });
     host.onGpuCall = () => {

@@ -113,6 +113,11 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     return software ? `${name}, software` : name;
   }
 
+  /** Why the child process died or failed to start, unless a call has succeeded since. */
+  get failure(): string | undefined {
+    return this.#backoff?.reason.problem;
+  }
+
   get pid(): number | undefined {
     return this.#process?.pid;
   }

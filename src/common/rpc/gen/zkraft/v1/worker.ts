@@ -154,6 +154,11 @@ export interface SendHeartbeatRequest {
     | undefined;
   /** replaces the number in the registration, unless it is 0; held assignments are not affected */
   slots: number;
+  /**
+   * For display only: test_failed if the worker stops because its backend failed a test proof, or gpu_stopped if it
+   * proves without its GPU. The leader ignores any other value.
+   */
+  backendProblem?: string | undefined;
 }
 
 export interface SendHeartbeatResponse {
@@ -1110,6 +1115,7 @@ function createBaseSendHeartbeatRequest(): SendHeartbeatRequest {
     loadedCircuits: [],
     usage: undefined,
     slots: 0,
+    backendProblem: undefined,
   };
 }
 
@@ -1138,6 +1144,9 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
     }
     if (message.slots !== 0) {
       writer.uint32(56).uint32(message.slots);
+    }
+    if (message.backendProblem !== undefined) {
+      writer.uint32(66).string(message.backendProblem);
     }
     return writer;
   },
@@ -1209,6 +1218,14 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
             }
 
             message.slots = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.backendProblem = reader.string();
             continue;
           }
         }

@@ -1,0 +1,85 @@
+/**
+ * Decides when a running worker tests its backend, and when the backend counts as broken. See
+ * docs/design/worker.md#testing-the-backend.
+ */
+import { type Logger, ZkraftError } from '../common/index.ts';
+import { type Clock, sleep } from './clock.ts';
+
+/** The interval after a test, as a multiple of its duration, and a limit that keeps reports within their deadlines. */
+const SPACING = { factor: 10, msMax: 30_000 };
+/** Time for which tests must fail while nothing else is proved. It lets a resident prover that a task crashed restart. */
+const CONFIRMATION_MS = 10_000;
+const RETRY_MS = 2_000;
+/** Least delay of a test, so that the tasks that fail together share it. */
+const GATHER_MS = 100;
+
+export interface BackendTesterOptions {
+  /** Rejects if the backend does not work. It must settle soon after `signal` is aborted. */
+  readonly test: (signal: AbortSignal) => Promise<void>;
+  /** Returns whether the prover is working on a task. It must begin no assignment while `isFailing`. */
+  readonly isProving: () => boolean;
+  /** Called at most once, with the error of the last test. No test follows. */
+  readonly onBroken: (error: ZkraftError) => void;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+export class BackendTester {
+  /** Whether the last test failed. */
+  isFailing = false;
+  readonly #options: BackendTesterOptions;
+  readonly #stop = new AbortController();
+  readonly #waiting = new Set<() => void>();
+  #isDue = false;
+  #nextAtMs = 0;
+  #running: Promise<void> | undefined;
+
+  constructor(options: BackendTesterOptions) {
+    this.#options = options;
+  }
+
+  /** Makes a test start after this call. */
+  request(): void {
+    this.#isDue = true;
+    this.#running ??= this.#run();
+  }
+
+  /** Calls `onPassed` once a test that started after this call has passed. Returns a function that cancels the call. */
+  afterPass(onPassed: () => void): () => void {
+    this.#waiting.add(onPassed);
+    this.request();
+    return () => void this.#waiting.delete(onPassed);
+  }
+
+  /** Aborts a running test, which then has no result. */
+  async close(): Promise<void> {
+    this.#stop.abort();
+    await this.#running;
+  }
+
+  async #run(): Promise<void> {
+    const { test, isProving, onBroken, clock, logger } = this.#options;
+    const { signal } = this.#stop;
+    let failingAloneSinceMs: number | undefined;
+    while (this.#isDue || this.isFailing) {
+      await sleep(clock, Math.max(GATHER_MS, this.#nextAtMs - clock.nowMs()), signal);
+      if (signal.aborted) return;
+      this.#isDue = false;
+      const [covered, startMs, isAlone] = [[...this.#waiting], clock.nowMs(), this.isFailing && !isProving()];
+      const error = await test(signal).then(() => undefined, ZkraftError.from);
+      if (signal.aborted) return;
+      const nowMs = clock.nowMs();
+      if (error && !this.isFailing) logger.warn({ code: error.code }, error.message);
+      this.isFailing = error !== undefined;
+      failingAloneSinceMs = error && isAlone ? (failingAloneSinceMs ?? startMs) : undefined;
+      const spacingMs = Math.min(SPACING.msMax, SPACING.factor * (nowMs - startMs));
+      if (error === undefined) {
+        logger.debug({ ms: Math.round(nowMs - startMs) }, 'the backend passed its test');
+        this.#nextAtMs = nowMs + spacingMs;
+        for (const onPassed of covered) if (this.#waiting.delete(onPassed)) onPassed();
+      } else if (nowMs - (failingAloneSinceMs ?? nowMs) >= CONFIRMATION_MS) return onBroken(error);
+      else this.#nextAtMs = nowMs + Math.max(RETRY_MS, isProving() ? spacingMs : 0);
+    }
+    this.#running = undefined;
+  }
+}
