@@ -235,6 +235,8 @@ export async function createWorkerProver(
       `worker.memory_mb is ${configuredMb}, but the worker offers only the ${offeredMb} MiB that its container or machine has room for; lower the setting or add memory`,
     );
   }
+  // The test writes to its cache, which would create the directory without hiding it from Git.
+  await makePrivateDirectory(config.get('data.dir')).catch(() => {});
   logger.info('testing the backend with a proof');
   await runTestProof(testConfigOf(config, logger, gpu === undefined), signal);
   return await createProver({
