@@ -58,6 +58,18 @@ describe('worker administration', () => {
     await assert.rejects(fixture.client('..').register(), { code: 'invalid_worker_id' });
   });
 
+  test("a problem of a worker's backend is its reason, until the worker registers again", async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    const worker = await fixture.worker('w1', 2);
+    worker.stopHeartbeats();
+    await worker.heartbeat([], false, 0, 'gpu_stopped');
+    assert.match((await send('show', 'w1')).reason ?? '', /GPU has stopped/);
+    await worker.heartbeat([], true, 0, 'test_failed');
+    assert.match((await send('show', 'w1')).reason ?? '', /failed its test proof/);
+    await worker.register();
+    assert.equal((await send('show', 'w1')).unschedulable_reason, null);
+  });
+
   test('a drained worker finishes its tasks and gets no new tasks, even after registering again', async () => {
     fixture = await CoordinatorFixture.start(proofs);
     const worker = await fixture.worker('w1', 2);

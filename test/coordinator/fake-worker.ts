@@ -183,11 +183,16 @@ export class FakeWorker {
     }
   }
 
-  heartbeat(heldLeases: Lease[] = [], draining = false, slots = 0): Promise<SendHeartbeatResponse> {
+  heartbeat(
+    heldLeases: Lease[] = [],
+    draining = false,
+    slots = 0,
+    backendProblem?: string,
+  ): Promise<SendHeartbeatResponse> {
     const { id: workerId, sessionId } = this;
     return this.call((m, o, done) =>
       this.#client.sendHeartbeat(
-        { workerId, sessionId, heldLeases, draining, slots, loadedCircuits: this.loadedCircuits },
+        { workerId, sessionId, heldLeases, draining, slots, backendProblem, loadedCircuits: this.loadedCircuits },
         m,
         o,
         done,

@@ -162,7 +162,8 @@ describe('GPU process restart backoff', () => {
       nowMs += 1;
     };
     await crashAndWait(400);
-    assert.equal(await host.run('echo', 1), 1);
+    assert.match(host.failure ?? '', /exited with code 7/);
+    assert.deepEqual([await host.run('echo', 1), host.failure], [1, undefined]);
     await crashAndWait(400);
     await crashAndWait(800);
     assert.equal(host.incarnation, 3);
