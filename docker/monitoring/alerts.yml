@@ -202,6 +202,18 @@ groups:
           summary: 'The contract follower {{ $labels.instance }} has stopped, or has not completed a new block for 10 minutes'
           description: Its tree may be out of date. The follower's log names the cause, unless it is still reading a long history.
 
+  # Needs kube-state-metrics. Applies to the Helm chart's CronJob, in namespaces that have coordinators.
+  - name: zkraft-backups
+    rules:
+      - alert: ZkraftBackupMissing
+        expr: >-
+          time() - max by (namespace) (kube_cronjob_status_last_successful_time{cronjob="backup"} or kube_cronjob_created{cronjob="backup"}) > 2 * 86400
+          and on (namespace) up{job="zkraft-coordinator"}
+        labels: { severity: ticket }
+        annotations:
+          summary: 'No backup has succeeded in {{ $labels.namespace }} for {{ $value | humanizeDuration }}'
+          description: Read the log of the last backup job. If the volume is full, enlarge it.
+
   - name: zkraft-clocks
     rules:
       - alert: ZkraftClockSkew

@@ -1,5 +1,5 @@
 /** Keeps a series of backups in one directory, within a number and within the space of its volume. */
-import { readdir, rm } from 'node:fs/promises';
+import { readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { freeDiskBytes, ZkraftError } from '../common/index.ts';
 import type { Backup } from './create.ts';
@@ -16,8 +16,10 @@ export interface RotationOptions {
   readonly onRemove: (name: string, reason: 'incomplete' | 'space' | 'number') => void;
 }
 
-/** Limit on the dumps of one run. A database that has outgrown the whole volume must not cost all backups at once. */
-const ATTEMPTS_MAX = 3;
+/** Limit on removals between two successes. A database that has outgrown the volume must not cost all backups. */
+const REMOVALS_MAX = 2;
+/** Prefix of the empty files that count those removals across runs. */
+const REMOVED = '.removed-';
 const NAME = /^\d{4}-\d\d-\d\dT\d{6}$/;
 
 /** Returns the names of a series' backups, oldest first. A backup without a manifest is incomplete. */
@@ -42,19 +44,24 @@ export async function rotateBackups({ dir, keep, now, create, onRemove }: Rotati
   const { complete, incomplete } = await listBackups(dir);
   for (const name of incomplete) await remove(name, 'incomplete');
   const to = join(dir, now.toISOString().slice(0, 19).replaceAll(':', ''));
-  for (let attempt = 1; ; attempt += 1) {
+  const markers = (await readdir(dir)).filter((entry) => entry.startsWith(REMOVED));
+  for (;;) {
     let backup: Backup;
     try {
       backup = await create(to);
     } catch (cause) {
       if (ZkraftError.from(cause).code !== 'disk_full') throw cause;
-      if (complete.length > 1 && attempt < ATTEMPTS_MAX) {
-        await remove(complete.shift() as string, 'space');
+      if (complete.length > 1 && markers.length < REMOVALS_MAX) {
+        const oldest = complete.shift() as string;
+        await remove(oldest, 'space');
+        await writeFile(join(dir, REMOVED + oldest), '');
+        markers.push(REMOVED + oldest);
         continue;
       }
       const message = `the volume of ${dir} has no room for a new backup beside the ${complete.length} that it has; enlarge the volume`;
       throw new ZkraftError('disk_full', message, { cause });
     }
+    for (const marker of markers) await rm(join(dir, marker));
     while (complete.length >= keep) await remove(complete.shift() as string, 'number');
     // Make room for the next backup now. Otherwise every run on a full volume would dump the database twice.
     while (complete.length > 1 && (await freeDiskBytes(dir)) < 1.1 * backup.bytes)

@@ -4,13 +4,15 @@
  * 1. `--url` or `--dir`.
  * 2. ZKRAFT_URL.
  * 3. The `zkraft dev` or `zkraft cluster up` network of the working directory or its nearest parent that has one. If
- *    that network is stopped or untrusted, the search still ends there.
+ *    that network is stopped or untrusted, the search still ends there. With a saved login, the home directory does not
+ *    count as a parent.
  * 4. The login that `zkraft login` saved.
  *
  * Most commands need only the gateway. The few that use the database or a coordinator directly take their settings from
  * a local network, unless the user gives database settings. No command uses both a gateway and a database.
  */
 import { statSync } from 'node:fs';
+import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import { directoryAndParents, tryReadFile, ZkraftError } from '../common/index.ts';
@@ -24,7 +26,7 @@ import {
   readLocalNetwork,
 } from '../dev/local-network.ts';
 import { storedKind } from '../dev/postgres/layout.ts';
-import { isWorkerDirectory } from './local-worker.ts';
+import { isWorkerDirectory, readLocalWorker } from './local-worker.ts';
 import { CLUSTER_DIR, settingsOf, stringOption, usageError } from './options.ts';
 import { readLogin } from './saved-login.ts';
 import type { Terminal } from './terminal.ts';
@@ -102,13 +104,12 @@ function locateGateway({ url, dir }: NetworkArgs): readonly string[] | LocalNetw
 /**
  * Returns the data directory of the worker that `zkraft status` shows instead of a network: the worker of `--dir` or the
  * working directory. A URL, or a local network that runs there, takes precedence unless `worker` is set. Throws `usage`
- * if `worker` is set and there is none.
+ * if `worker` is set and there is none. A saved login takes precedence over a stopped worker that no flag selects.
  */
-export function findWorker({
-  url,
-  dir,
-  worker,
-}: NetworkArgs & { readonly worker?: boolean | undefined }): string | undefined {
+export async function findWorker(
+  { url, dir, worker }: NetworkArgs & { readonly worker?: boolean | undefined },
+  signal: AbortSignal,
+): Promise<string | undefined> {
   if (url !== undefined || (!worker && dir === undefined && process.env.ZKRAFT_URL)) return undefined;
   const candidates =
     dir === undefined ? candidatesIn('.', process.env.ZKRAFT_DATA_DIR || undefined) : candidatesIn(dir);
@@ -121,6 +122,10 @@ export function findWorker({
     );
   }
   if (found === undefined || (!worker && candidates.some((path) => readLocalNetwork(path)?.running))) return undefined;
+  if (!worker && dir === undefined && (await readLocalWorker(found, signal)).state === 'stopped' && readLogin()) {
+    process.stderr.write(`The worker in ${found} is not running; see zkraft status --worker\n`);
+    return undefined;
+  }
   return announce(found, `the worker in ${found} (for a network, give --url)`);
 }
 
@@ -245,6 +250,7 @@ function discoverNetworks(): LocalNetwork[] {
   for (const [level, dir] of directoryAndParents(process.cwd()).entries()) {
     // A directory such as /tmp is not part of the project, and any user could block commands by adding a network to it.
     if (level > 0 && (isForbidden(dir) || (statSync(dir).mode & SHARED_MODE) === SHARED_MODE)) break;
+    if (level > 0 && dir === resolve(homedir()) && readLogin() !== undefined) break;
     const candidates = candidatesIn(dir, process.env.ZKRAFT_DATA_DIR || undefined);
     // After sudo -u, the working directory itself may be forbidden, which is no sign of a network.
     const networks = candidates

@@ -41,8 +41,9 @@ export interface Renewal {
   readonly renew?: boolean | undefined;
 }
 
-const CA_DAYS = 3_650;
-const CERTIFICATE_DAYS = 365;
+export const CA_DAYS = 3_650;
+/** Apple's clients accept at most 825 days. The hour by which a certificate is backdated counts as the 825th. */
+export const GATEWAY_DAYS = 824;
 export const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 const CA_NAME = 'ca';
 const RENEWAL_MS = 60 * 86_400_000;
@@ -66,6 +67,12 @@ export async function writeCa(
   hosts?: readonly string[],
 ): Promise<CertificateFiles> {
   const files = caFiles(dir);
+  if (existsSync(join(dir, 'cluster.yaml'))) {
+    throw new ZkraftError('usage', `${dir} is the operator's folder of a cluster`, {
+      field: 'dir',
+      remedy: `replace its CAs with zkraft cluster init --out ${join(dir, '..')} --new-ca`,
+    });
+  }
   checkOverwrite(files, force, 'all certificates issued by the old CA must then be reissued');
   const ca = await createCa(name, validity);
   await writePair(files, hosts ? { ...ca, cert: await constrainCa(ca, hosts, validity.now) } : ca, force);
@@ -74,15 +81,16 @@ export async function writeCa(
   return files;
 }
 
-/** Creates a CA unless its certificate exists, and returns whether it did. */
-export async function ensureCa(files: CertificateFiles, name: string, now: Date): Promise<boolean> {
-  if (existsSync(files.certFile)) return false;
+/** Creates a CA unless its certificate exists and `replace` is false, and returns whether it did. */
+export async function ensureCa(files: CertificateFiles, name: string, now: Date, replace = false): Promise<boolean> {
+  if (!replace && existsSync(files.certFile)) return false;
   await writePair(files, await createCa(name, { now, days: CA_DAYS }), true);
   return true;
 }
 
 /**
- * Issues a certificate unless `files` hold one from this CA for `hosts` and `role` that is valid for another 60 days.
+ * Issues a certificate unless `files` hold one from this CA for `hosts` and `role` that is valid for another 60 days,
+ * and was issued for `days` or until the CA expires.
  * Returns whether it did. The CA's key is read only to issue a certificate.
  */
 export async function ensureCertificate(
@@ -92,25 +100,25 @@ export async function ensureCertificate(
   hosts: readonly string[],
   { now, renew }: Renewal,
   role: Role = defaultRole(hosts),
+  days = CA_DAYS,
 ): Promise<boolean> {
   const isGood = async (): Promise<boolean> => {
     const certificate = new X509Certificate(await readFile(files.certFile));
+    const issuer = new X509Certificate(await readFile(ca.certFile));
+    const [fromMs, toMs] = [Date.parse(certificate.validFrom), Date.parse(certificate.validTo)];
     return (
       certificate.checkPrivateKey(createPrivateKey(await readFile(files.keyFile))) &&
-      certificate.verify(new X509Certificate(await readFile(ca.certFile)).publicKey) &&
+      certificate.verify(issuer.publicKey) &&
       listsExactly(certificate, hosts) &&
       hasRole(certificate.toLegacyObject().subject, role) &&
       // A certificate that is not valid yet was issued while the clock was ahead.
-      Date.parse(certificate.validFrom) <= now.getTime() &&
-      Date.parse(certificate.validTo) >= now.getTime() + RENEWAL_MS
+      fromMs <= now.getTime() &&
+      toMs >= now.getTime() + RENEWAL_MS &&
+      toMs >= Math.min(Date.parse(issuer.validTo), fromMs + days * 86_400_000)
     );
   };
   if (!renew && (await isGood().catch(() => false))) return false;
-  await writePair(
-    files,
-    await issueCertificate(await readCa(ca), name, hosts, { now, days: CERTIFICATE_DAYS, role }),
-    true,
-  );
+  await writePair(files, await issueCertificate(await readCa(ca), name, hosts, { now, days, role }), true);
   return true;
 }
 

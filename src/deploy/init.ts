@@ -5,7 +5,7 @@
  * The operator's folder is the source of everything in the hosts' folders, except for the hosts' own TLS keys.
  */
 import { randomBytes } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { chmod } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { dirname, join, relative } from 'node:path';
@@ -33,6 +33,7 @@ import {
   ensureCa,
   ensureCertificate,
   filesOf,
+  GATEWAY_DAYS,
   INTERNAL_CA,
   LOCAL_HOSTS,
   type Renewal,
@@ -49,9 +50,18 @@ interface Choices {
   readonly allow_single_party_keys: boolean;
 }
 
-/** An undefined choice or URL keeps the value of the previous run. */
-export interface InitOptions extends Renewal {
+interface OutputOptions extends Renewal {
   readonly out: string;
+  /** Whether to replace the CAs, all certificates and the worker token. `replacedDir` keeps the old files. */
+  readonly newCa?: boolean | undefined;
+}
+
+/** Returns where a run with `newCa` keeps the old files. It is outside every folder that a host gets. */
+export const replacedDir = ({ out, now }: OutputOptions): string =>
+  join(out, `_replaced-${now.toISOString().replaceAll(':', '')}`);
+
+/** An undefined choice or URL keeps the value of the previous run. */
+export interface InitOptions extends OutputOptions {
   readonly choices: { readonly [K in keyof Choices]?: Choices[K] | undefined };
   readonly databaseUrl?: string | undefined;
   /** The URL from the environment. It must not move an existing cluster to another database, so only a new one uses it. */
@@ -92,20 +102,23 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   const warnings = warningsFor(choices, previous, databaseUrl);
   // The hosts' folders may hold the last copies of the secrets, which new ones would overwrite.
   const hasHostFolder = choices.hosts.some((host) => existsSync(join(options.out, nodeId(host), 'encryption.key')));
-  if (previous || hasHostFolder) for (const name of SHARED.slice(0, 4)) requireFile(own(name));
+  const required = options.newCa ? ['encryption.key'] : SHARED.slice(0, 4);
+  if (previous || hasHostFolder || options.newCa) for (const name of required) requireFile(own(name));
   const extra = loadConfig({ file: existsSync(own('host-settings.yaml')) ? own('host-settings.yaml') : undefined });
 
   const output = new Output(options);
+  await output.keepReplaced([OPERATOR, ...choices.hosts.map(nodeId)]);
   await output.secret(own('encryption.key'));
-  await output.secret(own('worker-token'));
+  await output.secret(own('worker-token'), options.newCa);
   await output.firstApiKey(operatorDir);
   const databaseCa = ROOT_CERT.exec(databaseUrl)?.[0];
   if (databaseCa) await output.copy(decode(databaseCa), own('database-ca.crt'));
   await output.put(own('database-url'), `${databaseUrl.replace(ROOT_CERT, 'database-ca.crt')}\n`);
   const shared = [...SHARED, 'database-url', ...(databaseCa ? ['database-ca.crt'] : [])];
   const ca = { ...caFiles(operatorDir), certFile: own(INTERNAL_CA) };
-  await output.ca(ca, 'zkraft root CA');
   await output.ca(filesOf(operatorDir, 'worker-ca'), 'zkraft worker CA');
+  // The root comes last, so that an interrupted replacement never leaves a new root beside the old worker CA.
+  await output.ca(ca, 'zkraft root CA');
   await output.certificate(ca, filesOf(operatorDir, OPERATOR), OPERATOR, [], 'operator');
   if (!existsSync(own('host-settings.yaml'))) {
     await output.put(own('host-settings.yaml'), '# Further settings, which zkraft cluster init copies to all hosts.\n');
@@ -118,7 +131,14 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
     for (const name of shared) await output.copy(own(name), join(dir, name));
     for (const name of UNITS) await output.copy(join(PACKAGE_ROOT, 'systemd', name), join(dir, name));
     await chmod(join(dir, 'start'), 0o700);
-    await output.certificate(ca, filesOf(dir, 'host'), nodeId(host), [host, ...choices.gateway_names], 'server');
+    await output.certificate(
+      ca,
+      filesOf(dir, 'host'),
+      nodeId(host),
+      [host, ...choices.gateway_names],
+      'server',
+      GATEWAY_DAYS,
+    );
     await output.certificate(ca, filesOf(dir, 'raft'), nodeId(host), [host], 'coordinator');
     await output.put(join(dir, 'settings.yaml'), settingsOf(host, choices, extra));
     const gatewayUrl = `https://${addressOf(host, extra.get('server.port'))}`;
@@ -271,13 +291,14 @@ const PASSWORDS = ['database-password', 'worker-token', 'metrics-token', 'grafan
  *
  * Containers run as another user, so the files that they mount have mode 444. The directory keeps other users out.
  */
-export async function initContainers(options: Renewal & { readonly out: string }): Promise<readonly string[]> {
+export async function initContainers(options: OutputOptions): Promise<readonly string[]> {
   const at = (name: string): string => join(options.out, name);
-  if (PASSWORDS.some((name) => existsSync(at(name)))) requireFile(at('encryption-key'));
+  if (options.newCa || PASSWORDS.some((name) => existsSync(at(name)))) requireFile(at('encryption-key'));
   const output = new Output(options);
+  await output.keepReplaced(['.', 'raft', 'grpc']);
   // The master key comes first, so that it exists whenever another secret does.
   const mounted = ['encryption-key', ...PASSWORDS].map(at);
-  for (const file of mounted) await output.secret(file);
+  for (const file of mounted) await output.secret(file, options.newCa && file === at('worker-token'));
   await chmod(options.out, 0o700);
   await output.firstApiKey(options.out);
   const workerCa = filesOf(at('grpc'), 'worker-ca');
@@ -305,9 +326,9 @@ export async function initContainers(options: Renewal & { readonly out: string }
 /** Writes private files under one directory, and records which of them changed. */
 class Output {
   readonly changed: string[] = [];
-  readonly #options: Renewal & { readonly out: string };
+  readonly #options: OutputOptions;
 
-  constructor(options: Renewal & { readonly out: string }) {
+  constructor(options: OutputOptions) {
     this.#options = options;
   }
 
@@ -328,9 +349,23 @@ class Output {
     return this.put(file, readFileSync(from, 'utf8'));
   }
 
-  /** Creates 256 random bits in hexadecimal, unless the file exists. */
-  async secret(file: string): Promise<void> {
-    if (!existsSync(file)) await this.put(file, randomBytes(32).toString('hex'));
+  /** Copies what `newCa` will replace in `folders`. The originals stay until then, so an interrupted run can be repeated. */
+  async keepReplaced(folders: readonly string[]): Promise<void> {
+    const { out, now, newCa } = this.#options;
+    if (!newCa) return;
+    const to = replacedDir(this.#options);
+    const archive = new Output({ out: to, now });
+    for (const folder of folders.filter((name) => existsSync(join(out, name)))) {
+      for (const name of readdirSync(join(out, folder))) {
+        if (/\.(crt|key)$|^worker-token$/.test(name) && name !== 'encryption.key')
+          await archive.copy(join(out, folder, name), join(to, folder, name));
+      }
+    }
+  }
+
+  /** Creates 256 random bits in hexadecimal, unless the file exists and `replace` is false. */
+  async secret(file: string, replace = false): Promise<void> {
+    if (replace || !existsSync(file)) await this.put(file, randomBytes(32).toString('hex'));
   }
 
   /** Only the hash must remain in `dir`, so that the key can move to a password manager. */
@@ -342,7 +377,7 @@ class Output {
   }
 
   async ca(files: CertificateFiles, name: string): Promise<void> {
-    if (await ensureCa(files, name, this.#options.now)) this.#record(files.certFile);
+    if (await ensureCa(files, name, this.#options.now, this.#options.newCa)) this.#record(files.certFile);
   }
 
   async certificate(
@@ -351,8 +386,9 @@ class Output {
     name: string,
     hosts: string[],
     role: Role,
+    days?: number,
   ): Promise<void> {
-    if (await ensureCertificate(ca, files, name, hosts, this.#options, role)) this.#record(files.certFile);
+    if (await ensureCertificate(ca, files, name, hosts, this.#options, role, days)) this.#record(files.certFile);
   }
 
   #record(file: string): void {

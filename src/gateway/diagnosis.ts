@@ -463,7 +463,7 @@ function certificateProblem(services: readonly ServiceFacts[], nowMs: number): P
   // A renewal cannot make a certificate outlast its CA.
   if (all.some(({ isCa, expiresAtMs }) => isCa && expiresAtMs - nowMs < EXPIRY_WARNING_MS)) {
     const remedy =
-      'Create a new CA and append it to every CA file. Then issue new certificates, invite the workers again, and remove the old CA. Restart the services after each step, one host at a time.';
+      'If zkraft cluster init created the CA, repeat that with --new-ca and follow its steps. Otherwise, create a new CA and append it to every CA file. Then issue new certificates, invite the workers again, and remove the old CA. Restart the services after each step, one host at a time.';
     return { ...expiry, remedy };
   }
   return {

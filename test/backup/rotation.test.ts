@@ -19,14 +19,15 @@ function rotate(days: number[], { keep = 30, room = 99, bytes = 1, code = 'disk_
   // A negative day stands for a backup that was killed.
   for (const day of days) add(join(dir, nameOf(Math.abs(day))), day < 0 ? 'database.dump' : undefined);
   mkdirSync(join(dir, 'lost+found'));
+  const entries = () => readdirSync(dir).filter((name) => !name.startsWith('.'));
   const create = async (to: string): Promise<Backup> => {
-    if (readdirSync(dir).length > room) throw new ZkraftError(code, 'failed');
+    if (entries().length > room) throw new ZkraftError(code, 'failed');
     add(to);
     return { bytes } as Backup;
   };
-  const done = rotateBackups({ dir, keep, now: new Date('2026-01-09T02:17:00.5Z'), create, onRemove: () => {} });
-  const expect = (left: number[]) => assert.deepEqual(readdirSync(dir).sort(), [...left.map(nameOf), 'lost+found']);
-  return { done, expect };
+  const run = () => rotateBackups({ dir, keep, now: new Date('2026-01-09T02:17:00.5Z'), create, onRemove: () => {} });
+  const expect = (left: number[]) => assert.deepEqual(entries().sort(), [...left.map(nameOf), 'lost+found']);
+  return { done: run(), run, expect };
 }
 
 describe('rotateBackups', () => {
@@ -48,9 +49,10 @@ describe('rotateBackups', () => {
     expect([2]);
   });
 
-  it('a backup that can never fit costs at most two others in one run', async () => {
-    const { done, expect } = rotate([1, 2, 3, 4, 5], { room: 0 });
+  it('a backup that can never fit costs at most two others over all runs', async () => {
+    const { done, run, expect } = rotate([1, 2, 3, 4, 5], { room: 0 });
     await assert.rejects(done, { code: 'disk_full' });
+    await assert.rejects(run(), { code: 'disk_full' });
     expect([3, 4, 5]);
   });
 

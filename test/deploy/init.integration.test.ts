@@ -7,7 +7,8 @@ import { it } from 'node:test';
 import { sha256Hex } from '../../src/common/index.ts';
 import { hostsOutside } from '../../src/common/x509/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
-import { type InitOptions, initHosts } from '../../src/deploy/init.ts';
+import { writeCa, writeCertificate } from '../../src/deploy/certs.ts';
+import { type InitOptions, initHosts, replacedDir } from '../../src/deploy/init.ts';
 import { checkSettings } from '../../src/launch/check-settings.ts';
 import { listenHost } from '../../src/launch/raft.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -86,11 +87,11 @@ it('certificates are renewed on request, within 60 days of expiry, and for a new
   const named = await again({ choices: { gateway_names: ['zk.example'] } });
   assert.deepEqual(named.changed, [...hosts, 'operator/ca.crt', 'operator/cluster.yaml']);
   assert.match(named.warnings.join(), /ca\.crt again.*not permit zk\.example, so they will reject every host/);
-  assert.deepEqual((await again(after(300))).changed, []);
-  assert.deepEqual((await again(after(310))).changed, all);
+  assert.deepEqual((await again(after(760))).changed, []);
+  assert.deepEqual((await again(after(770))).changed, hosts);
   const renewed = new X509Certificate(read('10.0.0.2/host.crt'));
   assert.ok(renewed.checkHost('zk.example') && renewed.checkIP('10.0.0.2'));
-  assert.ok(Date.parse(renewed.validTo) > Date.now() + 670 * DAY_MS);
+  assert.ok(Date.parse(renewed.validTo) - Date.parse(renewed.validFrom) < 825 * DAY_MS);
 });
 
 it('an added host is listed last, so that it cannot create a second cluster, and the others keep their certificates', async () => {
@@ -216,4 +217,29 @@ it("without the operator's folder, the secrets in the hosts' folders are not rep
   const before = snapshot();
   await assert.rejects(again({ choices: { hosts: HOSTS }, databaseUrl: DATABASE_URL }), { code: 'config_invalid' });
   assert.deepEqual(snapshot(), before);
+});
+
+it('a one-year certificate is replaced by one that lasts as long as the CA', async () => {
+  const { out, again, read } = await newCluster();
+  const options = { dir: join(out, 'operator'), force: true, now: new Date(), days: 365 };
+  await assert.rejects(writeCa('other', options), /--new-ca/);
+  await writeCertificate('operator', [], { role: 'operator', ...options });
+  assert.deepEqual((await again()).changed, ['operator/operator.crt']);
+  const endOf = (name: string) => new X509Certificate(read(`operator/${name}.crt`)).validTo;
+  assert.equal(endOf('operator'), endOf('internal-ca'));
+});
+
+it('new CAs replace every certificate and the worker token, even after expiry, and the old files are kept', async () => {
+  const { out, again, files, read } = await newCluster();
+  const paths = files();
+  for (const days of [0, 4_000]) {
+    const before = paths.map(read);
+    const now = new Date(Date.now() + days * DAY_MS);
+    await again({ now, newCa: true });
+    for (const [i, path] of paths.entries()) {
+      const isReplaced = /(\.crt|(?<!encryption)\.key|worker-token)$/.test(path);
+      assert.equal(read(path) !== before[i], isReplaced, path);
+      if (isReplaced) assert.equal(readFileSync(join(replacedDir({ out, now }), path), 'utf8'), before[i]);
+    }
+  }
 });

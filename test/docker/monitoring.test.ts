@@ -46,6 +46,9 @@ function knownSeries(): Map<string, readonly string[]> {
   const raft = new Registry();
   createRaftMetrics(raft);
   const series = new Map<string, readonly string[]>([['up', []]]);
+  // From kube-state-metrics.
+  for (const name of ['created', 'status_last_successful_time'])
+    series.set(`kube_cronjob_${name}`, ['namespace', 'cronjob']);
   for (const registry of [worker, gateway, raft, createMetrics().registry]) {
     for (const known of registry.getMetricsAsArray() as unknown as (Metric & {
       name: string;
@@ -166,7 +169,7 @@ describe('alert rules', () => {
     const values = rules.flatMap(({ expr }) =>
       [...expr.matchAll(/(\w+)="([^"]+)"/g)].map(([, label, value]) => ({ label, value })),
     );
-    for (const { label, value } of values.filter((entry) => entry.label !== 'job')) {
+    for (const { label, value } of values.filter((entry) => entry.label !== 'job' && entry.label !== 'cronjob')) {
       const isProduced = sources.some((text) => text.includes(`${label === 'level' ? 'severity' : label}: '${value}'`));
       const isStatus =
         label === 'status' && /^[1-5]xx$/.test(value ?? '') && sources.some((text) => text.includes('}xx`'));

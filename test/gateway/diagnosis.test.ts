@@ -200,7 +200,7 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ],
   [
     'warning certificate_expiring',
-    /CA certificate in tls.ca_file of coordinator b.*Create a new CA/,
+    /CA certificate in tls.ca_file of coordinator b.*--new-ca/,
     { reports: { b: expiring(1, 'tls.ca_file', true) } },
   ],
   [

@@ -15,7 +15,7 @@ describe('ensureSecrets', () => {
     secrets.stored.delete('api-key');
     assert.deepEqual(await ensureSecrets(secrets, { ...FIRST, hasData: true }), []);
     const before = secrets.stored.get('coordinator-keys') ?? {};
-    const now = new Date(Date.now() + 310 * 86_400_000);
+    const now = new Date(Date.now() + 3_600 * 86_400_000);
     assert.deepEqual(await ensureSecrets(secrets, { ...FIRST, now }), ['coordinator-keys']);
     const changed = Object.entries(secrets.stored.get('coordinator-keys') ?? {}).filter(([k, v]) => before[k] !== v);
     assert.equal(changed.filter(([key]) => /^(raft|grpc)-coordinator-\d\.(crt|key)$/.test(key)).length, 12);

@@ -54,6 +54,7 @@ const init = defineCommand(
         describe: 'Accept the keys of zkraft setup, with which their creator could forge proofs',
       })
       .option('renew', { type: 'boolean', describe: 'Renew all certificates, not only those that expire in 60 days' })
+      .option('new-ca', { type: 'boolean', describe: 'Replace the CAs and all certificates; needs a short outage' })
       .option('containers', {
         type: 'boolean',
         describe: 'Write the secrets for Docker Compose instead',
@@ -68,13 +69,20 @@ const init = defineCommand(
           'To change settings of all hosts, edit operator/host-settings.yaml and run the command again. See docs/guides/deploy.md.',
       ),
   async (argv, { terminal }) => {
-    const { initContainers, initHosts } = await import('../../deploy/init.ts');
-    const options = { out: argv.out, renew: argv.renew, now: new Date() };
+    const { initContainers, initHosts, replacedDir } = await import('../../deploy/init.ts');
+    const options = { out: argv.out, renew: argv.renew, newCa: argv['new-ca'], now: new Date() };
+    const replaced_dir = options.newCa ? replacedDir(options) : undefined;
+    const replaced = `Replaced the CAs, the certificates and the worker token. The old files are in ${replaced_dir}.`;
     const upToDate = `Everything in ${argv.out} is up to date.`;
     if (argv.containers) {
       const changed = await initContainers(options);
       const summary = changed.length === 0 ? upToDate : `Wrote to ${argv.out}: ${changed.join(', ')}.`;
-      terminal.result({ success: true, changed }, [summary]);
+      terminal.result(
+        { success: true, changed, replaced_dir },
+        options.newCa
+          ? [replaced, 'Run docker compose up --detach --force-recreate, and invite joined workers again.']
+          : [summary],
+      );
       return;
     }
     const listOf = (text?: string) => text?.toLowerCase().split(/\s*,\s*/);
@@ -91,17 +99,31 @@ const init = defineCommand(
     const { operatorDir: operator_dir, changed, warnings } = result;
     const hosts = result.hosts.map(({ host, dir, gatewayUrl }) => ({ host, dir, gateway_url: gatewayUrl }));
     const lines = changed.length === 0 ? [upToDate] : nextSteps(result);
-    terminal.result({ success: true, hosts, operator_dir, changed, warnings }, lines);
+    terminal.result(
+      { success: true, hosts, operator_dir, changed, warnings, replaced_dir },
+      options.newCa ? [replaced, ...newCaSteps(result)] : lines,
+    );
     for (const warning of warnings) terminal.warn(warning);
   },
 );
+
+const startOf = ({ host, dir }: InitResult['hosts'][number]): string =>
+  `  scp -rp ${dir} ${host.includes(':') ? `[${host}]` : host}: && ssh ${host} sudo ./${basename(dir)}/start`;
+
+const newCaSteps = ({ hosts, operatorDir }: InitResult): string[] => [
+  '',
+  'Update all hosts at the same time, because old and new certificates reject each other:',
+  ...hosts.map(startOf),
+  '',
+  'Then give clients the new ca.crt, log in again, and invite each worker again. Old invitations no longer work:',
+  `  zkraft login ${hosts.map(({ gatewayUrl }) => gatewayUrl).join()} --ca-file ${join(operatorDir, 'ca.crt')} < ${join(operatorDir, 'api-key')}`,
+  '  zkraft admin workers invite',
+];
 
 function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
   const own = (name: string): string => join(operatorDir, name);
   const isNew = hosts.every((host) => host.isNew);
   const added = hosts.filter((host) => host.isNew);
-  const startOf = ({ host, dir }: (typeof hosts)[number]): string =>
-    `  scp -rp ${dir} ${host.includes(':') ? `[${host}]` : host}: && ssh ${host} sudo ./${basename(dir)}/start`;
   const updated = hosts.filter((host) => !host.isNew && changed.some((path) => dirname(path) === basename(host.dir)));
   const section = (title: string, lines: readonly string[]) => (lines.length === 0 ? [] : ['', title, ...lines]);
   return [

@@ -62,7 +62,7 @@ export const status = defineCommand(
   async (argv, context) => {
     const { terminal } = context;
     const intervalMs = parseInterval(argv.interval);
-    const workerDir = findWorker(argv);
+    const workerDir = await findWorker(argv, context.signal);
     const read = workerDir === undefined ? await networkReader(argv, context) : workerReader(workerDir);
     // A failure of the first reading ends the command, because it probably means a wrong key.
     let last = await read(context.signal);

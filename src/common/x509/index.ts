@@ -289,7 +289,7 @@ function importCaKey({ cert, key }: CertificatePair, now: Date): Promise<webcryp
     );
   if (Date.parse(certificate.validTo) <= now.getTime()) {
     throw invalid(
-      `the CA expired on ${certificate.validTo}; run zkraft admin certs init --force, then reissue all certificates`,
+      `the CA expired on ${certificate.validTo}; if zkraft cluster init created it, repeat that with --new-ca; otherwise run zkraft admin certs init --force, then reissue all certificates`,
     );
   }
   const pkcs8 = privateKey.export({ type: 'pkcs8', format: 'der' });

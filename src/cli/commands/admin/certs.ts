@@ -8,7 +8,7 @@ import { JSON_OPTION, stringOption } from '../../options.ts';
 
 interface Args {
   readonly dir: string;
-  readonly days: string;
+  readonly days?: string | undefined;
   readonly force: boolean;
   readonly json: boolean;
 }
@@ -21,7 +21,7 @@ const listOf = (hosts: string | undefined) => hosts?.split(',').map((host) => ho
 const common = <T>(yargs: Argv<T>, days: string) =>
   yargs
     .option('dir', text('Directory for the CA and its certificates', 'certs'))
-    .option('days', text('Validity of the certificate, in days', days))
+    .option('days', stringOption(`Validity in days [default: ${days}]`))
     .option('force', { type: 'boolean', default: false, describe: 'Overwrite existing files' })
     .option('json', JSON_OPTION);
 
@@ -37,8 +37,8 @@ const init = defineCommand(
       )
       .example('$0 admin certs init --dir certs', 'Create the CA (once per cluster)'),
   async (argv, { terminal }) => {
-    const { nodeCaFile, writeCa } = await import('../../../deploy/certs.ts');
-    const files = await writeCa(argv.name, writeOptions(argv), listOf(argv.hosts));
+    const { CA_DAYS, nodeCaFile, writeCa } = await import('../../../deploy/certs.ts');
+    const files = await writeCa(argv.name, writeOptions(argv, CA_DAYS), listOf(argv.hosts));
     terminal.result({ success: true, name: argv.name, cert_file: files.certFile, key_file: files.keyFile }, [
       `${nodeCaFile(argv.dir)} is the CA certificate. Copy it to every node.`,
       argv.hosts === undefined
@@ -54,7 +54,7 @@ const issue = defineCommand(
   'issue <name>',
   'Issue a certificate for one role (NAME.crt and NAME.key)',
   (yargs) =>
-    common(yargs, '365')
+    common(yargs, '824 for a server, otherwise 3650; at most that of the CA')
       .positional('name', {
         type: 'string',
         demandOption: true,
@@ -77,11 +77,16 @@ const issue = defineCommand(
         'Issue a certificate for a coordinator',
       ),
   async (argv, { terminal }) => {
-    const { caFiles, LOCAL_HOSTS, nodeCaFile, writeCertificate } = await import('../../../deploy/certs.ts');
+    const { CA_DAYS, caFiles, GATEWAY_DAYS, LOCAL_HOSTS, nodeCaFile, writeCertificate } = await import(
+      '../../../deploy/certs.ts'
+    );
     const given = listOf(argv.hosts);
     const role = argv.role ?? defaultRole(given ?? []);
     const hosts = given ?? (isServerRole(role) ? [...[argv.name].filter(isDnsName), ...LOCAL_HOSTS] : []);
-    const files = await writeCertificate(argv.name, hosts, { role, ...writeOptions(argv) });
+    const files = await writeCertificate(argv.name, hosts, {
+      role,
+      ...writeOptions(argv, role === 'server' ? GATEWAY_DAYS : CA_DAYS),
+    });
     const [caFile, clientCaFile] = [nodeCaFile(argv.dir), caFiles(argv.dir).certFile];
     const outside = await hostsOutside(await readFile(clientCaFile, 'utf8'), hosts);
     if (outside.length > 0)
@@ -103,9 +108,12 @@ export const certs = commandGroup(
   ['$0 admin certs issue gpu-1 --role worker', 'Issue a certificate (after zkraft admin certs init)'],
 );
 
-function writeOptions({ dir, days, force }: Args): { dir: string; days: number; force: boolean; now: Date } {
-  if (!/^\d{1,6}$/.test(days)) {
+function writeOptions(
+  { dir, days, force }: Args,
+  defaultDays: number,
+): { dir: string; days: number; force: boolean; now: Date } {
+  if (days !== undefined && !/^\d{1,6}$/.test(days)) {
     throw new ZkraftError('usage', `--days must be a positive integer, got ${days}`, { field: 'days' });
   }
-  return { dir, days: Number(days), force, now: new Date() };
+  return { dir, days: Number(days ?? defaultDays), force, now: new Date() };
 }
