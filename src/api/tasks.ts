@@ -183,6 +183,12 @@ const progressFields = {
   created_at: time('submission time'),
   started_at: Type.Optional(time('approximate time at which the latest proving attempt started')),
   completed_at: Type.Optional(time('time at which the task reached a final status')),
+  resubmitted_as: Type.Optional(
+    Type.Array(Type.String({ format: 'uuid' }), {
+      description:
+        'in a failed or cancelled task, the IDs of the tasks that its owner or an operator resubmitted from it, oldest first',
+    }),
+  ),
 };
 
 const itemFields = {

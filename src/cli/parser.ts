@@ -22,7 +22,7 @@ const COLUMNS_MAX = 120;
 const EXAMPLE_MARGIN = 4;
 
 /** Flags that may be repeated, in addition to the settings whose values are lists. */
-const LIST_FLAGS = ['l', 'include', 'metadata', 'header'];
+const LIST_FLAGS = ['ids', 'l', 'include', 'metadata', 'header'];
 
 /** The flag with which the completion script calls the CLI. */
 const COMPLETION_REQUEST = '--get-yargs-completions';

@@ -775,6 +775,11 @@ export interface Submission {
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
   completed_at?: string;
+  /**
+   * In a failed or cancelled task, the IDs of the tasks that its owner or an operator resubmitted from it,
+   * oldest first.
+   */
+  resubmitted_as?: readonly string[];
   /** Present only for a batch. */
   progress?: {
     /** Number of items. */
@@ -1357,6 +1362,11 @@ export interface TaskOrBatchFields {
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
   completed_at?: string;
+  /**
+   * In a failed or cancelled task, the IDs of the tasks that its owner or an operator resubmitted from it,
+   * oldest first.
+   */
+  resubmitted_as?: readonly string[];
   /** Time at which the owner or an operator requested cancellation (UTC). */
   cancel_requested_at?: string;
   /** ID of the failed or cancelled task from which this task was resubmitted. */
@@ -1496,6 +1506,11 @@ export interface TaskSummary {
   started_at?: string;
   /** Time at which the task reached a final status (UTC). */
   completed_at?: string;
+  /**
+   * In a failed or cancelled task, the IDs of the tasks that its owner or an operator resubmitted from it,
+   * oldest first.
+   */
+  resubmitted_as?: readonly string[];
 }
 
 /** A page of tasks. */

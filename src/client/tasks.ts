@@ -85,7 +85,9 @@ export class TaskError extends ZkraftError {
   constructor(task: FailedTask | CancelledTask) {
     const code = task.status === 'failed' ? task.code : 'task_cancelled';
     const outcome = task.status === 'failed' ? `failed: ${task.error}` : 'was cancelled';
-    super(isErrorCode(code) ? code : 'internal', `task ${task.task_id} ${outcome}`);
+    const successor = task.resubmitted_as?.at(-1);
+    const remedy = successor && `wait for its successor, task ${successor}`;
+    super(isErrorCode(code) ? code : 'internal', `task ${task.task_id} ${outcome}`, { remedy });
     this.task = task;
   }
 }

@@ -116,6 +116,7 @@ export {
   type TaskProjection,
 } from './tasks/scheduling.ts';
 export type { NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
+export type { RequeueSelection } from './tasks/successors.ts';
 export type { SubmittedTask, TaskStore } from './tasks/tasks.ts';
 export { capacityKey } from './tasks/waiting-reasons.ts';
 export { TREE_WRITERS_MAX, type TreeStore } from './trees/index.ts';

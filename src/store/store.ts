@@ -26,6 +26,7 @@ import { WebhookStore } from './notifications/webhooks.ts';
 import { BatchStore } from './tasks/batches.ts';
 import { TaskControl } from './tasks/control.ts';
 import { PgSchedulingStore, PROJECTION_CONNECTION, type SchedulingStore } from './tasks/scheduling.ts';
+import { TaskSuccessors } from './tasks/successors.ts';
 import { idsToWake, TaskStore } from './tasks/tasks.ts';
 import { TerminalWaiters } from './tasks/terminal-waiters.ts';
 import { TREE_POOL_LIMITS, TreeStore } from './trees/index.ts';
@@ -87,6 +88,7 @@ export interface Store {
   readonly batches: BatchStore;
   /** Operations on the tasks of any owner. */
   readonly control: TaskControl;
+  readonly successors: TaskSuccessors;
   readonly scheduling: SchedulingStore;
   readonly artifacts: NetworkArtifacts;
   readonly trees: TreeStore;
@@ -155,7 +157,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     pollMs: options.waitPollMs ?? 2_000,
     logger,
   });
-  const control = new TaskControl(database, keyring);
+  const control = new TaskControl(database);
+  const successors = new TaskSuccessors(database, keyring);
   const monitoring = new MonitoringStore(database, keyring);
   const workerRequests = new WorkerRequestStore(database, listener);
   const singleConnection = { ...limits, maxConnections: 1, idleConnections: 0, queueMax: 16 };
@@ -176,9 +179,10 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const circuits = new CircuitStore(database, blobs);
   let closing: Promise<void> | undefined;
   return {
-    tasks: new TaskStore(database, keyring, waiters, control),
+    tasks: new TaskStore(database, keyring, waiters, control, successors),
     batches: new BatchStore(database, keyring, waiters),
     control,
+    successors,
     scheduling: new PgSchedulingStore({
       database,
       projection,

@@ -126,6 +126,8 @@ const cancelAndResubmit: Step = async (tab) => {
   await seeStatus(tab, 'Cancelled');
   await tab.click('Resubmit');
   await tab.see('Resubmitted from');
+  await tab.page.goBack();
+  await tab.follow('Open the successor');
   await seeStatus(tab, 'Pending');
 };
 
@@ -189,7 +191,8 @@ const filterTasks: Step = async (tab, { client }) => {
     await tab.page.getByLabel('Search').press('Enter');
   }
   await search('00000000');
-  await tab.see('none of your tasks has an ID that starts with 00000000');
+  await tab.see(/00000000 not found among the tasks of this API key's owner.*zkraft admin tasks/);
+  await tab.see('This page covers only the tasks of the owner');
   assert.match(tab.errors.splice(0).join(), /^[^,]*404[^,]*$/);
   await search(shownId);
   await tab.see(`Task ${shownId}`);
@@ -352,19 +355,24 @@ const changeInBulk: Step = async (tab, { client }) => {
   await tab.inspect('bulk-outcomes');
   await tab.click('Close');
 
+  await client.cancelTask(batch);
+  assert.equal(await statusOf(batch), 'cancelled');
   await tab.visit(`/tasks/${batch}`);
   await tab.button('Cancelled 2').waitFor();
   await tab.inspect('cancelled-batch');
   await tab.click('Resubmit unsuccessful items');
   await tab.click('Resubmit');
   await tab.see('2 accepted', dialog);
-  assert.equal(await dialog.getByText('existing task').count(), 2);
+  assert.equal(await dialog.getByText('new task').count(), 2);
   await tab.click('Close');
 
   const { submissions } = await client.submissions({ status: 'unfinished' });
   for (const id of WORKERS) await client.releaseWorker(id);
-  const totals = submissions.map(async ({ task_id: taskId }) => (await client.waitForTask(taskId)).public_signals);
-  assert.deepEqual((await Promise.all(totals)).flat().sort(), ['2', '4', '6']);
+  const totals = await Promise.all(
+    submissions.map(async ({ task_id: id }) => (await client.waitForTask(id)).public_signals),
+  );
+  for await (const result of client.batchResults(batch)) totals.push(result.public_signals);
+  assert.deepEqual(totals.flatMap((signals) => signals ?? []).sort(), ['2', '4', '6']);
 };
 
 const useKeyboard: Step = async (tab) => {

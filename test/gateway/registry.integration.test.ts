@@ -543,9 +543,10 @@ describe('circuits and versions', () => {
     for (const route of [`POST /tasks/${id}/resubmit`, `POST /circuits/c/versions/${old}/activate`]) {
       assertError(await alice.call(route), 409, 'circuit_suspended', /the calculator loops/);
     }
-    await assert.rejects(store.control.resubmit({ id, owner: undefined, by: 'operator', requestId: 'test' }), {
-      code: 'circuit_suspended',
-    });
+    const outcomes = [];
+    for await (const step of store.successors.requeue({ taskId: id }, { by: 'operator', requestId: 'test' }))
+      outcomes.push(...step.map(({ outcome }) => (typeof outcome === 'string' ? outcome : outcome.code)));
+    assert.deepEqual(outcomes, ['circuit_suspended']);
 
     await alice.task(await alice.prove('c'));
     await alice.ok('POST /circuits/c/suspend', { reason: 'under review' });

@@ -506,7 +506,8 @@ describe('task cancellation and resubmission', () => {
       assert.equal((await get(url, `/api/v1/tasks/${again.json.task_id}`)).json.resubmitted_from, id);
       const twice = await post(url, `/api/v1/tasks/${id}/resubmit`);
       assert.deepEqual([twice.status, twice.json.task_id], [200, again.json.task_id]);
-      assert.equal((await get(url, `/api/v1/tasks/${id}`)).json.status, status);
+      const { json: original } = await get(url, `/api/v1/tasks/${id}`);
+      assert.deepEqual([original.status, original.resubmitted_as], [status, [again.json.task_id]]);
     }
   });
 

@@ -200,12 +200,12 @@ describe('batches', () => {
     );
   });
 
-  test('a failed batch item is resubmitted as a standalone task', async () => {
+  test('a failed batch item is resubmitted into its batch', async () => {
     const id = await insert('again', [1]);
     const ids = await itemsOf(id);
     await project(failed(item(ids, 0), 1));
     const again = await store.tasks.resubmit('alice', item(ids, 0), 'r');
-    assert.deepEqual([again?.outcome, again?.task.batchItem], ['created', undefined]);
+    assert.deepEqual([again?.outcome, again?.task.batchItem], ['created', { batchId: id, position: 0 }]);
   });
 
   test('the schema rejects inconsistent batch counts and missing or duplicate item positions', async () => {

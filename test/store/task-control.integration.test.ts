@@ -169,10 +169,11 @@ describe('task cancellation, resubmission and history', () => {
       }
       assert.deepEqual([again.status, again.attempt, again.resubmittedFrom], ['pending', 0, id]);
       assert.equal(earlier?.status, 'failed');
-      assert.deepEqual((await store.tasks.taskHistory(id))?.resubmittedAs, [again.id]);
-      // If the replacement also fails, the original task can be resubmitted again.
+      assert.deepEqual((await store.tasks.taskHistory(id))?.task.resubmittedAs, [again.id]);
+      // If the replacement also fails, the original ID resubmits the replacement.
       await project(failed(again.id, cursor + 1));
-      assert.equal((await store.tasks.resubmit('alice', id, 'r'))?.outcome, 'created');
+      const third = await store.tasks.resubmit('alice', id, 'r');
+      assert.deepEqual([third?.outcome, third?.task.resubmittedFrom], ['created', again.id]);
     }
   });
 
@@ -317,7 +318,7 @@ describe('task cancellation, resubmission and history', () => {
     });
     assert.deepEqual([requested?.outcome, requested?.task.cancelRequestedBy], ['requested', 'operator ann']);
     assert.equal(
-      (await store.control.resubmit({ id: ids[2] as string, owner: undefined, by: 'operator ann', requestId: 'r' }))
+      (await store.successors.resubmit({ id: ids[2] as string, owner: undefined, by: 'operator ann', requestId: 'r' }))
         ?.outcome,
       'created',
     );

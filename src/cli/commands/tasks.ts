@@ -37,6 +37,7 @@ const ls = gatewayCommand(
       .example('$0 tasks ls --status unfinished', 'Show the progress of your batches')
       .example('$0 tasks ls --metadata order=17', 'Find the tasks of one order'),
   async ({ status, circuit, metadata, count, limit, cursor }, { client, terminal, signal }) => {
+    terminal.note("Showing the tasks of this API key's owner. For all owners, an operator runs zkraft admin tasks ls.");
     if (count) {
       const result = await client.submissionCounts({ circuit_id: circuit, signal });
       const rows = Object.entries(result.counts).map(([name, n]) => [name, `${n}${n < result.count_max ? '' : '+'}`]);
@@ -46,7 +47,7 @@ const ls = gatewayCommand(
     const page = await client.submissions({ ...filter, limit, cursor, signal });
     const rows = page.submissions.map(({ progress, ...task }) => [
       task.task_id,
-      task.status,
+      task.resubmitted_as?.length ? `${task.status}, resubmitted` : task.status,
       task.circuit_id,
       progress === undefined ? '' : `${progress.completed}/${progress.size}`,
       task.created_at,

@@ -47,6 +47,11 @@ export function OverviewView() {
   );
   return (
     <Page title="Overview" actions={actions}>
+      {options.network && identity.authentication === 'keys' && isFirstRun.data === false && (
+        <p className="muted">
+          These figures cover all owners. To find the tasks of another owner, run <code>zkraft admin tasks ls</code>.
+        </p>
+      )}
       <Loaded reading={statistics}>
         {(data) => <Loaded reading={isFirstRun}>{(isFirst) => (isFirst ? <FirstRun /> : <Charts {...data} />)}</Loaded>}
       </Loaded>

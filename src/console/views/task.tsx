@@ -107,6 +107,13 @@ function TaskActions(task: TaskOrBatch) {
       </DialogButton>
     );
   }
+  const successor = task.resubmitted_as?.at(-1);
+  if (successor)
+    return (
+      <Link href={taskPath(successor)} className="button">
+        Open the successor
+      </Link>
+    );
   if (status === 'completed' || size !== undefined || !can('submit')) return null;
   if (task.fault === 'input') {
     // A resubmission has the same input, so it would fail again.
@@ -201,7 +208,7 @@ const ATTEMPT_EVENTS: Partial<Record<TaskHistoryEvent['kind'], readonly [label: 
 function Timeline(task: TaskOrBatch) {
   const { task_id: taskId, status, attempt, created_at: createdAt } = task;
   const history = useReading(
-    ['history', taskId, status, attempt],
+    ['history', taskId, status, attempt, task.resubmitted_as],
     (client, call) => client.taskHistory(taskId, call),
     isFinished(task) ? false : POLL_MS,
   );

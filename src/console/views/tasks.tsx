@@ -42,8 +42,15 @@ export const TASK_COLUMNS = {
   },
 } satisfies Record<string, Column<TaskSummary>>;
 
-/** Returns the progress of a batch, the error of a failed task, or else the metadata. */
-function detailsOf({ progress, error, status, metadata }: Submission) {
+/** Returns the progress of a batch, the successor or error of a task, or else the metadata. */
+function detailsOf({ progress, error, status, metadata, resubmitted_as: successors }: Submission) {
+  const successor = successors?.at(-1);
+  if (successor)
+    return (
+      <>
+        Resubmitted as <TaskLink task_id={successor} />
+      </>
+    );
   if (progress === undefined) {
     if (status === 'failed') return <span className="error-text">{error}</span>;
     const pairs = Object.entries(metadata ?? {}).map((pair) => pair.join('='));
@@ -60,6 +67,7 @@ function detailsOf({ progress, error, status, metadata }: Submission) {
 }
 
 export function TasksView() {
+  const { identity } = useAccess();
   const [query] = useSearchParams();
   const status = query.get('status') ?? '';
   const circuit = query.get('circuit') ?? '';
@@ -85,6 +93,12 @@ export function TasksView() {
   );
   return (
     <Page title="Tasks" actions={actions}>
+      {identity.authentication === 'keys' && (
+        <p className="muted">
+          This page covers only the tasks of the owner {identity.owner}. For all owners, an operator runs{' '}
+          <code>zkraft admin tasks ls</code>.
+        </p>
+      )}
       <Card>
         <StatusTabs
           statuses={STATUSES}

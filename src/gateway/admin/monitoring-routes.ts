@@ -7,6 +7,7 @@ import { VERSION, ZkraftError } from '../../common/index.ts';
 import type { MonitoringStore, SubmissionRow, TaskStore } from '../../store/index.ts';
 import { describeMembers } from '../diagnosis.ts';
 import { collectMetadata } from '../tasks/metadata.ts';
+import { taskNotFound } from '../tasks/response.ts';
 import { readCursor, summarize, writeCursor } from '../tasks/routes.ts';
 
 export interface MonitoringDependencies {
@@ -137,8 +138,7 @@ function addTaskIdRoute(api: HttpServer, { monitoring }: MonitoringDependencies)
     const { prefix } = request.params;
     const [id, ...others] = await monitoring.idsWithPrefix(request.owner, prefix, MATCHES_SHOWN_MAX);
     if (id === undefined) {
-      const message = `none of your tasks has an ID that starts with ${prefix}; zkraft tasks ls lists them`;
-      throw new ZkraftError('task_not_found', message, { field: 'prefix' });
+      throw taskNotFound(`ID prefix ${prefix}`, 'prefix', 'zkraft tasks ls lists them');
     }
     if (others.length === 0) return successBody(request, { task_id: id });
     const message = `several of your tasks have an ID that starts with ${prefix}, such as ${[id, ...others].join(' and ')}`;
@@ -159,9 +159,7 @@ function addHistoryRoute(api: HttpServer, { tasks }: MonitoringDependencies): vo
   api.get('/tasks/:id/history', { config: { scope: 'read' }, schema }, async (request) => {
     const history = await tasks.taskHistory(request.params.id);
     if (history?.task.owner !== request.owner) {
-      const message = 'task not found';
-      const remedy = 'use the task_id of one of your single tasks or batch items, not of a batch';
-      throw new ZkraftError('task_not_found', message, { field: 'id', remedy });
+      throw taskNotFound('task', 'id', 'use the task_id of a single task or a batch item, not of a batch');
     }
     const events = history.events.map(({ atMs, kind, attempt, workerId, code, message }) => ({
       at: new Date(atMs).toISOString(),
@@ -174,7 +172,7 @@ function addHistoryRoute(api: HttpServer, { tasks }: MonitoringDependencies): vo
     return successBody(request, {
       task_id: history.task.id,
       events: [{ at: history.task.createdAt.toISOString(), kind: 'submitted', attempt: 0 }, ...events],
-      resubmitted_as: [...history.resubmittedAs],
+      resubmitted_as: [...(history.task.resubmittedAs ?? [])],
     });
   });
 }

@@ -7,7 +7,7 @@ import type { HttpServer } from '../../common/http/index.ts';
 import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/internal.ts';
 import type { BatchStore, TaskStore } from '../../store/index.ts';
-import { resultOf } from '../tasks/response.ts';
+import { resultOf, taskNotFound } from '../tasks/response.ts';
 import type { Circuits } from './cache.ts';
 import { solidityVerifier, withVersionHeader } from './solidity-verifier.ts';
 
@@ -75,10 +75,7 @@ export function addOnChainRoutes(
           const remedy = 'use the task_id of one of its results';
           throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
         }
-        throw new ZkraftError('task_not_found', 'task not found', {
-          field: 'id',
-          remedy: 'use the task_id of one of your tasks',
-        });
+        throw taskNotFound();
       }
       if (task.status !== 'completed') {
         throw new ZkraftError('task_not_completed', `the task is ${task.status}; only a completed task has calldata`);

@@ -1,12 +1,19 @@
 /** Converts task and batch rows to API responses. */
 
 import type { TaskResponse } from '../../api/tasks.ts';
-import { invariant, setupStatusOf, unpackElements } from '../../common/index.ts';
+import { invariant, setupStatusOf, unpackElements, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { builtInCircuit, decodeProofUnchecked, transitionCalldata } from '../../prover/internal.ts';
 import type { BatchRow, TaskRow, TaskSummary } from '../../store/index.ts';
 import { kindOf } from '../../tasks/index.ts';
 import { verificationKeyUrl } from '../circuits/cache.ts';
+
+/** Creates the error for an ID that the caller does not own. It does not reveal whether another owner does. */
+export const taskNotFound = (subject = 'task', field = 'id', advice = 'check the ID and the API key'): ZkraftError =>
+  new ZkraftError('task_not_found', `${subject} not found among the tasks of this API key's owner`, {
+    field,
+    remedy: `${advice}; an operator can find the tasks of all owners with zkraft admin tasks ls`,
+  });
 
 /** Returns the response fields that identify the tree version of a Merkle task or a transition chain. */
 export const treeOf = ({ trees: [tree] = [] }: Pick<TaskRow, 'trees'>) =>
@@ -38,13 +45,14 @@ export const failureOf = (row: TaskSummary) => ({
   ...(row.fault === undefined ? {} : { fault: row.fault }),
 });
 
-/** Returns the response fields for a task's attempt, worker and times. */
+/** Returns the response fields for a task's attempt, worker, times and successors. */
 export const progressOf = (row: TaskSummary) => ({
   attempt: row.attempt,
   ...(row.workerId === undefined ? {} : { worker_id: row.workerId }),
   created_at: row.createdAt.toISOString(),
   ...(row.startedAt === undefined ? {} : { started_at: row.startedAt.toISOString() }),
   ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
+  ...(row.resubmittedAs && { resubmitted_as: [...row.resubmittedAs] }),
 });
 
 /** Builds a task's status response. `circuit` is the version that the task pinned. */

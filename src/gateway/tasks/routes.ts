@@ -40,6 +40,7 @@ import {
   progressOf,
   resultOf,
   statementOf,
+  taskNotFound,
   treeOf,
 } from './response.ts';
 import { type SubmissionDependencies, submit, type TaskRequest } from './submission.ts';
@@ -258,7 +259,7 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       if (row) return describeTask(row, await deps.circuits.pinnedBy(row), request.id);
       const batch = await findBatch(request, id, waitMs, deps);
       if (batch) return describeBatch(batch, await deps.circuits.pinnedBy(batch), request.id);
-      throw notFound();
+      throw taskNotFound();
     },
   );
 }
@@ -389,12 +390,12 @@ function describeBatchItem(row: TaskRow, circuit: PinnedCircuit | undefined): sc
 }
 
 const batchNotFound = (): ZkraftError =>
-  new ZkraftError('task_not_found', 'batch not found', {
-    field: 'id',
-    remedy:
-      'use the task_id returned by a submission with leaf_indices, items or inputs, ' +
+  taskNotFound(
+    'batch',
+    'id',
+    'use the task_id returned by a submission with leaf_indices, items or inputs, ' +
       'or GET /api/v1/tasks/{id} for the proof of a single task',
-  });
+  );
 
 const CURSOR = /^(\d{1,15}) ([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})$/;
 
@@ -506,7 +507,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
       const found =
         (await tasks.requestCancel(request.owner, id, request.id)) ??
         (await cancelBatch(request.owner, id, request.id));
-      if (found === undefined) throw notFound();
+      if (found === undefined) throw taskNotFound();
       const { task, outcome } = found;
       if (outcome === 'finished') {
         const error = new ZkraftError('task_ended', `the task is already ${task.status} and cannot be cancelled`);
@@ -535,9 +536,9 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         summary: 'Resubmit a failed or cancelled task as a new task',
         description:
           'The new task has the same statement, circuit version, priority and metadata, even if its stored tree has changed, and gives the ID of the original task in ' +
-          'resubmitted_from. Repeating the request returns the same new task with status 200. A task can be resubmitted only until ' +
-          'its private input is erased (server.task_input_retention). A resubmitted link of a transition chain replaces the original in the ' +
-          'results of the chain, and the chain is unfinished until the new task finishes. Requires the submit scope, ' +
+          'resubmitted_from. Repeating the request returns the same new task with status 200, or resubmits that task if it has also failed or been cancelled. A task can be resubmitted only until ' +
+          'its private input is erased (server.task_input_retention). A resubmitted item of a batch or chain replaces the original in the ' +
+          'results of the batch, and the batch is unfinished until the new task finishes. Requires the submit scope, ' +
           'and the leaves scope for a task that was submitted with paths.',
         tags: ['tasks'],
         params: schemas.taskParams,
@@ -576,7 +577,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         },
       });
       if (found === undefined)
-        throw (await batches.findBatch(request.owner, id)) ? batchNotResubmittable() : notFound();
+        throw (await batches.findBatch(request.owner, id)) ? batchNotResubmittable() : taskNotFound();
       const { task, outcome } = found;
       if (outcome === 'rejected') {
         const error = new ZkraftError(
@@ -634,24 +635,18 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
         throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
       }
       const row = task ?? (await batches.findBatch(owner, id));
-      if (row === undefined) throw notFound();
+      if (row === undefined) throw taskNotFound();
       if (!isTerminal(row.status)) {
         const message = `the task is ${row.status}`;
         const remedy = 'cancel it or wait for it to finish, then delete it';
         return sendStatusConflict(reply, new ZkraftError('task_not_finished', message, { remedy }), row);
       }
-      if (!(await tasks.deleteFinished(owner, id, request.id, request.keyId))) throw notFound();
+      if (!(await tasks.deleteFinished(owner, id, request.id, request.keyId))) throw taskNotFound();
       request.log.info({ task_id: id, owner }, 'task deleted');
       return reply.send(successBody(request, { task_id: id }));
     },
   );
 }
-
-const notFound = (): ZkraftError =>
-  new ZkraftError('task_not_found', 'task not found', {
-    field: 'id',
-    remedy: 'use the task_id returned by one of your submissions',
-  });
 
 const batchNotResubmittable = (): ZkraftError =>
   new ZkraftError('invalid_request', 'a batch cannot be resubmitted', {

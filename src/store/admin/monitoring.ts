@@ -13,7 +13,7 @@ import type { Keyring } from '../encryption.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
 import { newestWith } from '../tasks/lists.ts';
 import { LAST_ID } from '../tasks/metadata.ts';
-import { optional, SUMMARY_COLUMNS, type TaskSummary, taskSummaryOf } from '../tasks/rows.ts';
+import { optional, SUCCESSORS_COLUMN, SUMMARY_COLUMNS, type TaskSummary, taskSummaryOf } from '../tasks/rows.ts';
 import { HAS_LEADER } from '../tasks/waiting-reasons.ts';
 import { histogramOf, percentilesOf } from './latency-histogram.ts';
 
@@ -315,7 +315,7 @@ WITH page AS (
 )
 SELECT task.*, (SELECT to_jsonb(batches) FROM batches WHERE is_batch AND id = page.id) AS batch
 FROM page, LATERAL (
-  SELECT ${SUMMARY_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM tasks
+  SELECT ${SUMMARY_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN} FROM tasks
   WHERE id = CASE WHEN is_batch
     THEN (SELECT id FROM tasks WHERE batch_id = page.id ORDER BY position LIMIT 1) ELSE page.id END
   OFFSET 0) AS task
@@ -487,7 +487,14 @@ function submissionOf(row: Row): SubmissionRow {
   const { id, size, completed, failed, cancelled, status, created_at, ended_at } = row.batch;
   // Items are scheduled in request order, so the first item shows whether the batch has started.
   const hasStarted = row.attempt > 0 || completed + failed + cancelled > 0;
-  const itemFields = { batch_id: null, worker_id: null, error_code: null, error_message: null, failures: null };
+  const itemFields = {
+    batch_id: null,
+    worker_id: null,
+    error_code: null,
+    error_message: null,
+    failures: null,
+    resubmitted_as: null,
+  };
   return {
     ...taskSummaryOf({ ...row, ...itemFields }),
     id,

@@ -349,10 +349,15 @@ export function statusError({ status, circuitId, digest, suspendedReason }: Circ
       });
 }
 
+/** Returns the `statusError` of the version with this digest. */
+export async function readinessError(run: Run, digest: string): Promise<ZkraftError | undefined> {
+  const [row] = await run(`${SELECT} WHERE digest = $1`, [fromHex(digest)]);
+  return row && statusError(versionOf(row));
+}
+
 /** Rejects if the version with this digest is suspended or retired. */
 export async function requireReady(run: Run, digest: string): Promise<void> {
-  const [row] = await run(`${SELECT} WHERE digest = $1`, [fromHex(digest)]);
-  const error = row && statusError(versionOf(row));
+  const error = await readinessError(run, digest);
   if (error) throw error;
 }
 

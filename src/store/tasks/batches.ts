@@ -5,7 +5,7 @@
  * and ascend in the order in which the items should be scheduled. A trigger counts finished items in the batch row; the
  * full counts by status are computed on demand.
  *
- * A transition chain is a batch whose items (links) have their own circuits. A resubmitted link stays in the chain, so
+ * A transition chain is a batch whose items (links) have their own circuits. A resubmitted item stays in its batch, so
  * the queries below read only the current item at each position.
  */
 import { randomUUID } from 'node:crypto';
@@ -253,12 +253,8 @@ export class BatchStore {
     return this.findBatch(owner, same.id as string);
   }
 
-  findBatch(owner: string, id: string): Promise<BatchRow | undefined> {
-    return this.#find(owner, id);
-  }
-
   /** Finds a batch. An undefined `owner` matches any owner. */
-  async #find(owner: string | undefined, id: string): Promise<BatchRow | undefined> {
+  async findBatch(owner: string | undefined, id: string): Promise<BatchRow | undefined> {
     if (!isUuid(id)) return undefined;
     const [row] = await this.#database.query('finding a batch', FIND, [id, owner ?? null]);
     return row && batchRowOf(row);
@@ -334,7 +330,7 @@ export class BatchStore {
   }
 
   async requestCancel({ id, owner, by, requestId }: ControlRequest): Promise<BatchCancelOutcome | undefined> {
-    const before = await this.#find(owner, id);
+    const before = await this.findBatch(owner, id);
     if (before === undefined) return undefined;
     if (before.completedAt !== undefined) return { batch: before, outcome: 'finished' };
     const operation = 'requesting cancellation of a batch';
@@ -358,7 +354,7 @@ export class BatchStore {
       }
       await sleep(LOCK_RETRY_MS);
     }
-    const batch = (await this.#find(owner, id)) ?? before;
+    const batch = (await this.findBatch(owner, id)) ?? before;
     if (requested) return { batch, outcome: 'requested' };
     await this.#database.awaitStandby();
     return { batch, outcome: batch.cancelRequestedAt === undefined ? 'finished' : 'already_requested' };

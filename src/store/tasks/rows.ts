@@ -62,6 +62,8 @@ export interface TaskRow {
   readonly cancelRequestedBy: string | undefined;
   /** ID of the failed or cancelled task from which this task was resubmitted. */
   readonly resubmittedFrom: string | undefined;
+  /** IDs of the successors of a failed or cancelled task, oldest first. Only lookups and lists set this field. */
+  readonly resubmittedAs?: readonly string[];
   readonly batchItem?: BatchPosition;
 }
 
@@ -111,9 +113,18 @@ const COMMON_COLUMNS =
 export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes`;
 export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, trees, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from, metadata`;
 export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals, link`;
-/** A condition on `tasks` that excludes a link of a chain once a resubmission has taken the link's position. */
-export const IS_CURRENT_ITEM = `(tasks.status NOT IN ('failed', 'cancelled') OR NOT EXISTS (
-  SELECT FROM tasks successor WHERE successor.resubmitted_from = tasks.id AND successor.batch_id IS NOT NULL))`;
+/** A column for a query on `tasks`: the successors of a failed or cancelled task. OFFSET 0 selects their index. */
+export const SUCCESSORS_COLUMN = `CASE WHEN status IN ('failed', 'cancelled') THEN ARRAY(
+  SELECT id FROM (SELECT id, created_at FROM tasks successor WHERE resubmitted_from = tasks.id OFFSET 0) AS successors
+  ORDER BY created_at, id LIMIT 100) END AS resubmitted_as`;
+/**
+ * A condition on `tasks`: whether a successor has taken the task's place. A successor that 1.0.0-rc.1 created outside an
+ * item's batch has not. With EXISTS, the planner could read all successors, which it expects to be few.
+ */
+export const IS_REPLACED = `(SELECT count(*) FILTER (WHERE successor.is_item = tasks.is_item) > 0
+  FROM tasks successor WHERE successor.resubmitted_from = tasks.id)`;
+/** A condition on `tasks` that excludes an item of a batch once a successor has taken its position. */
+export const IS_CURRENT_ITEM = `(tasks.status NOT IN ('failed', 'cancelled') OR NOT ${IS_REPLACED})`;
 
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/i;
 export const isUuid = (text: string): boolean => UUID.test(text);
@@ -175,5 +186,6 @@ export function taskSummaryOf(row: Row): TaskSummary {
     cancelRequestedAt: optional(row.cancel_requested_at, (value) => value as Date),
     cancelRequestedBy: optional(row.cancel_requested_by, String),
     resubmittedFrom: optional(row.resubmitted_from, String),
+    ...(row.resubmitted_as && { resubmittedAs: row.resubmitted_as }),
   };
 }

@@ -14,14 +14,7 @@ import { cutoffTime } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { GroupedReads } from '../grouped-reads.ts';
-import {
-  type CancelOutcome,
-  cancellationPending,
-  type ResubmitOptions,
-  type ResubmitOutcome,
-  type TaskControl,
-  type TaskHistory,
-} from './control.ts';
+import { type CancelOutcome, cancellationPending, type TaskControl, type TaskHistory } from './control.ts';
 import { claimKey, findKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
   encryptInput,
@@ -39,6 +32,7 @@ import {
   IS_CURRENT_ITEM,
   isTerminal,
   isUuid,
+  SUCCESSORS_COLUMN,
   SUMMARY_COLUMNS,
   TASK_COLUMNS,
   type TaskRow,
@@ -49,6 +43,7 @@ import {
   taskSummaryOf,
 } from './rows.ts';
 import type { NewTask } from './submission-types.ts';
+import type { ResubmitOptions, ResubmitOutcome, TaskSuccessors } from './successors.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import { waitingColumn } from './waiting-reasons.ts';
 
@@ -83,7 +78,7 @@ const LIST_ROWS_MAX = 100;
  */
 const TRIES_MAX = 8;
 
-const READ = `SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("status = 'pending'")}
+const READ = `SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("status = 'pending'")}
 FROM tasks WHERE id = ANY($1::uuid[])`;
 /** Maximum rows per grouped read. A row with a proof and an input takes about 2 KB. */
 const READ_ROWS_MAX = 256;
@@ -103,8 +98,15 @@ export class TaskStore {
   readonly #reads: GroupedReads<Row>;
   readonly #waiters: TerminalWaiters;
   readonly #control: TaskControl;
+  readonly #successors: TaskSuccessors;
 
-  constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters, control: TaskControl) {
+  constructor(
+    database: Database,
+    keyring: Keyring,
+    waiters: TerminalWaiters,
+    control: TaskControl,
+    successors: TaskSuccessors,
+  ) {
     this.#database = database;
     this.#keyring = keyring;
     this.#batcher = new InsertBatcher(database);
@@ -115,6 +117,7 @@ export class TaskStore {
     this.#reads = new GroupedReads(read, READ_ROWS_MAX);
     this.#waiters = waiters;
     this.#control = control;
+    this.#successors = successors;
   }
 
   /**
@@ -162,7 +165,7 @@ export class TaskStore {
     let order = 'created_at DESC, id DESC';
     if (batchId !== undefined) {
       source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
-      // A resubmitted link of a chain has the same position as the link that it replaces.
+      // A successor has the same position as the item that it replaces.
       order = 'position, id';
       if (after) where += ` AND (position, id) > (SELECT position, id FROM tasks WHERE id = $${values.push(after.id)})`;
     } else {
@@ -173,7 +176,7 @@ export class TaskStore {
     }
     const rows = await this.#database.query(
       'listing tasks',
-      `SELECT ${SUMMARY_COLUMNS}, ${SMALL_INPUT_COLUMN} FROM ${source} WHERE ${where} ORDER BY ${order} LIMIT $2`,
+      `SELECT ${SUMMARY_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN} FROM ${source} WHERE ${where} ORDER BY ${order} LIMIT $2`,
       values,
     );
     return withInputs(this.#keyring, rows, taskSummaryOf);
@@ -227,8 +230,8 @@ export class TaskStore {
   }
 
   /**
-   * Creates a copy of a failed or cancelled task. The copy of a link takes that link's position in its chain, and
-   * reopens the chain if it had finished. Returns undefined if the owner has no such task. Rejects with
+   * Creates a successor of a failed or cancelled task, or of its last successor. That of an item takes its position and
+   * reopens its batch. Returns undefined if the owner has no such task. Rejects with
    * `task_input_erased` or `data_corrupt` if the input is no longer available, and with `circuit_suspended` or
    * `circuit_retired` unless the task's circuit version is ready.
    */
@@ -238,7 +241,7 @@ export class TaskStore {
     requestId: string,
     options?: ResubmitOptions,
   ): Promise<ResubmitOutcome | undefined> {
-    return this.#control.resubmit({ id, owner, by: owner, requestId }, options);
+    return this.#successors.resubmit({ id, owner, by: owner, requestId }, options);
   }
 
   /**

@@ -1,18 +1,19 @@
 /** `zkraft admin tasks`: administers the tasks of all owners through a direct database connection. */
 import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../../common/index.ts';
-import type { BatchRow, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
+import type { BatchRow, RequeueSelection, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
 import { commandGroup, defineCommand } from '../../command.ts';
 import { withDatabaseSettings } from '../../network.ts';
 import { argument, stringOption, usageError } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
-import { table } from '../../terminal.ts';
+import { facts, table } from '../../terminal.ts';
 import { databaseFlags, withStore } from './database.ts';
+import { parseSince, requeueAll, totalsJson, totalsLines } from './requeue.ts';
 
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
-const withIdArgument = <T>(yargs: Argv<T>, subject = 'Task ID') =>
-  databaseFlags(yargs).positional('id', argument(`${subject}, or at least its first 8 characters`));
+const withIdArgument = <T>(yargs: Argv<T>) =>
+  databaseFlags(yargs).positional('id', argument('Task or batch ID, or at least its first 8 characters'));
 
 const ls = defineCommand(
   'ls',
@@ -52,15 +53,18 @@ const ls = defineCommand(
 
 const show = defineCommand(
   'show <id>',
-  'Show a task and its event history',
+  'Show a task and its event history, or the progress of a batch',
   (yargs) =>
     withIdArgument(yargs).example('$0 admin tasks show TASK_ID --json', 'Print the task and its events as JSON'),
   async (argv, { terminal }) => {
-    const history = requireTask(
-      await withStore(argv, terminal, async (store) => store.control.taskHistory(await fullId(store, argv.id))),
-      argv.id,
-    );
-    terminal.result({ success: true, ...historyJson(history) }, historyLines(history));
+    const found = await withStore(argv, terminal, async (store) => {
+      const id = await fullId(store, argv.id);
+      return requireTask((await store.control.taskHistory(id)) ?? (await store.batches.findBatch(undefined, id)), id);
+    });
+    if ('task' in found) return terminal.result({ success: true, ...historyJson(found) }, historyLines(found));
+    const { id, status, circuitId, owner, counts, failure } = found;
+    const lines = facts({ batch: id, status, circuit: circuitId, owner, ...counts, 'first error': failure?.message });
+    terminal.result({ success: true, batch: batchJson(found) }, lines);
   },
 );
 
@@ -68,10 +72,7 @@ const cancel = defineCommand(
   'cancel <id>',
   'Cancel a task or batch, regardless of its owner',
   (yargs) =>
-    withIdArgument(yargs, 'Task or batch ID').example(
-      '$0 admin tasks cancel TASK_ID',
-      'Cancel the task, even if it is being proved',
-    ),
+    withIdArgument(yargs).example('$0 admin tasks cancel TASK_ID', 'Cancel the task, even if it is being proved'),
   async (argv, { terminal }) => {
     const { actor, requestId } = auditIdentity();
     const cancellation = await withStore(argv, terminal, async (store) => {
@@ -91,22 +92,61 @@ const cancel = defineCommand(
 );
 
 const requeue = defineCommand(
-  'requeue <id>',
-  'Resubmit a failed or cancelled task as a new task for the same owner (requires the encryption key)',
-  (yargs) => withIdArgument(yargs).example('$0 admin tasks requeue TASK_ID', 'Resubmit the task and print the new ID'),
-  async (argv, { terminal }) => {
-    const { actor, requestId } = auditIdentity();
-    const resubmission = await withStore(argv, terminal, async (store) =>
-      store.control.resubmit({ id: await fullId(store, argv.id), owner: undefined, by: actor, requestId }),
-    );
-    const { task, outcome } = requireTask(resubmission, argv.id);
-    if (outcome === 'rejected') {
-      const message = `task ${task.id} is ${task.status}; only a failed or cancelled task can be requeued`;
-      throw new ZkraftError('task_not_failed', message);
-    }
-    terminal.result({ success: true, created: outcome === 'created', task: taskJson(task) }, [
-      `${task.id}  ${task.status}${outcome === 'created' ? '' : ' (already requeued)'}`,
-    ]);
+  'requeue [ids..]',
+  'Prove failed or cancelled tasks and batches again (requires the encryption key)',
+  (yargs) =>
+    databaseFlags(yargs)
+      .positional('ids', {
+        type: 'string',
+        array: true,
+        describe: 'Task or batch IDs, or at least their first 8 characters',
+      })
+      .option(
+        'since',
+        stringOption(
+          'Instead of IDs, select what failed since a time (2026-03-01T14:00Z) or within an age (2h), except input faults and cancelled work',
+        ),
+      )
+      .option('owner', stringOption('With --since, select only the tasks of this owner'))
+      .option('dry-run', { type: 'boolean', default: false, describe: 'Count the tasks, but change nothing' })
+      .example('$0 admin tasks requeue BATCH_ID', 'Reopen the batch, which keeps its ID and its proofs')
+      .example('$0 admin tasks requeue --since 2h', 'Repair an outage; safe to interrupt and to repeat'),
+  async (argv, context) => {
+    const { terminal } = context;
+    const { ids = [], owner, 'dry-run': isDryRun } = argv;
+    const since = argv.since === undefined ? undefined : parseSince(argv.since);
+    if (since ? ids.length > 0 : ids.length === 0) throw usageError('give either IDs or --since', 'since');
+    if (!since && owner !== undefined) throw usageError('--owner requires --since', 'owner');
+    return await withStore(argv, terminal, async (store) => {
+      if (owner !== undefined && (await store.control.listTasks({ owner, limit: 1 })).length === 0) {
+        throw usageError(
+          `the owner "${owner}" has no tasks; zkraft admin tasks ls shows the owner of each task`,
+          'owner',
+        );
+      }
+      const find = async (id: string) =>
+        requireTask((await store.successors.latest(id)) ?? (await store.batches.findBatch(undefined, id)), id);
+      const named = new Map<string, RequeueSelection>();
+      for (const prefix of ids) {
+        const id = await fullId(store, prefix);
+        named.set(id, 'size' in (await find(id)) ? { batchId: id } : { taskId: id });
+      }
+      if (since) terminal.note(`Selecting the tasks that failed since ${since.toISOString()}.`);
+      const totals = await requeueAll(store, since ? [{ since, owner }] : [...named.values()], isDryRun, context);
+      const results = [];
+      const lines = [];
+      for (const id of named.keys()) {
+        const row = await find(id);
+        results.push('size' in row ? { id, batch: batchJson(row) } : { id, task: taskJson(row) });
+        lines.push(`${row.id}  ${row.status}${row.id === id.toLowerCase() ? '' : `, replaces ${id}`}`);
+      }
+      const only = results.length === 1 && { created: !isDryRun && totals.created > 0, ...results[0] };
+      terminal.result({ ...totalsJson(totals, isDryRun), ...(since ? { since } : { results }), ...only }, [
+        ...lines,
+        ...totalsLines(totals, isDryRun),
+      ]);
+      return totals.refusals[0]?.error.row.exit;
+    });
   },
 );
 
@@ -172,8 +212,10 @@ function requireTask<T>(value: T | undefined, id: string): T {
   });
 }
 
-const statusOf = (task: TaskRow): string =>
-  task.cancelRequestedAt !== undefined && task.completedAt === undefined ? `${task.status}, cancelling` : task.status;
+function statusOf({ status, resubmittedAs, cancelRequestedAt, completedAt }: TaskRow): string {
+  if (resubmittedAs?.length) return `${status}, resubmitted`;
+  return cancelRequestedAt !== undefined && completedAt === undefined ? `${status}, cancelling` : status;
+}
 
 const batchJson = ({ id, owner, status, size, counts }: BatchRow) => ({ batch_id: id, owner, status, size, counts });
 
@@ -198,6 +240,7 @@ const taskJson = (task: TaskRow) => ({
   cancel_requested_at: task.cancelRequestedAt?.toISOString() ?? null,
   cancel_requested_by: task.cancelRequestedBy ?? null,
   resubmitted_from: task.resubmittedFrom ?? null,
+  resubmitted_as: task.resubmittedAs ?? [],
 });
 
 const eventJson = (event: TaskEvent) => ({
@@ -211,13 +254,13 @@ const eventJson = (event: TaskEvent) => ({
   log_index: event.logIndex,
 });
 
-const historyJson = ({ task, cancelRequestId, events, resubmittedAs }: TaskHistory) => ({
-  task: { ...taskJson(task), cancel_request_id: cancelRequestId ?? null, resubmitted_as: resubmittedAs },
+const historyJson = ({ task, cancelRequestId, events }: TaskHistory) => ({
+  task: { ...taskJson(task), cancel_request_id: cancelRequestId ?? null },
   events: events.map(eventJson),
 });
 
 /** Formats a task summary followed by its events in chronological order. */
-function historyLines({ task, cancelRequestId, events, resubmittedAs }: TaskHistory): string[] {
+function historyLines({ task, cancelRequestId, events }: TaskHistory): string[] {
   const rows: [number, string, string, string, string][] = [
     [task.createdAt.getTime(), 'submitted', '', '', `by ${task.owner}, request ${task.requestId}`],
     ...events.map((event): [number, string, string, string, string] => [
@@ -246,7 +289,7 @@ function historyLines({ task, cancelRequestId, events, resubmittedAs }: TaskHist
       ['owner', task.owner],
       ['priority', String(task.priority)],
       ...(task.resubmittedFrom === undefined ? [] : [['resubmitted from', task.resubmittedFrom]]),
-      ...resubmittedAs.map((id) => ['resubmitted as', id]),
+      ...(task.resubmittedAs ?? []).map((id) => ['resubmitted as', id]),
     ]),
     '',
     ...table(

@@ -1,0 +1,99 @@
+/** The work of `zkraft admin tasks requeue`: reads `--since`, runs the steps with progress, and totals their outcomes. */
+import { parseDurationMs, plural, type ZkraftError } from '../../../common/index.ts';
+import type { RequeueSelection, Store } from '../../../store/index.ts';
+import { usageError } from '../../options.ts';
+import { auditIdentity } from '../../process-info.ts';
+import type { CommandContext } from '../../run.ts';
+
+const TIME = /^(\d{4}-\d\d-\d\d)([T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d))?$/;
+/** Without a terminal, progress is a line for every so many tasks. */
+const NOTE_TASKS = 5_000;
+
+/** Parses an age, a UTC date, or an ISO 8601 time with a zone. */
+export function parseSince(text: string): Date {
+  if (/^\d+[a-z]+$/.test(text)) return new Date(Math.max(0, Date.now() - parseDurationMs(text, 'since')));
+  const day = TIME.exec(text)?.[1];
+  const time = new Date(text);
+  // Date would read February 30 as a day in March.
+  if (day && time.getTime() <= Date.now() && new Date(day).toJSON()?.startsWith(day)) return time;
+  throw usageError(
+    `--since must be an age such as 2h, or a past time with its zone such as 2026-03-01T14:00Z, got "${text}"`,
+    'since',
+  );
+}
+
+/** The tasks of one owner that cannot be requeued for one reason. `id` is the first of them. */
+interface Refusal {
+  readonly id: string;
+  readonly owner: string;
+  readonly error: ZkraftError;
+  count: number;
+}
+
+interface Totals {
+  readonly created: number;
+  readonly duplicate: number;
+  readonly refusals: readonly Refusal[];
+}
+
+/** Counts the selected tasks and then, unless `isDryRun` is set, requeues them. */
+export async function requeueAll(
+  store: Store,
+  selections: readonly RequeueSelection[],
+  isDryRun: boolean,
+  { terminal, signal }: CommandContext,
+): Promise<Totals> {
+  const { actor: by, requestId } = auditIdentity();
+  async function pass(isDryRun: boolean, onStep: (done: number) => void) {
+    const counts = { created: 0, duplicate: 0, done: 0 };
+    const refusals = new Map<string, Refusal>();
+    for (const selection of selections) {
+      for await (const step of store.successors.requeue(selection, { by, requestId, isDryRun })) {
+        for (const { id, owner, outcome } of step) {
+          if (typeof outcome === 'string') counts[outcome] += 1;
+          else {
+            const key = `${owner} ${outcome.message}`;
+            const refusal = refusals.get(key) ?? { id, owner, error: outcome, count: 0 };
+            refusal.count += 1;
+            refusals.set(key, refusal);
+          }
+        }
+        counts.done += step.length;
+        onStep(counts.done);
+        signal.throwIfAborted();
+      }
+    }
+    return { ...counts, refusals: [...refusals.values()] };
+  }
+
+  const counting = terminal.progress('Counting');
+  const planned = await pass(true, (done) => counting.update(0, plural(done, 'task')));
+  counting.stop();
+  if (isDryRun || planned.created === 0) return planned;
+  const progress = terminal.progress('Requeuing');
+  let noted = 0;
+  return await pass(false, (done) => {
+    const total = Math.max(done, planned.done);
+    progress.count(done, total, 'tasks');
+    if (process.stderr.isTTY || done - noted < Math.min(NOTE_TASKS, total / 10) || done === total) return;
+    noted = done;
+    terminal.note(`Requeuing: ${done}/${total} tasks`);
+  });
+}
+
+export const totalsJson = ({ created, duplicate, refusals }: Totals, isDryRun: boolean) => ({
+  success: refusals.length === 0,
+  dry_run: isDryRun,
+  requeued: created,
+  already_requeued: duplicate,
+  not_requeued: refusals.map(({ id, owner, error, count }) => ({ count, owner, first_id: id, ...error.toJSON() })),
+  error: refusals[0]?.error.toJSON(),
+});
+
+export const totalsLines = ({ created, duplicate, refusals }: Totals, isDryRun: boolean): string[] => [
+  `${isDryRun ? 'Would requeue' : 'Requeued'} ${plural(created, 'task')}${duplicate > 0 ? `; ${duplicate} already requeued` : ''}.`,
+  ...refusals.map(
+    ({ id, owner, error, count }) =>
+      `Cannot requeue ${plural(count, 'task')} of ${owner} (${count > 1 ? 'first: ' : ''}${id}): ${error.message} [${error.code}]`,
+  ),
+];

@@ -1,0 +1,357 @@
+/**
+ * Repeats failed and cancelled tasks: one for its owner (resubmission), or any number for the operator (requeue).
+ *
+ * Finished tasks are immutable, so each gets a successor, which is a new task with a copy of the input. The successor of
+ * an item takes the item's position and reopens its batch. See "Successors" in docs/design/store.md.
+ */
+import { randomUUID } from 'node:crypto';
+import { toHex, ZkraftError } from '../../common/index.ts';
+import { readinessError } from '../circuits/versions.ts';
+import type { Database, Row, Run } from '../database.ts';
+import type { Keyring } from '../encryption.ts';
+import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
+import { type ControlRequest, cancellationPending, concurrentChangeError, TRIES_MAX } from './control.ts';
+import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN } from './inputs.ts';
+import { LAST_ID } from './metadata.ts';
+import { IS_REPLACED, isUuid, TASK_COLUMNS, type TaskRow, taskRowOf } from './rows.ts';
+
+export interface ResubmitOptions {
+  /** ID of the caller's API key, for the audit log. */
+  readonly keyId?: string | undefined;
+  /**
+   * An admission check that runs only if a new task is needed, and receives the bytes that the task adds to the owner's
+   * storage. If the check rejects, the store creates no task.
+   */
+  readonly admit?: (original: TaskRow, bytes: number) => Promise<void>;
+}
+
+/**
+ * Result of a resubmission. `duplicate` means that an unfinished or completed replacement already exists. `rejected`
+ * means that the task has neither failed nor been cancelled.
+ */
+export interface ResubmitOutcome {
+  /** The new or existing replacement, or the original task if the request was rejected. */
+  readonly task: TaskRow;
+  readonly outcome: 'created' | 'duplicate' | 'rejected';
+}
+
+/**
+ * A task, the failed and cancelled items of a batch, or the tasks that have failed since a time. The last form omits input
+ * faults, and tasks and batches with a cancellation request.
+ */
+export type RequeueSelection =
+  | { readonly taskId: string }
+  | { readonly batchId: string }
+  | { readonly since: Date; readonly owner?: string | undefined };
+
+export interface RequeueOptions extends Pick<ControlRequest, 'by' | 'requestId'> {
+  /** Reports the outcomes without changing anything. It decrypts no input, so it does not detect damaged ones. */
+  readonly isDryRun?: boolean;
+}
+
+export interface RequeueOutcome {
+  readonly id: string;
+  readonly owner: string;
+  /** `duplicate` means that the task already has a successor. An error gives the reason why it cannot have one. */
+  readonly outcome: 'created' | 'duplicate' | ZkraftError;
+}
+
+interface Successor extends EncryptedInput {
+  readonly id: string;
+  readonly originalId: string;
+}
+
+interface InsertOptions extends Pick<ControlRequest, 'by' | 'requestId'>, Pick<ResubmitOptions, 'keyId'> {
+  /** Whether to create a successor even if an identical task exists. */
+  readonly fresh?: boolean;
+  readonly skipsCancelledBatch?: boolean;
+}
+
+/** The rows that one statement reads or inserts, and the size of their inputs, which a single input can exceed. */
+const STEP_ROWS_MAX = 500;
+const STEP_BYTES_MAX = 4 * 2 ** 20;
+
+/** The ID of the last task in the line of successors that starts with the task $1. */
+const LATEST_ID = `(
+WITH RECURSIVE line AS (
+  SELECT id, is_item, 0 AS depth FROM tasks WHERE id = $1
+  UNION ALL
+  SELECT newest.id, line.is_item, depth + 1 FROM line, LATERAL (
+    SELECT id FROM (SELECT id, is_item, created_at FROM tasks WHERE resubmitted_from = line.id OFFSET 0) AS successor
+    WHERE successor.is_item = line.is_item ORDER BY created_at DESC LIMIT 1) AS newest
+)
+SELECT id FROM line ORDER BY depth DESC LIMIT 1)`;
+
+const FIND_LATEST = `SELECT ${TASK_COLUMNS}, storage_bytes FROM tasks
+WHERE id = ${LATEST_ID} AND ($2::text IS NULL OR owner = $2)`;
+
+const FIND_DUPLICATE = `
+SELECT ${TASK_COLUMNS} FROM tasks
+WHERE status NOT IN ('failed', 'cancelled') AND (
+  resubmitted_from = $1
+  OR (NOT fresh AND (owner, content_hash) = (SELECT owner, content_hash FROM tasks WHERE id = $1 AND NOT fresh)))
+ORDER BY created_at LIMIT 1`;
+
+/** Reads the tasks $1 in the given order. OFFSET 0 makes the planner use the primary key. */
+const readEach = (columns: string): string => `
+SELECT found.* FROM unnest($1::uuid[]) WITH ORDINALITY AS given (id, number),
+  LATERAL (SELECT ${columns} FROM tasks WHERE id = given.id OFFSET 0) AS found
+ORDER BY number`;
+
+const READ_INPUTS = readEach(`id, payload, ${INPUT_COLUMN}`);
+const READ_CANDIDATES = readEach(`id, owner, batch_id, circuit_digest, input_bytes, ${IS_REPLACED} AS is_replaced,
+  (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`);
+
+const FIND_BATCH = `
+SELECT owner, status, status = 'open' AND cancel_requested_at IS NOT NULL AS is_cancelling, ARRAY(
+  SELECT id FROM (SELECT id, status, created_at FROM tasks WHERE batch_id = $1 OFFSET 0) AS items
+  WHERE items.status IN ('failed', 'cancelled') ORDER BY items.created_at, items.id) AS ids
+FROM batches WHERE id = $1`;
+
+/**
+ * Reads the failed tasks after ($1, $2) that were created until $3, as one range of one index (see lists.ts). The selection
+ * is a column, so that the statement stays short however few tasks it selects.
+ */
+const SCAN_FAILED = `
+SELECT id, created_at, completed_at >= $4 AND owner = coalesce($5, owner)
+  AND failures #>> '{recent,-1,fault}' IS DISTINCT FROM 'input' AND cancel_requested_at IS NULL
+  AND (SELECT cancel_requested_at FROM batches WHERE id = tasks.batch_id) IS NULL AS is_selected
+FROM (
+  SELECT * FROM tasks
+  WHERE (status COLLATE "C", created_at, id) > ('failed', $1::timestamptz, $2::uuid) AND status COLLATE "C" <= 'failed'
+  ORDER BY status COLLATE "C", created_at, id LIMIT (SELECT ${STEP_ROWS_MAX})) AS tasks
+WHERE created_at <= $3 ORDER BY created_at, id`;
+
+/** The originals must be single tasks, or items of one batch. Locking several batches could deadlock with the leader. */
+const INSERT = `
+WITH given AS (
+  SELECT * FROM unnest($1::uuid[], $2::uuid[], $3::bytea[], $4::bytea[]) AS given (original_id, new_id, ciphertext, remainder)
+), created AS (
+  INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
+                     priority, request_id, resubmitted_from, link, batch_id, position, input_bytes, storage_bytes, metadata)
+  SELECT new_id, owner, content_hash, fresh OR $8, circuit_id, circuit_digest, payload, group_key, trees,
+         priority, $6, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata
+  FROM given, LATERAL (SELECT * FROM tasks WHERE id = original_id OFFSET 0) AS tasks
+  WHERE status IN ('failed', 'cancelled') AND NOT ${IS_REPLACED}
+    -- Wait for a concurrent deletion of the batch, which would otherwise cause a foreign key violation.
+    AND (batch_id IS NULL OR (
+      SELECT NOT $9 OR batches.cancel_requested_at IS NULL FROM batches WHERE batches.id = tasks.batch_id FOR KEY SHARE))
+  -- Concurrent statements wait for each other's rows, so all use the same order.
+  ORDER BY id
+  ON CONFLICT DO NOTHING
+  RETURNING id, owner, circuit_id, resubmitted_from, batch_id
+), replaced AS (
+  SELECT batch_id, count(*) AS items,
+    count(*) FILTER (WHERE (SELECT status FROM tasks WHERE id = created.resubmitted_from) = 'failed') AS failures
+  FROM created WHERE batch_id IS NOT NULL GROUP BY batch_id
+), reopened AS (
+  -- An identical batch may have been submitted since this one failed, so set fresh to exempt it from deduplication.
+  UPDATE batches SET failed = failed - failures, cancelled = cancelled - (items - failures),
+    fresh = fresh OR status <> 'open', ended_at = NULL, cancel_requested_at = CASE WHEN $9 THEN cancel_requested_at END
+  FROM replaced WHERE id = batch_id
+), inputs AS (
+  INSERT INTO task_inputs (task_id, owner, ciphertext, remainder)
+  SELECT id, owner, ciphertext, remainder FROM created JOIN given ON id = new_id
+), audited AS (
+  INSERT INTO audit (actor, action, target, request_id, detail)
+  SELECT $5, 'task.submit', id::text, $6,
+         jsonb_strip_nulls(jsonb_build_object('circuit_id', circuit_id, 'resubmitted_from', resubmitted_from, 'key_id', $7::text))
+  FROM created
+)
+SELECT resubmitted_from FROM created`;
+
+export class TaskSuccessors {
+  readonly #database: Database;
+  readonly #keyring: Keyring;
+  readonly #run: Run;
+
+  constructor(database: Database, keyring: Keyring) {
+    this.#database = database;
+    this.#keyring = keyring;
+    this.#run = database.runner('resubmitting tasks');
+  }
+
+  /** Returns the last task in the line of successors of the task `id`, which can be that task itself. */
+  async latest(id: string): Promise<TaskRow | undefined> {
+    const [row] = isUuid(id) ? await this.#run(FIND_LATEST, [id, null]) : [];
+    return row && taskRowOf(row);
+  }
+
+  /** Implements `TaskStore.resubmit`. */
+  async resubmit(
+    { id, owner, by, requestId }: ControlRequest,
+    { keyId, admit }: ResubmitOptions = {},
+  ): Promise<ResubmitOutcome | undefined> {
+    if (!isUuid(id)) return undefined;
+    for (let tries = 0; tries < TRIES_MAX; tries++) {
+      const [row] = await this.#run(FIND_LATEST, [id, owner ?? null]);
+      if (!row) return undefined;
+      const latest = taskRowOf(row);
+      const [existing] = isUnsuccessful(latest) ? await this.#run(FIND_DUPLICATE, [latest.id]) : [row];
+      if (existing) {
+        const task = taskRowOf(existing);
+        if (task.id === id.toLowerCase()) return { task, outcome: 'rejected' };
+        if (isCancelling(task)) throw cancellationPending('task');
+        await this.#database.awaitStandby();
+        return { task, outcome: 'duplicate' };
+      }
+      const { successors, errors } = await this.#copyInputs([latest.id]);
+      const error = errors.get(latest.id) ?? (await readinessError(this.#run, latest.circuitDigest));
+      if (error) throw error;
+      const [{ id: newId, ciphertext }] = successors as [Successor];
+      await admit?.(latest, row.storage_bytes + ciphertext.length + INPUT_OVERHEAD_BYTES + AUDIT_BYTES);
+      const created = await this.#insert(successors, { by, requestId, keyId });
+      const task = created.size > 0 && (await this.latest(newId));
+      if (task) return { task, outcome: 'created' };
+    }
+    throw concurrentChangeError();
+  }
+
+  /**
+   * Gives each selected task a successor, regardless of quotas, and yields the outcomes of each step, which may be none.
+   * Steps commit separately, so the caller can stop at any time and repeat the call. An unknown ID selects nothing.
+   */
+  async *requeue(selection: RequeueSelection, options: RequeueOptions): AsyncGenerator<readonly RequeueOutcome[]> {
+    if ('taskId' in selection) yield* this.#requeueTask(selection.taskId, options);
+    else if ('batchId' in selection) yield* this.#requeueBatch(selection.batchId, options);
+    else yield* this.#requeueSince(selection.since, selection.owner, options);
+    await this.#database.awaitStandby();
+  }
+
+  async *#requeueTask(id: string, options: RequeueOptions): AsyncGenerator<RequeueOutcome[]> {
+    const task = await this.latest(id);
+    if (task === undefined) return;
+    const { owner } = task;
+    if (isUnsuccessful(task)) yield* this.#requeuePage([task.id], options);
+    else if (task.id === id.toLowerCase()) yield [{ id, owner, outcome: notFailed(`the task is ${task.status}`) }];
+    else yield [{ id, owner, outcome: isCancelling(task) ? cancellationPending('task') : 'duplicate' }];
+  }
+
+  async *#requeueBatch(id: string, options: RequeueOptions): AsyncGenerator<RequeueOutcome[]> {
+    const [batch] = await this.#run(FIND_BATCH, [id]);
+    if (batch === undefined) return;
+    const { owner, ids } = batch;
+    if (batch.is_cancelling) {
+      const remedy = 'retry when it has finished';
+      yield [
+        { id, owner, outcome: new ZkraftError('cancellation_pending', 'the batch is being cancelled', { remedy }) },
+      ];
+      return;
+    }
+    if (ids.length === 0) yield [{ id, owner, outcome: notFailed('no item of the batch has failed') }];
+    while (ids.length > 0) yield* this.#requeuePage(ids.splice(0, STEP_ROWS_MAX), options);
+  }
+
+  async *#requeueSince(
+    since: Date,
+    owner: string | undefined,
+    options: RequeueOptions,
+  ): AsyncGenerator<RequeueOutcome[]> {
+    // Later tasks are excluded, or the scan would never end on a network that fails the successors too.
+    const [{ now }] = (await this.#run('SELECT now()::timestamptz(3)')) as [Row];
+    let after: Row | undefined = { created_at: '-infinity', id: LAST_ID };
+    while (after) {
+      const rows: readonly Row[] = await this.#run(SCAN_FAILED, [after.created_at, after.id, now, since, owner]);
+      const ids = rows.filter((row) => row.is_selected).map(({ id }) => id);
+      yield* this.#requeuePage(ids, { skipsCancelledBatch: true, ...options });
+      after = rows[STEP_ROWS_MAX - 1];
+    }
+  }
+
+  async *#requeuePage(
+    ids: readonly string[],
+    options: RequeueOptions & InsertOptions,
+  ): AsyncGenerator<RequeueOutcome[]> {
+    const rows = ids.length === 0 ? [] : await this.#run(READ_CANDIDATES, [ids]);
+    const circuitErrors = new Map<string, ZkraftError | undefined>();
+    const erased = inputErased();
+    const decided: RequeueOutcome[] = [];
+    const eligible: Row[] = [];
+    for (const row of rows) {
+      const digest = toHex(row.circuit_digest);
+      if (!circuitErrors.has(digest)) circuitErrors.set(digest, await readinessError(this.#run, digest));
+      const outcome = row.is_replaced ? 'duplicate' : row.has_input ? circuitErrors.get(digest) : erased;
+      if (outcome || options.isDryRun) decided.push({ id: row.id, owner: row.owner, outcome: outcome ?? 'created' });
+      else eligible.push(row);
+    }
+    yield decided;
+    for (const step of stepsOf(eligible)) {
+      const { successors, errors } = await this.#copyInputs(step.map(({ id }) => id));
+      const created = await this.#insert(successors, { fresh: true, ...options });
+      yield step.map(({ id, owner }) => ({
+        id,
+        owner,
+        outcome: created.has(id) ? 'created' : (errors.get(id) ?? 'duplicate'),
+      }));
+    }
+  }
+
+  /** Encrypts each task's input for a new ID, because a ciphertext is valid for only one task. */
+  async #copyInputs(ids: readonly string[]): Promise<{ successors: Successor[]; errors: Map<string, ZkraftError> }> {
+    const rows = new Map((await this.#run(READ_INPUTS, [ids])).map((row) => [row.id, row]));
+    // Tasks with the same creation time are scheduled in the order of their IDs.
+    const newIds = ids.map(() => randomUUID()).sort();
+    const successors: Successor[] = [];
+    const errors = new Map<string, ZkraftError>();
+    for (const [i, originalId] of ids.entries()) {
+      const row = rows.get(originalId);
+      if (!row?.ciphertext) {
+        errors.set(originalId, inputErased());
+        continue;
+      }
+      const key = await this.#keyring.tasks();
+      const input = decryptInput(key, row);
+      if (input === undefined) {
+        await this.#keyring.confirm(key);
+        errors.set(originalId, inputLost('data_corrupt', 'is damaged in the database'));
+        continue;
+      }
+      const id = newIds[i] as string;
+      successors.push({ id, originalId, ...encryptInput(key, id, { payload: row.payload, input }) });
+    }
+    return { successors, errors };
+  }
+
+  /** Returns the IDs of the originals whose successors were inserted. */
+  async #insert(successors: readonly Successor[], options: InsertOptions): Promise<Set<string>> {
+    const { by, requestId, keyId, fresh = false, skipsCancelledBatch = false } = options;
+    const columns = (['originalId', 'id', 'ciphertext', 'remainder'] as const).map((name) =>
+      successors.map((successor) => successor[name]),
+    );
+    const rows = await this.#run(INSERT, [...columns, by, requestId, keyId, fresh, skipsCancelledBatch]);
+    return new Set(rows.map((row) => row.resubmitted_from));
+  }
+}
+
+/** Splits tasks into the groups that one `INSERT` can take, and keeps their order. */
+function* stepsOf(rows: readonly Row[]): Generator<Row[]> {
+  let step: Row[] = [];
+  let bytes = 0;
+  for (const row of rows) {
+    if (step[0] && (step[0].batch_id !== row.batch_id || bytes + row.input_bytes > STEP_BYTES_MAX)) {
+      yield step;
+      step = [];
+      bytes = 0;
+    }
+    step.push(row);
+    bytes += row.input_bytes;
+  }
+  if (step.length > 0) yield step;
+}
+
+const isUnsuccessful = ({ status }: TaskRow): boolean => status === 'failed' || status === 'cancelled';
+const isCancelling = (task: TaskRow): boolean => task.cancelRequestedAt !== undefined && task.status !== 'completed';
+
+const notFailed = (problem: string): ZkraftError =>
+  new ZkraftError('task_not_failed', `${problem}; only a failed or cancelled task can be requeued`);
+
+const inputLost = (code: 'task_input_erased' | 'data_corrupt', problem: string): ZkraftError =>
+  new ZkraftError(code, `the task's private input ${problem}, so the task cannot be resubmitted`, {
+    remedy: 'submit the original request again',
+  });
+
+const inputErased = (): ZkraftError =>
+  inputLost(
+    'task_input_erased',
+    'was erased after its retention time (server.task_input_retention) or with its stored tree',
+  );
