@@ -185,14 +185,14 @@ const filterTasks: Step = async (tab, { client }) => {
   await rows.nth(1).waitFor({ state: 'detached' });
   await tab.see('Cancelled', rows);
   assert.equal(await rows.count(), 1);
-  const shownId = await rows.locator('code').innerText();
+  await tab.see('Resubmitted as', rows);
+  const shownId = await rows.locator('code').first().innerText();
   async function search(text: string): Promise<void> {
     await tab.page.getByLabel('Search').fill(text);
     await tab.page.getByLabel('Search').press('Enter');
   }
   await search('00000000');
   await tab.see(/00000000 not found among the tasks of this API key's owner.*zkraft admin tasks/);
-  await tab.see('This page covers only the tasks of the owner');
   assert.match(tab.errors.splice(0).join(), /^[^,]*404[^,]*$/);
   await search(shownId);
   await tab.see(`Task ${shownId}`);
@@ -631,6 +631,8 @@ const signIn: Step = async (tab, { network }) => {
   await enter(reader);
   await tab.card('Get started').waitFor();
   assert.equal(await tab.card('Workers').count(), 0);
+  await tab.follow('Tasks');
+  await tab.see('This page covers only the tasks of the owner reader');
   await tab.follow('Trees');
   await tab.see('No trees yet');
   assert.equal(await tab.page.getByRole('button', { name: 'New tree' }).count(), 0);
