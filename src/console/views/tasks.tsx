@@ -42,17 +42,18 @@ export const TASK_COLUMNS = {
   },
 } satisfies Record<string, Column<TaskSummary>>;
 
-/** Returns the progress of a batch, the successor or error of a task, or else the metadata. */
+/** Returns the progress of a batch, the error and successor of a task, or else the metadata. */
 function detailsOf({ progress, error, status, metadata, resubmitted_as: successors }: Submission) {
   const successor = successors?.at(-1);
+  const failure = status === 'failed' && <span className="error-text">{error}</span>;
   if (successor)
     return (
       <>
-        Resubmitted as <TaskLink task_id={successor} />
+        {failure} Resubmitted as <TaskLink task_id={successor} />
       </>
     );
   if (progress === undefined) {
-    if (status === 'failed') return <span className="error-text">{error}</span>;
+    if (failure) return failure;
     const pairs = Object.entries(metadata ?? {}).map((pair) => pair.join('='));
     return metadata && <span className="muted">{pairs.join(', ')}</span>;
   }
