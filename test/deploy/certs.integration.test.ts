@@ -14,6 +14,7 @@ import {
   hostsOutside,
   issueCertificate,
 } from '../../src/common/x509/index.ts';
+import { caFiles, ensureCertificate, filesOf, GATEWAY_DAYS } from '../../src/deploy/certs.ts';
 import { ensureCertificates } from '../../src/dev/cluster/certificates.ts';
 import { createTestCa as opensslCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
 import { fc } from '../support/fast-check.ts';
@@ -234,17 +235,29 @@ describe('certificate creation', () => {
   });
 });
 
-it('ensureCertificates keeps a certificate that has 65 days left, and renews it with the same CA when 55 days are left', async () => {
+it("an internal certificate lasts as long as its CA, and a gateway's is renewed in its last 60 days", async () => {
   const plan = [{ name: 'coordinator-1', kind: 'coordinator' as const, certificates: ['raft', 'grpc'] as const }];
+  const certs = join(dir, 'certs', 'raft');
   const filesAfter = async (days: number): Promise<string[]> => {
-    await ensureCertificates(dir, plan, new Date(Date.now() + days * DAY_MS));
-    return ['ca.crt', 'coordinator-1.crt'].map((name) => readFileSync(join(dir, 'certs', 'raft', name), 'utf8'));
+    const now = new Date(NOW.getTime() + days * DAY_MS);
+    await ensureCertificates(dir, plan, now);
+    await ensureCertificate(
+      caFiles(certs),
+      filesOf(certs, 'host'),
+      'host',
+      ['localhost'],
+      { now },
+      'server',
+      GATEWAY_DAYS,
+    );
+    return ['ca', 'coordinator-1', 'host'].map((name) => readFileSync(join(certs, `${name}.crt`), 'utf8'));
   };
-  const [ca, original] = await filesAfter(0);
-  assert.deepEqual(await filesAfter(300), [ca, original]);
-  const [sameCa, renewed] = await filesAfter(310);
-  assert.equal(sameCa, ca);
-  assert.notEqual(renewed, original);
+  const [ca = '', internal = '', gateway] = await filesAfter(0);
+  assert.equal(new X509Certificate(internal).validTo, new X509Certificate(ca).validTo);
+  assert.deepEqual(await filesAfter(GATEWAY_DAYS - 65), [ca, internal, gateway]);
+  const later = await filesAfter(GATEWAY_DAYS - 55);
+  assert.notEqual(later.pop(), gateway);
+  assert.deepEqual(later, [ca, internal]);
 });
 
 it("a local cluster's worker certificate is not valid for a server", { skip: WITHOUT_OPENSSL }, async () => {
