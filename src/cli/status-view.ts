@@ -158,7 +158,7 @@ function clusterLines({ members, workers, worker_count, failures_tolerated: tole
   ];
 }
 
-/** Counts the workers of each release, unless all run the leader's. It is no warning, because their operators choose it. */
+/** Counts the workers of each release. Returns no lines if all run the leader's release. */
 function releaseLines(workers: readonly ClusterWorker[], leaderVersion: string | null | undefined): string[] {
   const versions = workers.flatMap((worker) => worker.software_version || []).sort();
   if (!leaderVersion || versions.every((version) => version === leaderVersion)) return [];

@@ -232,7 +232,7 @@ export class ProgressMonitor {
     return due;
   }
 
-  /** Returns a streak, unless it is so old that the next attempt would have failed by now. */
+  /** Returns the failures since the last proof, or undefined if there are none or they have expired. */
   #streak(key: string): Streak | undefined {
     const streak = this.#streaks.get(key);
     const isRecent = streak && this.#options.now() - streak.lastMs < RECENT_MS + 2 * streak.longestMs;

@@ -170,7 +170,7 @@ export class HealthChecks {
     if (!(error instanceof ZkraftError && STORE_ERRORS.has(error.code))) return;
     // The text of an unexpected error could quote a private input.
     const message = error.code === 'internal' ? 'an internal error' : error.message;
-    // An outage of the database is a problem of its own, which must not leave a warning behind.
+    // The diagnosis reports a database outage separately. Record nothing then, so that no warning outlasts it.
     void this.#checkDatabase().then((outage) => {
       this.#failedSubmission = outage ? undefined : { message, atMs: performance.now() };
     });
