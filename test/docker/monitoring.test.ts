@@ -1,6 +1,7 @@
 /** Checks that the alert rules, dashboard and scrape configuration refer to existing metrics, labels and targets. */
 
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
@@ -142,7 +143,17 @@ describe('PromQL checker', () => {
   });
 });
 
+const PROMTOOL = ['promtool', join(PACKAGE_ROOT, '.cache/promtool/usr/bin/promtool')].find(
+  (program) => spawnSync(program, ['--version']).status === 0,
+);
+
 describe('alert rules', () => {
+  it('the alerts fire as alert-tests.yml expects', { skip: !PROMTOOL && 'promtool is not installed' }, () => {
+    const args = ['test', 'rules', join(PACKAGE_ROOT, 'test/docker/alert-tests.yml')];
+    const { status, stdout, stderr } = spawnSync(PROMTOOL as string, args, { encoding: 'utf8' });
+    assert.equal(status, 0, stdout + stderr);
+  });
+
   it('the alert rules reference only existing metrics and labels', () => {
     assert.ok(rules.length > 15);
     assert.deepEqual(
