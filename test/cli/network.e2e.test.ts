@@ -4,10 +4,13 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { chmodSync, chownSync, copyFileSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { syncBuiltinESMExports } from 'node:module';
 import type { AddressInfo } from 'node:net';
+import os from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
-import { findGateway } from '../../src/cli/network.ts';
+import { recordBackendFailure } from '../../src/cli/local-worker.ts';
+import { findGateway, findWorker } from '../../src/cli/network.ts';
 import { saveLogin } from '../../src/cli/saved-login.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { choosePorts } from '../../src/dev/network.ts';
@@ -302,6 +305,30 @@ describe('with a saved login', () => {
     const { dir, addNetwork, find } = await project(t);
     assert.throws(() => find('a/b'), new RegExp(`${dir} is not running`));
     assert.throws(() => find('a/b'), new RegExp(`${addNetwork('a')} is not running`));
+  });
+
+  it('a network in the home directory hides the login only in that directory', async (t) => {
+    const { cwd, dir, find } = await project(t);
+    t.mock.method(os, 'homedir', () => cwd);
+    syncBuiltinESMExports();
+    t.after(() => {
+      t.mock.restoreAll();
+      syncBuiltinESMExports();
+    });
+    assert.equal(find('a/b'), url);
+    assert.throws(() => find('.'), new RegExp(`${dir} is not running`));
+  });
+
+  it('a stopped worker hides the login from zkraft status only if a flag selects it', async (t) => {
+    const { cwd } = await project(t);
+    process.chdir(join(cwd, 'a'));
+    const dataDir = join(process.cwd(), '.zkraft');
+    await recordBackendFailure(dataDir, 'the test proof failed');
+    const find = (flags: Parameters<typeof findWorker>[0]) => findWorker(flags, t.signal);
+    assert.deepEqual(
+      [await find({}), await find({ worker: true }), await find({ dir: '.' })],
+      [undefined, dataDir, dataDir],
+    );
   });
 
   it('an untrusted network is an error, except above the working directory in a directory like /tmp', async (t) => {
