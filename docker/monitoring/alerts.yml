@@ -231,4 +231,4 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
-          description: New TLS connections will fail after expiry. Issue new certificates and restart the processes one at a time. A worker reports the certificate that it last presented.
+          description: New TLS connections will fail after expiry. Run `zkraft status` for the remedy, which is `zkraft cluster init --renew`, or `--new-ca` if the CA expires. A worker reports the certificate that it last presented.

@@ -35,7 +35,7 @@ function gatewayProblem(error: ZkraftError): Problem {
     ...base,
     summary: "The gateway's certificate has expired",
     remedy:
-      'Replace it and restart the gateway. If zkraft cluster init wrote it to DIR, run this command, then copy each folder to its host and run its start script.',
+      'Replace it and restart the gateway. If zkraft cluster init wrote it to DIR, run this command, then copy each folder to its host and run its start script. If the CA has expired too, use --new-ca instead of --renew.',
     command: 'zkraft cluster init --out DIR --renew',
   };
 }

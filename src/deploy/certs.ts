@@ -8,7 +8,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { chmod, readFile, rm } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { diskFailure, hideFromGit, makePrivateDirectory, replaceFile, ZkraftError } from '../common/index.ts';
 import {
   type CertificatePair,
@@ -67,10 +67,12 @@ export async function writeCa(
   hosts?: readonly string[],
 ): Promise<CertificateFiles> {
   const files = caFiles(dir);
-  if (existsSync(join(dir, 'cluster.yaml'))) {
-    throw new ZkraftError('usage', `${dir} is the operator's folder of a cluster`, {
+  const out = join(dir, '..');
+  const isContainers = ['raft', 'grpc'].includes(basename(resolve(dir))) && existsSync(join(out, 'encryption-key'));
+  if (isContainers || existsSync(join(dir, 'cluster.yaml'))) {
+    throw new ZkraftError('usage', `zkraft cluster init manages the CA in ${dir}`, {
       field: 'dir',
-      remedy: `replace its CAs with zkraft cluster init --out ${join(dir, '..')} --new-ca`,
+      remedy: `replace it with zkraft cluster init ${isContainers ? '--containers ' : ''}--out ${out} --new-ca`,
     });
   }
   checkOverwrite(files, force, 'all certificates issued by the old CA must then be reissued');
@@ -89,9 +91,8 @@ export async function ensureCa(files: CertificateFiles, name: string, now: Date,
 }
 
 /**
- * Issues a certificate unless `files` hold one from this CA for `hosts` and `role` that is valid for another 60 days,
- * and was issued for `days` or until the CA expires.
- * Returns whether it did. The CA's key is read only to issue a certificate.
+ * Issues a certificate that lasts for `days`, or until the CA expires, and returns whether it did. Keeps an existing one
+ * with that lifetime, CA, `hosts` and `role` that is valid for another 60 days. The CA's key is read only to issue one.
  */
 export async function ensureCertificate(
   ca: CertificateFiles,

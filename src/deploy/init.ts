@@ -131,14 +131,10 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
     for (const name of shared) await output.copy(own(name), join(dir, name));
     for (const name of UNITS) await output.copy(join(PACKAGE_ROOT, 'systemd', name), join(dir, name));
     await chmod(join(dir, 'start'), 0o700);
-    await output.certificate(
-      ca,
-      filesOf(dir, 'host'),
-      nodeId(host),
-      [host, ...choices.gateway_names],
-      'server',
-      GATEWAY_DAYS,
-    );
+    const names = [host, ...choices.gateway_names];
+    await output.certificate(ca, filesOf(dir, 'host'), nodeId(host), names, 'server', GATEWAY_DAYS);
+    // The coordinator's unit selects this certificate for the workers' port.
+    await output.certificate(ca, filesOf(dir, 'grpc'), nodeId(host), names, 'server');
     await output.certificate(ca, filesOf(dir, 'raft'), nodeId(host), [host], 'coordinator');
     await output.put(join(dir, 'settings.yaml'), settingsOf(host, choices, extra));
     const gatewayUrl = `https://${addressOf(host, extra.get('server.port'))}`;

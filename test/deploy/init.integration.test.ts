@@ -1,7 +1,17 @@
 /** Checks the folders of `zkraft cluster init`. test/docker/secrets.integration.test.ts covers `--containers`. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
-import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { sha256Hex } from '../../src/common/index.ts';
@@ -80,15 +90,15 @@ it('a second run changes nothing, even without the first API key and the key of 
 
 it('certificates are renewed on request, within 60 days of expiry, and for a new name, and nothing else changes', async () => {
   const { again, read } = await newCluster();
-  const hosts = FOLDERS.map((folder) => `${folder}/host.crt`);
-  const all = ['operator/operator.crt', ...hosts.flatMap((path) => [path, path.replace('host.', 'raft.')])];
+  const ofHosts = (...names: string[]) => FOLDERS.flatMap((folder) => names.map((name) => `${folder}/${name}.crt`));
+  const all = ['operator/operator.crt', ...ofHosts('host', 'grpc', 'raft')];
   const after = (days: number) => ({ now: new Date(Date.now() + days * DAY_MS) });
   assert.deepEqual((await again({ renew: true })).changed, all);
   const named = await again({ choices: { gateway_names: ['zk.example'] } });
-  assert.deepEqual(named.changed, [...hosts, 'operator/ca.crt', 'operator/cluster.yaml']);
+  assert.deepEqual(named.changed, [...ofHosts('host', 'grpc'), 'operator/ca.crt', 'operator/cluster.yaml']);
   assert.match(named.warnings.join(), /ca\.crt again.*not permit zk\.example, so they will reject every host/);
   assert.deepEqual((await again(after(760))).changed, []);
-  assert.deepEqual((await again(after(770))).changed, hosts);
+  assert.deepEqual((await again(after(770))).changed, ofHosts('host'));
   const renewed = new X509Certificate(read('10.0.0.2/host.crt'));
   assert.ok(renewed.checkHost('zk.example') && renewed.checkIP('10.0.0.2'));
   assert.ok(Date.parse(renewed.validTo) - Date.parse(renewed.validFrom) < 825 * DAY_MS);
@@ -225,8 +235,9 @@ it('a one-year certificate is replaced by one that lasts as long as the CA', asy
   await assert.rejects(writeCa('other', options), /--new-ca/);
   await writeCertificate('operator', [], { role: 'operator', ...options });
   assert.deepEqual((await again()).changed, ['operator/operator.crt']);
-  const endOf = (name: string) => new X509Certificate(read(`operator/${name}.crt`)).validTo;
-  assert.equal(endOf('operator'), endOf('internal-ca'));
+  const endOf = (name: string) => new X509Certificate(read(`${name}.crt`)).validTo;
+  for (const name of ['operator/operator', 'a.example/raft', 'a.example/grpc'])
+    assert.equal(endOf(name), endOf('operator/internal-ca'), name);
 });
 
 it('new CAs replace every certificate and the worker token, even after expiry, and the old files are kept', async () => {
@@ -241,5 +252,25 @@ it('new CAs replace every certificate and the worker token, even after expiry, a
       assert.equal(read(path) !== before[i], isReplaced, path);
       if (isReplaced) assert.equal(readFileSync(join(replacedDir({ out, now }), path), 'utf8'), before[i]);
     }
+  }
+});
+
+it('a replacement of the CAs that is interrupted can be repeated, and the first run has kept the original files', async () => {
+  const { out, again, read, settings } = await newCluster();
+  const [now, original] = [new Date(), read('operator/ca.key')];
+  // The run fails at the second host, when the CAs and the first host already have new files.
+  const obstacle = join(out, '10.0.0.2/settings.yaml');
+  rmSync(obstacle);
+  mkdirSync(obstacle);
+  await assert.rejects(again({ now, newCa: true }));
+  assert.notEqual(read('operator/ca.key'), original);
+  rmSync(obstacle, { recursive: true });
+  await again({ newCa: true });
+  assert.equal(readFileSync(join(replacedDir({ out, now }), 'operator/ca.key'), 'utf8'), original);
+  const { publicKey } = new X509Certificate(read('operator/ca.crt'));
+  for (const folder of FOLDERS) {
+    checkSettings('coordinator', settings(folder));
+    for (const name of ['host', 'grpc', 'raft'])
+      assert.ok(new X509Certificate(read(`${folder}/${name}.crt`)).verify(publicKey), `${folder}/${name}`);
   }
 });

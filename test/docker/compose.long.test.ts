@@ -229,6 +229,14 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     await sandbox.until(async () => (await peers()).match(/\bvoter\b/g)?.length === 3);
   });
 
+  it('the CAs can be replaced, and the cluster proves again', async () => {
+    const ca = () => compose('exec -T coordinator-1 cat /run/secrets/raft-ca.crt');
+    const earlier = await ca();
+    await follow('--new-ca');
+    assert.notEqual(await ca(), earlier);
+    await prove();
+  });
+
   it("the worker-gpu image has one of webgpu's binaries, and the libraries that NVIDIA's driver loads", async () => {
     const run = (script: string) =>
       shell(`podman run --rm --network none --entrypoint sh zkraft-worker-gpu:${VERSION} -c '${script}'`);

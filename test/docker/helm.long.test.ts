@@ -344,6 +344,18 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     assert.equal(await podsOf('cpu'), 4);
   });
 
+  it('the CAs can be replaced, and the pool joins again', async () => {
+    const ca = () => kubectl('exec coordinator-1 -- cat /etc/zkraft/keys/raft-ca.crt /etc/zkraft/keys/worker-ca.crt');
+    const earlier = (await ca()).split(/(?=-----BEGIN)/);
+    await sh(documented('delete secret certificate-authorities'));
+    const later = await ca();
+    assert.deepEqual(
+      earlier.map((pem) => later.includes(pem.trim())),
+      [false, false],
+    );
+    await helmTest();
+  });
+
   it('the network recovers from the loss of two coordinators', async () => {
     await sh(documented('recover.from'));
     await helmTest();

@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { loadConfig } from '../../src/config/index.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
-import { writeCertificate } from '../../src/deploy/certs.ts';
+import { writeCa, writeCertificate } from '../../src/deploy/certs.ts';
+import { initContainers, replacedDir } from '../../src/deploy/init.ts';
 import { workerCaOf } from '../../src/launch/coordinator.ts';
 import { masterKeysOf } from '../../src/launch/encryption.ts';
 import { configureRaftNode } from '../../src/launch/raft.ts';
@@ -125,6 +126,20 @@ describe('cluster init --containers', () => {
       assert.equal(modeOf(at(`${name}.key`)), '444');
     }
     assert.equal(readFileSync(at('worker.crt'), 'utf8'), kept);
+  });
+
+  it('only cluster init replaces the CAs, and it keeps the master key, the API key and the passwords', async () => {
+    const options = { out: join(dir, 'new-ca'), now: new Date() };
+    await initContainers(options);
+    const forced = { dir: join(options.out, 'raft'), force: true, now: new Date(), days: 1 };
+    await assert.rejects(writeCa('other', forced), /cluster init --containers --out \S+ --new-ca/);
+    const before = files(options.out).map((path) => [path, readFileSync(join(options.out, path), 'utf8')] as const);
+    await initContainers({ ...options, newCa: true });
+    for (const [path, text] of before) {
+      const isReplaced = /\.(crt|key)$|^worker-token$/.test(path);
+      assert.equal(readFileSync(join(options.out, path), 'utf8') !== text, isReplaced, path);
+      if (isReplaced) assert.equal(readFileSync(join(replacedDir(options), path), 'utf8'), text, path);
+    }
   });
 
   it('the docker directory contains no key or certificate files outside docker/secrets', () => {

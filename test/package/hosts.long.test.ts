@@ -1,5 +1,5 @@
 /**
- * Follows deploy.md and upgrade.md with the `npm pack` tarball, as a normal user, on machines that are network namespaces.
+ * Follows deploy.md, upgrade.md and recover.md with the `npm pack` tarball, as a normal user, on machines that are network namespaces.
  * The operator's commands come from the guides, with depth 4. The tests share one network and depend on their order.
  */
 import assert from 'node:assert/strict';
@@ -11,7 +11,7 @@ import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inc } from 'semver';
 import type { Task } from '../../src/client/index.ts';
-import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
+import { encodeJoinToken, PACKAGE_ROOT, parseJoinToken, VERSION } from '../../src/common/index.ts';
 import { findBinaries } from '../../src/dev/postgres/binaries.ts';
 import type { VerificationKey } from '../../src/prover/formats/index.ts';
 import { type Machine, Machines, USER, WITHOUT_NAMESPACES } from '../support/network/machines.ts';
@@ -22,7 +22,7 @@ import { Application } from './application.ts';
 const missing = ['systemd-analyze', 'curl', 'openssl'].find((tool) => spawnSync(tool, ['--help']).error);
 const skip = WITHOUT_NAMESPACES || (missing !== undefined && `${missing} is not installed`);
 
-const GUIDES = ['deploy', 'upgrade']
+const GUIDES = ['deploy', 'upgrade', 'recover']
   .map((name) => readFileSync(join(PACKAGE_ROOT, `docs/guides/${name}.md`)))
   .join('\n');
 const NEXT_VERSION = inc(VERSION.replace(/-.*/, ''), 'minor') as string;
@@ -340,7 +340,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await operator.run(guide('Renew certificates'));
     await whileTasksFlow(async () => {
       for (const host of hosts) {
-        const renewed = ['raft.crt', 'host.crt'].map(
+        const renewed = ['raft.crt', 'host.crt', 'grpc.crt'].map(
           (name) => new X509Certificate(readFileSync(join(operator.home, 'cluster', host.address, name))).serialNumber,
         );
         assert.ok(!(await served(host)).some((serial) => renewed.includes(serial)));
@@ -423,9 +423,36 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await operator.run(guide('Roll back from the backup'));
     await Promise.all(hosts.map(copyAndStart));
     await settled();
-    await workerMachine.start(`exec ${await operator.run(guide('Add workers'))}`).untilReady();
+    worker = await workerMachine.start(`exec ${await operator.run(guide('Add workers'))}`).untilReady();
     await assertProved(first(), beforeUpgrade);
     await assert.rejects(api(first(), `tasks/${lost.id}`), /task_not_found/);
     for (const host of hosts) await assertProved(host, await submit(host));
+  });
+
+  it('after the steps for a compromised host, neither its certificate nor a secret of an invitation works', async () => {
+    const stolen = parseJoinToken((await operator.run(guide('Add workers'))).split(' ').at(-1) ?? '');
+    const [lost] = hosts.splice(2, 1) as [Machine];
+    await scripts.get(lost)?.stop();
+    await worker.stop();
+    const waiting = await submit(first());
+    await eventually(() => api(first(), 'cluster/workers'));
+    await operator.run(guide('After a host is compromised').replace('10.0.0.2', '10.0.0.2,10.0.0.4'));
+    await Promise.all(hosts.map(copyAndStart));
+    const leader = await settled();
+    await operator.run(guide('Start the hosts', 1).replace('10.0.0.3', '10.0.0.4'));
+    await eventually(() => operator.run(guide('After a host is compromised', 1)));
+
+    const files = '--cert-file raft.crt --key-file raft.key --ca-file ../new-ca.crt';
+    copyFileSync(join(operator.home, 'cluster/operator/internal-ca.crt'), join(lost.home, 'new-ca.crt'));
+    const administer = `cd ${lost.address}; zkraft admin raft list-peers --address ${leader}:7000 ${files}`;
+    await assert.rejects(lost.run(administer), /certificate/);
+    // The new CA's fingerprint is public, so an intruder can put it in a token.
+    joinCommand = await operator.run(guide('Add workers'));
+    const forged = encodeJoinToken({ ...parseJoinToken(joinCommand.split(' ').at(-1) ?? ''), secret: stolen.secret });
+    await assert.rejects(lost.run(`exec zkraft worker --join ${forged}`), /join_token_rejected/);
+
+    await workerMachine.start(`exec ${joinCommand}`).untilReady();
+    await assertProved(first(), waiting);
+    assert.deepEqual(JSON.parse(await operator.run('zkraft status --json')).problems, []);
   });
 });

@@ -33,6 +33,8 @@ const WORKERS_MAX = 16;
  */
 const PORTS = { gateway: 8080, grpc: 9090, http: 8090, raft: 7000, worker: 9464 } as const;
 const BLOCK = 10;
+const COMPROMISE_NOTE =
+  'API keys, invitations and the master key stay valid. If a host was compromised, replace them too: see docs/guides/recover.md.';
 
 const init = defineCommand(
   'init',
@@ -80,7 +82,11 @@ const init = defineCommand(
       terminal.result(
         { success: true, changed, replaced_dir },
         options.newCa
-          ? [replaced, 'Run docker compose up --detach --force-recreate, and invite joined workers again.']
+          ? [
+              replaced,
+              'Run docker compose up --detach --force-recreate, and give joined workers new invitations.',
+              COMPROMISE_NOTE,
+            ]
           : [summary],
       );
       return;
@@ -115,9 +121,11 @@ const newCaSteps = ({ hosts, operatorDir }: InitResult): string[] => [
   'Update all hosts at the same time, because old and new certificates reject each other:',
   ...hosts.map(startOf),
   '',
-  'Then give clients the new ca.crt, log in again, and invite each worker again. Old invitations no longer work:',
+  'Then give clients the new ca.crt, log in again, and give each worker a new invitation:',
   `  zkraft login ${hosts.map(({ gatewayUrl }) => gatewayUrl).join()} --ca-file ${join(operatorDir, 'ca.crt')} < ${join(operatorDir, 'api-key')}`,
   '  zkraft admin workers invite',
+  '',
+  COMPROMISE_NOTE,
 ];
 
 function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
