@@ -23,6 +23,7 @@ describe('requeue', () => {
   databasePerTest((database) => ({ url, store, client } = database));
 
   const since = parseSince('1h');
+  const COPIED = 'owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, priority, request_id';
   const COMMAND = ['admin', 'tasks', 'requeue'];
   const cli = (...args: string[]) => zkraft([...COMMAND, ...args, '--json'], { DATABASE_URL: url });
   const column = async (text: string, ...values: unknown[]) =>
@@ -108,6 +109,29 @@ describe('requeue', () => {
     ]);
   });
 
+  test('an owner can add only a bounded number of successors to a batch, and the operator any number', async () => {
+    const { id, items } = await insertBatch('batch', 2);
+    await complete([items[1]]);
+    const resubmit = async () => {
+      await fail(await pending());
+      return await store.tasks.resubmit('alice', items[0], 'r');
+    };
+    for (let count = 0; count < 12; count++) assert.equal((await resubmit())?.outcome, 'created');
+    await assert.rejects(resubmit(), { code: 'invalid_request', message: /submit the original request again/ });
+    assert.equal((await requeue({ batchId: id })).created, 1);
+  });
+
+  test('an item that 1.0.0-rc.1 resubmitted outside its batch is an error, unless that successor has failed', async () => {
+    const { id, items } = await insertBatch('batch', 1);
+    await fail(items);
+    await column(
+      `INSERT INTO tasks (id, resubmitted_from, ${COPIED}) SELECT gen_random_uuid(), id, ${COPIED} FROM tasks`,
+    );
+    assert.deepEqual(await requeue({ batchId: id }), { task_not_failed: 1 });
+    await fail(await pending());
+    assert.deepEqual(await requeue({ batchId: id }), { created: 1 });
+  });
+
   test('concurrent requeues create one successor each, and a requeue ends although its successors fail', async () => {
     await Promise.all([insertBatch('a', 300), insert('b'), insert('c'), insertBatch('d', 300)]);
     const ids = await pending();
@@ -153,9 +177,8 @@ describe('requeue', () => {
       }
       await column('DELETE FROM task_inputs WHERE task_id = ANY($1)', ids.splice(0, 7));
       // An uncommitted successor of the last task keeps the command from finishing before it is killed.
-      const copied = 'owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, priority, request_id';
-      await client.query(`BEGIN; INSERT INTO tasks (id, resubmitted_from, ${copied})
-        SELECT gen_random_uuid(), id, ${copied} FROM tasks WHERE id = '${ids.at(-1)}'`);
+      await client.query(`BEGIN; INSERT INTO tasks (id, resubmitted_from, ${COPIED})
+        SELECT gen_random_uuid(), id, ${COPIED} FROM tasks WHERE id = '${ids.at(-1)}'`);
       const killed = start([...COMMAND, '--since=1h'], { DATABASE_URL: url });
       await eventually(() => assert.match(killed.stderr, new RegExp(`Requeuing: \\d+/${TASKS} tasks`)));
       await killed.kill();

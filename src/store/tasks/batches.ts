@@ -54,7 +54,7 @@ export type BatchStatus = 'pending' | 'in_progress' | 'completed' | 'failed' | '
  * A batch: one request for several proofs. Each item is an independent task.
  *
  * A batch finishes when all of its items have finished. The final status is `completed` if every item completed,
- * `failed` if any item failed, and `cancelled` otherwise.
+ * `failed` if any item failed, and `cancelled` otherwise. A successor of an item reopens the batch.
  */
 export interface BatchRow
   extends Pick<

@@ -67,7 +67,7 @@ interface InsertOptions extends Pick<ControlRequest, 'by' | 'requestId'>, Pick<R
   readonly skipsCancelledBatch?: boolean;
 }
 
-/** The rows that one statement reads or inserts, and the size of their inputs, which a single input can exceed. */
+/** Limits on the rows and the input bytes of one statement. A larger input is inserted alone. */
 const STEP_ROWS_MAX = 500;
 const STEP_BYTES_MAX = 4 * 2 ** 20;
 
@@ -92,6 +92,10 @@ WHERE status NOT IN ('failed', 'cancelled') AND (
   OR (NOT fresh AND (owner, content_hash) = (SELECT owner, content_hash FROM tasks WHERE id = $1 AND NOT fresh)))
 ORDER BY created_at LIMIT 1`;
 
+/** One statement must be able to delete a batch with all its successors, or retention would stop for every owner. */
+const IS_BATCH_FULL = `
+SELECT (SELECT count(*) FROM tasks WHERE batch_id = $1) >= 2 * size + 10 AS is_full FROM batches WHERE id = $1`;
+
 /** Reads the tasks $1 in the given order. OFFSET 0 makes the planner use the primary key. */
 const readEach = (columns: string): string => `
 SELECT found.* FROM unnest($1::uuid[]) WITH ORDINALITY AS given (id, number),
@@ -100,7 +104,9 @@ ORDER BY number`;
 
 const READ_INPUTS = readEach(`id, payload, ${INPUT_COLUMN}`);
 const READ_CANDIDATES = readEach(`id, owner, batch_id, circuit_digest, input_bytes, ${IS_REPLACED} AS is_replaced,
-  (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`);
+  (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input,
+  (SELECT count(*) FILTER (WHERE status NOT IN ('failed', 'cancelled')) > 0
+   FROM tasks successor WHERE resubmitted_from = tasks.id) AS has_live_successor`);
 
 const FIND_BATCH = `
 SELECT owner, status, status = 'open' AND cancel_requested_at IS NOT NULL AS is_cancelling, ARRAY(
@@ -109,8 +115,8 @@ SELECT owner, status, status = 'open' AND cancel_requested_at IS NOT NULL AS is_
 FROM batches WHERE id = $1`;
 
 /**
- * Reads the failed tasks after ($1, $2) that were created until $3, as one range of one index (see lists.ts). The selection
- * is a column, so that the statement stays short however few tasks it selects.
+ * Reads the failed tasks after ($1, $2) that were created until $3, as one range of one index (see lists.ts). The filter
+ * is a column instead of a WHERE clause, so that each statement reads a bounded number of rows.
  */
 const SCAN_FAILED = `
 SELECT id, created_at, completed_at >= $4 AND owner = coalesce($5, owner)
@@ -195,6 +201,10 @@ export class TaskSuccessors {
         await this.#database.awaitStandby();
         return { task, outcome: 'duplicate' };
       }
+      if (row.batch_id && (await this.#run(IS_BATCH_FULL, [row.batch_id]))[0]?.is_full) {
+        const message = 'the items of this batch have already been repeated as often as it has items, plus 10 times';
+        throw new ZkraftError('invalid_request', message, { field: 'id', remedy: 'submit the original request again' });
+      }
       const { successors, errors } = await this.#copyInputs([latest.id]);
       const error = errors.get(latest.id) ?? (await readinessError(this.#run, latest.circuitDigest));
       if (error) throw error;
@@ -265,12 +275,16 @@ export class TaskSuccessors {
     const rows = ids.length === 0 ? [] : await this.#run(READ_CANDIDATES, [ids]);
     const circuitErrors = new Map<string, ZkraftError | undefined>();
     const erased = inputErased();
+    const detached = new ZkraftError('task_not_failed', 'zkraft 1.0.0-rc.1 resubmitted the item outside its batch', {
+      remedy: 'read its result from the task in its resubmitted_as, or submit the batch again',
+    });
     const decided: RequeueOutcome[] = [];
     const eligible: Row[] = [];
     for (const row of rows) {
       const digest = toHex(row.circuit_digest);
       if (!circuitErrors.has(digest)) circuitErrors.set(digest, await readinessError(this.#run, digest));
-      const outcome = row.is_replaced ? 'duplicate' : row.has_input ? circuitErrors.get(digest) : erased;
+      const obstacle = row.has_live_successor ? detached : row.has_input ? circuitErrors.get(digest) : erased;
+      const outcome = row.is_replaced ? 'duplicate' : obstacle;
       if (outcome || options.isDryRun) decided.push({ id: row.id, owner: row.owner, outcome: outcome ?? 'created' });
       else eligible.push(row);
     }

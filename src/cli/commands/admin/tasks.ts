@@ -110,7 +110,7 @@ const requeue = defineCommand(
       .option('owner', stringOption('With --since, select only the tasks of this owner'))
       .option('dry-run', { type: 'boolean', default: false, describe: 'Count the tasks, but change nothing' })
       .example('$0 admin tasks requeue BATCH_ID', 'Reopen the batch, which keeps its ID and its proofs')
-      .example('$0 admin tasks requeue --since 2h', 'Repair an outage; safe to interrupt and to repeat'),
+      .example('$0 admin tasks requeue --since 2h', 'Requeue what failed in the last two hours'),
   async (argv, context) => {
     const { terminal } = context;
     const { ids = [], owner, 'dry-run': isDryRun } = argv;
