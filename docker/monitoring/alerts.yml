@@ -12,6 +12,16 @@ groups:
         annotations:
           summary: The network cannot prove
           description: Run `zkraft status` with an admin key for the problem and its remedy.
+      - alert: ZkraftNoProofs
+        # The diagnosis only warns of failures that one owner's circuits can explain, but that owner may be the only one.
+        expr: >-
+          max(gateway_problems{level="warning", code=~"attempts_failing|circuit_suspended"}) and max(coordinator_queue_depth) > 0
+          unless sum(increase(coordinator_tasks_total{outcome="completed"}[15m])) > 0
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: Tasks are waiting, a circuit is failing or suspended, and nothing has been proved for 30 minutes
+          description: Run `zkraft status` with an admin key. After a bad rollout, resume the circuit and requeue the failed tasks.
       - alert: ZkraftDegraded
         expr: max by (code) (gateway_problems{level="warning"} or (gateway_problems and on () max(gateway_can_prove) == 1))
         for: 10m
@@ -44,9 +54,10 @@ groups:
           summary: 'Only {{ $value }} coordinators are up, fewer than the cluster has members'
           description: A member is down or missing from the scrape targets. Start it, or remove it with `zkraft admin raft remove-peer`.
       - alert: ZkraftRaftDiskFull
+        # If the disk stops the network, ZkraftCannotProve pages.
         expr: coordinator_disk_full == 1
         for: 1m
-        labels: { severity: page }
+        labels: { severity: ticket }
         annotations:
           summary: 'The Raft disk of {{ $labels.instance }} has less than 512 MiB free'
           description: The coordinator stores no log entries. Free space or enlarge the disk, but delete nothing in the Raft directory.

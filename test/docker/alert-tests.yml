@@ -43,6 +43,23 @@ tests:
         exp_samples:
           - { labels: '{alertname="ZkraftCannotProve"}', value: 1 }
           - { labels: '{alertname="ZkraftRaftDiskFull"}', value: 1 }
+  - name: the only circuit in use is suspended, and its tasks wait
+    interval: 1h
+    input_series:
+      - { series: 'gateway_problems{instance="a",code="circuit_suspended",level="warning"}', values: 1x2 }
+      - { series: 'coordinator_queue_depth', values: 17x2 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ZkraftNoProofs",alertstate="firing"})
+        eval_time: 2h
+        exp_samples: [{ labels: '{}', value: 1 }]
+  - name: a circuit is suspended, and others are proved
+    interval: 1m
+    input_series:
+      - { series: 'gateway_problems{instance="a",code="circuit_suspended",level="warning"}', values: 1x120 }
+      - { series: 'coordinator_queue_depth', values: 17x120 }
+      - { series: 'coordinator_tasks_total{outcome="completed"}', values: 0+1x120 }
+    alert_rule_test:
+      - { eval_time: 2h, alertname: ZkraftNoProofs, exp_alerts: [] }
   - name: a warning
     interval: 1h
     input_series:
