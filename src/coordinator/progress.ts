@@ -17,6 +17,7 @@ import {
   type Fleet,
   type LeaseTable,
   preparationMsOf,
+  RELIABILITY,
   type Scheduler,
   type SchedulingPolicy,
   taskViewOf,
@@ -41,7 +42,7 @@ export interface ProgressMonitorOptions {
 const STALL_MS = 20_000;
 /** Time without a further error after which a step no longer counts as failing. */
 const STEP_SILENCE_MS = 45_000;
-/** The number of failures, and the time since the first, from which the network's attempts count as failing. */
+/** The number of failed attempts, and the time that they span, from which the network's attempts count as failing. */
 const OUTAGE = { failures: 3, ms: 10_000 };
 /** Shortest time for which failures are remembered. */
 const RECENT_MS = 300_000;
@@ -95,7 +96,7 @@ export class ProgressMonitor {
 
   /**
    * Records a worker or infrastructure fault, before its lease leaves the lease table. `suspects` are the owners whose
-   * circuits may have caused it. The leases that a worker held at a failure add no further one.
+   * circuits may have caused it. The failures of leases that a worker held at the same time count once.
    */
   recordFailure(lease: LeaseRef, circuitDigest: string, code: string, suspects: ReadonlySet<string>): void {
     const { replica, catalog, leases, now } = this.#options;
@@ -160,12 +161,13 @@ export class ProgressMonitor {
     await this.#findUnassigned(runnable, pending, workers);
   }
 
-  /** Leaves a worker its free slots only if the scheduler is not using them, or keeping them for a larger task. */
+  /** Returns the view without free slots if the worker has just received a task, is kept for a larger one, or is ejected. */
   #withIdleSlots(view: WorkerView): WorkerView {
     const { replica, scheduler } = this.#options;
     const isReserved =
       loadOf(replica.state, view.id) > 0 && scheduler.reservations.list().some(({ workerId }) => workerId === view.id);
-    return { ...view, spareFor: undefined, ...((isReserved || this.#served.has(view.id)) && { freeSlots: 0 }) };
+    const isIdle = !isReserved && !this.#served.has(view.id) && view.reliability() !== RELIABILITY.ejected;
+    return { ...view, spareFor: undefined, freeSlots: isIdle ? view.freeSlots : 0 };
   }
 
   /** Asks the policy about the next tasks of some owners. Makes no query unless a slot has stayed free. */
@@ -218,12 +220,15 @@ export class ProgressMonitor {
     const due = new Map<string, Streak>();
     for (const key of this.#streaks.keys()) {
       const streak = this.#streak(key);
-      if (streak === undefined || now() - streak.firstMs < (key === NETWORK ? OUTAGE.ms : STALL_MS)) continue;
-      const unexplained = streak.attempts.failures - Math.max(0, ...streak.explained.values());
-      if (key !== NETWORK || unexplained >= OUTAGE.failures) due.set(key, streak);
+      if (streak === undefined) continue;
+      const { firstMs, lastMs, longestMs, attempts, explained } = streak;
+      const unexplained = attempts.failures - Math.max(0, ...explained.values());
+      const isOutage = unexplained >= OUTAGE.failures && lastMs - firstMs + longestMs >= OUTAGE.ms;
+      if (key === NETWORK ? isOutage : now() - firstMs >= STALL_MS) due.set(key, streak);
     }
     for (const { task, lease, ageMs } of due.size > 0 ? this.#running() : []) {
-      // A worker that hangs gets a longer deadline each time. A session ID is the log index of a registration.
+      // A hung worker's deadline grows, so its next attempt always lasts longer. Ignore a worker that has failed since it
+      // registered, at the log index that is its session ID.
       const { sessionId = 0 } = replica.state.workers.get(lease.workerId) ?? {};
       if ((this.#failedAt.get(lease.workerId) ?? 0) > sessionId) continue;
       for (const key of [NETWORK, task.spec.circuitDigest])

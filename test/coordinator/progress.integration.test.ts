@@ -47,6 +47,20 @@ describe('a working network', () => {
     assert.deepEqual(await seenWithin(network, 3 * MINUTE), []);
   });
 
+  scenario('is not failing after a brief fault of all workers, although the next proof takes long', async (network) => {
+    const fleet = await network.join(...times(3, always('download_failed')));
+    network.submit('alice', network.circuit(10 * MINUTE), 3);
+    await network.clock.sleep(500);
+    for (const worker of fleet) worker.misbehave = undefined;
+    assert.deepEqual(await seenWithin(network, 2 * MINUTE), ['failing_circuits']);
+  });
+
+  scenario('does not expect the scheduler to use ejected workers', async (network) => {
+    await network.join({}, ...times(20, always('download_failed')));
+    network.submit('alice', network.circuit(10 * MINUTE), 100);
+    assert.ok(!(await seenWithin(network, 3 * MINUTE)).includes('unassigned'));
+  });
+
   scenario('is not failing after one worker has lost all its leases', async (network) => {
     const [worker] = await network.join({ slots: 8, ...always('stall') });
     network.submit('alice', network.circuit(SECOND), 8);
