@@ -48,9 +48,10 @@ export interface Coordinator {
   status(): CoordinatorStatus;
   /**
    * Tries to transfer leadership if this node is the leader, then stops the coordinator. Accepted proofs are already
-   * durable in the Raft log. It is safe to call this method more than once.
+   * durable in the Raft log. It is safe to call this method more than once. The diagnosis shows `fatalError` as the
+   * reason why this coordinator has stopped.
    */
-  close(): Promise<void>;
+  close(fatalError?: Error): Promise<void>;
 }
 
 const TOKEN_CHARS_MIN = 16;
@@ -128,6 +129,8 @@ class CoordinatorNode implements Coordinator {
   /** Promise that resolves when the `Leader` instances from this node's earlier periods of leadership have stopped. */
   #deposing: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | undefined;
+  #report: (() => Promise<void>) | undefined;
+  #fatalError: Error | undefined;
 
   constructor(options: CoordinatorOptions) {
     this.#options = withDefaults(options);
@@ -171,26 +174,32 @@ class CoordinatorNode implements Coordinator {
     // Wait for leadership only in a single-node cluster, where the node elects itself immediately. A member of a larger
     // cluster may never be elected.
     if (replica.status().peers === 1) await this.#waitUntilLeading(replica);
-    void this.#keepReporting(replica, clientAddress);
+    this.#report = () => this.#storeReport(replica, clientAddress);
+    void this.#keepReporting(this.#report);
     logger.info({ grpc_port: this.grpcPort, http_port: this.#httpPort, id }, 'coordinator started');
   }
 
-  /** Tells the gateways, through the database, that this node runs, and in what condition. */
-  async #keepReporting(replica: Replica, address: string): Promise<void> {
-    const { store, certificates = [] } = this.#options;
-    const peers = this.#options['coordinator.raft.peers'].map(({ id }) => id);
+  async #keepReporting(report: () => Promise<void>): Promise<void> {
     while (!this.#isClosed) {
-      const lacksMasterKey = await store.checkEncryptionKey().then(
-        () => false,
-        (thrown) => isEncryptionKeyError(ZkraftError.from(thrown)),
-      );
-      const { nodeId: name, clusterId, leaderId: leader, isFull: isDiskFull } = replica.status();
-      const state = { isLeader: replica.isLeader, leader, isDiskFull, error: this.#leader?.databaseError?.message };
-      await store.leaderStatus
-        .report({ role: 'coordinator', name, address, peers, lacksMasterKey, certificates, ...state }, clusterId)
-        .catch((error: unknown) => this.#logger.debug({ err: error }, 'could not store the report; will retry'));
+      await report();
       await sleep(REPORT_INTERVAL_MS, undefined, { ref: false });
     }
+  }
+
+  /** Tells the gateways, through the database, in what condition this node is. Never rejects. */
+  async #storeReport(replica: Replica, address: string): Promise<void> {
+    const { store, certificates = [] } = this.#options;
+    const peers = this.#options['coordinator.raft.peers'].map(({ id }) => id);
+    const lacksMasterKey = await store.checkEncryptionKey().then(
+      () => false,
+      (thrown) => isEncryptionKeyError(ZkraftError.from(thrown)),
+    );
+    const { nodeId: name, clusterId, leaderId: leader, isFull: isDiskFull } = replica.status();
+    const state = { isLeader: replica.isLeader, leader, isDiskFull, lacksMasterKey };
+    const errors = { error: this.#leader?.databaseError?.message, fatalError: this.#fatalError?.message };
+    await store.leaderStatus
+      .report({ role: 'coordinator', name, address, peers, certificates, ...state, ...errors }, clusterId)
+      .catch((error: unknown) => this.#logger.debug({ err: error }, 'could not store the report; will retry'));
   }
 
   /**
@@ -230,12 +239,14 @@ class CoordinatorNode implements Coordinator {
     };
   }
 
-  close(): Promise<void> {
+  close(fatalError?: Error): Promise<void> {
+    this.#fatalError ??= fatalError;
     this.#closing ??= this.#shutDown();
     return this.#closing;
   }
 
   async #shutDown(): Promise<void> {
+    if (this.#fatalError) await Promise.race([this.#report?.(), sleep(REPORT_INTERVAL_MS, undefined, { ref: false })]);
     // Transfer leadership while the gRPC server is still up, so that workers are redirected to the new leader.
     await this.#log?.handOver();
     this.#isClosed = true;

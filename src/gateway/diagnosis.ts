@@ -139,12 +139,17 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
   if (lost.length > 0) {
     const names = listOf(lost.map(({ name }) => name));
     const link = lost.find((member) => member.link_problem)?.link_problem;
+    const cause =
+      fatalErrorText(
+        lost.map(({ name }) => name),
+        services,
+      ) || (link ? `${sentence(link)} ` : '');
     const areRunning = lost.every(({ name }) => reportOf(name, liveOf(services)));
     problems.push({
       code: 'coordinator_unreachable',
       severity: 'warning',
       summary: 'A coordinator is unreachable',
-      detail: `The leader cannot reach ${names}. ${link ? `${sentence(link)} ` : ''}${tolerance}`,
+      detail: `The leader cannot reach ${names}. ${cause}${tolerance}`,
       ...(areRunning
         ? { remedy: `Check the Raft port and the log of ${names}, which reported to the database a moment ago.` }
         : { ...RESTART, remedy: `Start ${names}, or if it runs, read its log. ${RESTART.remedy}` }),
@@ -177,7 +182,11 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
 }
 
 /** Explains why no leader has published a status recently, unless the full disks already do. */
-function leaderProblem({ status }: HealthFacts, live: readonly ServiceFacts[], isFull: boolean): Problem | undefined {
+function leaderProblem(
+  { status, services }: HealthFacts,
+  live: readonly ServiceFacts[],
+  isFull: boolean,
+): Problem | undefined {
   const base = { code: 'no_majority', severity: 'error', summary: 'The coordinators have no majority' } as const;
   const voters = status?.members.flatMap(({ name, role }) => (role === 'voter' ? name : [])).sort() ?? [];
   const running = voters.flatMap((voter) => reportOf(voter, live) ?? []);
@@ -210,7 +219,7 @@ function leaderProblem({ status }: HealthFacts, live: readonly ServiceFacts[], i
     detail:
       voters.length === 0
         ? 'No leader has used this database yet. Tasks wait.'
-        : `${listOf(silent)} (${silent.length} of ${voters.length}) stopped, or cannot reach the database. Tasks wait.`,
+        : `${listOf(silent)} (${silent.length} of ${voters.length}) stopped, or cannot reach the database. ${fatalErrorText(silent, services)}Tasks wait.`,
     remedy: `Start ${voters.length === 0 ? 'a majority of the coordinators, including the first' : listOf(silent)}. If they run, their logs say why they cannot use the database, which may belong to another cluster. ${RESTART.remedy}`,
     command: RESTART.command,
   };
@@ -249,7 +258,7 @@ const BACKEND_PROBLEMS = {
   test_failed: {
     code: 'worker_test_failed',
     summary: "A worker's prover is broken",
-    effect: 'failed a test proof and stopped. The tasks returned to the queue',
+    effect: 'failed a test proof, and will start no task',
   },
   gpu_stopped: {
     code: 'gpu_stopped',
@@ -279,7 +288,7 @@ function exclusionProblem(workers: readonly WorkerStatus[]): Problem | undefined
     excluded[0] && {
       code: 'worker_excluded',
       severity: 'warning',
-      summary: 'The leader keeps tasks from a worker',
+      summary: 'A worker is out of service',
       detail: `This applies to ${listOf(reasons)}.`,
       remedy: 'This command gives the reason and the remedy.',
       command: `zkraft admin workers show ${excluded[0].worker_id}`,
@@ -519,7 +528,14 @@ function clockProblem(live: readonly ServiceFacts[]): Problem | undefined {
   };
 }
 
-const liveOf = (services: readonly ServiceFacts[]) => services.filter(({ role, ageMs }) => ageMs < SILENT_MS[role]);
+/** Returns a sentence with the error that stopped the first of these coordinators that reported one, or else nothing. */
+function fatalErrorText(members: readonly string[], services: readonly ServiceFacts[]): string {
+  const report = members.map((name) => reportOf(name, services)).find((one) => one?.fatalError);
+  return report ? `The last error of ${report.name} was: ${report.fatalError}. ` : '';
+}
+
+const liveOf = (services: readonly ServiceFacts[]) =>
+  services.filter(({ role, ageMs, fatalError }) => ageMs < SILENT_MS[role] && fatalError === undefined);
 const reportOf = (member: string, services: readonly ServiceFacts[]) =>
   services.find(({ role, name }) => role === 'coordinator' && name === member);
 const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;

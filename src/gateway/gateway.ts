@@ -7,6 +7,7 @@
 import { hostname } from 'node:os';
 import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
+import { isWildcard } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import { expiriesOf } from '../common/x509/index.ts';
 import type { Settings } from '../config/index.ts';
@@ -162,6 +163,8 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     validators.start();
     dispatcher?.start();
     const certificates = expiriesOf('tls.cert_file', options.tls?.cert);
+    // Gateways with the same name overwrite each other's reports, and several addresses of a machine can have the same port.
+    const name = `${isWildcard(host) || host === '127.0.0.1' ? hostname() : host}:${port}`;
     const clock = new DatabaseClock(() => options.health.time());
     const report = async (): Promise<boolean> => {
       await clock.refresh().catch((error: unknown) => {
@@ -170,7 +173,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       });
       metrics.clockSkew.set(clock.skewMs / 1_000);
       const error = checks.submissionError;
-      await options.monitoring.report({ role: 'gateway', name: `${hostname()}:${port}`, certificates, error });
+      await options.monitoring.report({ role: 'gateway', name, certificates, error });
       return false;
     };
     metrics.clockSkew.remove({});

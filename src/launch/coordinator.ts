@@ -32,7 +32,13 @@ export async function launchCoordinator(
     );
   }
   const grpcTls = grpcTlsOf(config);
-  const { promise: done, reject: fail } = withRejection();
+  const { promise: done, reject } = withRejection();
+  let fatalError: Error | undefined;
+  const fail = (error: Error): void => {
+    // The Raft node reports the cause after the coordinator has reported that its log has stopped.
+    fatalError = error;
+    reject(error);
+  };
   const coordinator = await startCoordinator({
     ...config.settings,
     store: dependencies.store.scheduling,
@@ -53,7 +59,7 @@ export async function launchCoordinator(
       http: `http://${config.get('metrics.host')}:${httpPort}`,
     },
     done,
-    close: () => coordinator.close(),
+    close: () => coordinator.close(fatalError),
   };
 }
 

@@ -1,6 +1,6 @@
 /** Starts a folder of `zkraft cluster init` on an empty database, and administers it from the operator's folder. */
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -102,4 +102,30 @@ it('one command starts a copied folder, and the first API key and the private CA
   assert.deepEqual(await once(host, 'close'), [0, null]);
   assert.equal(output.match(/"event":"stopped"/g)?.length, 2, output);
   assert.ok(existsSync(join(dir, 'the state/zkraft-coordinator/raft')));
+
+  const skip = spawnSync('prlimit', ['--version']).status !== 0 && 'prlimit is not installed';
+  await t.test(
+    'zkraft status gives the error of a coordinator that could not write to its disk',
+    { skip },
+    async (t) => {
+      const start = async (...args: string[]) => {
+        const service = spawn(process.execPath, [MAIN, ...args, '--config', 'the host/settings.yaml'], { cwd: dir });
+        t.after(() => service.kill());
+        let log = '';
+        for (const stream of [service.stdout, service.stderr]) stream.on('data', (data) => (log += data));
+        await eventually(() => assert.match(log, /"event":"ready"/));
+        return service;
+      };
+      const raftDir = ['--coordinator-raft-raft-dir', 'the state/zkraft-coordinator/raft'];
+      const [coordinator] = await Promise.all([start('coordinator', ...raftDir), start('gateway')]);
+      const trust = { NODE_EXTRA_CA_CERTS: join(dir, 'out/operator/ca.crt') };
+      const status = async () => (await run(`status --url https://127.0.0.1:${port}`, { ...key, ...trust })).stdout;
+      await eventually(async () => assert.match(await status(), /No worker is available/));
+      assert.equal(spawnSync('prlimit', ['--pid', String(coordinator.pid), '--fsize=0']).status, 0);
+      await run(`admin workers invite --url https://127.0.0.1:${port}`, { ...key, ...trust });
+      await eventually(async () =>
+        assert.match((await status()).replace(/\s+/g, ' '), /last error of .* File too large/),
+      );
+    },
+  );
 });

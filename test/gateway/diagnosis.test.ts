@@ -54,6 +54,7 @@ const expiring = (days: number, setting = 'tls.cert_file', isCa = false) => ({
 const silent = { ageMs: 3_600_000 };
 const fast = { skewMs: 90_000 };
 const full = { isDiskFull: true };
+const stopped = { fatalError: 'no space' };
 const showing = (symptoms: Symptoms) => ({ published: { symptoms } });
 const backend = (problem: 'test_failed' | 'gpu_stopped') => ({
   published: { backend_problems: [{ worker_id: 'w9', problem }] },
@@ -127,6 +128,12 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ],
   ['warning disk_full', /directory of c has.*No further coordinator/, { reports: { c: full } }],
   ['error disk_full', /of b and c has/, { reports: { b: full, c: full }, ...showing({ unassigned: DELAYED }) }],
+  [
+    'warning coordinator_unreachable',
+    /error of c was: no space\. No further/,
+    { inactive: 'c', reports: { c: stopped } },
+  ],
+  ['error no_majority', /error of a was: no space/, { hasLeader: false, reports: { a: stopped, b: silent } }],
   ['error disk_full', /of a has/, { ...unserved, voters: ['a'], reports: { a: full } }],
   ['error disk_full', /of a, b and c has/, { hasLeader: false, reports: { a: full, b: full, c: full } }],
   [

@@ -33,7 +33,14 @@ export interface MemberStatus {
 export interface WorkerStatus {
   readonly worker_id: string;
   readonly identity: string;
-  readonly state: WorkerStatus['liveness'] | 'stopping' | 'incompatible' | 'ejected' | 'drained' | 'quarantined';
+  readonly state:
+    | WorkerStatus['liveness']
+    | 'stopping'
+    | 'paused'
+    | 'incompatible'
+    | 'ejected'
+    | 'drained'
+    | 'quarantined';
   readonly liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
   readonly host: string;
   readonly software_version: string;
@@ -129,6 +136,8 @@ export interface ServiceReport {
   readonly isDiskFull?: boolean | undefined;
   /** The error that keeps a leader from using the database, or with which a gateway's recent submissions failed. */
   readonly error?: string | undefined;
+  /** The error because of which a coordinator has stopped. Only its last report has one. */
+  readonly fatalError?: string | undefined;
 }
 
 export interface ServiceFacts extends ServiceReport {
