@@ -33,11 +33,22 @@ const workerFields = {
       "the name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity",
   }),
   state: Type.Enum(
-    ['active', 'suspect', 'dead', 'unregistered', 'ejected', 'stopping', 'drained', 'incompatible', 'quarantined'],
+    [
+      'active',
+      'suspect',
+      'dead',
+      'unregistered',
+      'ejected',
+      'paused',
+      'stopping',
+      'drained',
+      'incompatible',
+      'quarantined',
+    ],
     {
       title: 'WorkerState',
       description:
-        'the first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its liveness',
+        'the first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected that applies, and otherwise its liveness',
     },
   ),
   reason: nullable(

@@ -515,8 +515,8 @@ export interface ClusterWorker {
   /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its
-   * liveness.
+   * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
+   * that applies, and otherwise its liveness.
    */
   state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
@@ -556,11 +556,20 @@ export interface ClusterWorker {
 }
 
 /**
- * The first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its
- * liveness.
+ * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
+ * that applies, and otherwise its liveness.
  */
 export type WorkerState =
-  'active' | 'suspect' | 'dead' | 'unregistered' | 'ejected' | 'stopping' | 'drained' | 'incompatible' | 'quarantined';
+  | 'active'
+  | 'suspect'
+  | 'dead'
+  | 'unregistered'
+  | 'ejected'
+  | 'paused'
+  | 'stopping'
+  | 'drained'
+  | 'incompatible'
+  | 'quarantined';
 
 /**
  * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
@@ -2235,8 +2244,8 @@ export interface WorkerDetails {
   /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopping and ejected that applies, and otherwise its
-   * liveness.
+   * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
+   * that applies, and otherwise its liveness.
    */
   state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */

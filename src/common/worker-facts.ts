@@ -22,7 +22,7 @@ export interface WorkerFigures {
 
 /** The body of a worker's `GET /health`. */
 export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
-  /** The state in which the leader sees the worker, or else `disconnected` or `paused`. */
+  /** The state in which the leader sees the worker, or `disconnected`. */
   readonly state: string;
   readonly worker_id: string;
   readonly version: string;
@@ -70,9 +70,8 @@ export const STOPPING_ADVICE = workerAdvice('The worker is shutting down, and on
 /** The problems that a worker can report about its backend. */
 export const BACKEND_ADVICE = {
   test_failed: workerAdvice(
-    "The worker's backend failed its test proof, so the worker returned its tasks.",
-    "Repair the backend, and start the worker again. For the cause, run this command in the worker's directory:",
-    'zkraft status',
+    "The worker's backend failed its test proof. The worker starts no task, and stops if the test still fails after its running proofs.",
+    "Find the cause in the worker's log, and repair the backend. If the worker has stopped, start it again.",
   ),
   gpu_stopped: workerAdvice(
     "The worker's GPU has stopped, so only its CPU threads prove.",
@@ -82,7 +81,7 @@ export const BACKEND_ADVICE = {
 };
 export type BackendProblem = keyof typeof BACKEND_ADVICE;
 
-/** Returns a worker's reason if it is a problem of the backend. Lists show it, because no state implies it. */
+/** Returns a worker's reason if it is a problem of the backend, which a worker in any state can have. */
 export const backendNote = ({ reason }: { readonly reason?: string | null }): string | undefined =>
   Object.values(BACKEND_ADVICE).find((advice) => advice.reason === reason)?.reason ?? undefined;
 

@@ -190,6 +190,7 @@ const STATUS_TONES: Readonly<Record<string, Tone>> = {
   suspect: 'warning',
   drained: 'warning',
   stopping: 'warning',
+  paused: 'warning',
   incompatible: 'bad',
   ejected: 'bad',
   quarantined: 'bad',

@@ -1,4 +1,4 @@
-/** What workers report about their backends. The leader keeps it in memory and only displays it, because a worker can lie. */
+/** What workers report about their backends. The leader keeps it in memory, and each heartbeat repeats it. */
 import { LRUCache } from 'lru-cache';
 import { BACKEND_ADVICE, type BackendProblem } from '../common/index.ts';
 import type { Worker } from './state/index.ts';

@@ -170,6 +170,7 @@ export class Leader {
       catalog,
       channel: streams,
       heartbeats: this.heartbeats,
+      isPaused: (workerId) => this.status.backendProblems.of(workerId) === 'test_failed',
       reconnectMs: limits['coordinator.heartbeat_timeout'],
       now,
     });

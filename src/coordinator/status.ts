@@ -236,8 +236,10 @@ export class StatusPublisher {
     const isConnected = liveness === 'active' && (isCalling || streams.isOpen(workerId));
     // The worker itself knows more about its backend.
     const problem = isCalling ? undefined : this.backendProblems.of(workerId);
-    if (problem === 'test_failed')
-      return { state: liveness === 'active' ? 'stopping' : liveness, ...BACKEND_ADVICE[problem] };
+    if (problem === 'test_failed') {
+      const state = worker?.draining ? 'stopping' : 'paused';
+      return { state: liveness === 'active' ? state : liveness, ...BACKEND_ADVICE[problem] };
+    }
     if (worker?.draining && liveness === 'active') return { state: 'stopping', ...STOPPING_ADVICE };
     if (isConnected && breaker.stateOf(workerId) === 'ejected') {
       const reason = 'The leader ejected the worker, for some or all owners, after repeated failures.';

@@ -87,7 +87,7 @@ export async function launchWorker(
     concurrency: dependencies.prover.threads,
     memoryBytes: memoryBytesOf(config),
     prover: dependencies.prover,
-    // The threads finish whatever the GPU fails, so only they can explain a failed task.
+    // Test without the GPU. The threads take over when it fails, so it cannot be the cause of a failed task.
     testBackend: (signal) => runTestProof(testConfigOf(config, dependencies.logger, false), signal),
     artifacts: await openDirectoryArtifacts(join(dir, 'artifacts')),
     preloadCircuits: PRELOAD_CIRCUITS,
@@ -235,7 +235,7 @@ export async function createWorkerProver(
       `worker.memory_mb is ${configuredMb}, but the worker offers only the ${offeredMb} MiB that its container or machine has room for; lower the setting or add memory`,
     );
   }
-  // The test writes to its cache, which would create the directory without hiding it from Git.
+  // Create the directory with its .gitignore before the test proof stores a file in it.
   await makePrivateDirectory(config.get('data.dir')).catch(() => {});
   logger.info('testing the backend with a proof');
   await runTestProof(testConfigOf(config, logger, gpu === undefined), signal);

@@ -18,6 +18,8 @@ export interface BackendTesterOptions {
   readonly test: (signal: AbortSignal) => Promise<void>;
   /** Returns whether the prover is working on a task. It must begin no assignment while `isFailing`. */
   readonly isProving: () => boolean;
+  /** Called when `isFailing` has changed. */
+  readonly onChange: () => void;
   /** Called at most once, with the error of the last test. No test follows. */
   readonly onBroken: (error: ZkraftError) => void;
   readonly clock: Clock;
@@ -31,6 +33,7 @@ export class BackendTester {
   readonly #stop = new AbortController();
   readonly #waiting = new Set<() => void>();
   #isDue = false;
+  #failedTests = 0;
   #nextAtMs = 0;
   #running: Promise<void> | undefined;
 
@@ -44,11 +47,17 @@ export class BackendTester {
     this.#running ??= this.#run();
   }
 
-  /** Calls `onPassed` once a test that started after this call has passed. Returns a function that cancels the call. */
-  afterPass(onPassed: () => void): () => void {
-    this.#waiting.add(onPassed);
+  /**
+   * Calls `onPassed` once a test that started after this call has passed, and tells it whether the backend was failing at
+   * any time until then. Returns a function that cancels the call.
+   */
+  afterPass(onPassed: (wasFailing: boolean) => void): () => void {
+    const { isFailing } = this;
+    const failedTests = this.#failedTests;
+    const waiter = (): void => onPassed(isFailing || this.#failedTests > failedTests);
+    this.#waiting.add(waiter);
     this.request();
-    return () => void this.#waiting.delete(onPassed);
+    return () => void this.#waiting.delete(waiter);
   }
 
   /** Aborts a running test, which then has no result. */
@@ -58,7 +67,7 @@ export class BackendTester {
   }
 
   async #run(): Promise<void> {
-    const { test, isProving, onBroken, clock, logger } = this.#options;
+    const { test, isProving, onChange, onBroken, clock, logger } = this.#options;
     const { signal } = this.#stop;
     let failingAloneSinceMs: number | undefined;
     while (this.#isDue || this.isFailing) {
@@ -69,14 +78,19 @@ export class BackendTester {
       const error = await test(signal).then(() => undefined, ZkraftError.from);
       if (signal.aborted) return;
       const nowMs = clock.nowMs();
-      if (error && !this.isFailing) logger.warn({ code: error.code }, error.message);
-      this.isFailing = error !== undefined;
+      if (error) this.#failedTests += 1;
+      if (this.isFailing !== (error !== undefined)) {
+        this.isFailing = !this.isFailing;
+        if (error) logger.warn({ code: error.code }, error.message);
+        else logger.info('the backend has passed its test again');
+        onChange();
+      }
       failingAloneSinceMs = error && isAlone ? (failingAloneSinceMs ?? startMs) : undefined;
       const spacingMs = Math.min(SPACING.msMax, SPACING.factor * (nowMs - startMs));
       if (error === undefined) {
         logger.debug({ ms: Math.round(nowMs - startMs) }, 'the backend passed its test');
         this.#nextAtMs = nowMs + spacingMs;
-        for (const onPassed of covered) if (this.#waiting.delete(onPassed)) onPassed();
+        for (const waiter of covered) if (this.#waiting.delete(waiter)) waiter();
       } else if (nowMs - (failingAloneSinceMs ?? nowMs) >= CONFIRMATION_MS) return onBroken(error);
       else this.#nextAtMs = nowMs + Math.max(RETRY_MS, isProving() ? spacingMs : 0);
     }

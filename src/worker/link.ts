@@ -199,8 +199,8 @@ export class Link {
     await this.#heartbeatNow();
   }
 
-  /** Sends a heartbeat at once if connected, so that the leader learns the worker's slots. */
-  announceSlots(): void {
+  /** Sends a heartbeat at once if connected, so that the leader learns the worker's slots and backend problem. */
+  announce(): void {
     void this.#heartbeatNow();
   }
 
@@ -324,7 +324,7 @@ export class Link {
       connection.receiveTasks((message) => this.#onMessage(message, connection));
       stopHeartbeats = this.#startHeartbeats(connection, intervalMs);
       const { least, peak } = this.#host.slots();
-      if (peak > least) this.announceSlots();
+      if (peak > least) this.announce();
       this.#connection = connection;
       this.#wake();
       return await connection.ended;

@@ -23,8 +23,6 @@ export interface ReporterOptions extends Omit<OutboxOptions, 'onSettled'> {
   readonly currentConnection: () => Connection | undefined;
   /** Returns whether the task with this lease key is still queued or running. */
   readonly isActive: (key: string) => boolean;
-  /** Called when the leader rejects a proof that the prover has verified. */
-  readonly onProofRefused: () => void;
 }
 
 export class Reporter {
@@ -124,7 +122,6 @@ export class Reporter {
     this.#finished.set(leaseKey(report.lease), true);
     this.#options.metrics.time('worker_stage_duration_seconds', elapsedMs, { stage: 'report' });
     if (report.kind === 'completion') {
-      if (settlement === 'refused') this.#options.onProofRefused();
       this.#count(report.circuitId, settlement === 'acknowledged' ? 'completed' : settlement, report.backend);
     }
   }

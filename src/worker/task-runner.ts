@@ -8,7 +8,8 @@
  * proof despite the abort, the proof is reported, unless the lease was revoked.
  *
  * A failure that a broken backend could explain is *withheld* until the backend has passed a test. The task keeps its
- * lease, but no slot. While the test fails, no assignment starts to prove.
+ * lease, but no slot. If a test fails first, the task is returned instead of blamed. While the test fails, no assignment
+ * starts to prove.
  */
 import { type ErrorCode, untilAborted, ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
@@ -270,7 +271,7 @@ export class TaskRunner {
       };
       const usedMs = clock.nowMs() - (chunk.startedAtMs ?? clock.nowMs());
       const cancels = [
-        tester.afterPass(() => end(result)),
+        tester.afterPass((wasFailing) => end(wasFailing ? skipped('the backend failed a test') : result)),
         clock.after(Math.max(0, TEST_WAIT_SHARE * task.leaseMs - usedMs), () => end(skipped(UNTESTED))),
       ];
       this.#withheld.set(key, { lease: task.lease, end });
@@ -290,7 +291,7 @@ export class TaskRunner {
     const giveUp = (): void => abort.abort(new RunAborted(skipped(UNTESTED)));
     const cancels = [clock.after(Math.max(0, deadlineMs - clock.nowMs()), giveUp)];
     try {
-      await untilAborted(new Promise<void>((resolve) => cancels.push(tester.afterPass(resolve))), abort.signal);
+      await untilAborted(new Promise((resolve) => cancels.push(tester.afterPass(resolve))), abort.signal);
     } finally {
       for (const cancel of cancels) cancel();
     }

@@ -12,7 +12,6 @@ import {
   SLOTS_MAX,
   untilAborted,
   type WorkerHealth,
-  workerAdvice,
   ZkraftError,
 } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry, registerMetrics } from '../common/metrics/index.ts';
@@ -44,13 +43,6 @@ const SLOTS_SURPLUS_MAX = 0.5;
 const PRELOAD_MS_MAX = 120_000;
 /** Time for which a stopping worker waits for a leader to accept its last proofs. It covers a coordinator's restart. */
 const DELIVERY_MS_MAX = 60_000;
-const PAUSED = {
-  state: 'paused',
-  ...workerAdvice(
-    "The worker's backend failed a test proof. The worker starts no task, and stops if the test still fails after its running proofs.",
-    "Find the cause in the worker's log.",
-  ),
-};
 
 export interface Worker extends AsyncDisposable {
   readonly id: string;
@@ -183,7 +175,7 @@ class RunningWorker implements Worker {
         cachedCircuits: () => this.#circuits.cachedCircuits(),
         loadedCircuits: () => (prover.loadedCircuits ?? []).slice(-LOADED_CIRCUITS_MAX).map(fromHex),
         figures: () => this.state(),
-        backendProblem: () => (this.#backendError ? 'test_failed' : prover.gpuFailure ? 'gpu_stopped' : undefined),
+        backendProblem: () => (this.#tester?.isFailing ? 'test_failed' : prover.gpuFailure ? 'gpu_stopped' : undefined),
         slots: () => this.#slots,
         onAssignment: (assignment, connection) => this.#intake.receive(assignment, connection),
         onCancellation: ({ lease, reason }) => {
@@ -217,13 +209,13 @@ class RunningWorker implements Worker {
       metrics,
       currentConnection: () => this.#link.current,
       isActive: (key) => this.#tasks.has(key),
-      onProofRefused: () => this.#tester?.request(),
     });
     this.#tester =
       options.testBackend &&
       new BackendTester({
         test: options.testBackend,
         isProving: () => this.#tasks.isProving,
+        onChange: () => this.#link.announce(),
         onBroken: (error) => {
           logger.error({ code: error.code }, `returning all tasks and stopping, because ${error.message}`);
           this.#backendError = error;
@@ -326,7 +318,7 @@ class RunningWorker implements Worker {
     slots.now = wanted;
     slots.peak = Math.max(slots.peak, wanted);
     this.#tasks.startQueued();
-    this.#link.announceSlots();
+    this.#link.announce();
   }
 
   #sample(): void {
@@ -363,8 +355,8 @@ class RunningWorker implements Worker {
     return {
       worker_id: this.id,
       ...condition,
-      ...(condition.state === 'stopping' ? { reason: this.#describeDrain() } : this.#tester?.isFailing && PAUSED),
-      ...(this.#backendError && BACKEND_ADVICE.test_failed),
+      ...(condition.state === 'stopping' && { reason: this.#describeDrain() }),
+      ...(this.#tester?.isFailing && { ...BACKEND_ADVICE.test_failed, state: this.#closing ? 'stopping' : 'paused' }),
       version: softwareVersion,
       backend: prover.backend,
       connected: current !== undefined && condition.state !== 'disconnected',

@@ -70,6 +70,19 @@ describe('worker administration', () => {
     assert.equal((await send('show', 'w1')).unschedulable_reason, null);
   });
 
+  test('a worker whose test proof fails gets no task until it reports that the test passes', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    const worker = await fixture.worker('w1', 2);
+    worker.stopHeartbeats();
+    await worker.heartbeat([], false, 0, 'test_failed');
+    fixture.submit();
+    await letSchedulerRun();
+    const { state, used } = await send('show', 'w1');
+    assert.deepEqual([state, used], ['paused', 0]);
+    await worker.heartbeat([]);
+    await worker.assignment();
+  });
+
   test('a drained worker finishes its tasks and gets no new tasks, even after registering again', async () => {
     fixture = await CoordinatorFixture.start(proofs);
     const worker = await fixture.worker('w1', 2);

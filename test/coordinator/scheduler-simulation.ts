@@ -121,7 +121,7 @@ export class Simulation {
       now,
     };
     const connections = { channel: { isOpen: () => true }, heartbeats: { liveness: () => 'active' as const } };
-    this.#fleet = new Fleet({ ...common, ...connections, reconnectMs: 0 });
+    this.#fleet = new Fleet({ ...common, ...connections, isPaused: () => false, reconnectMs: 0 });
     this.#scheduler = new Scheduler({
       ...common,
       store: {

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { healthLines } from '../../src/cli/worker-view.ts';
 import { type ErrorCode, untilAborted, ZkraftError } from '../../src/common/index.ts';
-import { RemoteError } from '../../src/common/rpc/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import { assignmentFor, fakeProver, fakeStatement, gate } from '../support/worker-fixtures.ts';
 import { circuit, coordinatorWithCircuit, registeredWorker } from './support.ts';
@@ -87,7 +86,7 @@ it('a withheld failure keeps its lease but no slot, can be revoked, and is excus
   assert.deepEqual((await failures(3)).slice(1), ['task_skipped', 'task_skipped']);
 });
 
-it('a test that fails only beside a running proof, or briefly, pauses the worker but does not stop it', async () => {
+it('a test that fails only beside a running proof, or briefly, pauses the worker and blames no task', async () => {
   const { leader, prover, clock, long, backend, worker, assign, run, failures } = await setUp();
   backend.isBroken = true;
   await run('long proof', 'wtns_invalid');
@@ -98,10 +97,12 @@ it('a test that fails only beside a running proof, or briefly, pauses the worker
   await clock.advance(8_000);
   const { status } = await fetch(`${worker.httpUrl}/ready`);
   assert.deepEqual([worker.state().state, status, prover.statements.length], ['paused', 503, 2]);
+  await leader.until(() => leader.heartbeats.at(-1)?.backendProblem === 'test_failed', 'the leader knows');
   backend.isBroken = false;
   await clock.advance(2_000);
   backend.pass();
-  assert.deepEqual(await failures(1), ['wtns_invalid']);
+  assert.deepEqual(await failures(1), ['task_skipped']);
+  await leader.until(() => leader.heartbeats.at(-1)?.backendProblem === undefined, 'the leader knows of the repair');
   await leader.until(() => leader.completions.length === 2 && worker.state().state === 'active', 'both proofs');
 });
 
@@ -113,16 +114,13 @@ it('a shutdown aborts the test, and returns the tasks that wait for it', async (
   assert.deepEqual([await failures(1), backend.tests[0]?.aborted], [['shutting_down'], true]);
 });
 
-for (const outcome of ['prover_timeout', 'proof'] as const) {
-  it(`a ${outcome === 'proof' ? 'proof that the leader rejects' : 'timeout'} starts a test`, async () => {
-    const { leader, clock, backend, worker, run } = await setUp();
-    leader.injectFault = (name) => (name === 'reportCompletion' ? new RemoteError('proof_invalid', 'no') : undefined);
-    await run(outcome);
-    await leader.until(() => worker.state().proofs_failed === 1, 'the attempt has failed');
-    await clock.advance(100);
-    assert.equal(backend.tests.length, 1);
-  });
-}
+it('a timeout is reported at once, and starts a test', async () => {
+  const { clock, backend, run, failures } = await setUp();
+  await run('prover_timeout');
+  assert.deepEqual(await failures(1), ['prover_timeout']);
+  await clock.advance(100);
+  assert.equal(backend.tests.length, 1);
+});
 
 it('a worker shows a stopped GPU to its operator and to the leader', async () => {
   const { leader, prover, clock, worker } = await setUp();

@@ -585,7 +585,7 @@ export const ERROR_TABLE = {
     'ABORTED',
     true,
     1,
-    'The worker returned the task because another task of the same assignment timed out, or because its backend did not pass a test in time.',
+    'The worker returned the task because another task of the same assignment timed out, or because its backend failed a test or did not pass one in time.',
   ),
   attempts_exhausted: row(
     500,

@@ -15,6 +15,8 @@ export interface FleetOptions {
   readonly policy: SchedulingPolicy;
   readonly channel: Pick<TaskChannel, 'isOpen'>;
   readonly heartbeats: Pick<HeartbeatTable, 'liveness'>;
+  /** Returns whether a worker reports that its backend fails its test. */
+  readonly isPaused: (workerId: string) => boolean;
   /** Time for which a worker without a task stream stays eligible. */
   readonly reconnectMs: number;
   /** Monotonic clock, in milliseconds. */
@@ -63,7 +65,7 @@ export class Fleet {
     this.#changed.add(workerId);
   }
 
-  /** Finds the changes that no event reports: closed streams and missed heartbeats. */
+  /** Finds the changes that no event reports: closed streams, missed heartbeats and paused workers. */
   checkConnections(): void {
     for (const { id, isConnected } of this.index.views()) if (!isConnected || !this.#isConnected(id)) this.touch(id);
   }
@@ -197,8 +199,8 @@ export class Fleet {
 
   /** Returns whether the worker can receive an assignment now. */
   #isConnected(workerId: string): boolean {
-    const { channel, heartbeats, now } = this.#options;
-    return channel.isOpen(workerId) && heartbeats.liveness(workerId, now()) === 'active';
+    const { channel, heartbeats, isPaused, now } = this.#options;
+    return channel.isOpen(workerId) && heartbeats.liveness(workerId, now()) === 'active' && !isPaused(workerId);
   }
 
   /**

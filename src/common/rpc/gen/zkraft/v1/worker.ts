@@ -155,7 +155,7 @@ export interface SendHeartbeatRequest {
   /** replaces the number in the registration, unless it is 0; held assignments are not affected */
   slots: number;
   /**
-   * For display only: test_failed if the worker stops because its backend failed a test proof, or gpu_stopped if it
+   * test_failed if the worker's last test proof failed, in which case the leader assigns it no tasks, or gpu_stopped if it
    * proves without its GPU. The leader ignores any other value.
    */
   backendProblem?: string | undefined;
