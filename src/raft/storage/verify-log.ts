@@ -40,7 +40,9 @@ export function toReadError(location: string, error: unknown): ZkraftError {
   // than `log_corrupt`.
   if (failure.field !== undefined || (failure.code !== 'log_corrupt' && error === failure)) return failure;
   if (isEnvironmentError(error)) {
-    return new ZkraftError('config_invalid', `${location} cannot be used: ${failure.message}. Nothing was changed`, {
+    // A supervisor does not restart a node whose settings are invalid, but a full disk can be repaired without them.
+    const code = /\bENOSPC\b|No space left/.test(String(error)) ? 'disk_full' : 'config_invalid';
+    return new ZkraftError(code, `${location} cannot be used: ${failure.message}. Nothing was changed`, {
       field: 'raft_dir',
       cause: error,
       remedy: "check the directory's owner, permissions and free space",
