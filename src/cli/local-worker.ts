@@ -60,7 +60,7 @@ export async function readLocalWorker(
     failure
       ? `The worker in ${dataDir} stopped at ${failure}`
       : `The worker in ${dataDir} is not running, or is still starting, joining or waiting for a place.`,
-    `${failure ? 'Repair its backend' : 'Read its log'}. Start its service, or run this command with your usual options:`,
+    `${failure ? 'Correct that' : 'Read its log'}. Start its service, or run this command with your usual options:`,
     `zkraft worker --data-dir ${/^[\w./-]+$/.test(dataDir) ? dataDir : JSON.stringify(dataDir)}`,
   );
   return { state: 'stopped', ...advice };

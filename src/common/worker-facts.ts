@@ -71,7 +71,7 @@ export const STOPPING_ADVICE = workerAdvice('The worker is shutting down, and on
 export const BACKEND_ADVICE = {
   test_failed: workerAdvice(
     "The worker's backend failed its test proof. The worker starts no task, and stops if the test still fails after its running proofs.",
-    "Find the cause in the worker's log, and repair the backend. If the worker has stopped, start it again.",
+    "Correct the cause that the worker's log gives. If the worker has stopped, start it again.",
   ),
   gpu_stopped: workerAdvice(
     "The worker's GPU has stopped, so only its CPU threads prove.",

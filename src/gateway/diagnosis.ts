@@ -43,6 +43,15 @@ const RESTART = {
   command: 'systemctl restart zkraft-coordinator',
 };
 
+/** The coordinators cannot store their reports then, so they would seem to have stopped. */
+const STANDBY_PROBLEM: Problem = {
+  code: 'database_unavailable',
+  severity: 'error',
+  summary: 'The database accepts no writes',
+  detail: 'PostgreSQL has been waiting for a synchronous standby to confirm its commits. Tasks wait.',
+  remedy: 'Start the standby, or correct synchronous_standby_names. The services resume by themselves.',
+};
+
 /** Describes a database that the gateway cannot use. No API key can be checked then, so every caller gets the remedy. */
 export const databaseProblem = ({ code, message }: ZkraftError): Problem => ({
   code: 'database_unavailable',
@@ -51,7 +60,7 @@ export const databaseProblem = ({ code, message }: ZkraftError): Problem => ({
   detail: sentence(message),
   remedy:
     code === 'database_unavailable'
-      ? 'If PostgreSQL has stopped or is a standby, start or promote it. Otherwise, check its load, its disk and the connection from the gateway. The services reconnect by themselves.'
+      ? "Correct what the error names. If it names no cause, check that PostgreSQL runs as a primary, and its load, its disk and the gateway's connection to it. The services reconnect by themselves."
       : 'Check the logs of the gateway and of PostgreSQL.',
 });
 
@@ -70,7 +79,7 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
   const isFull = disk?.severity === 'error';
   const causes = [
     disk,
-    !facts.hasLeader && leaderProblem(facts, live, isFull),
+    !facts.hasLeader && (facts.awaitsStandby ? STANDBY_PROBLEM : leaderProblem(facts, live, isFull)),
     facts.hasLeader && !isFull && workerProblem(facts, live),
     masterKeyProblem(live, gateway),
   ];
@@ -219,7 +228,7 @@ function leaderProblem(
     detail:
       voters.length === 0
         ? 'No leader has used this database yet. Tasks wait.'
-        : `${listOf(silent)} (${silent.length} of ${voters.length}) stopped, or cannot reach the database. ${fatalErrorText(silent, services)}Tasks wait.`,
+        : `${listOf(silent)} (${silent.length} of ${voters.length}) stopped, or cannot write to the database. ${fatalErrorText(silent, services)}Tasks wait.`,
     remedy: `Start ${voters.length === 0 ? 'a majority of the coordinators, including the first' : listOf(silent)}. If they run, their logs say why they cannot use the database, which may belong to another cluster. ${RESTART.remedy}`,
     command: RESTART.command,
   };
@@ -243,7 +252,7 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
   const detail =
     reasons.length > 0
       ? `Connected: ${listOf(reasons)}.`
-      : 'No worker is connected. If workers are running, their logs say why.';
+      : `No worker is connected. If workers are running, read their logs, and check that they can reach ${leader?.address ?? 'the leader'}.`;
   const problem = { code: 'no_worker', severity: 'warning', detail, ...(release ?? add) } as const;
   const none = { code: 'no_worker', severity: 'error', summary: 'No worker is available' } as const;
   if (capacity.length === 0) return { ...(backendProblem(status, 'test_failed') ?? problem), ...none };
@@ -257,7 +266,7 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
 const BACKEND_PROBLEMS = {
   test_failed: {
     code: 'worker_test_failed',
-    summary: "A worker's prover is broken",
+    summary: 'A worker cannot prove',
     effect: 'failed a test proof, and will start no task',
   },
   gpu_stopped: {
@@ -271,7 +280,7 @@ function backendProblem(status: PublishedStatus | null, kind: keyof typeof BACKE
   const ids = status?.backend_problems?.flatMap(({ worker_id: id, problem }) => (problem === kind ? id : [])) ?? [];
   if (ids.length === 0) return undefined;
   const { code, summary, effect } = BACKEND_PROBLEMS[kind];
-  const remedy = "Find the cause in the worker's log, repair its backend, and restart the worker.";
+  const remedy = "Correct the cause that the worker's log gives, and restart the worker.";
   return { code, severity: 'warning', summary, detail: `${listOf(ids)} ${effect}.`, remedy };
 }
 
@@ -358,7 +367,7 @@ function attemptProblem({ failures, code, circuit, task_id, worker_id }: FailedA
   return {
     code: 'attempts_failing',
     detail: `${plural(failures, 'attempt')} failed, with no proof since. The last was of task ${task_id}, for ${circuitText(circuit)}, on ${worker_id}, with ${code}.${isErrorCode(code) ? ` ${ERROR_TABLE[code].text}` : ''}`,
-    remedy: `Read the logs of ${worker_id} and of the leader. After the repair, requeue the failed tasks with zkraft admin tasks requeue --since TIME. The next proof clears this message.`,
+    remedy: `Read the logs of ${worker_id} and of the leader. After the repair, requeue the failed tasks with zkraft admin tasks requeue --since TIME. The next proof of that circuit clears this message.`,
   } as const;
 }
 

@@ -90,11 +90,17 @@ const DRIVER_TEXTS: readonly Cause[] = [
 const STATES: readonly Cause[] = [
   [/^08/, 'the connection failed or was lost'],
   [/^57P0[1-5]$/, 'the server closed or refused the connection; it may be stopping, starting or restarting'],
-  [/^25006$/, 'the server is read-only: it may be a replica or low on disk space'],
+  [
+    /^25006$/,
+    'the server is read-only: it may be a replica, low on disk space, or have default_transaction_read_only set',
+  ],
   [/^57014$/, 'the statement timed out or was cancelled'],
   [/^55P03$/, 'timed out waiting for a lock'],
   [/^25P0[34]$/, 'the transaction timed out'],
-  [/^53300$/, 'the server has too many connections: lower database.max_open_conns or raise max_connections'],
+  [
+    /^53300$/,
+    'the server has too many connections: lower database.max_open_conns, or raise max_connections or the connection limit of the role',
+  ],
   [/^53100$/, "the server's disk is full: free disk space"],
   [/^53/, 'the server has run out of a resource such as memory: check the PostgreSQL log'],
   [/^40/, 'the transaction conflicted with another transaction'],
@@ -104,9 +110,13 @@ const STATES: readonly Cause[] = [
     'the server does not admit this user, address or TLS mode: check database.user, database.ssl_mode and pg_hba.conf',
     'database.user',
   ],
-  [/^28/, 'authentication failed: check database.user and database.password', 'database.user'],
+  [/^28/, 'authentication failed: check the database URL, or database.user and database.password', 'database.user'],
   [/^3D000$/, 'the database does not exist: create it, or check database.database', 'database.database'],
-  [/^42501$/, 'the role lacks a privilege: make it the owner of the database', 'database.user'],
+  [
+    /^42501$/,
+    'the role lacks a privilege: make it the owner of the database, and grant again what was revoked',
+    'database.user',
+  ],
   [/^58/, 'the server encountered a system error: check the PostgreSQL log'],
 ];
 

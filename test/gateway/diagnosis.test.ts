@@ -27,6 +27,7 @@ function problemsOf(
   const active = { state: 'active', liveness: 'active', drained: false, unschedulable_reason: null } as const;
   const all = {
     ...{ nowMs: 0, allowsSingleParty: true, providesKeys: false, keyError: undefined },
+    ...{ awaitsStandby: false },
     ...{ hasLeader: true, capacity: ['merkle'], hasCircuit: true, circuits: [MERKLE], treeShapes: [] },
     services: [...NAMES, 'g'].map((name) => ({
       role: name === 'g' ? ('gateway' as const) : ('coordinator' as const),
@@ -134,6 +135,11 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     { inactive: 'c', reports: { c: stopped } },
   ],
   ['error no_majority', /error of a was: no space/, { hasLeader: false, reports: { a: stopped, b: silent } }],
+  [
+    'error database_unavailable',
+    /synchronous standby/,
+    { hasLeader: false, awaitsStandby: true, reports: { a: silent, b: silent } },
+  ],
   ['error disk_full', /of a has/, { ...unserved, voters: ['a'], reports: { a: full } }],
   ['error disk_full', /of a, b and c has/, { hasLeader: false, reports: { a: full, b: full, c: full } }],
   [

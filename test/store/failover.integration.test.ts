@@ -113,6 +113,16 @@ describe('a primary with a synchronous standby', () => {
     }
   });
 
+  test('the diagnosis sees that commits wait for the standby', async (t) => {
+    const store = await open(t);
+    const awaitsStandby = async () => (await store.monitoring.healthFacts(false, true)).awaitsStandby;
+    assert.equal(await awaitsStandby(), false);
+    const release = await postgres.holdReplication();
+    const reported = store.monitoring.report({ role: 'gateway', name: 'g', certificates: [] });
+    await until(awaitsStandby, 'the wait is seen').finally(release);
+    await reported;
+  });
+
   test('a repeated request is not acknowledged before the standby has the original [mutant:repeat-not-replicated]', async (t) => {
     const store = await open(t);
     const by = { actor: 'test', requestId: 'test' };

@@ -65,7 +65,12 @@ const add = gatewayCommand(
         ...stringOption('Witness file that validation proves, for a circuit without --wasm'),
         conflicts: ['wasm', 'sample-input'],
       })
-      .option('proof-timeout', stringOption("Time limit for one witness [default: derived from the circuit's cost]"))
+      .option(
+        'proof-timeout',
+        stringOption(
+          "Time limit for one witness, up to 10m; also extends a proof's [default: derived from the circuit's cost]",
+        ),
+      )
       .option('stage', STAGE_OPTION)
       .check(({ circom, from, zkey, r1cs, ptau }) => {
         if (from !== undefined) return true;

@@ -153,6 +153,8 @@ export interface HealthFacts {
   /** The `capacityKey` of each pool and task kind that has an eligible worker. */
   readonly capacity: readonly string[];
   readonly services: readonly ServiceFacts[];
+  /** Whether commits have been waiting for a synchronous standby. Only read if there is no leader. */
+  readonly awaitsStandby: boolean;
   /** Whether any circuit of any owner accepts tasks. */
   readonly hasCircuit: boolean;
   /** The built-in circuits, and up to 100 registered ones that accept no tasks. */
@@ -374,6 +376,8 @@ const HEALTH_FACTS = `
 WITH usable AS (SELECT FROM circuit_versions WHERE is_default AND ${IS_USABLE} ORDER BY owner, circuit_id LIMIT 1)
 SELECT ${HAS_LEADER} AS "hasLeader", EXISTS (TABLE usable) AS "hasCircuit", ${SERVICES},
   (SELECT status FROM cluster_status) AS status,
+  CASE WHEN ${HAS_LEADER} THEN false ELSE EXISTS (
+    SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '2 s') END AS "awaitsStandby",
   ARRAY(SELECT jsonb_object_keys(capacity) FROM cluster) AS capacity,
   ${arrayOf(`${DEFAULT_VERSIONS} AND owner = '' UNION ALL (
     ${DEFAULT_VERSIONS} AND owner > '' AND ($1 OR NOT EXISTS (TABLE usable)) AND NOT (${IS_USABLE}) ORDER BY 2, 1 LIMIT 100
