@@ -5,7 +5,16 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { chmodSync, copyFileSync, cpSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  cpSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -238,6 +247,8 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await operator.run(guide('Patroni on three hosts').replace(/--hosts \S+/, `--hosts ${database.address}`));
     spawnSync('cp', ['-rp', join(operator.home, 'database'), database.home]);
     const { bin } = findBinaries({ account: USER, dataMajor: undefined });
+    // The installed package does not know the tests' server, and the system's tools may be too old for it.
+    for (const tool of ['pg_dump', 'pg_restore']) symlinkSync(join(bin, tool), app.path(`node_modules/.bin/${tool}`));
     await database.run(`echo secret > password
       ${bin}/initdb --pgdata data --username zkraft --pwfile password --encoding UTF8 --no-sync
       echo 'hostssl all all all scram-sha-256' > data/pg_hba.conf`);
