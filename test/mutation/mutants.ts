@@ -956,7 +956,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'progress-owner',
     description: "One owner's crashing circuit makes the diagnosis say that the network cannot prove.",
-    edits: [{ file: 'src/coordinator/progress.ts', find: ' - Math.max(0, ...streak.explained.values())', replace: '' }],
+    edits: [{ file: 'src/coordinator/progress.ts', find: ' - Math.max(0, ...explained.values())', replace: '' }],
   },
   {
     id: 'progress-unassigned',

@@ -447,7 +447,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await worker.stop();
     const waiting = await submit(first());
     await eventually(() => api(first(), 'cluster/workers'));
-    await operator.run(guide('After a host is compromised').replace('10.0.0.2', '10.0.0.2,10.0.0.4'));
+    await operator.run(guide('After a host is compromised').replace(/--hosts \S+/, '$&,10.0.0.4'));
     await Promise.all(hosts.map(copyAndStart));
     const leader = await settled();
     await operator.run(guide('Start the hosts', 1).replace('10.0.0.3', '10.0.0.4'));
