@@ -464,6 +464,8 @@ describe('a network that is deployed from the tarball', { skip }, () => {
 
     await workerMachine.start(`exec ${joinCommand}`).untilReady();
     await assertProved(first(), waiting);
-    assert.deepEqual(JSON.parse(await operator.run('zkraft status --json')).problems, []);
+    // The trees of the earlier tests have a depth without keys.
+    const { problems } = JSON.parse(await operator.run('zkraft status --json'));
+    for (const { code } of problems) assert.equal(code, 'no_circuit_key');
   });
 });
