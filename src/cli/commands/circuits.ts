@@ -68,7 +68,7 @@ const add = gatewayCommand(
       .option(
         'proof-timeout',
         stringOption(
-          "Time limit for one witness, up to 10m; also extends a proof's [default: derived from the circuit's cost]",
+          "Time limit for one witness, up to 10m. A proof gets at least as long [default: derived from the circuit's cost]",
         ),
       )
       .option('stage', STAGE_OPTION)
