@@ -81,7 +81,7 @@ export const BACKEND_ADVICE = {
 };
 export type BackendProblem = keyof typeof BACKEND_ADVICE;
 
-/** Returns a worker's reason if it is a problem of the backend, which a worker in any state can have. */
+/** Returns the `reason` of a worker that has failed its test proof or lost its GPU, and otherwise undefined. */
 export const backendNote = ({ reason }: { readonly reason?: string | null }): string | undefined =>
   Object.values(BACKEND_ADVICE).find((advice) => advice.reason === reason)?.reason ?? undefined;
 

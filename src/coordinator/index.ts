@@ -186,7 +186,7 @@ class CoordinatorNode implements Coordinator {
     }
   }
 
-  /** Tells the gateways, through the database, in what condition this node is. Never rejects. */
+  /** Writes this node's health to the database, where the gateways' diagnosis reads it. Never rejects. */
   async #storeReport(replica: Replica, address: string): Promise<void> {
     const { store, certificates = [] } = this.#options;
     const peers = this.#options['coordinator.raft.peers'].map(({ id }) => id);

@@ -161,7 +161,7 @@ export class ProgressMonitor {
     await this.#findUnassigned(runnable, pending, workers);
   }
 
-  /** Returns the view without free slots if the worker has just received a task, is kept for a larger one, or is ejected. */
+  /** Sets `freeSlots` to 0 if the worker got a task since the last check, is reserved for a larger task, or is ejected. */
   #withIdleSlots(view: WorkerView): WorkerView {
     const { replica, scheduler } = this.#options;
     const isReserved =

@@ -43,7 +43,7 @@ const RESTART = {
   command: 'systemctl restart zkraft-coordinator',
 };
 
-/** The coordinators cannot store their reports then, so they would seem to have stopped. */
+/** While commits wait for a standby, coordinators cannot store their reports, and would otherwise seem to have stopped. */
 const STANDBY_PROBLEM: Problem = {
   code: 'database_unavailable',
   severity: 'error',
@@ -537,7 +537,7 @@ function clockProblem(live: readonly ServiceFacts[]): Problem | undefined {
   };
 }
 
-/** Returns a sentence with the error that stopped the first of these coordinators that reported one, or else nothing. */
+/** Returns a sentence that quotes the fatal error of one of these coordinators, or an empty string if none reported one. */
 function fatalErrorText(members: readonly string[], services: readonly ServiceFacts[]): string {
   const report = members.map((name) => reportOf(name, services)).find((one) => one?.fatalError);
   return report ? `The last error of ${report.name} was: ${report.fatalError}. ` : '';

@@ -163,7 +163,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     validators.start();
     dispatcher?.start();
     const certificates = expiriesOf('tls.cert_file', options.tls?.cert);
-    // Gateways with the same name overwrite each other's reports, and several addresses of a machine can have the same port.
+    // Reports are stored by name. Use the address, if one is set, so that gateways on one machine and port have different names.
     const name = `${isWildcard(host) || host === '127.0.0.1' ? hostname() : host}:${port}`;
     const clock = new DatabaseClock(() => options.health.time());
     const report = async (): Promise<boolean> => {

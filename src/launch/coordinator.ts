@@ -35,7 +35,7 @@ export async function launchCoordinator(
   const { promise: done, reject } = withRejection();
   let fatalError: Error | undefined;
   const fail = (error: Error): void => {
-    // The Raft node reports the cause after the coordinator has reported that its log has stopped.
+    // Keep the last error. After a failed write, the first says only that the log has stopped, and the second says why.
     fatalError = error;
     reject(error);
   };

@@ -247,7 +247,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await operator.run(guide('Patroni on three hosts').replace(/--hosts \S+/, `--hosts ${database.address}`));
     spawnSync('cp', ['-rp', join(operator.home, 'database'), database.home]);
     const { bin } = findBinaries({ account: USER, dataMajor: undefined });
-    // The installed package does not know the tests' server, and the system's tools may be too old for it.
+    // Put the test server's backup tools on PATH, because the system's pg_dump refuses a newer server.
     for (const tool of ['pg_dump', 'pg_restore']) symlinkSync(join(bin, tool), app.path(`node_modules/.bin/${tool}`));
     await database.run(`echo secret > password
       ${bin}/initdb --pgdata data --username zkraft --pwfile password --encoding UTF8 --no-sync
@@ -464,7 +464,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
 
     await workerMachine.start(`exec ${joinCommand}`).untilReady();
     await assertProved(first(), waiting);
-    // The trees of the earlier tests have a depth without keys.
+    // Earlier tests stored trees of depth 20, but only depth 4 has keys, so this one warning is expected.
     const { problems } = JSON.parse(await operator.run('zkraft status --json'));
     for (const { code } of problems) assert.equal(code, 'no_circuit_key');
   });

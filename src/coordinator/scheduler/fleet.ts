@@ -15,7 +15,7 @@ export interface FleetOptions {
   readonly policy: SchedulingPolicy;
   readonly channel: Pick<TaskChannel, 'isOpen'>;
   readonly heartbeats: Pick<HeartbeatTable, 'liveness'>;
-  /** Returns whether a worker reports that its backend fails its test. */
+  /** Returns whether the worker's last heartbeat reported a failed test proof. */
   readonly isPaused: (workerId: string) => boolean;
   /** Time for which a worker without a task stream stays eligible. */
   readonly reconnectMs: number;

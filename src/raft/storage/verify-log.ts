@@ -40,7 +40,7 @@ export function toReadError(location: string, error: unknown): ZkraftError {
   // than `log_corrupt`.
   if (failure.field !== undefined || (failure.code !== 'log_corrupt' && error === failure)) return failure;
   if (isEnvironmentError(error)) {
-    // A supervisor does not restart a node whose settings are invalid, but a full disk can be repaired without them.
+    // systemd does not restart a node after `config_invalid`, but it should keep trying until a full disk has room again.
     const code = /\bENOSPC\b|No space left/.test(String(error)) ? 'disk_full' : 'config_invalid';
     return new ZkraftError(code, `${location} cannot be used: ${failure.message}. Nothing was changed`, {
       field: 'raft_dir',

@@ -136,7 +136,7 @@ export interface ServiceReport {
   readonly isDiskFull?: boolean | undefined;
   /** The error that keeps a leader from using the database, or with which a gateway's recent submissions failed. */
   readonly error?: string | undefined;
-  /** The error because of which a coordinator has stopped. Only its last report has one. */
+  /** The error that stopped a coordinator. Present only in the report that it writes while it shuts down. */
   readonly fatalError?: string | undefined;
 }
 
