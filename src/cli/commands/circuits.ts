@@ -65,12 +65,7 @@ const add = gatewayCommand(
         ...stringOption('Witness file that validation proves, for a circuit without --wasm'),
         conflicts: ['wasm', 'sample-input'],
       })
-      .option(
-        'proof-timeout',
-        stringOption(
-          "Time limit for one witness, up to 10m. A proof gets at least as long [default: derived from the circuit's cost]",
-        ),
-      )
+      .option('proof-timeout', stringOption('Time limit for one witness, up to 10m [default: from its cost]'))
       .option('stage', STAGE_OPTION)
       .check(({ circom, from, zkey, r1cs, ptau }) => {
         if (from !== undefined) return true;
