@@ -72,7 +72,7 @@ export async function writeCa(
   if (isContainers || existsSync(join(dir, 'cluster.yaml'))) {
     throw new ZkraftError('usage', `zkraft cluster init manages the CA in ${dir}`, {
       field: 'dir',
-      remedy: `replace it with zkraft cluster init ${isContainers ? '--containers ' : ''}--out ${out} --new-ca`,
+      remedy: `replace it with zkraft cluster init --out ${out} --new-ca ${isContainers ? '--containers' : ''}`.trim(),
     });
   }
   checkOverwrite(files, force, 'all certificates issued by the old CA must then be reissued');

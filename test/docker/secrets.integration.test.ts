@@ -132,7 +132,7 @@ describe('cluster init --containers', () => {
     const options = { out: join(dir, 'new-ca'), now: new Date() };
     await initContainers(options);
     const forced = { dir: join(options.out, 'raft'), force: true, now: new Date(), days: 1 };
-    await assert.rejects(writeCa('other', forced), /cluster init --containers --out \S+ --new-ca/);
+    await assert.rejects(writeCa('other', forced), /cluster init --out \S+ --new-ca --containers/);
     const before = files(options.out).map((path) => [path, readFileSync(join(options.out, path), 'utf8')] as const);
     await initContainers({ ...options, newCa: true });
     for (const [path, text] of before) {
