@@ -23,7 +23,7 @@ const HEADER = `/**
  *
  * Generated from src/api by \`npm run gen:api\`. Do not edit.
  */
-import type { Calldata, Groth16Proof } from '../common/core/index.ts';
+import type { CalldataJson, Groth16Proof } from '../common/core/index.ts';
 import type { CircuitInput, FieldElement, HexString, Metadata } from './values.ts';
 `;
 /** The schema of a Merkle request depends on the gateway's options. The SDK documents it with their defaults. */

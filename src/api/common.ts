@@ -190,6 +190,7 @@ const errorDetails = Type.Partial(
     }),
     given: Type.Integer({ description: 'number of values that the field has' }),
     position: Type.Integer({ description: 'position of the public signal, from 0' }),
+    rate: Type.Number({ description: 'requests per second that the rate limit allows, if that limit was reached' }),
     conflict: Type.String({ description: 'the other field with which the field disagrees' }),
   }),
   { description: 'facts about the error, for programs' },

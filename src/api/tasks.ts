@@ -411,7 +411,7 @@ export const calldataResponse = successResponse(
     circuit_id: Type.String(),
     circuit_version: Type.String({ description: 'the version whose verifier accepts the proof' }),
     arguments: Type.Array(Type.Unknown(), {
-      'x-sdk-type': 'Calldata',
+      'x-sdk-type': 'CalldataJson',
       description: 'the arguments of verifyProof, [a, b, c, publicSignals], as nested arrays of 0x strings',
     }),
     calldata: Type.String({ description: 'the same arguments as snarkjs zkey export soliditycalldata prints them' }),

@@ -22,6 +22,7 @@ import { usageError } from './options.ts';
 /** Time without a result after which the collector reports why a task waits. Shorter waits are ordinary. */
 const WAITING_CHECK_MS = 5_000;
 const SIGNALS_SHOWN_MAX = 16;
+const IDS_SHOWN_MAX = 5;
 
 export interface CollectOptions {
   readonly wait: boolean;
@@ -42,6 +43,8 @@ export class ProofCollector {
   readonly #keys = new Map<string, Promise<VerificationKey>>();
   #verifier: Promise<ProofVerifier> | undefined;
   #waitingReason: string | undefined;
+  /** The tasks and batches that this command has submitted, and that are not known to have finished. */
+  readonly #unfinished = new Set<string>();
 
   constructor(context: GatewayContext, options: CollectOptions) {
     if (!options.wait && options.out !== undefined) {
@@ -49,6 +52,38 @@ export class ProofCollector {
     }
     this.#context = context;
     this.#options = options;
+  }
+
+  /** Records that a task or batch has been submitted, and returns it. */
+  track<Submitted extends { readonly task_id: string }>(task: Submitted): Submitted {
+    this.#unfinished.add(task.task_id);
+    return task;
+  }
+
+  /**
+   * Runs `work`, which submits and collects. If it is interrupted or times out, the error says which tasks continue.
+   * `resume` returns the advice on how to wait again for the task with the given ID.
+   */
+  async run(work: () => Promise<number>, resume: (taskId: string) => string): Promise<number> {
+    try {
+      return await work();
+    } catch (cause) {
+      const { code } = ZkraftError.from(cause);
+      const [first, ...others] = this.#unfinished;
+      const isInterrupted = this.#context.signal.aborted && code === 'cancelled';
+      if (!isInterrupted && (code !== 'request_timeout' || first === undefined)) throw cause;
+      if (first === undefined) {
+        const remedy = 'zkraft tasks ls shows whether a task was created';
+        throw new ZkraftError(code, 'interrupted before the gateway confirmed a task', { cause, remedy });
+      }
+      const ids = [first, ...others].slice(0, IDS_SHOWN_MAX).join(', ');
+      const more =
+        others.length < IDS_SHOWN_MAX ? '' : ` and ${others.length + 1 - IDS_SHOWN_MAX} more (zkraft tasks ls)`;
+      const [tasks, id] =
+        others.length === 0 ? [`task ${ids} continues`, first] : [`tasks ${ids}${more} continue`, 'ID'];
+      const remedy = `to collect the proofs, ${resume(id)}; to cancel, run zkraft tasks cancel ${id}`;
+      throw new ZkraftError(code, `${isInterrupted ? 'interrupted' : 'timed out'}, but ${tasks}`, { cause, remedy });
+    }
   }
 
   /** Collects one proof for each task, prints the result and returns the exit code. */
@@ -69,12 +104,12 @@ export class ProofCollector {
     const progress = terminal.progress('Proving');
     let done = 0;
     progress.count(done, submitted.length, 'proofs');
-    const unfinished = new Set(submitted.map(({ task_id: taskId }) => taskId));
-    const timer = this.#watchWaiting(unfinished);
+    for (const task of submitted) this.track(task);
+    const timer = this.#watchWaiting();
     const tasks = await Promise.all(
       submitted.map(async ({ task_id: taskId }, i) => {
         const task = await client.waitForTask(taskId, { signal, timeoutMs });
-        unfinished.delete(taskId);
+        this.#unfinished.delete(taskId);
         timer.refresh();
         if (task.status === 'completed') {
           const key = await this.#keyOf(task);
@@ -109,7 +144,7 @@ export class ProofCollector {
   async collectBatch(submitted: SubmittedTask, requested: readonly RequestedProof[]): Promise<number> {
     const { client, terminal, signal } = this.#context;
     const { wait, out } = this.#options;
-    const { task_id: taskId, status, tree_id: treeId, version } = submitted;
+    const { task_id: taskId, status, tree_id: treeId, version } = this.track(submitted);
     const size = requested.length;
     const identity = { task_id: taskId, tree_id: treeId, version, size, created: submitted.created };
     if (!wait) {
@@ -153,7 +188,7 @@ export class ProofCollector {
    */
   async collectChain(chain: Batch, { retries }: { readonly retries: boolean }): Promise<number> {
     const { client, terminal, signal } = this.#context;
-    const { task_id: taskId, tree_id: treeId, from_version: fromVersion, version, counts, size } = chain;
+    const { task_id: taskId, tree_id: treeId, from_version: fromVersion, version, counts, size } = this.track(chain);
     const identity = { task_id: taskId, tree_id: treeId, from_version: fromVersion, version, size };
     if (retries && counts.failed + counts.cancelled > 0) {
       await this.#readBatch(taskId, size, async (result) => {
@@ -197,7 +232,7 @@ export class ProofCollector {
     const { client, terminal, signal } = this.#context;
     const progress = terminal.progress('Proving');
     progress.count(0, size, 'proofs');
-    const timer = this.#watchWaiting([taskId]);
+    const timer = this.#watchWaiting();
     const results: BatchResult[] = [];
     try {
       for await (const result of client.batchResults(taskId, { signal, timeoutMs: this.#options.timeoutMs })) {
@@ -213,11 +248,11 @@ export class ProofCollector {
     return results;
   }
 
-  /** Starts a timer that reports why the first of `taskIds` waits. The caller refreshes it at each result. */
-  #watchWaiting(taskIds: Iterable<string>): NodeJS.Timeout {
+  /** Starts a timer that reports why the first unfinished task waits. The caller refreshes it at each result. */
+  #watchWaiting(): NodeJS.Timeout {
     const { client, signal } = this.#context;
     return setInterval(() => {
-      const [taskId] = taskIds;
+      const [taskId] = this.#unfinished;
       if (taskId !== undefined)
         client.getTask<TaskOrBatch>(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
     }, WAITING_CHECK_MS);

@@ -4,7 +4,7 @@
  *
  * Generated from src/api by `npm run gen:api`. Do not edit.
  */
-import type { Calldata, Groth16Proof } from '../common/core/index.ts';
+import type { CalldataJson, Groth16Proof } from '../common/core/index.ts';
 import type { CircuitInput, FieldElement, HexString, Metadata } from './values.ts';
 
 export interface AddCircuitBody {
@@ -1150,7 +1150,7 @@ export interface TaskCalldata {
   /** The version whose verifier accepts the proof. */
   circuit_version: string;
   /** The arguments of verifyProof, [a, b, c, publicSignals], as nested arrays of 0x strings. */
-  arguments: Calldata;
+  arguments: CalldataJson;
   /** The same arguments as snarkjs zkey export soliditycalldata prints them. */
   calldata: string;
   /** Request ID, also in the X-Request-ID header and the server log. */

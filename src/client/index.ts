@@ -1,6 +1,8 @@
 /** The client SDK, `zkraft/client`. It uses only standard web APIs, such as `fetch`. See README.md. */
 export {
   type Calldata,
+  type CalldataJson,
+  type CalldataSignals,
   type ErrorCode,
   type ErrorDetails,
   formatCalldata,

@@ -14,7 +14,7 @@ import { createHash } from 'node:crypto';
 import { appendFileSync, closeSync, createReadStream, fsyncSync, openSync } from 'node:fs';
 import { readdir, readFile, rename, rm, stat, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { type Groth16Proof, toCalldata, ZkraftError } from '../common/core/index.ts';
+import { calldataToJson, type Groth16Proof, toCalldata, ZkraftError } from '../common/core/index.ts';
 import { type DirLock, diskFailure, lockDir, makeDirectory, replaceFile, syncDirectory } from '../common/node/index.ts';
 import { parseObject } from './transport.ts';
 
@@ -229,7 +229,7 @@ export class JobDirectory {
         proof,
         public_signals: publicSignals,
         named_public_signals,
-        calldata: proof && toCalldata(proof, publicSignals ?? []),
+        calldata: proof && calldataToJson(toCalldata(proof, publicSignals ?? [])),
         code,
         error,
       });

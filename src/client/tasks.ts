@@ -7,7 +7,7 @@
  * (which can change between attempts) or use a registered circuit. With several gateways it always does, because a
  * frozen gateway can execute its copy much later, when the task has been cancelled and no longer counts as a duplicate.
  */
-import { backoffMs, formatDurationMs, isErrorCode, ZkraftError } from '../common/core/index.ts';
+import { backoffMs, calldataFromJson, formatDurationMs, isErrorCode, ZkraftError } from '../common/core/index.ts';
 import type {
   BatchResult,
   CancelledTask,
@@ -28,6 +28,7 @@ import {
   eitherSignal,
   idempotencyHeader,
   pause,
+  type Request,
   type Shape,
   type Transport,
   timeoutSignal,
@@ -92,16 +93,19 @@ export class TaskError extends ZkraftError {
   }
 }
 
+type SubmitOptions = WriteOptions & Pick<Request, 'hasDeadline'>;
+
 export function createTaskClient(transport: Transport): TaskClient {
   const pathOf = (taskId: string, suffix = ''): string => `api/v1/tasks/${encodeURIComponent(taskId)}${suffix}`;
 
-  async function submit(path: string, request: object | undefined, needsKey: boolean, options: WriteOptions = {}) {
+  async function submit(path: string, request: object | undefined, needsKey: boolean, options: SubmitOptions = {}) {
     const headers = needsKey || options.idempotencyKey !== undefined ? idempotencyHeader(options) : {};
     const { status, body } = await transport.send({
       method: 'POST',
       path,
       body: request,
       headers,
+      hasDeadline: options.hasDeadline,
       ...callOptions(options),
     });
     return { ...checkShape<SubmitResponse>(body, RECEIPT), created: status === 202 };
@@ -134,26 +138,27 @@ export function createTaskClient(transport: Transport): TaskClient {
       throw new ZkraftError('invalid_request', message, { field, remedy });
     }
     const { signal, timeoutMs = WAIT_MS } = options;
-    const endMs = performance.now() + timeoutMs;
+    const startMs = performance.now();
     const deadline = timeoutSignal(timeoutMs);
-    const call = { ...options, signal: eitherSignal(signal, deadline) };
+    const call = { ...options, hasDeadline: true, signal: eitherSignal(signal, deadline) };
     const submitting = 'circuit_id' in request ? submitProof(request, call) : submitMerkle(request, call);
     const { task_id } = await submitting.catch((cause: unknown) => {
       if (signal?.aborted || !deadline.aborted) throw cause;
       const message = `the gateway did not accept the task within ${formatDurationMs(timeoutMs)}`;
+      const limit = transport.submissionLimit(startMs);
+      if (limit) throw new ZkraftError('request_timeout', `${message}: ${limit.message}`, { cause, quotes: limit });
       const remedy = 'check the gateway and the network, then retry';
       throw new ZkraftError('request_timeout', message, { cause, remedy });
     });
-    const task = await waitForTask<Task>(task_id, options, endMs);
+    const task = await waitForTask<Task>(task_id, options, startMs + timeoutMs);
     if (task.status === 'completed')
       return checkShape<CompletedTask>(task, { proof: 'object', public_signals: 'array' });
     throw new TaskError(task);
   }
 
   function poll<T extends TaskOrBatch>(taskId: string, waitMs: number, options: CallOptions | undefined): Promise<T> {
-    const path = pathOf(taskId, waitMs > 0 ? `?wait=${waitMs}ms` : '');
-    const timeoutMs = waitMs > 0 ? waitMs + POLL_SLACK_MS : undefined;
-    return transport.call<TaskOrBatch>({ method: 'GET', path, timeoutMs }, options, TASK) as Promise<T>;
+    const wait = waitMs > 0 && { waitMs, timeoutMs: waitMs + POLL_SLACK_MS };
+    return transport.call<TaskOrBatch>({ method: 'GET', path: pathOf(taskId), ...wait }, options, TASK) as Promise<T>;
   }
 
   /** `endMs` is the value of `performance.now()` at which the wait times out. */
@@ -170,8 +175,9 @@ export function createTaskClient(transport: Transport): TaskClient {
     try {
       for (;;) {
         const requestedMs = performance.now();
-        // The first poll does not wait, so that `onUpdate` reports the current status promptly.
-        const waitMs = last === undefined ? 0 : Math.min(POLL_MS, Math.max(1, Math.ceil(endMs - requestedMs)));
+        // The first poll returns at once for `onUpdate`, and otherwise early enough for a timeout to name the status.
+        const leftMs = Math.max(1, endMs - requestedMs);
+        const waitMs = Math.min(POLL_MS, last !== undefined ? leftMs : onUpdate ? 0 : leftMs / 2);
         const task: T = await poll(taskId, waitMs, { signal: combinedSignal, retriesMax: Number.POSITIVE_INFINITY });
         const changed =
           last?.status !== task.status || last.attempt !== task.attempt || last.waiting_reason !== task.waiting_reason;
@@ -183,7 +189,10 @@ export function createTaskClient(transport: Transport): TaskClient {
         if (wasImmediate) await pause(backoffMs(idlePolls, IDLE_BACKOFF), combinedSignal);
       }
     } catch (thrown) {
-      if (signal?.aborted) throw cancelled(signal);
+      if (signal?.aborted) {
+        const remedy = 'the task continues, so wait for it again or cancel it';
+        throw new ZkraftError('cancelled', `the wait for task ${taskId} was aborted`, { cause: signal.reason, remedy });
+      }
       if (!deadline.aborted) throw thrown;
       throw new ZkraftError(
         'request_timeout',
@@ -200,11 +209,11 @@ export function createTaskClient(transport: Transport): TaskClient {
     let next = after;
     for (;;) {
       const requestedMs = performance.now();
-      const path = withQuery(pathOf(taskId, '/results'), { wait: `${POLL_MS}ms`, after: next });
+      const path = withQuery(pathOf(taskId, '/results'), { after: next });
       let page: ResultsPage;
       try {
         page = await transport.call<ResultsPage>(
-          { method: 'GET', path, timeoutMs: POLL_MS + POLL_SLACK_MS },
+          { method: 'GET', path, waitMs: POLL_MS, timeoutMs: POLL_MS + POLL_SLACK_MS },
           { signal: combinedSignal, retriesMax: Number.POSITIVE_INFINITY },
           { results: 'array' },
         );
@@ -265,6 +274,8 @@ export function createTaskClient(transport: Transport): TaskClient {
     resubmitTask: (taskId, options) => submit(pathOf(taskId, '/resubmit'), undefined, false, options),
     deleteTask: (taskId, options = {}) => transport.delete(pathOf(taskId), 'task_not_found', options),
     taskCalldata: async (taskId, options) =>
-      (await transport.get<TaskCalldata>(pathOf(taskId, '/calldata'), options, { arguments: 'array' })).arguments,
+      calldataFromJson(
+        (await transport.get<TaskCalldata>(pathOf(taskId, '/calldata'), options, { arguments: 'array' })).arguments,
+      ),
   };
 }

@@ -3,7 +3,10 @@
  *
  * The transport retries connection failures, timeouts and errors that the error table marks as retryable. The transport
  * honours `Retry-After`, but gives up if the requested delay exceeds `RETRY_AFTER_MS_MAX`. If a gateway fails, the
- * request goes to another one (see gateways.ts). A request that is not idempotent is sent at most once.
+ * request goes to another one (see gateways.ts). A request that is not idempotent takes effect at most once.
+ *
+ * Each request waits for its turn in a lane (see lane.ts). A rate-limited request has had no effect, so it waits for
+ * another turn, which does not count as a retry.
  *
  * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.
@@ -19,6 +22,7 @@ import {
   ZkraftError,
 } from '../common/core/index.ts';
 import { GatewaySelector } from './gateways.ts';
+import { Lane } from './lane.ts';
 import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './types.ts';
 import { jsonOf } from './values.ts';
 
@@ -26,6 +30,15 @@ const RETRY_AFTER_MS_MAX = 60_000;
 const MESSAGE_CHARS_MAX = 2_000;
 /** A gateway responds to `/health` within 4 s even if its database hangs. */
 export const HEALTH_TIMEOUT_MS = 6_000;
+/** Maximum number of requests of one kind in progress. A burst draws at most this many rejections before it is paced. */
+const REQUESTS_MAX = 64;
+/** Maximum number of open long polls: half of an owner's share of a gateway. */
+const LONG_POLLS_MAX = 250;
+/** The same in a browser, which opens only six HTTP/1.1 connections to a host. */
+const PAGE_LONG_POLLS_MAX = 4;
+
+/** Returns the origin of the web page or web worker in which the client runs, if any. */
+const pageOrigin = (): string | undefined => (globalThis as { location?: { origin?: string } }).location?.origin;
 
 /** The errors that another gateway of the same network may not have. A rate limit is not a reason to switch. */
 const GATEWAY_FAULTS: readonly ErrorCode[] = [
@@ -58,7 +71,11 @@ export interface Request {
   readonly signal?: AbortSignal;
   /** Override of the client's timeout, for long polls. */
   readonly timeoutMs?: number;
+  /** Makes the request a long poll, with this `wait` parameter. It is shortened if other long polls wait for their turn. */
+  readonly waitMs?: number | undefined;
   readonly retriesMax?: number;
+  /** Whether `signal` has the call's own timeout, which then replaces the limit on the wait for a turn. */
+  readonly hasDeadline?: boolean | undefined;
   /** False if a repetition would take effect a second time. Default true. */
   readonly isIdempotent?: boolean;
   /** HTTP error status codes for which `send` returns the JSON response instead of throwing. */
@@ -150,6 +167,10 @@ class Failure extends Error {
   get isGatewayFault(): boolean {
     return this.retry && GATEWAY_FAULTS.includes(this.error.code);
   }
+
+  get isRateLimit(): boolean {
+    return this.retry && this.error.code === 'rate_limited';
+  }
 }
 
 /**
@@ -189,6 +210,7 @@ export class Transport {
   readonly #options: ClientOptions;
   readonly #fetch: typeof globalThis.fetch;
   readonly #retry: Required<RetryOptions>;
+  readonly #lanes = new Map<string, Lane>();
 
   constructor(options: ClientOptions) {
     this.#selector = new GatewaySelector(options.url, (gateway, signal) => this.#probe(gateway, signal));
@@ -205,14 +227,59 @@ export class Transport {
    */
   async send(request: Request, only?: URL): Promise<GatewayResponse> {
     const retriesMax = request.retriesMax ?? this.#retry.retriesMax;
+    const { signal } = request;
+    const lane = this.#laneOf(request);
+    const startMs = performance.now();
+    // A request may wait for as long as all its attempts could take.
+    const patienceMs = request.hasDeadline ? Number.POSITIVE_INFINITY : (retriesMax + 1) * this.timeoutMs;
+    const leftMs = (): number => startMs + patienceMs - performance.now();
     const tried = new Set<URL>();
-    for (let retries = 0; ; retries += 1) {
+    for (let retries = 0, rejections = 0; ; ) {
+      if (!lane.tryEnter() && !(await waitForTurn(lane, signal, leftMs(), retries + rejections > 0)))
+        throw signal?.aborted ? cancelled(signal) : noTurn(lane, startMs);
+      let failure: unknown;
       try {
-        return await (only ? this.#attempt(only, request, false) : this.#attemptWithFailover(request, tried));
+        const sent = request.waitMs === undefined ? request : asLongPoll(request, request.waitMs * lane.coverage);
+        return await (only ? this.#attempt(only, sent, false) : this.#attemptWithFailover(sent, tried));
       } catch (thrown) {
-        await this.#backOff(thrown, retries, retriesMax, request.signal);
+        failure = thrown;
+        if (thrown instanceof Failure && thrown.isRateLimit && !signal?.aborted) {
+          const { error, afterMs } = thrown;
+          if (afterMs > RETRY_AFTER_MS_MAX) throw error;
+          lane.slowDown(error, afterMs);
+          if (retriesMax === 0) throw error;
+          const backoff = backoffMs(error.details.rate ? 0 : rejections, this.#retry, Math.random());
+          const delayMs = Math.max(backoff, afterMs);
+          if (delayMs > leftMs()) throw noTurn(lane, startMs);
+          // The request keeps its place meanwhile, which slows the lane even if the rejection names no rate.
+          // A derived signal spares a shared one the warning about its number of listeners.
+          await pause(delayMs, eitherSignal(signal, new AbortController().signal));
+          rejections += 1;
+          continue;
+        }
+      } finally {
+        lane.leave();
       }
+      await this.#backOff(failure, retries++, retriesMax, signal);
     }
+  }
+
+  /**
+   * Returns the lane of a request. The gateway limits reads, submissions and cancellations separately, so none of them
+   * waits behind another, and nothing waits behind long polls.
+   */
+  #laneOf({ method, path, waitMs }: Pick<Request, 'method' | 'path' | 'waitMs'>): Lane {
+    const isPoll = waitMs !== undefined;
+    const key = isPoll ? 'poll' : `${path.endsWith('/cancel') ? 'DELETE' : method} ${path.split(/[/?]/, 3)[2]}`;
+    const pollsMax = pageOrigin() === undefined ? LONG_POLLS_MAX : PAGE_LONG_POLLS_MAX;
+    const lane = this.#lanes.get(key) ?? new Lane(isPoll ? pollsMax : REQUESTS_MAX);
+    this.#lanes.set(key, lane);
+    return lane;
+  }
+
+  /** Returns the last rejection that has delayed the submissions of tasks since `sinceMs` (`performance.now()`), if any. */
+  submissionLimit(sinceMs: number): ZkraftError | undefined {
+    return rejectionSince(this.#laneOf({ method: 'POST', path: 'api/v1/tasks' }), sinceMs);
   }
 
   /** Waits until a failed request may be retried. Rejects with its error if it may not. */
@@ -233,6 +300,10 @@ export class Transport {
         return await this.#attempt(gateway, request, isIdempotent);
       } catch (thrown) {
         if (!(thrown instanceof Failure) || signal?.aborted) throw thrown;
+        if (thrown.isRateLimit) {
+          tried.delete(gateway);
+          throw thrown;
+        }
         if (!isIdempotent && !wasRefused(thrown.error)) throw notRepeated(thrown);
         if (!thrown.isGatewayFault) throw thrown;
         gateway = await this.#choose(request);
@@ -407,6 +478,31 @@ export class Transport {
   }
 }
 
+/** Waits to enter a lane. Resolves to false if `signal` aborts or `timeoutMs` passes first. */
+async function waitForTurn(lane: Lane, signal: AbortSignal | undefined, timeoutMs: number, isRetry: boolean) {
+  const deadline = new AbortController();
+  const timer = setTimeout(() => deadline.abort(), checkTimeout(timeoutMs));
+  return await lane.enter(eitherSignal(signal, deadline.signal), isRetry).finally(() => clearTimeout(timer));
+}
+
+const rejectionSince = ({ rejection }: Lane, sinceMs: number): ZkraftError | undefined =>
+  rejection !== undefined && rejection.atMs >= sinceMs ? rejection.error : undefined;
+
+/** Returns the error of a request that has waited in vain for its turn since `startMs`. */
+function noTurn(lane: Lane, startMs: number): ZkraftError {
+  const waited = `the request waited ${Math.round((performance.now() - startMs) / 1_000)} s for its turn`;
+  const limit = rejectionSince(lane, startMs);
+  if (limit !== undefined) return new ZkraftError('rate_limited', `${waited}: ${limit.message}`, { quotes: limit });
+  return new ZkraftError('request_timeout', `${waited} behind this client's other requests`, {
+    remedy: 'check the gateway, send fewer requests at once, or raise the client option timeoutMs',
+  });
+}
+
+const asLongPoll = (request: Request, waitMs: number): Request => ({
+  ...request,
+  path: `${request.path}${request.path.includes('?') ? '&' : '?'}wait=${Math.ceil(waitMs)}ms`,
+});
+
 /** Returns the body of a response, or undefined if it is larger than `bytesMax`. */
 export async function readText(response: Response, bytesMax: number): Promise<string | undefined> {
   const decoder = new TextDecoder();
@@ -485,7 +581,17 @@ export function noResponse({ origin }: URL, cause: unknown, isTimeout: boolean):
           'give the current CA certificate to zkraft login --ca-file, or to a Node.js program in NODE_EXTRA_CA_CERTS',
         ]
       : [`${origin} cannot be reached or the connection was lost`, 'check that the gateway is running there'];
-  return new ZkraftError('gateway_unavailable', problem + reasonOf(cause), { field: 'url', cause, remedy });
+  // A browser does not tell a script whether a request was blocked or failed.
+  const page = pageOrigin();
+  const cors =
+    page === undefined || page === origin
+      ? ''
+      : `, and that it allows this page: cors.enabled must be true, and cors.allowed_origins must list ${page}`;
+  return new ZkraftError('gateway_unavailable', problem + reasonOf(cause), {
+    field: 'url',
+    cause,
+    remedy: remedy + cors,
+  });
 }
 
 /** Returns whether the connection or tunnel was refused, so that the request cannot have arrived. Browsers do not tell. */

@@ -426,6 +426,7 @@ export interface ResultsOptions extends Pick<CallOptions, 'signal'> {
 export interface RetryOptions {
   /**
    * Maximum retries after the first attempt. Default 5. With the default backoff, five retries take at least 3 seconds.
+   * Waiting for a rate limit does not count as a retry, but with 0, a rate-limited request fails at once.
    */
   readonly retriesMax?: number;
   /**
@@ -450,7 +451,13 @@ export interface ClientOptions {
   readonly apiKey?: string;
   /** Replacement for the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch;
-  /** Timeout of each HTTP attempt, in milliseconds. Long polls use a separate timeout. Default 30 seconds. */
+  /**
+   * Timeout of each HTTP attempt, in milliseconds. Long polls use a separate timeout. Default 30 seconds.
+   *
+   * The client queues its requests to stay within the gateway's rate limit. A call that has a `timeoutMs` of its own, such
+   * as `prove`, waits for its turn until then. Other calls wait for as long as all their attempts could take, which is
+   * 3 minutes by default, and then reject with `rate_limited`.
+   */
   readonly timeoutMs?: number;
   readonly retry?: RetryOptions;
   /** Maximum size of a response body, in bytes. Default 8 MiB. */

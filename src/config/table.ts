@@ -363,12 +363,12 @@ export const SETTINGS = {
   ),
   'rate_limit.requests_per_second': setting(
     { type: 'number', minimum: 0.1, maximum: 100_000 } as Schema<number>,
-    10,
-    'Sustained requests per second allowed for each client and scope (submit, read or cancel).',
+    200,
+    'Sustained requests per second allowed for each client and scope (submit, read or cancel). Requests without a valid API key are limited to at most 10 per second for each address.',
   ),
   'rate_limit.burst': setting(
     count(1, 100_000),
-    20,
+    400,
     'Maximum burst of requests for each client and scope (the token bucket size).',
   ),
   'rate_limit.whitelist': setting(list(), [], 'IP addresses or CIDR ranges that are exempt from the rate limit.'),

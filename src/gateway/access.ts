@@ -3,7 +3,7 @@
  * check, in that order. The Host header is checked only if authentication is disabled and no proxy is trusted. The
  * other checks apply to routes under /api/v1 and, if authentication is enabled, to the metrics.
  *
- * A request without a valid key counts against the rate limit of the client's IP address, which slows key guessing.
+ * A request without a valid key counts against a low rate limit of the client's IP address, which slows key guessing.
  * Once that limit is reached, unknown keys are rejected without a database lookup. An authenticated request counts
  * against the rate limit of the key's owner, separately for each scope.
  */
@@ -46,8 +46,13 @@ const CLIENTS_MAX = 20_000;
 /** Longest wait for the lookup of an optional key. It lets `/health` respond while the database hangs. */
 const OPTIONAL_CHECK_MS = 2_000;
 /**
- * Number of API key lookups in the database that one IP address may cause in a burst, as a multiple of
- * `rate_limit.burst`. The factor is above 1 because many clients with different keys can share one address.
+ * Limit on one IP address's requests without a valid key, unless `rate_limit.*` is lower. A higher rate would only help
+ * to guess keys and to load the database.
+ */
+const FAILURE_LIMIT = { requestsPerSecond: 10, burst: 20 };
+/**
+ * Number of API key lookups in the database that one IP address may cause in a burst, as a multiple of the burst of
+ * failures. The factor is above 1 because many clients with different keys can share one address.
  */
 const LOOKUP_BURST_FACTOR = 5;
 
@@ -74,28 +79,32 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
   };
   const buckets = new TokenBuckets({ ...rateLimit, clientsMax: CLIENTS_MAX });
   const exempt = addressMatcher(settings['rate_limit.whitelist'], 'rate_limit.whitelist');
-  /** Per-address limit on API key lookups, so that a burst of guessed keys cannot flood the database. */
-  const lookups = new TokenBuckets({
-    ...rateLimit,
-    burst: LOOKUP_BURST_FACTOR * rateLimit.burst,
+  const failureLimit = {
+    requestsPerSecond: Math.min(rateLimit.requestsPerSecond, FAILURE_LIMIT.requestsPerSecond),
+    burst: Math.min(rateLimit.burst, FAILURE_LIMIT.burst),
     clientsMax: CLIENTS_MAX,
-  });
-  const enforceLimit = (
-    request: FastifyRequest,
-    reply: FastifyReply,
-    by: 'key' | 'address',
-    wait: () => number,
-  ): void => {
+  };
+  const failures = new TokenBuckets(failureLimit);
+  /** Per-address limit on API key lookups, so that a burst of guessed keys cannot flood the database. */
+  const lookups = new TokenBuckets({ ...failureLimit, burst: LOOKUP_BURST_FACTOR * failureLimit.burst });
+  const enforceLimit = (request: FastifyRequest, reply: FastifyReply, isKnown: boolean, wait: () => number): void => {
     if (!settings['rate_limit.enabled'] || exempt(request.ip)) return;
     const waitMs = wait();
     if (waitMs === 0) return;
     const seconds = Math.max(1, Math.ceil(waitMs / 1_000));
-    metrics.rateLimited.inc({ by });
+    metrics.rateLimited.inc({ by: isKnown && options.byKey ? 'key' : 'address' });
     reply.header('retry-after', String(seconds));
+    const { requestsPerSecond: rate, burst } = isKnown ? rateLimit : failureLimit;
+    const [subject, remedy] = isKnown
+      ? ['', 'submit many tasks as one batch, or ask the operator to raise rate_limit.requests_per_second']
+      : [' for requests without a valid API key', 'and check the API keys of the clients at this address'];
     throw new ZkraftError(
       'rate_limited',
-      `rate limit exceeded (${rateLimit.requestsPerSecond} requests per second, burst ${rateLimit.burst})`,
-      { remedy: `retry in ${seconds} s` },
+      `rate limit${subject} exceeded (${rate} requests per second, burst ${burst})`,
+      {
+        remedy: `retry in ${seconds} s, ${remedy}`,
+        details: { rate },
+      },
     );
   };
   api.decorateRequest('owner', '');
@@ -119,7 +128,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     let identity: Identity | undefined;
     try {
       identity = await authenticator.authenticate(singleHeader(request, 'authorization'), () => {
-        enforceLimit(request, reply, 'address', () => buckets.peek(address, nowMs) || lookups.take(address, nowMs));
+        enforceLimit(request, reply, false, () => failures.peek(address, nowMs) || lookups.take(address, nowMs));
         isLookedUp = true;
       });
       isInvalidKey = identity === undefined;
@@ -127,7 +136,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
       if (isLookedUp && !isInvalidKey) lookups.refund(address);
     }
     if (identity === undefined) {
-      enforceLimit(request, reply, 'address', () => buckets.take(address, performance.now()));
+      enforceLimit(request, reply, false, () => failures.take(address, performance.now()));
       reply.header('www-authenticate', 'Bearer');
       throw new ZkraftError('unauthenticated', 'missing or invalid API key', {
         remedy: 'send it as Authorization: Bearer KEY, or give it to the CLI with zkraft login or ZKRAFT_API_KEY',
@@ -146,7 +155,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
       typeof needed === 'object' ? (needed.find((one) => hasScope(request.scopes, one)) ?? needed[0]) : needed;
     // Count each scope separately, so that polling for results does not block submissions, and nothing blocks deletions.
     const bucketKey = `${request.client} ${isDeletion(request) ? 'cancel' : scope}`;
-    enforceLimit(request, reply, options.byKey ? 'key' : 'address', () => buckets.take(bucketKey, performance.now()));
+    enforceLimit(request, reply, true, () => buckets.take(bucketKey, performance.now()));
     checkScope(request.scopes, scope, options.byKey);
     if (!options.byKey && !['GET', 'HEAD'].includes(request.method)) checkOrigin(request, reply);
   };

@@ -18,10 +18,11 @@ import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prove
 import { areaCircuit } from '../support/area-circuit.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
 import { circom1Circuit } from '../support/circom1.ts';
-import { type DevProcess, startDev } from '../support/cli.ts';
+import { type DevProcess, start, startDev } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
 import { writeChunks } from '../support/packed-keys.ts';
+import { until } from '../support/polling.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, loadSnarkjs, smallPtau, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -337,6 +338,25 @@ describe('registered circuits', () => {
       assert.deepEqual([headers.get('x-trusted-setup'), headers.get('x-ptau-file')], ['ceremony', 'unrecognized']);
     }
     await client.deleteCircuit('own');
+  });
+
+  it('an interrupted submit names the task that continues, and the command that cancels it', async (t) => {
+    const workerId = (await client.workers()).workers[0]?.worker_id ?? '';
+    await client.drainWorker(workerId);
+    t.after(() => client.releaseWorker(workerId));
+    writeJson('pair.json', [BENIGN_INPUT, BENIGN_INPUT]);
+    for (const flags of ['--input input.json', '--inputs pair.json', '--input input.json --timeout 1s']) {
+      const args = `submit --circuit product --fresh ${flags} --url ${network.gatewayUrl}`.split(' ');
+      const command = start(args, {}, { cwd: dir });
+      const isInterrupted = !flags.includes('--timeout');
+      await until(() => command.stderr.includes('Proving'), 'the command waits');
+      assert.equal(await (isInterrupted ? command.stop('SIGINT') : command.closed), isInterrupted ? 130 : 4);
+      const [, id = '', cancel = ''] =
+        /but task (\S+) continues.* run zkraft (tasks cancel \S+)/.exec(command.stderr) ?? [];
+      assert.equal((await client.getTask(id)).status, 'pending');
+      await run(cancel);
+      assert.equal((await client.waitForTask(id)).status, 'cancelled');
+    }
   });
 
   it('a circuit can be suspended, resumed and removed, and its verification keys remain available', async () => {

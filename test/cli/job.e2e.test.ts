@@ -6,6 +6,7 @@ import { after, before, describe, it } from 'node:test';
 import {
   type Client,
   createClient,
+  formatCalldata,
   type JobOptions,
   proveRows,
   ref,
@@ -159,7 +160,7 @@ describe('templates and jobs', () => {
     const stored = (name: string) => readFileSync(join(dir, 'killed', name), 'utf8');
     assert.ok(await snarkjsVerify(JSON.parse(stored('verification_key.json')), signals, proof));
     assert.deepEqual(Object.values(named), signals);
-    assert.deepEqual(calldata, toCalldata(proof, signals));
+    assert.deepEqual(calldata, JSON.parse(`[${formatCalldata(toCalldata(proof, signals))}]`));
     for (const name of readdirSync(join(dir, 'killed'))) {
       assert.doesNotMatch(stored(name), new RegExp(`${String(secretOf(0)).slice(0, 50)}|leaf_index`), name);
     }

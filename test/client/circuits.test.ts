@@ -132,6 +132,24 @@ test('submitProof sends integers exactly, rejects a value that JSON would alter,
   }
 });
 
+test('toCalldata gives bigints in the order of EIP-197', () => {
+  const pi_b = [
+    ['3', '4'],
+    ['5', '0x6'],
+    ['1', '0'],
+  ];
+  const args = toCalldata({ pi_a: ['1', '2', '1'], pi_b, pi_c: [7, 8n] }, ['9']);
+  assert.deepEqual(args, [
+    [1n, 2n],
+    [
+      [4n, 3n],
+      [6n, 5n],
+    ],
+    [7n, 8n],
+    [9n],
+  ]);
+});
+
 test('toCalldata rejects an incomplete proof and values that are not exact uint256 integers', () => {
   const proof = { pi_a: [1, 2], pi_b: Array(2).fill([3, 4]), pi_c: [5, 6] };
   for (const malformed of [null, {}, { ...proof, pi_b: [] }, { ...proof, pi_c: '56' }]) {

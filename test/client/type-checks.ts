@@ -1,4 +1,5 @@
 /** Checks of the SDK's types. The functions never run: `npm run typecheck` fails if one of them does not compile. */
+import { type Address, type PublicClient, parseAbi } from 'viem';
 import type {
   Batch,
   BatchResult,
@@ -8,6 +9,7 @@ import type {
   TaskOrBatch,
   TreeVersion,
 } from '../../src/client/index.ts';
+import { toCalldata } from '../../src/client/index.ts';
 
 export async function taskNarrowsByStatus(client: Client, id: string): Promise<string> {
   const task = await client.waitForTask(id);
@@ -61,4 +63,19 @@ export async function requestsHaveOneSourceAndOneSelection(client: Client): Prom
   // @ts-expect-error Each item has its own external hash.
   await client.submitMerkleBatch({ tree_id: 'members', items: [], external_hash: 1n });
   return (await client.prove({ circuit_id: 'c', input: { a: 1n } })).proof.pi_c[0];
+}
+
+export async function calldataFitsViem(client: Client, chain: PublicClient, address: Address, id: string) {
+  const abi = parseAbi([
+    'function one(uint256[2] a, uint256[2][2] b, uint256[2] c, uint256[1] signals) view returns (bool)',
+    'function most(uint256[2] a, uint256[2][2] b, uint256[2] c, uint256[243] signals) view returns (bool)',
+    'function claim(uint256[2] a, uint256[2][2] b, uint256[2] c, uint256[] signals, address to)',
+  ]);
+  const task = await client.prove({ leaves: [1n], leaf_index: 0 });
+  const args = toCalldata(task.proof, task.public_signals);
+  await chain.readContract({ address, abi, functionName: 'one', args });
+  await chain.readContract({ address, abi, functionName: 'most', args: await client.taskCalldata(id) });
+  await chain.simulateContract({ address, abi, functionName: 'claim', args: [...args, address] });
+  // @ts-expect-error The last argument is missing.
+  await chain.simulateContract({ address, abi, functionName: 'claim', args });
 }

@@ -115,6 +115,8 @@ describe('rate limit', () => {
       const rejected = responses.find(({ status }) => status === 429);
       assert.equal(rejected?.json.code, 'rate_limited');
       assert.equal(rejected?.headers.get('retry-after'), '1');
+      assert.deepEqual(rejected?.json.details, { rate: 5 });
+      assert.match(String(rejected?.json.remedy), /batch.*rate_limit\.requests_per_second/);
       clock.advance(450);
       assert.equal(passed(await sendRequests(gateway.url, 6)), 2);
     }));
@@ -156,6 +158,14 @@ describe('rate limit', () => {
       const guesses = await sendRequests(gateway.url, 12, (i) => ({ authorization: `Bearer guess-${i}` }));
       assert.equal(guesses.filter(({ status }) => status === 401).length, rateLimit['rate_limit.burst']);
       assert.equal(guesses.filter(({ status }) => status === 429).length, 12 - rateLimit['rate_limit.burst']);
+    }));
+
+  test('the default rate limit does not let an address guess more keys', (t) =>
+    withGateway({ 'rate_limit.enabled': true, authentication: KEYS }, async ({ gateway }) => {
+      freezeClock(t);
+      assert.equal(passed(await sendRequests(gateway.url, 30, () => alice)), 30);
+      const guesses = await sendRequests(gateway.url, 30, (i) => ({ authorization: `Bearer guess-${i}` }));
+      assert.equal(guesses.filter(({ status }) => status === 401).length, 20);
     }));
 
   test('a client that has exhausted its rate limit for reads can still submit tasks', (t) =>

@@ -168,7 +168,7 @@ it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP
         [c0, c1],
         signals,
       );
-    const calls = members.map((member, i) => toCalldata(proofOf(i), signalsOf(member)).flat(2).map(BigInt));
+    const calls = members.map((member, i) => toCalldata(proofOf(i), signalsOf(member)).flat(2));
     for (const [i, words] of calls.entries()) assert.equal(await accepts(words), true, `proof ${i}`);
     const [first = [], second = []] = calls;
     const altered = [

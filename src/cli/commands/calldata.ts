@@ -1,6 +1,6 @@
 /** `zkraft calldata`: formats a proof as the arguments of a Solidity verifier. */
 import type { Groth16Proof } from '../../client/index.ts';
-import { formatCalldata, toCalldata } from '../../common/index.ts';
+import { calldataToJson, formatCalldata, toCalldata } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { connect, type GatewayArgs, gatewayFlags } from '../gateway-calls.ts';
 import { readJson } from '../inputs.ts';
@@ -28,7 +28,7 @@ export const calldata = defineCommand(
   async (argv, { terminal, signal }) => {
     const args = await (argv.task === undefined ? fromFiles(argv) : fromTask(argv, argv.task, signal));
     const text = formatCalldata(args);
-    terminal.result({ success: true, calldata: text, arguments: args }, [text]);
+    terminal.result({ success: true, calldata: text, arguments: calldataToJson(args) }, [text]);
   },
 );
 

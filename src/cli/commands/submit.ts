@@ -80,7 +80,7 @@ export const submit = gatewayCommand(
   'Submit tasks to a gateway and wait for the proofs',
   submitFlags,
   async (argv, context) => {
-    const { client, signal } = context;
+    const { client } = context;
     const { circuit, template, rows, items, wait, out } = argv;
     const timeoutMs = parseDurationMs(argv.timeout ?? '10m', 'timeout');
     if (out !== undefined && (rows ?? items) !== undefined) {
@@ -93,26 +93,37 @@ export const submit = gatewayCommand(
       );
     }
     const collector = new ProofCollector(context, { wait, timeoutMs, out });
-    if (circuit !== undefined) return await submitInputs(circuit, argv, context, collector);
-    const common = { ...sharedFields(argv), fresh: argv.fresh, external_hash: argv['external-hash'] };
-    if (argv.indices !== undefined) {
-      const request = {
-        ...common,
-        ...(await sourceOf(argv, context)),
-        leaf_indices: parseIndices(argv.indices, 'indices'),
-      };
-      const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
-      return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
-    }
-    if (argv.path !== undefined) return await submitPath(argv.path, argv, context, collector);
-    const requests = await singleRequests(argv, context);
-    const requested = requests.map(({ leaf_index: leafIndex }) => ({ leafIndex }));
-    const submitted = [];
-    for (const request of requests)
-      submitted.push(await client.submitMerkleTask({ ...common, ...request }, { signal }));
-    return await collector.collectTasks(submitted, requested);
+    return await collector.run(
+      () =>
+        circuit === undefined
+          ? submitMerkle(argv, context, collector)
+          : submitInputs(circuit, argv, context, collector),
+      (id) => `run ${argv.fresh ? '' : 'the same command again, or '}zkraft tasks show ${id} --json`,
+    );
   },
 );
+
+/** Submits the Merkle tasks of `--index`, `--indices`, `--key` or `--path`, and returns the exit code. */
+async function submitMerkle(argv: Args, context: GatewayContext, collector: ProofCollector): Promise<number> {
+  const { client, signal } = context;
+  const common = { ...sharedFields(argv), fresh: argv.fresh, external_hash: argv['external-hash'] };
+  if (argv.indices !== undefined) {
+    const request = {
+      ...common,
+      ...(await sourceOf(argv, context)),
+      leaf_indices: parseIndices(argv.indices, 'indices'),
+    };
+    const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
+    return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
+  }
+  if (argv.path !== undefined) return await submitPath(argv.path, argv, context, collector);
+  const requests = await singleRequests(argv, context);
+  const requested = requests.map(({ leaf_index: leafIndex }) => ({ leafIndex }));
+  const submitted = [];
+  for (const request of requests)
+    submitted.push(collector.track(await client.submitMerkleTask({ ...common, ...request }, { signal })));
+  return await collector.collectTasks(submitted, requested);
+}
 
 const sharedFields = (argv: Args) => ({
   circuit_version: argv['circuit-version'],

@@ -512,6 +512,8 @@ const prove = defineCommand(
     const [from, to] = [integerFlag(argv, 'from'), integerFlag(argv, 'to')];
     const timeoutMs = parseDurationMs(argv.timeout ?? '1h', 'timeout');
     const collector = new ProofCollector({ ...context, client }, { wait, timeoutMs, out });
+    const collect = (work: () => Promise<number>) =>
+      collector.run(work, (id) => `run zkraft trees prove ${tree} --task ${id}`);
     const { tree_id: treeId, version } = await client.getTree(tree, { signal });
     if (argv.task === undefined) {
       if (from !== undefined && from > version) {
@@ -530,12 +532,14 @@ const prove = defineCommand(
         metadata: metadataOf(argv.metadata),
         circuit_version: circuitVersion,
       };
-      const { task_id: taskId } = await client.submitTransition(request, { signal });
-      return await collector.collectChain(await client.getTask<Batch>(taskId, { signal }), { retries: false });
+      return await collect(async () => {
+        const { task_id: taskId } = collector.track(await client.submitTransition(request, { signal }));
+        return await collector.collectChain(await client.getTask<Batch>(taskId, { signal }), { retries: false });
+      });
     }
     const chain = await client.getTask<Batch>(await client.resolveTaskId(argv.task, { signal }), { signal });
     if (chain.from_version !== undefined && chain.tree_id === treeId)
-      return await collector.collectChain(chain, { retries: true });
+      return await collect(() => collector.collectChain(chain, { retries: true }));
     const message = `--task is not a transition chain of ${tree}`;
     const remedy = 'use an ID from zkraft trees prove or zkraft trees versions';
     throw usageError(message, 'task', remedy);

@@ -4,10 +4,22 @@ import { ZkraftError } from './errors.ts';
 
 type Integers = readonly (string | number | bigint)[];
 type Word = `0x${string}`;
-type Pair = [Word, Word];
+type Pair<Value> = [Value, Value];
+type Digit = 0 | 1 | 2 | 3 | 4 | 5 | 6 | 7 | 8 | 9;
 
-/** The four arguments of `verifyProof`. Each value is a uint256, written as `0x` and 64 hexadecimal digits. */
-export type Calldata = [a: Pair, b: [Pair, Pair], c: Pair, publicSignals: Word[]];
+/**
+ * The public signals. viem derives a tuple from a contract's `uint256[N]`, and N is not known here, so this array is
+ * assignable to a tuple of any length that a verifier can have. The Ethereum library checks the length when it encodes.
+ */
+export type CalldataSignals = bigint[] &
+  // biome-ignore lint/suspicious/noExplicitAny: the length of a tuple is a literal type.
+  Record<`${'' | Exclude<Digit, 0> | `${1 | 2}${Digit}`}${Digit}`, bigint> & { length: any };
+
+/** The four arguments of `verifyProof`, as viem and ethers accept them. Each value is a uint256. */
+export type Calldata = [a: Pair<bigint>, b: Pair<Pair<bigint>>, c: Pair<bigint>, publicSignals: CalldataSignals];
+
+/** `Calldata` in JSON. Each value is written as `0x` and 64 hexadecimal digits. */
+export type CalldataJson = [a: Pair<Word>, b: Pair<Pair<Word>>, c: Pair<Word>, publicSignals: Word[]];
 
 const INTEGER = /^(?:\d{1,78}|0x[\da-f]{1,64})$/i;
 
@@ -15,6 +27,10 @@ const INTEGER = /^(?:\d{1,78}|0x[\da-f]{1,64})$/i;
  * Returns the arguments for `verifier.verifyProof(...toCalldata(proof, publicSignals))`. Throws `proof_malformed` or
  * `public_signals_malformed` unless every value is a uint256. The values are not validated as curve points or field
  * elements, so that tests can send invalid proofs to a contract.
+ *
+ * @example
+ * const args = toCalldata(task.proof, task.public_signals);
+ * const isValid = await viemClient.readContract({ address, abi, functionName: 'verifyProof', args });
  */
 export function toCalldata(
   proof: { readonly pi_a: Integers; readonly pi_b: readonly Integers[]; readonly pi_c: Integers },
@@ -24,25 +40,36 @@ export function toCalldata(
     throw new ZkraftError('public_signals_malformed', 'publicSignals must be an array', { field: 'publicSignals' });
   }
   const pair = (values: Integers | undefined, field: string, order = [0, 1]) =>
-    order.map((i) => word(Array.isArray(values) && values[i], `${field}[${i}]`, 'proof_malformed')) as Pair;
+    order.map((i) => word(Array.isArray(values) && values[i], `${field}[${i}]`, 'proof_malformed')) as Pair<bigint>;
   return [
     pair(proof?.pi_a, 'pi_a'),
     // EIP-197 puts the imaginary part of each G2 coordinate first.
     [pair(proof.pi_b?.[0], 'pi_b[0]', [1, 0]), pair(proof.pi_b?.[1], 'pi_b[1]', [1, 0])],
     pair(proof.pi_c, 'pi_c'),
-    publicSignals.map((signal, i) => word(signal, `publicSignals[${i}]`, 'public_signals_malformed')),
+    publicSignals.map((signal, i) =>
+      word(signal, `publicSignals[${i}]`, 'public_signals_malformed'),
+    ) as CalldataSignals,
   ];
 }
 
+const mapWords = (values: readonly unknown[], convert: (value: Word | bigint) => unknown): unknown[] =>
+  values.map((value) => (Array.isArray(value) ? mapWords(value, convert) : convert(value as Word | bigint)));
+
+export const calldataToJson = (args: Calldata | CalldataJson): CalldataJson =>
+  mapWords(args, (value) => `0x${BigInt(value).toString(16).padStart(64, '0')}`) as CalldataJson;
+
+export const calldataFromJson = (json: CalldataJson): Calldata => mapWords(json, BigInt) as Calldata;
+
 /** Formats the arguments exactly as `snarkjs zkey export soliditycalldata` prints them. */
-export function formatCalldata([a, b, c, publicSignals]: Calldata): string {
-  const pair = ([x, y]: Pair): string => `["${x}", "${y}"]`;
+export function formatCalldata(args: Calldata | CalldataJson): string {
+  const [a, b, c, publicSignals] = calldataToJson(args);
+  const pair = ([x, y]: Pair<Word>): string => `["${x}", "${y}"]`;
   return `${pair(a)},[${b.map(pair).join()}],${pair(c)},${JSON.stringify(publicSignals)}`;
 }
 
-function word(value: unknown, field: string, code: ErrorCode): Word {
+function word(value: unknown, field: string, code: ErrorCode): bigint {
   const isExact = typeof value === 'string' || typeof value === 'bigint' || Number.isSafeInteger(value);
-  const digits = isExact && INTEGER.test(String(value)) ? BigInt(String(value)).toString(16) : undefined;
-  if (digits !== undefined && digits.length <= 64) return `0x${digits.padStart(64, '0')}`;
+  const integer = isExact && INTEGER.test(String(value)) ? BigInt(String(value)) : undefined;
+  if (integer !== undefined && integer < 1n << 256n) return integer;
   throw new ZkraftError(code, `${field} must be an integer from 0 to 2^256 - 1, as a decimal or 0x string`, { field });
 }

@@ -35,6 +35,8 @@ export interface ErrorDetails {
   readonly conflict?: string;
   /** `worker_quarantined`: the worker ID or the identity that an operator must release. */
   readonly worker?: string;
+  /** `rate_limited`: the requests per second that the rate limit allows. Absent if another limit was reached. */
+  readonly rate?: number;
   /** @internal Distinguishes the faults that share a code, but for which snarkjs has different messages. */
   readonly reason?: (typeof REASONS)[number];
   /** @internal circom's instance number for each template of `chain`. */
@@ -52,6 +54,7 @@ const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boo
   expected: isCount,
   given: isCount,
   position: isCount,
+  rate: (value) => typeof value === 'number' && value >= 0.01 && value <= 1e9,
   reason: (value) => REASONS.some((reason) => reason === value),
   instances: (value) => Array.isArray(value) && value.length <= 33 && value.every(isCount),
   chain: (value) => Array.isArray(value) && value.length <= 33 && value.every(isLine),

@@ -4,7 +4,7 @@ import { circuitParams, verifierResponse, versionQuery } from '../../api/circuit
 import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
+import { calldataToJson, formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/internal.ts';
 import type { BatchStore, TaskStore } from '../../store/index.ts';
 import { resultOf, taskNotFound } from '../tasks/response.ts';
@@ -82,7 +82,7 @@ export function addOnChainRoutes(
       }
       const { proof, public_signals: signals } = resultOf(task);
       invariant(proof && signals, 'a completed task must have a proof and public signals');
-      const args = toCalldata(proof, signals);
+      const args = calldataToJson(toCalldata(proof, signals));
       return successBody(request, {
         task_id: id,
         circuit_id: task.circuitId,

@@ -126,7 +126,7 @@ export function transitionCalldata(link: TransitionLink, proof: ProofLike): `0x$
   const parsed = parseLink(link);
   const { sequence, circuit, oldRoot, newRoot, leaves } = parsed;
   const head = [sequence, circuit.capacity, oldRoot, newRoot];
-  const points = toCalldata(proof, []).flat(2).map(BigInt);
+  const points = toCalldata(proof, []).flat(2);
   const arrayAt = 32 * HEAD_WORDS;
   const count = leaves.length;
   if (parsed.type === 'append') {
