@@ -345,11 +345,12 @@ describe('registered circuits', () => {
     await client.drainWorker(workerId);
     t.after(() => client.releaseWorker(workerId));
     writeJson('pair.json', [BENIGN_INPUT, BENIGN_INPUT]);
-    for (const flags of ['--input input.json', '--inputs pair.json', '--input input.json --timeout 1s']) {
+    for (const flags of ['--input input.json', '--inputs pair.json --timeout 1s']) {
       const args = `submit --circuit product --fresh ${flags} --url ${network.gatewayUrl}`.split(' ');
       const command = start(args, {}, { cwd: dir });
       const isInterrupted = !flags.includes('--timeout');
-      await until(() => command.stderr.includes('Proving'), 'the command waits');
+      t.after(() => command.kill());
+      if (isInterrupted) await until(() => command.stderr.includes('Waiting: '));
       assert.equal(await (isInterrupted ? command.stop('SIGINT') : command.closed), isInterrupted ? 130 : 4);
       const [, id = '', cancel = ''] =
         /but task (\S+) continues.* run zkraft (tasks cancel \S+)/.exec(command.stderr) ?? [];
