@@ -2,7 +2,7 @@
  * Deploys Semaphore, creates group 0 with four members and removes one. Writes a vote of each remaining member to
  * votes.csv, and prints the contract's address. See README.md.
  */
-import { writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { Identity } from '@semaphore-protocol/identity';
 import { LeanIMT } from '@zk-kit/lean-imt';
 import { poseidon2 } from 'poseidon-lite';
@@ -10,6 +10,8 @@ import { Chain, deploySemaphore } from '../chain.ts';
 
 const GROUP = 0;
 const SCOPE = 2027n;
+
+if (existsSync('votes.csv')) throw new Error('votes.csv already exists, and may hold secrets; move it away');
 
 const chain = new Chain();
 const semaphore = await deploySemaphore(chain);

@@ -1,7 +1,18 @@
 /** Compiles a circom file and generates development keys, for `setup --circom` and `circuits add --circom`. */
-import { mkdir, open, writeFile } from 'node:fs/promises';
-import { relative, resolve } from 'node:path';
-import { plural, type SetupStatus, UNRECOGNIZED_PTAU, UNRECOGNIZED_PTAU_RISK, ZkraftError } from '../common/index.ts';
+import { copyFile, mkdir, mkdtemp, open, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, relative, resolve } from 'node:path';
+import {
+  checkOutputs,
+  fileDigest,
+  hasDigest,
+  plural,
+  type SetupStatus,
+  sha256Hex,
+  UNRECOGNIZED_PTAU,
+  UNRECOGNIZED_PTAU_RISK,
+  ZkraftError,
+} from '../common/index.ts';
 import { writeJson, writeOut } from './inputs.ts';
 import { stringOption, usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
@@ -78,7 +89,10 @@ export class CircomBuild {
     };
   }
 
-  /** Writes the r1cs, wasm and sym files, prints the compiler's warnings, and returns the first two files. */
+  /**
+   * Writes the r1cs, wasm and sym files, prints the compiler's warnings, and returns the first two files. Rejects with
+   * `file_exists` if the directory has other files of those names.
+   */
   async compile(file: string, args: CircomArgs): Promise<{ r1cs: Uint8Array; wasm: Uint8Array }> {
     const { include = [], main: template } = args;
     if (template !== undefined && !/^\s*[\w$]+\s*\([^;]*\)\s*$/.test(template)) {
@@ -94,7 +108,9 @@ export class CircomBuild {
     terminal.note(`Compiling ${file} with --O${simplification}`);
     const main = template === undefined ? undefined : { template, publicInputs: publicInputNames(args) };
     const source = { file, main, simplification, includePaths: [...include, 'node_modules'] } as const;
-    const options = { signal, symPath: this.files.sym, inspect: true };
+    const staging = await mkdtemp(join(tmpdir(), 'zkraft-sym-'));
+    await using _ = { [Symbol.asyncDispose]: () => rm(staging, { recursive: true, force: true }) };
+    const options = { signal, symPath: join(staging, 'circuit.sym'), inspect: true };
     const {
       r1cs,
       wasm,
@@ -114,6 +130,12 @@ export class CircomBuild {
         `the compiler gave ${plural(warnings.length, 'warning')}${shown}. A prover can choose the value of an unconstrained signal. Constrain it with <== or ===, or write _ <== NAME if it is unused on purpose`,
       );
     }
+    await checkOutputs(this.#directory, {
+      'circuit.r1cs': (path) => hasDigest([sha256Hex(r1cs)], signal)(path),
+      'circuit.wasm': (path) => hasDigest([sha256Hex(wasm)], signal)(path),
+      'circuit.sym': async (path) => hasDigest([await fileDigest(options.symPath, signal)], signal)(path),
+    });
+    await writeOut(this.files.sym, (path) => copyFile(options.symPath, path));
     await writeOut(this.files.r1cs, (path) => writeFile(path, r1cs));
     await writeOut(this.files.wasm, (path) => writeFile(path, wasm));
     return { r1cs, wasm };

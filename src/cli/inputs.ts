@@ -1,10 +1,11 @@
 /** Reads input files, parses numeric arguments and writes `--out` files. */
 
-import { createReadStream } from 'node:fs';
+import { createReadStream, fstatSync, type Stats } from 'node:fs';
 import { constants, open, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import {
   describeJsonError,
+  fileHead,
   hasWrongChecksum,
   parseElement,
   SPARSE_DEPTH_MAX,
@@ -144,6 +145,49 @@ export function parseIndex(text: string, flag: string): number {
     `--${flag} must be a non-negative integer of at most 10 digits, got ${text}`,
     { field: flag },
   );
+}
+
+/** The flags that name input files. `--state` is absent, because `trees verify` can update that file in place. */
+const INPUT_FLAGS = 'leaves entries append changes chain vkey items path zkey wasm input wtns config'.split(' ');
+
+/** Returns the flag of the input that is the file `output` under any name, if there is one. */
+export async function inputFlagOf(argv: object, output: string): Promise<string | undefined> {
+  const target = await stat(output).catch(() => undefined);
+  const isTarget = (input?: Stats) => target?.isFile() && input?.ino === target.ino && input.dev === target.dev;
+  for (const flag of INPUT_FLAGS) {
+    const value = Reflect.get(argv, flag);
+    if (typeof value !== 'string') continue;
+    for (const path of flag === 'vkey' ? value.split(',').map((entry) => entry.replace(/^.*?=/, '')) : [value]) {
+      if (isTarget(await stat(path).catch(() => undefined))) return `--${flag}`;
+    }
+  }
+  return isTarget(fstatSync(0)) ? 'standard input' : undefined;
+}
+
+/** What a file holds, by its first bytes. A master key has a letter, unlike a leaf of 64 digits. */
+const IRREPLACEABLE: readonly (readonly [RegExp, string])[] = [
+  [/^(zkey|zky[b-k])/, 'a proving key'],
+  [/^ptau/, 'a powers-of-tau file'],
+  [/^wtns/, 'a witness'],
+  [/^\s*(?=\d*[a-f])[0-9a-f]{64}\b/i, 'a secret key'],
+  [/PRIVATE KEY-----|\b(zkr_|zkj1\.|whsec_)[\w+/-]{32}|postgres(ql)?:\/\/[^\s:/]*:[^\s@]+@/, 'a file with a secret'],
+];
+/** The names of compressed keys, which have no signature of their own. */
+const PACKED_KEY = /zkey[b-k]?\.(gz|br)$/;
+
+/**
+ * Checks the file that `flag` names as output, if any. It may exist, but rejects with `file_exists` if it is an input of the
+ * command, a proving key or a secret.
+ */
+export async function checkOut(argv: object, flag = 'out'): Promise<void> {
+  const out = Reflect.get(argv, flag);
+  if (typeof out !== 'string' || !(await stat(out).catch(() => undefined))?.isFile()) return;
+  const input = await inputFlagOf(argv, out);
+  const head = PACKED_KEY.test(out) ? 'zkey' : await fileHead(out).catch(() => '');
+  const contents = input ? `the same file as ${input}` : IRREPLACEABLE.find(([start]) => start.test(head))?.[1];
+  if (contents === undefined) return;
+  const message = `--${flag} ${out} ${input ? 'is' : 'looks like'} ${contents}, and was not changed`;
+  throw new ZkraftError('file_exists', message, { field: flag, remedy: 'choose another file name' });
 }
 
 /**

@@ -6,7 +6,7 @@ import { describeJsonError, plural, THREADS_MAX, ZkraftError } from '../common/i
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/internal.ts';
 import { defineCommand } from './command.ts';
 import { integerFlag } from './gateway-calls.ts';
-import { parseDepth, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
+import { checkOut, parseDepth, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
 import { LEAF_FLAGS, leafFlags, leafPathOf } from './leaf-flags.ts';
 import { localArtifacts, proverConfig } from './local-prover.ts';
 import { buildTree, type LocalTreeArgs } from './local-trees.ts';
@@ -115,6 +115,7 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
   if ((argv.depth ?? argv.state) === undefined) {
     throw usageError('specify the state to start from: --depth for an empty tree, or --state');
   }
+  await checkOut(argv);
   // The casts are safe, because verifyTransition validates the state, the links and the keys.
   const initial =
     argv.depth === undefined

@@ -13,7 +13,7 @@ import type {
   TaskOrBatch,
   VerificationKey,
 } from '../client/index.ts';
-import { makeDirectory, plural, ZkraftError } from '../common/index.ts';
+import { addsNothing, checkOutputs, hasJson, makeDirectory, plural, ZkraftError } from '../common/index.ts';
 import type { ProofVerifier } from '../prover/verifier/node.ts';
 import type { GatewayContext } from './gateway-calls.ts';
 import { writeJson, writeOut } from './inputs.ts';
@@ -294,6 +294,9 @@ export class ProofCollector {
   async #save(subdirectory: string, files: Readonly<Record<string, unknown>>): Promise<void> {
     if (this.#options.out === undefined) return;
     await writeOut(join(this.#options.out, subdirectory), async (dir) => {
+      for (const [name, value] of Object.entries(files)) {
+        await checkOutputs(dir, { [`${name}.json`]: hasJson((saved) => addsNothing(saved, value as object)) });
+      }
       await makeDirectory(dir);
       for (const [name, value] of Object.entries(files)) await writeJson(join(dir, `${name}.json`), value);
     });

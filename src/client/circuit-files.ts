@@ -5,7 +5,16 @@ import { mkdtemp, open, readFile, rename, rm, stat, writeFile } from 'node:fs/pr
 import { join } from 'node:path';
 import { pickSetupStatus, ZkraftError } from '../common/core/index.ts';
 import { declarationOf, isPackedKind, unpackFile } from '../common/inputs/index.ts';
-import { diskFailure, makeDirectory } from '../common/node/index.ts';
+import {
+  addsNothing,
+  checkOutputs,
+  diskFailure,
+  hasDigest,
+  hasJson,
+  makeDirectory,
+  passes,
+  type Replaceable,
+} from '../common/node/index.ts';
 import type { Circuit } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import type { CallOptions, CircuitClient, CircuitFileName, NewCircuit } from './types.ts';
@@ -74,8 +83,9 @@ const EXPORTED_NAMES: readonly (readonly [ExportedName, string])[] = [
 
 const DESCRIPTION = 'circuit.json';
 const SAMPLE = 'sample_input.json';
+const VERIFIER = 'Verifier.sol';
 /** The files that only some exports have. */
-const OPTIONAL_FILES = ['circuit.r1cs', 'circuit.wasm', 'Verifier.sol', SAMPLE];
+const OPTIONAL_FILES = ['circuit.r1cs', 'circuit.wasm', VERIFIER, SAMPLE];
 
 /** The contents of `circuit.json`. */
 interface ExportDescription
@@ -88,9 +98,12 @@ interface ExportDescription
 /**
  * Writes one version's `circuit.r1cs` and `circuit.wasm` (if it has them), `circuit.zkey`, `verification_key.json`,
  * `Verifier.sol` and `circuit.json`, which has the version, setup status and signal names. Returns the names of the
- * written files. After all downloads have succeeded, it replaces existing files and removes the other downloads of an earlier
- * export. Rejects with `artifact_corrupt` if a download does not match its digest. `warnings` says if the circuit has no
- * usable verifier, and names other files in `out` that could be mistaken for part of the export.
+ * written files. `warnings` says if the circuit has no usable verifier, and names other files in `out` that could be
+ * mistaken for part of the export.
+ *
+ * After all downloads have succeeded, it replaces or removes the unchanged files of an earlier export, if the network
+ * still has that version and has not retired it. Rejects with `file_exists`, before it downloads the key, if it would change
+ * any other file, and with `artifact_corrupt` if a download does not match its digest.
  */
 export async function exportCircuit(
   client: CircuitClient,
@@ -122,36 +135,49 @@ export async function exportCircuit(
     throw new ZkraftError('artifact_corrupt', message, { remedy });
   }
 
+  const warnings: string[] = [];
+  const texts: Record<string, string> = {};
+  try {
+    texts[VERIFIER] = await client.solidityVerifier(circuit_id, circuit.circuit_version, options);
+  } catch (error) {
+    if (!(error instanceof ZkraftError) || error.code !== 'verifier_unavailable') throw error;
+    warnings.push(`${VERIFIER} was not written: ${error.message}`);
+  }
+  if (sample_input !== undefined) {
+    texts[SAMPLE] = jsonText(exactJson(sample_input, 'sample_input'));
+    warnings.push(`${SAMPLE} holds private inputs; share it only if their values are not secret`);
+  }
+  const downloads = EXPORTED_NAMES.filter(([name]) => published[name] !== undefined);
+  const files = [...downloads.map(([, file]) => file), ...Object.keys(texts), DESCRIPTION];
+  texts[DESCRIPTION] = jsonText(describeExport(circuit, files));
+
+  const earlier = await earlierVersion(client, out, options);
+  const versions = earlier === undefined ? [circuit] : [circuit, earlier];
+  const replaceable: Record<string, Replaceable> = {
+    ...versionFileTests(client, versions, options),
+    // The sample may be the only copy, because the network keeps none.
+    [SAMPLE]: hasJson((value) => jsonText(exactJson(value, SAMPLE)) === texts[SAMPLE]),
+    [DESCRIPTION]: () => readDescription(out).then(Boolean, () => false),
+  };
+  await checkOutputs(out, Object.fromEntries(Object.entries(replaceable).filter(([file]) => files.includes(file))));
+
   let staging: string | undefined;
   try {
     await makeDirectory(out);
     staging = await mkdtemp(join(out, '.export-'));
-    const downloads = EXPORTED_NAMES.filter(([name]) => published[name] !== undefined);
     for (const [name, file] of downloads) await writeFile(join(staging, file), checkedChunks(name, file));
-    const files = downloads.map(([, file]) => file);
-    const warnings: string[] = [];
-    try {
-      const verifier = await client.solidityVerifier(circuit_id, circuit.circuit_version, options);
-      await writeFile(join(staging, 'Verifier.sol'), verifier);
-      files.push('Verifier.sol');
-    } catch (error) {
-      if (!(error instanceof ZkraftError) || error.code !== 'verifier_unavailable') throw error;
-      warnings.push(`Verifier.sol was not written: ${error.message}`);
+    for (const [file, text] of Object.entries(texts)) {
+      await writeFile(join(staging, file), text, file === SAMPLE ? { mode: 0o600 } : {});
     }
-    if (sample_input !== undefined) {
-      await writeFile(join(staging, SAMPLE), jsonText(exactJson(sample_input, 'sample_input')), { mode: 0o600 });
-      files.push(SAMPLE);
-      warnings.push(`${SAMPLE} holds private inputs; share it only if their values are not secret`);
-    }
-    files.push(DESCRIPTION);
-    await writeFile(join(staging, DESCRIPTION), jsonText(describeExport(circuit, files)));
-    const earlier = await readDescription(out).catch(() => undefined);
     for (const file of [...OPTIONAL_FILES, 'circuit.sym']) {
-      const path = join(out, file);
+      const [path, test] = [join(out, file), file === SAMPLE ? undefined : replaceable[file]];
       if (files.includes(file) || !existsSync(path)) continue;
-      // The sample may be the only copy, because the network keeps none.
-      if (file !== SAMPLE && earlier?.exported.includes(file)) await rm(path);
+      if (earlier && test && (await passes(test, path))) await rm(path);
       else warnings.push(`${path} is not part of the export; remove it if it belongs to another version`);
+    }
+    if (earlier && earlier.circuit_version !== circuit.circuit_version) {
+      const version = `version ${earlier.circuit_version.slice(0, 8)} of ${earlier.circuit_id}`;
+      warnings.push(`the export replaced that of ${version}, which the network still has`);
     }
     for (const file of files) await rename(join(staging, file), join(out, file));
     return { circuit, files, warnings };
@@ -160,6 +186,41 @@ export async function exportCircuit(
   } finally {
     if (staging !== undefined) await rm(staging, { recursive: true, force: true });
   }
+}
+
+/** Returns the version that an earlier export wrote to `directory`, if it can be exported again. */
+async function earlierVersion(client: CircuitClient, directory: string, options: CallOptions) {
+  const described = await readDescription(directory).catch(() => undefined);
+  if (!described?.circuit_version) return undefined;
+  const version = await client.getCircuit(described.circuit_id, described.circuit_version, options).catch(ifRefused);
+  return version?.status === 'retired' ? undefined : version;
+}
+
+/** Returns undefined if the gateway has no such thing, and rethrows any other error. */
+const ifRefused = (error: ZkraftError) =>
+  ['circuit_not_found', 'invalid_request', 'verifier_unavailable'].includes(error.code)
+    ? undefined
+    : Promise.reject(error);
+
+/** Returns, for each file that an export takes from the network, a test that accepts the file of any of `versions`. */
+function versionFileTests(client: CircuitClient, versions: readonly Circuit[], options: CallOptions) {
+  const hasFile = (name: 'r1cs' | 'wasm' | 'zkey') =>
+    hasDigest(
+      versions.map(({ files }) => files[name]?.digest),
+      options.signal,
+    );
+  const downloadAll = <T>(download: (id: string, version: string, options: CallOptions) => Promise<T>) =>
+    Promise.all(versions.map((one) => download(one.circuit_id, one.circuit_version, options).catch(ifRefused)));
+  return {
+    'circuit.r1cs': hasFile('r1cs'),
+    'circuit.wasm': hasFile('wasm'),
+    'circuit.zkey': hasFile('zkey'),
+    'verification_key.json': hasJson(async (saved) =>
+      (await downloadAll(client.verificationKey)).some((key) => addsNothing(saved, key)),
+    ),
+    [VERIFIER]: async (path: string) =>
+      (await downloadAll(client.solidityVerifier)).includes(await readFile(path, 'utf8')),
+  };
 }
 
 const jsonText = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`;

@@ -110,6 +110,7 @@ export async function importLeaves(
       ? await duplicateCheck(target, existing, start, comparing, wording)
       : undefined;
   if (leaves) count = await checkLeaves(target, existing, shape, leaves, root, checkNew, options);
+  if (leaves && count === 0) checkEmptySource(source, leaves.name, existing, options);
   root ??= leaves?.exported.root;
   let tree = existing ?? (await target.createTree(destination as NewTree, callOptions(options)));
   if (options.sync && leaves) return await syncLeaves(target, tree, leaves, count as number, root, options);
@@ -209,6 +210,24 @@ function checkMode(tree: Tree | undefined, destination: string | NewTree, { sync
       : syncObstacle(tree ?? (destination as NewTree));
   if (obstacle)
     throw new ZkraftError('invalid_request', `the tree cannot be synced, because ${obstacle}`, { field: 'sync' });
+}
+
+/**
+ * Throws if a source without rows is meant to be the complete list, unless it is an array. A failed download or query
+ * leaves an empty file, and a scheduled sync would then remove every row.
+ */
+function checkEmptySource(source: unknown, name: string, tree: Tree | undefined, options: ImportOptions): void {
+  const { sync, merge, start } = options;
+  const isShorter = tree !== undefined && tree.size > 0 && !merge && !start && !syncObstacle(tree);
+  if (Array.isArray(source) || !(sync || isShorter)) return;
+  let remedy = 'check the program that wrote it';
+  if (tree?.size) {
+    const id = tree.name ?? tree.tree_id;
+    const sparse = tree.oldest_version === 0 ? `rollback ${id} --to-version 0` : `rm ${id} and create it again`;
+    const command = tree.kind === 'sparse' ? sparse : `truncate ${id} --count ${tree.size}`;
+    remedy += `. To empty the tree on purpose, sync an empty array in a program, or run zkraft trees ${command}`;
+  }
+  throw new ZkraftError('file_invalid', `${name} has no rows, so nothing was changed`, { field: 'sync', remedy });
 }
 
 const passing = (flag: string, { pass, option }: Wording): string => `${pass} ${option(flag)}`;
@@ -403,6 +422,7 @@ export async function importEntries(
   checkInteger(depth, 'depth', 2, SPARSE_DEPTH_MAX);
   checkMode(existing, destination, options);
   const entries = await SortedEntries.read(source, depth, options.signal);
+  if (entries.size === 0) checkEmptySource(source, 'the source of the entries', existing, options);
   const tree = existing ?? (await client.createTree(destination as NewTree, callOptions(options)));
   const stored = await (options.sync ? syncEntries : addEntries)(client, tree, entries, root, options);
   const result = { ...stored, repeated: entries.repeated };

@@ -15,7 +15,19 @@ import { appendFileSync, closeSync, createReadStream, fsyncSync, openSync } from
 import { readdir, readFile, rename, rm, stat, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { calldataToJson, type Groth16Proof, toCalldata, ZkraftError } from '../common/core/index.ts';
-import { type DirLock, diskFailure, lockDir, makeDirectory, replaceFile, syncDirectory } from '../common/node/index.ts';
+import {
+  addsNothing,
+  checkOutputs,
+  type DirLock,
+  diskFailure,
+  hasJson,
+  lockDir,
+  makeDirectory,
+  passes,
+  replaceFile,
+  startsLike,
+  syncDirectory,
+} from '../common/node/index.ts';
 import { parseObject } from './transport.ts';
 
 /** A line has each public signal three times, so 4,096 signals with the longest names take 1.5 MB. */
@@ -23,6 +35,7 @@ const RESULT_LINE_CHARS_MAX = 2 * 1024 * 1024;
 /** Results link each proof to its row, so only the owner of the files may read them. */
 const FILE_MODE = 0o600;
 const JOB_FILE = /^(results\.jsonl|retry-[0-9a-f]{16}\.jsonl|verification_key\.json|job\.json)$/;
+const KEY_FILE = 'verification_key.json';
 const MOVING_DIR = 'previous.partial';
 const REASONS_MAX = 10;
 const REASON_ROWS_MAX = 10;
@@ -69,6 +82,12 @@ export interface JobPass {
   append(result: JobResult): void;
 }
 
+interface OpenOptions {
+  readonly restart?: boolean;
+  /** Returns the verification key that a new job will probably have. It is called only if `dir` already has a key. */
+  readonly key?: () => Promise<object | undefined>;
+}
+
 export type Pins = Readonly<Record<string, string | number>>;
 
 /** The locked output directory of a job. The caller must call `close`. */
@@ -105,13 +124,19 @@ export class JobDirectory {
 
   /**
    * Creates or resumes the job of `count` rows in `dir`. `pins` holds the values that must stay the same between runs,
-   * such as the digest of the rows and the circuit version. Rejects with `file_exists` if `dir` holds another job, and
+   * such as the digest of the rows and the circuit version. Rejects with `file_exists` if `dir` holds another job or key, and
    * with `already_running` if a process is using `dir`. With `restart`, creates a job in any case, but changes no file
    * of the earlier job until `replacePrevious` is called.
    */
-  static async open(dir: string, count: number, pins: Pins, { restart = false } = {}): Promise<JobDirectory> {
+  static async open(
+    dir: string,
+    count: number,
+    pins: Pins,
+    { restart = false, key }: OpenOptions = {},
+  ): Promise<JobDirectory> {
     let job: JobDirectory | undefined;
     try {
+      await checkOutputs(dir, { 'job.lock': startsLike(/^\{"pid":/) });
       await makeDirectory(dir);
       job = new JobDirectory(dir, count, await lockDir(dir, { file: 'job.lock', field: 'out', code: 'file_invalid' }));
       if (await exists(join(dir, MOVING_DIR))) await job.#moveAside();
@@ -119,8 +144,19 @@ export class JobDirectory {
       const hasPins = await exists(path);
       const saved = hasPins ? parseObject<Pins>(await readFile(path, 'utf8')) : undefined;
       const isUsed = hasPins || (await exists(job.resultsPath));
+      const isOwnKey = hasJson(async (value) => addsNothing(value, await key?.()));
+      if (!isUsed) {
+        // `replaceFile` writes the temporary files. A crash can leave the first one before there is a job.
+        const temporary = {
+          'job.json.tmp': startsLike(/^\{\s*"rows": "/),
+          [`${KEY_FILE}.tmp`]: isOwnKey,
+          'results.jsonl.tmp': () => false,
+        };
+        await checkOutputs(dir, { ...temporary, ...(!restart && { [KEY_FILE]: isOwnKey }) });
+      }
       if (restart) {
-        job.#holdsPrevious = isUsed;
+        const keyPath = join(dir, KEY_FILE);
+        job.#holdsPrevious = isUsed || ((await exists(keyPath)) && !(await passes(isOwnKey, keyPath)));
         job.previousPins = saved ?? {};
       } else if (isUsed) {
         if (saved?.rows === undefined) throw anotherJob(dir, 'job.json is missing or damaged');
@@ -144,7 +180,7 @@ export class JobDirectory {
     }
     if (Object.keys(pins).every((name) => name in this.pins)) return;
     this.pins = { ...this.pins, ...pins };
-    if (!this.#holdsPrevious) await this.writeJson('job.json', this.pins);
+    if (!this.#holdsPrevious) await this.#writeJson('job.json', this.pins);
   }
 
   /**
@@ -153,7 +189,7 @@ export class JobDirectory {
    */
   async replacePrevious(): Promise<void> {
     if (!this.#holdsPrevious) return;
-    this.#replacing ??= this.#moveAside().then(() => this.writeJson('job.json', this.pins));
+    this.#replacing ??= this.#moveAside().then(() => this.#writeJson('job.json', this.pins));
     await this.#replacing;
     this.#holdsPrevious = false;
   }
@@ -175,8 +211,15 @@ export class JobDirectory {
     }
   }
 
+  /** Writes the key of the proofs, after `replacePrevious`. Rejects with `file_exists` if another key has taken its place. */
+  async saveKey(key: object): Promise<void> {
+    await this.replacePrevious();
+    await checkOutputs(this.#dir, { [KEY_FILE]: hasJson((saved) => addsNothing(saved, key)) });
+    await this.#writeJson(KEY_FILE, key);
+  }
+
   /** Atomically writes a JSON file in the directory. */
-  async writeJson(name: string, value: unknown): Promise<void> {
+  async #writeJson(name: string, value: unknown): Promise<void> {
     await saveFile(join(this.#dir, name), `${JSON.stringify(value, null, 1)}\n`);
   }
 

@@ -6,7 +6,7 @@
  */
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import { describeJsonError, parseElement, ZkraftError } from '../common/core/index.ts';
+import { describeJsonError, parseElement, plural, ZkraftError } from '../common/core/index.ts';
 import {
   columnLabel,
   isRecord,
@@ -19,7 +19,7 @@ import {
   withAddressCheck,
 } from '../common/inputs/index.ts';
 import { diskFailure } from '../common/node/index.ts';
-import type { BatchItem, PathSelector } from './api-types.ts';
+import type { BatchItem, PathSelector, Tree } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import type { ExpectedSignals, NamedPaths } from './types.ts';
 import { type CircuitInput, exactJson, NESTING_MAX, Reference } from './values.ts';
@@ -27,6 +27,10 @@ import { type CircuitInput, exactJson, NESTING_MAX, Reference } from './values.t
 const ROWS_MAX = 2 ** 20;
 /** Maximum number of trees that the rows of a job can select. The job reads and pins each of them. */
 const TREES_MAX = 16;
+/** Maximum number of distinct leaves that are counted for one tree. */
+const SELECTED_MAX = 2 * ROWS_MAX;
+/** The largest prime below 2^53. Leaves and keys are counted by their remainders, which need less memory. */
+const REMAINDER_MODULUS = 2n ** 53n - 111n;
 const ROW = '$row.';
 const TEMPLATE_FIELDS = ['paths', 'input', 'expected_public_signals'];
 
@@ -57,6 +61,40 @@ export interface Rows<Item> {
   readonly digest: string;
   /** Yields the rows with the given ascending numbers. Throws `file_invalid` if the file has changed. */
   read(numbers: readonly number[]): AsyncGenerator<{ row: number; item: Item }, void>;
+}
+
+type Selector = Pick<PathSelector, 'version' | 'root' | 'leaf_index'> & Partial<Record<'leaf' | 'key', unknown>>;
+
+/** What the rows of a job select in one stored tree. */
+export class TreeUse {
+  /** Whether some path names no version or root, so that the job chooses the version. */
+  isChosen = false;
+  /** The version that the paths name, `chosen` if none does, and `mixed` if they differ or name a root. */
+  version: number | 'chosen' | 'mixed' | undefined;
+  readonly #selected = new Set<number>();
+  #indexMax = -1;
+
+  /** Records a path. Repeating it changes nothing. */
+  add({ version, root, leaf_index: index, leaf, key }: Selector): void {
+    this.isChosen ||= (version ?? root) === undefined;
+    const named = root === undefined ? (version ?? 'chosen') : 'mixed';
+    this.version = (this.version ?? named) === named ? named : 'mixed';
+    this.#indexMax = Math.max(this.#indexMax, index ?? -1);
+    if (this.#selected.size === SELECTED_MAX) this.version = 'mixed';
+    else this.#selected.add(index ?? Number(BigInt(String(leaf ?? key ?? 0)) % REMAINDER_MODULUS));
+  }
+
+  /** Returns a warning if the rows do not select exactly as many leaves or keys as that version of the tree has. */
+  compare(name: string, { kind, size }: Pick<Tree, 'kind' | 'size'>): string | undefined {
+    const count = this.#selected.size;
+    const has = `tree ${name} has ${kind === 'sparse' ? plural(size, 'key') : plural(size, 'leaf', 'leaves')}`;
+    if (count > size || this.#indexMax >= size) {
+      return `${has}, but the job's rows select ${count > size ? count : 'a later one'}. If its import is unfinished, finish it`;
+    }
+    if (count === size) return undefined;
+    const others = kind === 'sparse' ? 'The others' : 'Unless they were removed, the others';
+    return `${has}, but the job's rows select only ${count}. ${others} can also be proved for this root. If the tree should not have them, remove them, for example with zkraft trees import and --sync`;
+  }
 }
 
 const invalid = (field: string, problem: string, remedy?: string) =>
@@ -115,7 +153,7 @@ export async function checkRows<Item>(
 }
 
 function dollarError(table: RowTable, row: Row): ZkraftError {
-  const column = table.columns.find((_, i) => hasDollar(table.column(i + 1, 'a row')(row)));
+  const column = table.columns.find((name) => hasDollar(table.column(name, 'a row')(row)));
   const subject = column === undefined ? 'a column' : `column ${columnLabel(table, column)}`;
   return invalid(subject, 'has a value that begins with $, which only a template may have', 'correct or remove it');
 }
@@ -187,13 +225,13 @@ export async function readItems(path: string) {
 }
 
 /**
- * Returns the converter that fills a template with a row. The converter adds the ID or name of each tree to `trees`,
- * with true if some path uses the tree without naming a version or root.
+ * Returns the converter that fills a template with a row. The converter records each path in `trees`, under the ID or
+ * name of its tree.
  */
 export function bindTemplate(
   template: Template,
   table: RowTable,
-  trees: Map<string, boolean>,
+  trees: Map<string, TreeUse>,
 ): (row: Row) => RowRequest {
   type Fill = (row: Row) => unknown;
   const text: Check = (value, name) => {
@@ -224,8 +262,10 @@ export function bindTemplate(
   const fill = compile(exactJson(checkTemplate(template), 'template'), []);
   return (row) => {
     const request = fill(row) as RowRequest;
-    for (const { tree_id, version, root } of Object.values(request.paths ?? {})) {
-      trees.set(tree_id, trees.get(tree_id) || (version ?? root) === undefined);
+    for (const path of Object.values(request.paths ?? {})) {
+      const use = trees.get(path.tree_id) ?? new TreeUse();
+      trees.set(path.tree_id, use);
+      use.add(path);
     }
     if (trees.size > TREES_MAX) throw invalid('paths', `select more than ${TREES_MAX} trees`, 'split the rows by tree');
     return request;

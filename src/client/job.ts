@@ -10,7 +10,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { type ErrorCode, pickSetupStatus, setupLabel, ZkraftError } from '../common/core/index.ts';
-import { checkSynced } from '../common/inputs/core.ts';
+import { checkSynced, type Row, type RowTable } from '../common/inputs/index.ts';
 import { sha256Hex } from '../common/node/index.ts';
 import type { BatchItem, Circuit, PathSelector, ProveBody, TaskOrBatch, Tree, UsedTree } from './api-types.ts';
 import { JobDirectory, type JobFailure, type JobPass, type JobResult, RESTART } from './job-files.ts';
@@ -22,6 +22,7 @@ import {
   type RowSource,
   type Rows,
   type Template,
+  TreeUse,
 } from './job-rows.ts';
 import { cancelled } from './transport.ts';
 import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from './types.ts';
@@ -106,7 +107,10 @@ export interface JobSummary {
   readonly failures: readonly JobFailure[];
   /** Undefined if the gateway accepted no row. */
   readonly circuit: JobCircuit | undefined;
-  /** Reasons for which a verifier may reject the proofs, such as a tree or key that changed after the job began. */
+  /**
+   * Reasons for which a verifier may reject the proofs, such as a tree or key that changed after the job began, and each
+   * tree that has more or fewer leaves or keys than the rows select.
+   */
   readonly warnings: readonly string[];
   /** The directory to which a restart moved the files of the earlier job. */
   readonly previousDir: string | undefined;
@@ -124,8 +128,10 @@ interface JobKind<Item> {
   readonly rows: Rows<Item>;
   /** The fields other than the rows and the shared fields that must stay the same between runs. */
   readonly identity: unknown;
-  /** The ID or name of each stored tree, with true if the job chooses the tree's version. */
-  readonly trees: ReadonlyMap<string, boolean>;
+  /** The stored trees, by ID or name. */
+  readonly trees: ReadonlyMap<string, TreeUse>;
+  /** Returns the ID of the circuit, if it is known before the first batch. */
+  circuitId(trees: readonly Tree[]): string | undefined;
   readonly pathsPerRow: number;
   submit(items: Item[], pin: Pin, shared: SharedFields & { fresh: true }, call: WriteOptions): Promise<SubmittedTask>;
 }
@@ -138,7 +144,7 @@ interface JobKind<Item> {
  * After the gateway has responded once, the job retries indefinitely if the gateway is unavailable or reports a rate
  * limit or the pending task limit. Failed rows do not reject the promise; see `JobSummary.failed`.
  *
- * Rejects with `file_exists` if `out` holds a different job, with `circuit_retired` if the job's circuit version is
+ * Rejects with `file_exists` if `out` holds a different job or verification key, with `circuit_retired` if the job's circuit version is
  * retired, and with `job_outdated` if the network lacks that version, or if every row was already proved and a circuit or
  * tree that the request does not pin has changed. The results are kept in each case; `restart` replaces them.
  *
@@ -155,11 +161,12 @@ export async function proveRows(
   options: JobOptions = {},
 ): Promise<JobSummary> {
   const { circuit_id, template } = request;
-  const trees = new Map<string, boolean>();
+  const trees = new Map<string, TreeUse>();
   const kind: JobKind<RowRequest> = {
     rows: await checkRows(request.rows, 'rows', (table) => bindTemplate(template, table, trees), options),
     identity: [circuit_id, template],
     trees,
+    circuitId: () => circuit_id,
     pathsPerRow: Object.keys(template.paths ?? {}).length,
     submit(items, pin, shared, call) {
       const paths = items.map(({ paths = {} }) =>
@@ -184,10 +191,20 @@ export async function proveItems(
   options: JobOptions = {},
 ): Promise<JobSummary> {
   const { tree_id, version, leaves, depth } = request;
+  const use = new TreeUse();
+  function bind(table: RowTable): (row: Row) => BatchItem {
+    const convert = bindItems(table);
+    return (row) => {
+      const item = convert(row);
+      use.add({ version, ...item });
+      return item;
+    };
+  }
   const kind: JobKind<BatchItem> = {
-    rows: await checkRows(request.items, 'items', bindItems, options),
+    rows: await checkRows(request.items, 'items', bind, options),
     identity: [tree_id, version, depth, leafLines(leaves ?? [], 0)],
-    trees: new Map(tree_id === undefined ? [] : [[tree_id, version === undefined]]),
+    trees: new Map(tree_id === undefined ? [] : [[tree_id, use]]),
+    circuitId: ([tree]) => tree && `merkle-${tree.kind === 'sparse' ? 'sparse-' : ''}${tree.depth}`,
     pathsPerRow: 1,
     submit(items, pin, shared, call) {
       const source: TreeSource = tree_id === undefined ? { leaves, depth } : pin({ tree_id, version });
@@ -213,7 +230,11 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     metadata: sha256Hex(jsonOf(Object.entries(request.metadata ?? {}).sort())),
     ...Object.fromEntries([...current].map(([name, { tree_id }]) => [`tree ${name}`, tree_id])),
   };
-  const job = await JobDirectory.open(request.out, total, identity, { restart: request.restart ?? false });
+  async function key(): Promise<object | undefined> {
+    const id = kind.circuitId([...current.values()]);
+    return id === undefined ? undefined : await client.verificationKey(id, request.circuit_version, { signal });
+  }
+  const job = await JobDirectory.open(request.out, total, identity, { restart: request.restart ?? false, key });
   try {
     const started = circuitOf(job);
     // The request may give only a prefix of the job's version.
@@ -222,7 +243,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     await job.pin({ job_id: randomUUID(), batch_rows: batchRows, ...job.pins });
     const trees = new Map<string, UsedTree>();
     for (const [name, { tree_id, version, root }] of current) {
-      if (!kind.trees.get(name)) continue;
+      if (!kind.trees.get(name)?.isChosen) continue;
       if (job.pins[tree_id] === undefined) checkSynced(current.get(name) as Tree);
       const chosen = JSON.stringify({ tree_id, version, root: root ?? undefined });
       await job.pin({ [tree_id]: chosen, ...job.pins });
@@ -250,8 +271,20 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     };
     if (started) {
       await checkVersions();
-      // Another command may have replaced or deleted the file.
+      // The file may have been deleted.
       await saveKey(client, job, started, call);
+    }
+    for (const [name, use] of kind.trees) {
+      const tree = current.get(name) as Tree;
+      const version = use.version === 'chosen' ? trees.get(tree.tree_id)?.version : use.version;
+      if (typeof version !== 'number') continue;
+      // If the version is gone, the submissions report it.
+      const used =
+        version === tree.version
+          ? tree
+          : await client.treeVersion(tree.tree_id, version, { signal }).catch(() => undefined);
+      const difference = used && use.compare(name, { kind: tree.kind, size: used.size });
+      if (difference) warn(`${difference}. Then ${RESTART}`);
     }
     const report = (): void => onProgress?.({ proved: job.proved, total });
     report();
@@ -291,9 +324,7 @@ const circuitOf = ({ pins }: JobDirectory): JobCircuit | undefined =>
   pins.circuit_version === undefined ? undefined : pickCircuit(pins as JobCircuit);
 
 async function saveKey(client: Client, job: JobDirectory, circuit: JobCircuit, call: CallOptions): Promise<void> {
-  const key = await client.verificationKey(circuit.circuit_id, circuit.circuit_version, call);
-  await job.replacePrevious();
-  await job.writeJson('verification_key.json', key);
+  await job.saveKey(await client.verificationKey(circuit.circuit_id, circuit.circuit_version, call));
 }
 
 const exportAdvice = ({ circuit_id }: JobCircuit, version?: string): string =>

@@ -521,6 +521,7 @@ export interface ImportOptions extends CallOptions {
    * `LeafFile`. Until the last change, the tree's new versions reject tasks and other changes with `tree_syncing`; after a
    * failure, sync again, from any source. Requires the `leaves` scope. Rejects with `invalid_request` for a tree that
    * follows a contract or proves its transitions, and with `tree_version_conflict` if another client changes the tree.
+   * Only an empty array empties the tree; any other source without rows rejects with `file_invalid`.
    */
   readonly sync?: boolean | undefined;
   /**

@@ -75,10 +75,10 @@ export async function writeCa(
       remedy: `replace it with zkraft cluster init --out ${out} --new-ca ${isContainers ? '--containers' : ''}`.trim(),
     });
   }
-  checkOverwrite(files, force, 'all certificates issued by the old CA must then be reissued');
+  const certFile = join(dir, INTERNAL_CA);
+  checkOverwrite(files, force, 'all certificates issued by the old CA must then be reissued', certFile);
   const ca = await createCa(name, validity);
   await writePair(files, hosts ? { ...ca, cert: await constrainCa(ca, hosts, validity.now) } : ca, force);
-  const certFile = join(dir, INTERNAL_CA);
   await (hosts ? writePair({ ...files, certFile }, ca, true) : rm(certFile, { force: true }));
   return files;
 }
@@ -160,9 +160,14 @@ export const filesOf = (dir: string, name: string): CertificateFiles => ({
   keyFile: join(dir, `${name}.key`),
 });
 
-function checkOverwrite({ certFile, keyFile }: CertificateFiles, force: boolean, consequence: string): void {
+function checkOverwrite(
+  { certFile, keyFile }: CertificateFiles,
+  force: boolean,
+  consequence: string,
+  ...others: string[]
+): void {
   if (force) return;
-  const file = [certFile, keyFile].find((path) => existsSync(path));
+  const file = [certFile, keyFile, ...others].find((path) => existsSync(path));
   if (file === undefined) return;
   throw new ZkraftError('file_exists', `${file} already exists`, {
     field: 'force',

@@ -1,7 +1,7 @@
 /** Tests `zkraft circuits`, `zkraft submit --circuit` and `zkraft calldata` on a real network. The tests run in order. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -38,10 +38,12 @@ let firstVersion: string;
 let taskId: string;
 
 /** Runs the CLI in the test's directory. `command` is split at spaces. */
-function run(command: string) {
-  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), '--url', network.gatewayUrl];
+function runLocally(command: string) {
+  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' ')];
   return promisify(execFile)(process.execPath, args, { cwd: dir });
 }
+
+const run = (command: string) => runLocally(`${command} --url ${network.gatewayUrl}`);
 
 const cli = async (command: string) => JSON.parse((await run(`${command} --json`).catch((failure) => failure)).stdout);
 
@@ -186,6 +188,88 @@ describe('registered circuits', () => {
     writeFileSync(join(request.out, 'circuit.zkey'), files.zkey);
     await assert.rejects(readExport(request.out), { code: 'file_invalid', message: /circuit\.zkey has changed/ });
     await assert.rejects(readExport(dir), { code: 'file_not_found', field: 'from' });
+  });
+
+  it('no command replaces a key, a secret, an input or a file that was not named as output', async () => {
+    const [mine, secret] = ['mine\n', `${'5e'.repeat(32)}\n`];
+    const otherKey = JSON.stringify({ ...files.verificationKey, IC: [] });
+    writeFileSync(join(dir, 'leaves.txt'), '1\n2\n');
+    writeFileSync(join(dir, 'items.csv'), 'leaf_index,external_hash\n0,1\n');
+    writeFileSync(
+      join(dir, 'one.circom'),
+      'pragma circom 2.0.0; template T() { signal input a; signal output b <== a * a; } component main = T();',
+    );
+    await client.importLeaves({ name: 'kept', depth: 4 }, [1n]);
+    const url = `--url ${network.gatewayUrl}`;
+    const prove = 'prove --zkey circuit.zkey --wasm circuit.wasm --input input.json --threads 0 --data-dir network';
+    const leaves = '--leaves leaves.txt --depth 4 --data-dir network';
+    const exported = [
+      'circuit.zkey',
+      'circuit.wasm',
+      'circuit.json',
+      'Verifier.sol',
+      'verification_key.json',
+      'sample_input.json',
+    ];
+    const cases: [command: string, existing: Record<string, string | Uint8Array>][] = [
+      [
+        `circuits export merkle-4 ${url} --sample-input input.json --out DIR`,
+        Object.fromEntries(exported.map((name) => [name, mine])),
+      ],
+      [
+        `${prove} --out DIR`,
+        { 'verification_key.json': otherKey, 'proof.json': '{"pi_a":[]}', 'public.json': '["1"]' },
+      ],
+      [`prove ${leaves} --indices all --out DIR`, { 'proofs.ndjson': mine }],
+      [`prove ${leaves} --indices all --bundle --out DIR`, { 'proofs.json': mine, 'proofs.json.part': mine }],
+      [`prove ${leaves} --items items.csv --out DIR`, { 'verification_key.json': otherKey }],
+      [`submit ${url} --tree kept --items items.csv --out DIR`, { 'job.lock': mine }],
+      ['setup --r1cs circuit.r1cs --out DIR', { 'verification_key.json': otherKey }],
+      ['setup --circom one.circom --out DIR', { 'circuit.r1cs': mine, 'circuit.wasm': mine, 'circuit.sym': mine }],
+      ['admin certs init --dir DIR', { 'internal-ca.crt': mine }],
+      ['trees root --leaves DIR/list --out ./DIR/list', { list: '1\n' }],
+      ['trees path --leaves leaves.txt --index 0 --out DIR/final', { final: files.zkey }],
+      [`trees lookup kept ${url} --leaf 1 --out DIR/master`, { master: secret }],
+      [`trees export kept ${url} --out DIR/env`, { env: `ZKRAFT_API_KEY=zkr_${'a'.repeat(43)}\n` }],
+      ['trees prove --depth 4 --append DIR/new --out DIR/new', { new: '1\n' }],
+      ['trees verify --depth 4 --chain DIR/chain --out DIR/chain', { chain: mine }],
+      ['bench prove --html DIR/tls', { tls: '-----BEGIN PRIVATE KEY-----\n' }],
+    ];
+    for (const [i, [command, existing]] of cases.entries()) {
+      mkdirSync(join(dir, `kept-${i}`));
+      for (const [name, content] of Object.entries(existing)) writeFileSync(join(dir, `kept-${i}`, name), content);
+      await assert.rejects(
+        runLocally(command.replaceAll('DIR', `kept-${i}`)),
+        ({ stderr }: { stderr: string }) => {
+          for (const part of ['[file_exists]', ...Object.keys(existing)])
+            assert.ok(stderr.includes(part), `${command}: ${stderr}`);
+          return true;
+        },
+        command,
+      );
+      assert.deepEqual(readdirSync(join(dir, `kept-${i}`)).sort(), Object.keys(existing).sort(), command);
+      for (const [name, content] of Object.entries(existing))
+        assert.ok(read(`kept-${i}/${name}`).equals(Buffer.from(content)), command);
+    }
+    await runLocally(`${prove} --out again`);
+    assert.match((await runLocally(`${prove} --out again`)).stderr, /Replacing the earlier proof\.json/);
+  });
+
+  it('an export can be repeated, but replaces no key that the network could not export again', async () => {
+    const request = {
+      circuit_id: 'product',
+      circuit_version: firstVersion,
+      out: join(dir, 'only'),
+      sample_input: BENIGN_INPUT,
+    };
+    for (const _ of [1, 2]) await exportCircuit(client, request);
+    const description = readJson('only/circuit.json');
+    writeJson('only/circuit.json', { ...description, circuit_version: 'f'.repeat(64) });
+    const refusal = { code: 'file_exists', message: /circuit\.zkey/ };
+    await assert.rejects(exportCircuit(client, { circuit_id: 'merkle-4', out: request.out }), refusal);
+    writeJson('only/circuit.json', description);
+    writeFileSync(join(request.out, 'circuit.zkey'), 'the result of a ceremony');
+    await assert.rejects(exportCircuit(client, request), refusal);
   });
 
   it('a job that names its version by a prefix repeats its first batch when it resumes', async () => {

@@ -21,6 +21,7 @@ export async function startFakeGateway(t: TestContext) {
   const gateway = {
     url: '',
     version: 3,
+    size: 20,
     root: undefined as string | undefined,
     /** The ID of every tree, if it is not the tree's name. */
     treeId: undefined as string | undefined,
@@ -63,7 +64,7 @@ export async function startFakeGateway(t: TestContext) {
         root: gateway.root,
         kind: 'fixed',
         depth: 20,
-        size: 2 ** 20,
+        size: gateway.size,
         version,
       };
       return send({ ...tree, oldest_version: 0, sequence: 0, storage_bytes: 0, created_at: '' });

@@ -318,6 +318,39 @@ test('a resumed job uses one key although the network has forgotten its first ba
   assert.deepEqual(gateway.cancelled, [0]);
 });
 
+test('a job warns before it submits if its tree has more or fewer leaves than its rows select', async (t) => {
+  const twice = [...itemsOf(10), ...itemsOf(10)];
+  for (const [size, items, expected] of [
+    [20, itemsOf(20), /^$/],
+    [21, itemsOf(20), /^tree t has 21 leaves, but the job's rows select only 20\..*--sync.*--restart/],
+    [20, twice, /select only 10/],
+    [19, itemsOf(20), /has 19 leaves, but the job's rows select 20\. If its import is unfinished/],
+    [5, itemsOf(6).slice(5), /select a later one/],
+  ] as const) {
+    const { gateway, run } = await setUp(t);
+    gateway.size = size;
+    const { warnings } = await run({ onWarning: () => assert.equal(gateway.batches.length, 0) }, { items });
+    assert.match(warnings.join(), expected);
+  }
+  const { gateway, out } = await setUp(t);
+  const template = { paths: { m: { tree_id: 't', leaf: rowRef('a') } }, input: { external_hash: rowRef('a') } };
+  const rows = [{ a: '17' }, { a: '0x11' }, { a: '5' }];
+  const { warnings } = await proveRows(createClient({ url: gateway.url }), { circuit_id: 'c', template, rows, out });
+  assert.match(warnings.join(), /has 20 leaves, but the job's rows select only 2\./);
+});
+
+test('a job replaces no other key in its directory, and a restart moves that key aside', async (t) => {
+  const { out, gateway, run } = await setUp(t);
+  const [path, other] = [join(out, 'verification_key.json'), '{"IC":[1]}'];
+  writeFileSync(path, other);
+  await assert.rejects(run(), { code: 'file_exists' });
+  assert.deepEqual([readdirSync(out), gateway.batches], [['verification_key.json'], []]);
+  await run({}, { restart: true });
+  assert.equal(readFileSync(join(out, 'previous-1/verification_key.json'), 'utf8'), other);
+  writeFileSync(path, other);
+  await assert.rejects(run(), { code: 'file_exists' });
+});
+
 test('a restart changes no file if the gateway rejects the request, and never overwrites earlier results', async (t) => {
   const { out, gateway, run } = await setUp(t);
   const names = ['job.json', 'results.jsonl', 'verification_key.json'];

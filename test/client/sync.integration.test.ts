@@ -1,5 +1,6 @@
 /** Tests imports of changed lists, with and without `sync`, against a real gateway and the trees of other libraries. */
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { InMemoryDB, Merkletree } from '@iden3/js-merkletree';
@@ -11,6 +12,7 @@ import {
   proveItems,
   type SyncChanges,
 } from '../../src/client/node.ts';
+import { EntryFile, LeafFile } from '../../src/prover/index.ts';
 import { type TestGateway, testGateway } from '../gateway/support.ts';
 import { fc } from '../support/fast-check.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
@@ -220,6 +222,37 @@ describe('importing a changed list', () => {
     // The tree already holds this list, but the list differs from the last complete one.
     const { tree, sync } = await client.importLeaves(id, range(5, 2), { sync: true });
     assert.deepEqual([countsOf(sync), tree.sync_base], [[3, 0, 2, 1], undefined]);
+  });
+
+  it('a file without rows never empties a tree, and the error says what does', async () => {
+    const path = join(dir, 'empty');
+    const [leaves, entries] = [await create('fixed', [4n, 8n]), await create('sparse', [4n, 8n])];
+    const refusal = (command: string) => ({
+      code: 'file_invalid',
+      message: new RegExp(`no rows.*zkraft trees ${command}$`),
+    });
+    const [truncate, rollback] = [
+      refusal(`truncate ${leaves.tree_id} --count 2`),
+      refusal(`rollback ${entries.tree_id} --to-version 0`),
+    ];
+    for (const content of ['', ' \r\n', '\ufeff', '# none\n', 'a,b\n', '[]', '{}', '{"data":{"rows":[]}}']) {
+      writeFileSync(path, content);
+      for (const sync of [true, false]) {
+        await assert.rejects(
+          client.importLeaves(leaves.tree_id, new LeafFile(path, { column: 1 }), { sync }),
+          truncate,
+        );
+        await assert.rejects(
+          client.importEntries(entries.tree_id, new EntryFile(path, { keyColumn: 1 }), { sync }),
+          rollback,
+        );
+      }
+    }
+    await assert.rejects(client.importEntries(entries.tree_id, [].values(), { sync: true }), rollback);
+    for (const tree of [leaves, entries]) assert.equal((await client.getTree(tree.tree_id)).version, tree.version);
+    assert.equal((await client.importLeaves(leaves.tree_id, new LeafFile(path), { start: 2 })).appended, 0);
+    assert.equal((await client.truncateTree(leaves.tree_id, 2)).size, 0);
+    assert.equal((await client.rollbackTree(entries.tree_id, 0)).size, 0);
   });
 
   it('a sync overwrites no change that another client makes after the comparison', async () => {

@@ -9,6 +9,11 @@ import { memoryFile } from '../support/memory-file.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const BIG = '21888242871839275222246405745257275088548364400416034343698204186575808495616';
+const [A, B, SECRET] = ['a', '3', '987f'].map((digits) => `0x${digits.repeat(40 / digits.length)}`) as [
+  string,
+  string,
+  string,
+];
 
 async function read(content: string | Uint8Array, selectors: string[], options: RowOptions = {}, chunkBytes = 7) {
   const table = await readRows(memoryFile(content, 'f', chunkBytes), options);
@@ -42,6 +47,34 @@ describe('readRows', () => {
       ]);
     });
   }
+
+  it('reads a map of addresses as rows in the order of the file', async () => {
+    for (const [content, selectors] of [
+      [`{"${A}":${BIG},"${B}":"0x4"}`, ['address', 'value']],
+      [`{\n"${A}": "${BIG}",\n"${B}": {"type":"BigNumber","hex":"0x4"}\n}`, ['1', '2']],
+      [`{"${A}":[7,${BIG}],"${B}":[8,"0x4"]}`, ['1', '3']],
+      [`{"${A}":{"amount":${BIG},"x":1},"${B}":{"x":1,"amount":"0x4"}}`, ['1', '2']],
+      [`{"${A}":{"address":1,"amount":${BIG}},"${B}":{"address":2,"amount":"0x4"}}`, ['address', 'value.amount']],
+      [
+        `{"total":1,"claims":{"${A}":{"amount":${BIG},"proof":["0x1"]},"${B}":{"amount":"0x4","proof":[]}}}`,
+        ['address', 'amount'],
+      ],
+      [
+        `[{"address":"${A}","earnings":${BIG},"reasons":"lp"},{"address":"${B}","earnings":"0x4","reasons":""}]`,
+        ['address', 'earnings'],
+      ],
+      [
+        `{"format":"standard-v1","tree":["0x1"],"values":[{"value":["${A}",${BIG}],"treeIndex":2},{"value":["${B}","0x4"],"treeIndex":1}]}`,
+        ['1', '2'],
+      ],
+    ] as [string, string[]][]) {
+      const expected = [
+        [A, BIG],
+        [B, '0x4'],
+      ];
+      assert.deepEqual(await read(content, selectors, { hasColumns: true }), expected, content);
+    }
+  });
 
   it('reads one line of JSON as one row if the caller selects columns', async () => {
     assert.deepEqual(await read('{"a":1,"b":[2,3]}\n', ['a', 'b'], { hasColumns: true }), [['1', ['2', '3']]]);
@@ -80,7 +113,23 @@ describe('readRows', () => {
       ['secret@example.com,abcdef987x\n', 'c', /columns \(number 1\), \(number 2\)$/],
       ['secret,\nbob,987', 'c', /2 unnamed columns/],
       ['a,a\n987,987', 'a', /occurs more than once/],
-      ['{"0x987":"5","total":"987"}', 'c', /one JSON object with the columns \(number 1\), total$/],
+      [
+        `{"${SECRET}":"5","total":"987"}`,
+        '1',
+        /a JSON map in which 1 of 2 keys are not addresses.*jq -c 'to_entries\[\]'/,
+      ],
+      [`{"claims":{"${SECRET}0":{"proof":["987"]}}}`, '1', /map \(at claims\) in which.*'\.claims \| to_entries/],
+      ['{"987":"5","3":"987"}', '1', /2 of 2 keys are not addresses/],
+      ['{"ann":"987","bob":"987"}', '1', /one JSON object .* one row or a map; .* by name; .*to_entries/],
+      [`{"${SECRET}":1,"${A}":2,"${SECRET}":3}`, '1', /members 0 and 2, numbered from 0, have the same key/],
+      [`{"x":{"${A}":1,"${A.replaceAll('a', 'A')}":987}}`, '1', /members 0 and 1, .* the same key/],
+      ['{"x":[{"a":987}],"\\u0078":[]}', 'a', /the same key/],
+      [`[{"${SECRET}":1,"${A}":2}]`, '1', /a JSON array of maps.*to_entries/],
+      [`{"${SECRET}":1}\n{"${A}":2}`, '1', /JSON Lines of maps.*to_entries/],
+      [`{"x":[{"a":987}],"y":{"${SECRET}":1}}`, 'a', /several arrays or maps \(x, y\)/],
+      ['{"a":{"0":987},"b":{"0":987}}', 'a', /several arrays or maps \(a, b\)/],
+      [`{"address":"${SECRET}","tokens":{"${A}":1}}`, 'address', /one row or many/],
+      ['[{"a":987,"7":987}]', '2', /by name, because some keys of the rows are integers/],
       ['{"x":[{"a":987}],"y":[{"a":987}]}', 'a', /several arrays \(x, y\)/],
       ['{"data":{"x":[{"a":987}]},"errors":[{}]}', 'a', /reports errors/],
       ['{"error":987}', '1', /reports errors/],

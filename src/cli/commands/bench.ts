@@ -5,7 +5,7 @@ import type { CommandModule } from 'yargs';
 import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines } from '../../../bench/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import { connect } from '../gateway-calls.ts';
-import { writeJson, writeOut } from '../inputs.ts';
+import { checkOut, writeJson, writeOut } from '../inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
 import { type CommandContext, run } from '../run.ts';
@@ -53,6 +53,7 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
   // Check the directories first, so that a mistyped path does not cost a whole run.
   for (const [flag, file] of Object.entries({ out, html })) {
     if (file !== undefined) await writeOut(file, (path) => access(dirname(path), constants.W_OK), flag);
+    await checkOut(argv, flag);
   }
   const config = settingsOf(argv);
   const dataDir = resolve(config.get('data.dir'));

@@ -6,11 +6,17 @@ import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
 import {
+  addsNothing,
+  checkOutputs,
+  hasJson,
   makeDirectory,
   parseDurationMs,
   parseElement,
+  passes,
   plural,
+  type Replaceable,
   setupStatusOf,
+  startsLike,
   timerMs,
   ZkraftError,
 } from '../../common/index.ts';
@@ -30,7 +36,7 @@ import type {
   SparsePath,
 } from '../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../command.ts';
-import { parseIndex, parseRanges, type Range, readJson, readKey, writeJson, writeOut } from '../inputs.ts';
+import { inputFlagOf, parseIndex, parseRanges, type Range, readJson, readKey, writeJson, writeOut } from '../inputs.ts';
 import { RESTART_OPTION, reportJob } from '../job-report.ts';
 import { plainPath } from '../key-files.ts';
 import { entryFlags, leafFlags } from '../leaf-flags.ts';
@@ -122,6 +128,7 @@ export const prove = defineCommand(
     if (argv.bundle && indices === undefined) {
       throw usageError('--bundle requires --indices', 'bundle', 'add --indices or omit --bundle');
     }
+    if (items === undefined) await checkProofFiles(argv, context);
     if (indices !== undefined) return await withTimeout(argv, context, (timed) => proveIndices(argv, indices, timed));
     if (items !== undefined) return await withTimeout(argv, context, (timed) => proveItems(argv, items, timed));
     const hasInput = [argv.zkey, argv.wasm, argv.input, argv.wtns].some((path) => path !== undefined);
@@ -130,6 +137,7 @@ export const prove = defineCommand(
     // Create the prover first, so that its threads start while the main thread opens the circuit.
     await using prover = await createProver(proverConfig(argv, context.terminal));
     const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
+    await checkProofFiles(argv, context, circuit);
     const progress = context.terminal.progress('Proving');
     const result = await start(prover, {
       timeoutMs,
@@ -139,7 +147,6 @@ export const prove = defineCommand(
       onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
     });
     const out = await writeProof(argv.out, result, circuit);
-    warnOfOtherProofs(out, 'proof.json', context);
     context.terminal.result(
       {
         success: true,
@@ -300,15 +307,40 @@ async function readInput(file: string): Promise<CircuitInput> {
   return path ? merkleInput({ ...path, externalHash: 0n, path }) : (input as CircuitInput);
 }
 
+/** The files with proofs that a form of the command writes, and how each begins. */
+function proofFilesOf({ indices, bundle }: Args): Record<string, RegExp> {
+  if (indices === undefined) return { 'proof.json': /^\{\s*"pi_a"/, 'public.json': /^\[[\s\d",]*(\]\s*)?$/ };
+  const bundled = /^\{"circuit_id":"merkle-\d+","merkle_root"/;
+  return bundle
+    ? { 'proofs.json': bundled, 'proofs.json.part': bundled }
+    : { 'proofs.ndjson': /^\{"leaf_index":\d+,"(proof|error)"/ };
+}
+
+/**
+ * Rejects if the command would replace anything but proofs for the same key, which can be generated again. Without
+ * `circuit`, whose keys can take long to generate, any key counts as the same.
+ */
+async function checkProofFiles(argv: Args, { terminal }: CommandContext, circuit?: CircuitArtifacts): Promise<void> {
+  const isSameKey = hasJson((key) => 'IC' in key && addsNothing(key, circuit?.verificationKey ?? key));
+  const hasKey = await passes(isSameKey, join(argv.out, 'verification_key.json'));
+  const files: Record<string, Replaceable> = {};
+  for (const [name, start] of Object.entries(proofFilesOf(argv))) {
+    files[name] = async (path) => hasKey && (await startsLike(start)(path)) && !(await inputFlagOf(argv, path));
+  }
+  await checkOutputs(argv.out, { 'verification_key.json': () => hasKey, ...files });
+  const replaced = Object.keys(files).filter((name) => existsSync(join(argv.out, name)));
+  if (circuit && replaced.length > 0) terminal.note(`Replacing the earlier ${replaced.join(' and ')} in ${argv.out}`);
+}
+
 const writeProof = (out: string, result: ProveResult, circuit: CircuitArtifacts): Promise<string> =>
   writeOut(out, async (dir) => {
     await makeDirectory(dir);
+    await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
     await writeJson(join(dir, 'proof.json'), result.proof);
     await writeJson(join(dir, 'public.json'), result.publicSignals);
-    await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
   });
 
-/** Warns of proofs that another form of the command left in `dir`. All forms write the same verification_key.json. */
+/** Warns of proofs that another form of the command left in `dir`, because a job's restart can replace their key. */
 function warnOfOtherProofs(dir: string, written: string, { terminal }: CommandContext): void {
   const names = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.jsonl'];
   const others = names.filter((name) => name !== written && existsSync(join(dir, name)));
@@ -354,15 +386,17 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   };
   // A job on a network also pins `request`, so neither kind of job can resume the other.
   const pins = { rows: digest, request: `${circuit.circuitId}, root ${root}`, ...version };
-  const job = await JobDirectory.open(out, items.length, pins, { restart: argv.restart ?? false });
+  const job = await JobDirectory.open(out, items.length, pins, {
+    restart: argv.restart ?? false,
+    key: async () => circuit.verificationKey,
+  });
   const resumed = job.proved;
   if (resumed > 0) terminal.note(`Resuming: an earlier run proved ${resumed} of ${plural(items.length, 'item')}.`);
   const startedMs = performance.now();
   const progress = terminal.progress('Proving');
   try {
     await using prover = await createProver(proverConfig(argv, context.terminal));
-    await job.replacePrevious();
-    await job.writeJson('verification_key.json', circuit.verificationKey);
+    await job.saveKey(circuit.verificationKey);
     progress.count(resumed, items.length, 'proofs');
     await job.run(async ({ rows, done, append }) => {
       const batch = { tree, items: itemsAt(rows.slice(done)) };
@@ -404,6 +438,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
     checkProvableLeaf(tree.leaf(leafIndex), `indices[${count++}]`);
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
+  await checkProofFiles(argv, context, circuit);
   const progress = terminal.progress('Proving');
   await using prover = await createProver(proverConfig(argv, context.terminal));
   progress.count(0, count, 'proofs');
@@ -438,7 +473,6 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   });
   const seconds = (performance.now() - startedMs) / 1000;
   const file = argv.bundle ? 'proofs.json' : 'proofs.ndjson';
-  warnOfOtherProofs(written, file, context);
   terminal.result(
     {
       success: counts.failed === 0,

@@ -1,7 +1,7 @@
 /** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file or constraint system. */
 
 import { existsSync } from 'node:fs';
-import { makeDirectory, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
+import { checkOutputs, makeDirectory, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/internal.ts';
 import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../circom-build.ts';
 import { defineCommand } from '../command.ts';
@@ -194,9 +194,10 @@ async function setUpSource(
   const files = r1cs === undefined ? build.files : { zkey, verification_key };
   if (existsSync(files.zkey)) {
     const message = `${files.zkey} already exists`;
-    const remedy = 'choose another --out, or delete the key if no verifier depends on it';
+    const remedy = 'choose another --out, or delete the files of that setup if no verifier depends on its key';
     throw new ZkraftError('already_set_up', message, { field: 'out', remedy });
   }
+  await checkOutputs(out, { 'verification_key.json': () => false });
 
   await writeOut(out, makeDirectory);
   await build.generateKeys(

@@ -24,6 +24,7 @@ import { commandGroup, defineCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import {
+  checkOut,
   parseDepth,
   parseIndex,
   parseIndices,
@@ -505,6 +506,7 @@ const prove = defineCommand(
       ),
   async (argv, context) => {
     const { tree } = argv;
+    await checkOut(argv);
     if (tree === undefined) return await proveLocalChain(argv, context);
     const client = await connect(argv);
     const { signal } = context;
@@ -578,6 +580,7 @@ const root = defineCommand(
       ),
   async (argv, context) => {
     const { tree } = argv;
+    await checkOut(argv);
     if (tree === undefined) return await printLocalRoot(argv, context);
     const client = await connect(argv);
     const { signal } = context;
@@ -603,6 +606,7 @@ const path = defineCommand(
       .example('$0 trees path --leaves examples/leaves.json --index 3', 'Compute a path locally'),
   async (argv, context) => {
     const { tree } = argv;
+    await checkOut(argv);
     if (tree === undefined) return await printLocalPath(argv, context);
     const at = await positionOf(argv, context);
     const client = await connect(argv);
@@ -628,6 +632,7 @@ const lookup = gatewayCommand(
       .example('$0 trees lookup denied --key - < key.txt', 'Show whether a sparse tree has a key'),
   async (argv, context) => {
     const { client, signal } = context;
+    await checkOut(argv);
     const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal };
     const found =
       argv.key === undefined
@@ -651,6 +656,7 @@ const exportTree = gatewayCommand(
       .example('$0 trees export members --out leaves.txt', 'Save the current leaves'),
   async (argv, { client, terminal, signal }) => {
     const number = integerFlag(argv, 'tree-version');
+    await checkOut(argv);
     const tree = await client.getTree(argv.tree, { signal });
     const id = tree.tree_id;
     const { version, size, root, sync_base } =

@@ -10,6 +10,7 @@ import { type OnWarning, withAddressCheck } from './addresses.ts';
 import { FLAG_WORDING, type OpenLeaves, type Wording } from './leaf-checks.ts';
 import {
   columnLabel,
+  isOpenZeppelinDump,
   isRecord,
   numeralOf,
   type OnRead,
@@ -137,8 +138,9 @@ function checkOptions(
 
 export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning'> {
   /**
-   * The column that holds the keys. Optional for a single column, for columns named `key` and `value`, and for two
-   * columns without a header, as in the export of a tree. In the last two cases, the values are read too.
+   * The column that holds the keys. Optional for a single column, for columns named `key` and `value`, for a JSON map
+   * from addresses to numbers, and for two columns without a header, as in the export of a tree. In the last three cases,
+   * the values are read too.
    */
   readonly keyColumn?: string | number | undefined;
   /** The column that holds the values. Requires `keyColumn`. Default: every value is 1. */
@@ -187,9 +189,10 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
 }
 
 /** Returns the columns of the keys and of the values if a file leaves no doubt about them, and otherwise no column. */
-export function entryColumnsOf({ columns, first }: RowTable): [keys?: string, values?: string] {
+export function entryColumnsOf({ columns, first, shape }: RowTable): [keys?: string, values?: string] {
   const [keys, values] = ['key', 'value'].map((name) => columns.find((column) => column.toLowerCase() === name));
   if (keys !== undefined && values !== undefined) return [keys, values];
+  if (shape === 'map' && columns.join() === 'address,value') return ['address', 'value'];
   // The members of such an object are not columns: it maps keys to values.
   if (isRecord(first?.value) && /^\d/.test(columns[0] ?? '')) return [];
   if (columns.length < 2) return ['1'];
@@ -209,11 +212,13 @@ export async function readLeafTable(file: RowFile, options: LeafOptions = {}): P
     return { description: 'the export of a tree library', values: levels[0] as unknown[] };
   }
   function unwrap(document: Readonly<Record<string, unknown>>): Unwrapped | undefined {
-    const { format, values, _arity: arity = '2' } = document;
-    if ((format === 'standard-v1' || format === 'simple-v1') && Array.isArray(values)) {
-      warning = `${file.name} is the dump of an OpenZeppelin tree, which uses Keccak; a Poseidon tree of its values has another root and other proofs`;
-      const description = 'the dump of an OpenZeppelin tree (a Keccak tree, whose root no Poseidon tree can match)';
-      return { description, values: values.map((entry) => entry?.value) };
+    const { merkleRoot, claims, _arity: arity = '2' } = document;
+    const isDistributor = merkleRoot !== undefined && isRecord(claims);
+    if (isDistributor || isOpenZeppelinDump(document)) {
+      const origin = isDistributor
+        ? "looks like the output of Uniswap's merkle-distributor"
+        : 'is the dump of an OpenZeppelin tree';
+      warning = `${file.name} ${origin}, which uses Keccak; a Poseidon tree of its values has another root and other proofs`;
     }
     if (arity !== '2') {
       const message = `${file.name} looks like the export of a tree that is not binary; only binary trees are supported`;
@@ -225,7 +230,7 @@ export async function readLeafTable(file: RowFile, options: LeafOptions = {}): P
   }
   let table = await readRows(file, { format: options.format, hasColumns, unwrap });
   // An array of arrays is a list of tuples if a column is selected, and may otherwise be the levels of a tree.
-  if (!hasColumns && !warning && table.format === 'json' && Array.isArray(table.first?.value)) {
+  if (!hasColumns && !warning && !table.shape && table.format === 'json' && Array.isArray(table.first?.value)) {
     const levels: unknown[] = [];
     for await (const rows of table.batches()) if (levels.push(...rows.map(({ value }) => value)) > LEVELS_MAX) break;
     if (isTree(levels)) table = await readRows(file, { rows: unwrapLevels(levels) });

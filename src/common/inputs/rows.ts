@@ -1,5 +1,6 @@
 /**
- * Reads the rows of a CSV, JSON, JSON Lines or plain text file as a stream, in Node.js or a browser.
+ * Reads the rows of a CSV, JSON, JSON Lines or plain text file, in Node.js or a browser. Only a JSON file that
+ * holds an object is read into memory.
  *
  * Rows are private, so errors describe the format, list the columns and give a line number, but quote no value.
  */
@@ -17,6 +18,10 @@ const BATCH_ROWS = 1024;
 const NAMES_LISTED_MAX = 30;
 /** Number of levels of nested objects that are searched for columns and for a wrapped array. */
 const NESTING_MAX = 4;
+const ADDRESS = /^0x[0-9a-f]{40}$/i;
+/** An address, perhaps a damaged one, or a hash. */
+const HEXADECIMAL = /^0x|[0-9a-f]{40}/i;
+const DIGITS = /^\d+$/;
 
 /** A file that can be read repeatedly. In Node.js, `openRowFile` returns one. */
 export interface RowFile {
@@ -44,6 +49,8 @@ export interface RowOptions {
 export interface Unwrapped {
   readonly description: string;
   readonly values: readonly unknown[];
+  /** `map` if the values are the members of a map of addresses, and `object` if the only value is the whole file. */
+  readonly shape?: 'map' | 'object' | undefined;
 }
 
 export interface Row {
@@ -60,7 +67,7 @@ export interface Row {
 
 export type OnRead = (bytes: number, bytesTotal: number) => void;
 
-export interface RowTable {
+export interface RowTable extends Pick<Unwrapped, 'shape'> {
   readonly format: RowFormat;
   /** A sentence for error messages, without a full stop, that says what the file looks like and lists its columns. */
   readonly summary: string;
@@ -84,7 +91,7 @@ export interface RowTable {
 
 type Parsed = { readonly value: unknown; readonly line?: number };
 type Parser = (texts: AsyncIterable<string>) => AsyncGenerator<Parsed[], void>;
-type Layout = { readonly format: RowFormat; readonly description: string; readonly parse: Parser };
+type Layout = Omit<Unwrapped, 'values'> & { readonly format: RowFormat; readonly parse: Parser };
 
 export const isRecord = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
@@ -128,12 +135,17 @@ function listNames(names: readonly string[]): string {
 
 /** Detects the format and the columns of a file. Keeps no file open. Throws like `RowTable.batches`. */
 export async function readRows(file: RowFile, options: RowOptions = {}): Promise<RowTable> {
-  const { format, description, parse } = await detect(file, options);
+  const { format, description, shape, parse } = await detect(file, options);
   const start: Parsed[] = [];
   for await (const batch of parse(textsOf(file))) if (start.push(...batch.slice(0, 2)) >= 2) break;
   const value = start[0]?.value;
   const [cells, next] = format === 'csv' ? start.map((row) => row.value as string[]) : [];
   const header = cells && isHeader(cells, next) ? cells : undefined;
+  const keys = isRecord(value) ? Object.keys(value) : [];
+  if (keys.some((key) => HEXADECIMAL.test(key)) && shape !== 'map') {
+    const problem = `looks like ${description} of maps, whose keys are data instead of the names of columns`;
+    throw invalid(file, problem, convertMap(format === 'json' ? '.. | arrays[] | objects | ' : ''));
+  }
   const members = isRecord(value) ? membersOf(value) : undefined;
   const names = header ?? members?.map(({ path }) => path.join('.'));
   const width = names?.length ?? (Array.isArray(value) ? value.length : Math.min(1, start.length));
@@ -155,6 +167,14 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
       const problem = names?.includes(String(selector)) ? 'occurs more than once' : 'the file does not have';
       throw fail(`${user} selects a column that ${problem} (${selector})`);
     }
+    if (DIGITS.test(String(selector)) && shape === 'object') {
+      const remedy = `if it is one row, select its columns by name; if it is a map, ${convertMap()}`;
+      throw new ZkraftError('file_invalid', `${summary}, which may be one row or a map`, { field: file.field, remedy });
+    }
+    // JavaScript puts the keys that are integers first, so the numbers of the other columns are not those in the file.
+    if (columns[at] !== String(selector) && keys.some((key) => DIGITS.test(key))) {
+      throw fail(`${user} must select columns by name, because some keys of the rows are integers`);
+    }
     const path = members?.[at]?.path ?? [];
     const member = (parent: unknown, key: string) => (isRecord(parent) ? parent[key] : undefined);
     return (row) => {
@@ -174,14 +194,19 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     }
   }
   const first = start[header ? 1 : 0];
-  return { format, summary, columns, first: first && { ...first, number: 0 }, column, locate, batches };
+  return { format, shape, summary, columns, first: first && { ...first, number: 0 }, column, locate, batches };
 }
 
-/** Lists the members of an object, each followed by its own members if it is an object too. */
-function membersOf(object: Record<string, unknown>, parent: string[] = []): { path: string[]; value: unknown }[] {
+/** Lists the members of an object, each followed by its own members if it is an object that `isOpened` accepts. */
+function membersOf(
+  object: Record<string, unknown>,
+  isOpened = (_: object): boolean => true,
+  parent: string[] = [],
+): { path: string[]; value: unknown }[] {
   return Object.entries(object).flatMap(([key, value]) => {
     const path = [...parent, key];
-    return [{ path, value }, ...(isRecord(value) && path.length < NESTING_MAX ? membersOf(value, path) : [])];
+    const hasMembers = isRecord(value) && path.length < NESTING_MAX && isOpened(value);
+    return [{ path, value }, ...(hasMembers ? membersOf(value, isOpened, path) : [])];
   });
 }
 
@@ -216,36 +241,104 @@ async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
   for await (const more of textsOf(file)) text = boundedJson(text + more, file);
   const document = parseExactly(text);
   if (!isRecord(document)) throw invalid(file, 'is not a valid JSON array or object; it may be truncated');
+  checkKeysDiffer(text, file);
   return inMemory(options.unwrap?.(document) ?? unwrap(document, options, file));
 }
 
-function inMemory({ description, values }: Unwrapped): Layout {
+function inMemory({ values, ...layout }: Unwrapped): Layout {
   async function* parse(): AsyncGenerator<Parsed[], void> {
-    yield values.map((value) => ({ value }));
+    for (let at = 0; at < values.length; at += BATCH_ROWS) {
+      yield values.slice(at, at + BATCH_ROWS).map((value) => ({ value }));
+    }
   }
-  return { format: 'json', description, parse };
+  return { format: 'json', parse, ...layout };
 }
 
-/** Finds the array of rows in a JSON object, such as the response of an API. An object without one is a single row. */
+/** Whether the keys of an object are data instead of the names of members. It may still not be a map of addresses. */
+function isMap(value: unknown): boolean {
+  const keys = isRecord(value) ? Object.keys(value) : [];
+  return keys.some((key) => HEXADECIMAL.test(key)) || (keys.length > 0 && keys.every((key) => DIGITS.test(key)));
+}
+
+/** Whether a JSON object is the result of `dump()` of OpenZeppelin's merkle-tree. */
+export const isOpenZeppelinDump = ({ format, values }: Readonly<Record<string, unknown>>): boolean =>
+  (format === 'standard-v1' || format === 'simple-v1') && Array.isArray(values);
+
+/** Finds the array or the map of rows in a JSON object, such as the response of an API. Any other object is one row. */
 function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, file: RowFile): Unwrapped {
-  const members = membersOf(document);
-  const arrays = members.flatMap(({ path, value }) =>
-    Array.isArray(value) ? [{ name: path.join('.'), values: value }] : [],
-  );
-  if (document.error || arrays.some(({ name, values }) => name === 'errors' && values.length > 0)) {
+  if (isMap(document)) return unwrapMap(document, '', file);
+  if (isOpenZeppelinDump(document)) {
+    const description = 'the dump of an OpenZeppelin tree (a Keccak tree, whose root no Poseidon tree can match)';
+    return { description, values: (document.values as ({ value?: unknown } | null)[]).map((entry) => entry?.value) };
+  }
+  const members = membersOf(document, (object) => !isMap(object));
+  if (members.length === 0) return { description: 'an empty JSON object', values: [] };
+  const named = members.map(({ path, value }) => ({ name: path.join('.'), value }));
+  const arrays = named.filter((member): member is { name: string; value: unknown[] } => Array.isArray(member.value));
+  if (document.error || arrays.some(({ name, value }) => name === 'errors' && value.length > 0)) {
     throw invalid(file, 'looks like an API response that reports errors, so its rows may be incomplete');
   }
   if (typeof document.next_uri === 'string') {
     throw invalid(file, 'looks like one page of a longer result (it has a next_uri)', 'export all rows to one file');
   }
   const isRow = (value: unknown) => typeof value === 'object' || (!hasColumns && looksLikeNumber(String(value)));
-  const filled = arrays.filter(({ values }) => isRow(values[0]));
-  const rest = hasColumns ? arrays.filter(({ values }) => values.length === 0) : arrays;
+  const maps = named.filter(({ value }) => isMap(value));
+  const filled = [...arrays.filter(({ value }) => isRow(value[0])), ...maps];
+  const rest = hasColumns ? arrays.filter(({ value }) => value.length === 0) : arrays;
   const [found, ...others] = filled.length > 0 ? filled : rest;
-  if (found === undefined) return { description: 'one JSON object', values: [document] };
-  if (others.length === 0) return { description: `a JSON array (at ${listNames([found.name])})`, values: found.values };
+  if (found === undefined) return { description: 'one JSON object', values: [document], shape: 'object' };
   const names = listNames([found, ...others].map(({ name }) => name));
-  throw invalid(file, `looks like a JSON object with several arrays (${names})`, 'extract one, for example with jq');
+  if (others.length > 0) {
+    const problem = `looks like a JSON object with several arrays${maps.length > 0 ? ' or maps' : ''} (${names})`;
+    throw invalid(file, problem, 'extract one, or combine them into one array of rows, for example with jq');
+  }
+  if (Array.isArray(found.value)) return { description: `a JSON array (at ${names})`, values: found.value };
+  if ('address' in document) {
+    const problem = `looks like a JSON object with both an address and a map (at ${names}), so it may be one row or many`;
+    throw invalid(file, problem, 'put the object in an array if it is one row, and otherwise extract the map');
+  }
+  return unwrapMap(found.value as Record<string, unknown>, names, file);
+}
+
+/** Returns a row for each member of a map: its address, followed by its value, or by that value's elements or members. */
+function unwrapMap(map: Record<string, unknown>, name: string, file: RowFile): Unwrapped {
+  const place = name && ` (at ${name})`;
+  // An object keeps the order of the file, except for keys that are integers.
+  const addresses = Object.keys(map);
+  const others = addresses.filter((key) => !ADDRESS.test(key));
+  if (others.length > 0) {
+    const problem = `looks like a JSON map${place} in which ${others.length} of ${plural(addresses.length, 'key')} are not addresses (0x and 40 hexadecimal digits)`;
+    throw invalid(file, problem, `correct or remove those keys, or ${convertMap(name && `.${name} | `)}`);
+  }
+  const values = addresses.map((address) => {
+    const value = numeralOf(map[address]);
+    if (Array.isArray(value)) return [address, ...value];
+    // The address must remain the first column.
+    const isFlat = isRecord(value) && !Object.keys(value).some((key) => key === 'address' || DIGITS.test(key));
+    return isFlat ? { address, ...value } : { address, value };
+  });
+  return { description: `a JSON map of addresses${place}`, values, shape: 'map' };
+}
+
+const convertMap = (filter = ''): string =>
+  `convert each member to a row with the columns key and value: jq -c '${filter}to_entries[]' (jq before 1.7 rounds large numbers)`;
+
+/** Throws if an object of a valid JSON text repeats a key, because `JSON.parse` would keep only the last value. */
+function checkKeysDiffer(text: string, file: RowFile): void {
+  const open: Map<string, number>[] = [];
+  for (const [token, key] of text.matchAll(/"([^"\\]*(?:\\.[^"\\]*)*)"(?:\s*:)?|[{}]/g)) {
+    if (token === '{') open.push(new Map());
+    if (token === '}') open.pop();
+    if (key === undefined || !token.endsWith(':')) continue;
+    const plain: string = key.includes('\\') ? JSON.parse(`"${key}"`) : key;
+    const name = ADDRESS.test(plain) ? plain.toLowerCase() : plain;
+    const seen = open.at(-1) as Map<string, number>;
+    if (seen.has(name)) {
+      const problem = `has a JSON object whose members ${seen.get(name)} and ${seen.size}, numbered from 0, have the same key`;
+      throw invalid(file, problem, 'keep one of them, or write the rows as an array or as CSV');
+    }
+    seen.set(name, seen.size);
+  }
 }
 
 const BINARY_FORMATS = { PK: 'a spreadsheet or ZIP archive', '\x1f\x8b': 'a gzip archive', PAR1: 'a Parquet file' };

@@ -5,4 +5,5 @@ export * from './digest.ts';
 export * from './dir-lock.ts';
 export * from './files.ts';
 export * from './git-ignore.ts';
+export * from './outputs.ts';
 export * from './package.ts';

@@ -72,8 +72,8 @@ export interface LeafFileOptions extends LeafOptions {
 
 /**
  * A file of leaves, for `MerkleTree` and for `importLeaves` of `zkraft/client`: one leaf per line, CSV, JSON Lines, a
- * JSON array, an object that wraps such an array, or the export of a tree library. docs/guides/trees.md describes the
- * formats. All but the last two are read as a stream. `importLeaves` checks the root and the shape in an export;
+ * JSON array, a map of addresses, an object that wraps either, or the export of a tree library. docs/guides/trees.md
+ * describes the formats. All but the last three are read as a stream. `importLeaves` checks the root and the shape in an export;
  * `MerkleTree` does not, but `open` returns them.
  *
  * Reading throws `usage`, `file_not_found`, `file_invalid`, `invalid_leaf` or any error from `onRead`.

@@ -65,6 +65,26 @@ describe('the columns of a LeafFile', () => {
     }
   });
 
+  it("reads the input and the output of Uniswap's merkle-distributor", async () => {
+    const rows = [1, 2, 3].map((i) => [`0x${String(i).repeat(40)}`, `${100 * i}`] as const);
+    const expected = rows.map((row) => poseidon2([...row]));
+    const leaves = await read(JSON.stringify(Object.fromEntries(rows), null, 2), { hashColumns: [1, 2] });
+    assert.deepEqual(leaves, expected);
+    const root = 5131749050456772331060230423345276594322794166224727625625235903135746044013n;
+    assert.equal(new IMT(poseidon2, 8, 0n, 2, leaves).root, root);
+
+    const claims = rows.map(([address, amount], index) => [
+      address,
+      { index, amount: `0x${Number(amount).toString(16)}`, proof: ['0x01'] },
+    ]);
+    const output = json({ merkleRoot: '0x01', tokenTotal: '0x0258', claims: Object.fromEntries(claims.reverse()) });
+    const options = { hashColumns: ['address', 'amount'] };
+    await assert.rejects(read(output, options), /pass --index-column index/);
+    const opened = await open(output, { ...options, indexColumn: 'index' });
+    assert.deepEqual(opened.leaves, expected);
+    assert.match(String(opened.warning), /uses Keccak/);
+  });
+
   it('orders shuffled rows by their index, across pages', async () => {
     const leaves = range(2500).map(() => random.bigintBelow(R));
     const rows = (first: number) =>
