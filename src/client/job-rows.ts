@@ -93,7 +93,7 @@ export class TreeUse {
     }
     if (count === size) return undefined;
     const others = kind === 'sparse' ? 'The others' : 'Unless they were removed, the others';
-    return `${has}, but the job's rows select only ${count}. ${others} can also be proved for this root. If the tree should not have them, remove them, for example with zkraft trees import and --sync`;
+    return `${has}, but the job's rows select only ${count}. ${others} can also be proved for this root. If the tree should not have them, remove them, for example by repeating its import with --sync`;
   }
 }
 
