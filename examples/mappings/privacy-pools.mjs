@@ -1,4 +1,8 @@
-/** Follows the state tree of one Privacy Pools pool. Its event counts the leaves from 1. */
+/**
+ * Follows the state tree of one Privacy Pools pool. Its event counts the leaves from 1.
+ *
+ * Written for 0xbow-io/privacy-pools-core at a80836a.
+ */
 export default {
   events: ['LeafInserted(uint256 index, uint256 leaf, uint256 root)'],
   root: { call: 'currentRoot()' },

@@ -1,4 +1,8 @@
-/** Follows one commitment tree of Railgun's version 2 contract. Set the tree's number in the last line. */
+/**
+ * Follows one commitment tree of Railgun's version 2 contract. Set the tree's number in the last line.
+ *
+ * Written for Railgun-Privacy/contract at 9ec0912, and the older events in Railgun-Community/engine at 6e2614d.
+ */
 const FIELD_ORDER = 21888242871839275222246405745257275088548364400416034343698204186575808495617n;
 const ERC20 = 0n;
 

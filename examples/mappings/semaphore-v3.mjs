@@ -1,4 +1,8 @@
-/** Follows one group of a Semaphore v3 contract. Set the group's ID in the last line. */
+/**
+ * Follows one group of a Semaphore v3 contract. Set the group's ID in the last line.
+ *
+ * Written for semaphore-protocol/semaphore at v3.15.2.
+ */
 export const group = (groupId) => ({
   events: [
     'GroupCreated(uint256 indexed groupId, uint256 merkleTreeDepth, uint256 zeroValue)',

@@ -1,6 +1,8 @@
 /**
  * Follows the membership tree of Waku's RLN v2 contract. An erasure usually leaves the leaf in place, and its event does
  * not say otherwise. In the last line, list the identity commitments whose erasure also set the leaf to 0.
+ *
+ * Written for waku-org/waku-rlnv2-contract at e75ac91.
  */
 export const memberships = (cleared) => ({
   events: [

@@ -106,23 +106,23 @@ contract Waku {
 contract Zeto {
     event UTXOMint(uint256[], address indexed, bytes);
     event UTXOTransfer(uint256[], uint256[], address indexed, bytes);
-    event UTXOWithdraw(uint256, uint256[], uint256, address indexed, bytes);
-    event UTXOsLocked(uint256[], uint256[], uint256[], address indexed, address indexed, bytes);
+    event UTXOBurn(uint256[], uint256, address indexed, bytes);
+    event ZetoLockSpent(bytes32 indexed, bytes32 indexed, address indexed, uint256[], uint256[], uint256[], bytes, bytes);
     SmtLib.Data private tree;
 
     constructor() { SmtLib.initialize(tree, 64); }
 
     function getRoot() external view returns (uint256) { return SmtLib.getRoot(tree); }
 
-    /// Stores the outputs, and reports them with one of the four events. A withdrawal has one output.
+    /// Stores the outputs, and reports them with one of four events. A burn has one output.
     function spend(uint256 kind, uint256[] memory inputs, uint256[] memory outputs) external {
         for (uint256 i = 0; i < (kind == 2 ? 1 : outputs.length); i++) {
             if (outputs[i] != 0) SmtLib.addLeaf(tree, outputs[i], outputs[i]);
         }
         if (kind == 0) emit UTXOMint(outputs, msg.sender, "");
         if (kind == 1) emit UTXOTransfer(inputs, outputs, msg.sender, "memo");
-        if (kind == 2) emit UTXOWithdraw(5, inputs, outputs[0], msg.sender, "");
-        if (kind == 3) emit UTXOsLocked(inputs, outputs, inputs, address(this), msg.sender, "");
+        if (kind == 2) emit UTXOBurn(inputs, outputs[0], msg.sender, "");
+        if (kind == 3) emit ZetoLockSpent(0, 0, msg.sender, inputs, outputs, new uint256[](0), "", "");
     }
 }
 
