@@ -31,7 +31,7 @@ const WARM_STEPS = [
   ['warm', 'snarkjs', 'snarkjs circuit'],
   ['task', 'zkraft', 'circuit'],
   ['task', 'snarkjs', 'snarkjs circuit'],
-  ['task', 'without tables', 'circuit'],
+  ['task', 'zkraft without tables', 'circuit'],
 ] as const;
 
 const DEFAULT_RUNS = 3;

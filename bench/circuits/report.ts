@@ -18,7 +18,10 @@ export const MEASURES = {
 export type Measure = keyof typeof MEASURES;
 
 /** zkraft and its baselines. The last two are zkraft without one of its optimizations. */
-export type ProverName = 'zkraft' | 'snarkjs' | 'rapidsnark' | 'original calculator' | 'without tables';
+export type ProverName = 'zkraft' | 'snarkjs' | 'rapidsnark' | 'original calculator' | 'zkraft without tables';
+
+/** The provers whose rows come first, in zkraft's colour. */
+const OURS: readonly ProverName[] = ['zkraft', 'zkraft without tables'];
 
 /** A proof and its public signals, as a prover wrote them. */
 export interface Claim {
@@ -52,13 +55,13 @@ export function circuitResult(run: CircuitRun, measure: Measure, all: readonly C
   const samples = all.filter(({ measures }) => measures.includes(measure));
   const samplesOf = (prover: ProverName) => samples.filter((sample) => sample.prover === prover);
   const ours = samplesOf('zkraft');
-  const rows = [...new Set<ProverName>(['zkraft', ...samples.map(({ prover }) => prover)])].flatMap((prover) => {
+  const rows = [...new Set([...OURS, ...samples.map(({ prover }) => prover)])].flatMap((prover) => {
     const own = samplesOf(prover);
     if (own[0] === undefined) return [];
-    const baseline = prover !== 'zkraft';
+    const baseline = !OURS.includes(prover);
     const loads = own.flatMap((sample) => sample.loadMs ?? []);
     const figures = {
-      ...timingOf(own, baseline && ours.length > 0 ? ours : undefined),
+      ...timingOf(own, prover !== 'zkraft' && ours.length > 0 ? ours : undefined),
       key_load_ms: loads.length > 0 ? significant(median(loads)) : undefined,
       ready_ms: own[0].readyMs && significant(own[0].readyMs),
       runs: own.length,
@@ -70,7 +73,10 @@ export function circuitResult(run: CircuitRun, measure: Measure, all: readonly C
 
 /** Builds the findings from the results of each circuit, which are in the order of `measures`. */
 export function circuitFindings(node: string, measures: readonly Measure[], circuits: readonly Result[][]): Findings {
-  const headlines = circuits[0]?.map(({ title, rows }) => ({ subject: title, figure: comparisonText(rows) })) ?? [];
+  const headlines = (circuits[0] ?? []).map(({ title, rows }) => ({
+    subject: title,
+    figure: comparisonText(rows.filter(({ baseline }, i) => i === 0 || baseline)),
+  }));
   const summary = circuits.flatMap((results): Row[] => {
     const [task, first] = [results[measures.indexOf('task')], results[measures.indexOf('first')]];
     if (task?.rows[0]?.baseline !== false) return [];

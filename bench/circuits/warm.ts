@@ -60,7 +60,7 @@ export const makeOurs: ContenderFactory = async ({ params, threads }) => {
   const input = await readInput(paths.input);
   const startedMs = performance.now();
   const circuit = await circuitFromFiles({ zkey, ...(!wtns && { wasm }), allowInsecureKey: true });
-  const prover = await createProver({ threads, ...(name === 'without tables' && { tableBytesMax: 0 }) });
+  const prover = await createProver({ threads, ...(name === 'zkraft without tables' && { tableBytesMax: 0 }) });
   await prover.warm(circuit);
   const readyMs = performance.now() - startedMs;
   return {

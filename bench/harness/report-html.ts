@@ -61,7 +61,15 @@ svg line { stroke: var(--line); }
 .series line { stroke: currentColor; stroke-width: 2; }
 .series text { font-weight: 600; }
 footer { display: grid; gap: 0.25rem; }
-pre { margin: 0.75rem 0 0; overflow-x: auto; }`;
+pre { margin: 0.75rem 0 0; overflow-x: auto; }
+@media screen and (max-width: 60rem) {
+  thead { display: none; }
+  tbody tr { display: grid; grid-template-columns: repeat(auto-fill, minmax(5.5rem, 1fr)); gap: 0.25rem 0.5rem; padding: 0.75rem 0; }
+  th, td { padding: 0; text-align: left; white-space: normal; }
+  tbody th, .chart { grid-column: 1 / -1; overflow-wrap: anywhere; }
+  td[data-title]::before { content: attr(data-title); display: block; color: var(--muted); font-size: 0.75rem; }
+  td:empty { display: none; }
+}`;
 
 const html = (text: string): string => text.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`);
 
@@ -110,7 +118,10 @@ ${[...grid, ...ticks, ...lines].join('\n')}
 const headlineHtml = ({ subject, figure, simulated }: Headline): string =>
   `<section><h2>${html(headingOf(subject, simulated))}</h2><p class="headline">${html(figure)}</p></section>`;
 
-/** Renders a result as a table. If there are several rows, bars compare the figures of the first column. */
+/**
+ * Renders a result as a table. If there are several rows, bars compare the figures of the first column. On a narrow
+ * screen, the cells of a row wrap, and each shows its column's title.
+ */
 function resultHtml(result: Result): string {
   const columns = columnsOf(result);
   const shares = sharesOf(result);
@@ -118,7 +129,7 @@ function resultHtml(result: Result): string {
     const width = (100 * (shares[i] ?? 0)).toFixed(1);
     const bar =
       shares.length > 1 ? `<div class="bar${baseline ? ' baseline' : ''}" style="width:${width}%"></div>` : '';
-    const cells = columns.map(({ cells }) => `<td>${cells[i]}</td>`).join('');
+    const cells = columns.map(({ title, cells }) => `<td data-title="${html(title)}">${cells[i]}</td>`).join('');
     return `<tr><th scope="row">${html(name)}</th><td class="chart">${bar}</td>${cells}</tr>`;
   });
   return `<section>

@@ -10,7 +10,7 @@ const TERMS: readonly (readonly [RegExp, string])[] = [
   [/rewritten\)/, "rewritten: zkraft replaced the witness calculator's field routines with faster ones."],
   [/^original calculator$/, 'original calculator: the .wasm file as circom compiled it.'],
   [
-    /^without tables$/,
+    /without tables$/,
     "without tables: zkraft with the least memory. It precomputes no multiples of the key's points, and reads the key from its file for each proof.",
   ],
   [/^cpu_ms$/, 'CPU time: the sum over all threads. Other times are elapsed times.'],

@@ -108,7 +108,7 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
         .slice(1)
         .map(({ params, rows }) => [params.measure, ...rows.map(({ name }) => name.replace(/ \d.*/, ''))]),
       [
-        ['task', 'zkraft', 'snarkjs', 'without tables'],
+        ['task', 'zkraft', 'zkraft without tables', 'snarkjs'],
         ['first', 'zkraft', 'snarkjs'],
         ['repeat', 'zkraft', 'snarkjs'],
         ['witness', 'zkraft', 'original calculator'],

@@ -94,6 +94,19 @@ describe('circuits reports', () => {
     return circuitFindings('20.19.0', measures, [measures.map((measure) => circuitResult(run, measure, taken))]);
   }
 
+  it('zkraft without tables follows zkraft in its colour, and the headline still compares with snarkjs', () => {
+    const { results, headline } = findingsOf([...samples, sample('zkraft without tables', ['task'], 60)]);
+    assert.deepEqual(
+      results[1]?.rows.map(({ name, baseline, figures }) => [name, baseline, figures.ratio_wall]),
+      [
+        ['zkraft', false, undefined],
+        ['zkraft without tables', false, 2],
+        ['snarkjs', true, 10],
+      ],
+    );
+    assert.match(headline.figure, /10 times as fast as snarkjs/);
+  });
+
   it('the summary and the headline give the warm task, and then the first call', () => {
     const whole = { ...report, ...findingsOf(samples) };
     const lines = reportLines(whole);

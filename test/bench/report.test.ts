@@ -74,7 +74,7 @@ it('every saved report has the current format, and fits 80 columns without losin
 });
 
 it('a report explains the terms that it uses, shows its warnings, and says if it has no date', () => {
-  const rows = ['zkraft (fma2)', 'zkraft (rewritten)', 'without tables'].map((name) => ({
+  const rows = ['zkraft (fma2)', 'zkraft (rewritten)', 'zkraft without tables'].map((name) => ({
     name,
     figures: { runs: 1 },
   }));
