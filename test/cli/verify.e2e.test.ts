@@ -1,8 +1,8 @@
 /** Tests `zkraft verify` with files from other tools, with insecure keys and under an address-space limit. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { zkraft } from '../support/cli.ts';
@@ -28,6 +28,52 @@ function verifyArgs(changes: object = {}): string[] {
   });
   return ['verify', ...flags];
 }
+
+/** Writes a directory of JSON files, or of JSON Lines for such a name, and verifies `path` in it. */
+function verifyDirectory(name: string, files: Record<string, unknown>, path = '', ...flags: string[]) {
+  for (const [file, value] of Object.entries({ 'verification_key.json': key, ...files })) {
+    const lines = /\.(jsonl|ndjson)$/.test(file) ? (value as unknown[]) : [value];
+    mkdirSync(dirname(join(dir, name, file)), { recursive: true });
+    writeFileSync(join(dir, name, file), lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
+  }
+  return zkraft(['verify', join(dir, name, path), ...flags]);
+}
+
+describe('zkraft verify DIRECTORY', () => {
+  const [good, bad] = [proof, { ...proof, pi_a: proof.pi_c }].map((each) => ({ proof: each, public_signals: [] }));
+
+  it("the command names the directory's key, and --vkey replaces it", async () => {
+    const files = { 'proof.json': proof, 'public.json': [], 'other.json': simulatedKey(random, 0).key };
+    const own = await verifyDirectory('one', files);
+    assert.equal(own.stdout, 'The proof verifies.\n');
+    assert.match(own.stderr, /key in \S+one.verification_key\.json.*--vkey/);
+    assert.equal((await verifyDirectory('one', files, '', '--vkey', join(dir, 'one/other.json'))).code, 3);
+  });
+
+  it("every item of a batch is verified, and one item with the batch's key", async () => {
+    const files = { '2/proof.json': proof, '2/public.json': [], '10/proof.json': bad?.proof, '10/public.json': [] };
+    const whole = await verifyDirectory('batch', files);
+    assert.deepEqual([whole.code, whole.stdout], [3, `The proof in ${join(dir, 'batch/10')} does NOT verify.\n`]);
+    assert.equal((await verifyDirectory('batch', files, '2')).code, 0);
+  });
+
+  it('every result in a file is verified, and a directory without a proof is an error', async () => {
+    const failed = { error: 'no such leaf' };
+    for (const [i, [files, code, output]] of (
+      [
+        [{ 'results.jsonl': [failed, ...Array(70).fill(good)] }, 0, /Verified 70 proofs.*1 result without a proof/s],
+        [{ 'proofs.ndjson': [good, bad, ...Array(70).fill(good)] }, 3, /line 2 of .* does NOT/],
+        [{ 'proofs.json': { proofs: [good, bad] } }, 3, /proofs\[1\] of .* does NOT/],
+        [{ 'results.jsonl': [failed] }, 2, /no result in .* has a proof/],
+        [{ 'task/proof.json': proof }, 2, /holds no proof.*one task/s],
+      ] as const
+    ).entries()) {
+      const run = await verifyDirectory(`many-${i}`, files);
+      assert.match(run.stdout + run.stderr, output);
+      assert.equal(run.code, code);
+    }
+  });
+});
 
 describe('zkraft verify', () => {
   it("zkraft verify accepts rapidsnark's files, which omit the curve field, end in NUL bytes and use null for an empty list of public signals", async () => {

@@ -160,7 +160,7 @@ export const prove = defineCommand(
         `Proved and verified (${circuit.circuitId}, ${result.backend}, ${Math.round(result.timings.witnessMs + result.timings.proveMs)} ms).`,
         `Public signals: ${result.publicSignals.join(', ')}`,
         `Written to ${out}: proof.json, public.json, verification_key.json`,
-        `Check: zkraft verify --vkey ${join(argv.out, 'verification_key.json')} --proof ${join(argv.out, 'proof.json')} --public ${join(argv.out, 'public.json')}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
+        `Check: zkraft verify ${argv.out}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
       ],
     );
     return 0;
