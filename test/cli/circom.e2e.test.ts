@@ -188,6 +188,14 @@ describe('a circuit that is registered from its source', () => {
     assert.match(named.public_signals.join(), /^(tag|label),limit$/);
   });
 
+  it('circuits add --from takes the directory of setup --circom, and names the flags for any other', async () => {
+    assert.match((await run('circuits add built --from keys')).stderr, /for development only/);
+    const [built, bare] = await Promise.all([client.getCircuit('built'), client.getCircuit('bare')]);
+    assert.deepEqual([built.inputs, built.verification_key_id], [first.inputs, bare.verification_key_id]);
+    assert.equal(built.files.r1cs?.digest, sha256Hex(readFileSync(join(dir, 'keys/circuit.r1cs'))));
+    await assert.rejects(run('circuits add built --from lib'), { stderr: /nor circuit\.zkey.*--zkey and --wasm/s });
+  });
+
   it('circuits add --circom does not replace a key that is not a development key', async () => {
     const { zkey, wasm } = await areaKeyOfTwoParties();
     const registered = await client.addCircuit({ circuit_id: 'tag', zkey, wasm });
@@ -240,6 +248,7 @@ describe('a circuit that is registered from its source', () => {
     await run(`circuits export tag --circuit-version ${first.circuit_version} --sample-input input.json --out export`);
     assert.equal(statSync(join(dir, 'export/sample_input.json')).mode & 0o077, 0);
     await assert.rejects(run('circuits add tag --from export'), { stderr: /would replace it with a development key/ });
+    await assert.rejects(run('circuits add tag --from keys'), { stderr: /would replace it with a development key/ });
     const description = join(dir, 'export/circuit.json');
     writeFileSync(description, readFileSync(description, 'utf8').replace('single-party', 'ceremony'));
     assert.match((await run('circuits add copy --from export')).stderr, /this network has not verified it/);

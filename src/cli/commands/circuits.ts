@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm as remove, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import type { Circuit, CircuitInput, Client, NewCircuit, RegisterOptions, Registration } from '../../client/index.ts';
 import {
@@ -51,7 +51,7 @@ const add = gatewayCommand(
       })
       .options(CIRCOM_OPTIONS)
       .option('from', {
-        ...stringOption('Directory that zkraft circuits export wrote'),
+        ...stringOption('Directory that circuits export or setup --circom wrote'),
         conflicts: ['circom', 'zkey', 'wasm', 'sym', 'r1cs', 'public-inputs'],
       })
       .option('zkey', stringOption('Groth16 proving key: plain, gzip, Brotli or a chunk'))
@@ -93,7 +93,7 @@ const add = gatewayCommand(
       timeout: limit,
     };
     if (argv.circom !== undefined) return await addSource(argv.circom, argv, circuit, context);
-    if (argv.from !== undefined) return await addExport(argv.from, { ...circuit, ptau }, context);
+    if (argv.from !== undefined) return await addDirectory(argv.from, { ...circuit, ptau }, context);
     // zkraft setup --circom writes the two files side by side.
     const beside = wasm && `${wasm.replace(/\.wasm$/, '')}.sym`;
     const files = { zkey, wasm, sym: sym ?? (beside && existsSync(beside) ? beside : undefined), r1cs, ptau };
@@ -105,8 +105,24 @@ const add = gatewayCommand(
 const readSample = async (file: string | undefined): Promise<CircuitInput | undefined> =>
   file === undefined ? undefined : ((await readJson(file, 'sample-input')) as CircuitInput);
 
-/** Registers an exported version. The gateway derives the setup status from the key, never from the export's claim. */
-async function addExport(
+/** Returns the files in a directory that `zkraft setup --circom` wrote, as `readExport` does for an export. */
+function readBuild(from: string, ptau: unknown, context: GatewayContext) {
+  const { verification_key: _, ...files } = new CircomBuild(from, context).files;
+  const missing = [files.zkey, files.wasm, files.sym, files.r1cs].find((file) => !existsSync(file));
+  if (missing !== undefined) {
+    throw new ZkraftError('file_not_found', `${from} has neither circuit.json nor ${basename(missing)}`, {
+      field: 'from',
+      remedy:
+        'name a directory that zkraft circuits export or zkraft setup --circom wrote, or give the files with --zkey and --wasm',
+    });
+  }
+  // With --ptau, the user has replaced the development key, and the gateway verifies the new one.
+  const circuit = { trusted_setup: ptau === undefined ? 'single-party' : 'ceremony' };
+  return { circuit, fields: files as Omit<NewCircuit, 'circuit_id'> };
+}
+
+/** Registers an export or a build. The gateway derives the setup status from the key, never from the export's claim. */
+async function addDirectory(
   from: string,
   request: Omit<NewCircuit, 'zkey' | 'wasm'>,
   context: GatewayContext,
@@ -114,15 +130,18 @@ async function addExport(
   const { client, terminal, signal } = context;
   const { readExport } = await import('../../client/node.ts');
   const progress = terminal.progress('Checking');
-  const { circuit: exported, fields } = await readExport(from, {
-    signal,
-    onProgress: ({ file, fraction }) => progress.update(fraction, file),
-  }).finally(progress.stop);
   const { circuit_id: id, stage, ptau } = request;
+  const { circuit: exported, fields } = existsSync(join(from, 'circuit.json'))
+    ? await readExport(from, {
+        signal,
+        onProgress: ({ file, fraction }) => progress.update(fraction, file),
+      })
+    : readBuild(from, ptau, context);
+  progress.stop();
   const setup = (await defaultVersion(client, id, signal))?.trusted_setup ?? 'single-party';
   const isDevelopment = exported.trusted_setup === 'single-party';
   if (!stage && (isDevelopment ? setup !== 'single-party' : setup === 'ceremony' && ptau === undefined)) {
-    const message = `the default version of ${id} has the setup status ${setup}, and the export would replace it with ${isDevelopment ? 'a development key;' : 'an unverified key; add --ptau FILE,'} add --stage to keep the default, or choose another ID`;
+    const message = `the default version of ${id} has the setup status ${setup}, and ${from} would replace it with ${isDevelopment ? 'a development key;' : 'an unverified key; add --ptau FILE,'} add --stage to keep the default, or choose another ID`;
     throw new ZkraftError('already_set_up', message, { field: 'from' });
   }
   if (request.sample_input === undefined && fields.sample_input !== undefined) {
@@ -140,7 +159,7 @@ async function addExport(
   }
   if ((sample_input ?? request.sample_witness) === undefined) {
     terminal.note(
-      `The export has no sample input. To measure time and memory, repeat the command with --sample-${fields.wasm ? 'input' : 'wtns'} FILE.`,
+      `${from} has no sample input. To measure time and memory, repeat the command with --sample-${fields.wasm ? 'input' : 'wtns'} FILE.`,
     );
   }
 }
