@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
+  type ErrorCode,
   makePrivateDirectory,
   replaceFile,
   tryReadFile,
@@ -12,7 +13,9 @@ import {
 } from '../common/index.ts';
 
 const RECORD_FILE = 'endpoint.json';
-const FAILURE_FILE = 'backend-failure.txt';
+const FAILURE_FILE = 'failure.json';
+/** The errors after which a worker needs a new join token. */
+const JOIN_AGAIN: readonly ErrorCode[] = ['worker_revoked', 'join_token_rejected', 'join_ca_mismatch'];
 const RESPONSE_MS_MAX = 5_000;
 
 /** Returns whether `zkraft worker` has run with this data directory, or has begun to join with it. */
@@ -25,12 +28,26 @@ export function recordWorker(dataDir: string, workerId: string, httpUrl: string)
   return replaceFile(join(dataDir, 'worker', RECORD_FILE), `${JSON.stringify({ worker_id: workerId, url })}\n`);
 }
 
-/** Records why the backend failed its test, or with undefined, that it passed. Never rejects, because the log says it too. */
-export async function recordBackendFailure(dataDir: string, message: string | undefined): Promise<void> {
+interface Failure {
+  readonly code: ErrorCode;
+  readonly message: string;
+}
+
+/** Records the error with which a worker exits, or with undefined, removes it. Never rejects, because the log has it too. */
+export async function recordFailure(dataDir: string, failure: Failure | undefined): Promise<void> {
   const dir = join(dataDir, 'worker');
-  if (message === undefined) return await rm(join(dir, FAILURE_FILE)).catch(() => {});
+  if (failure === undefined) return await rm(join(dir, FAILURE_FILE)).catch(() => {});
   for (const path of [dataDir, dir]) await makePrivateDirectory(path).catch(() => {});
-  await replaceFile(join(dir, FAILURE_FILE), `${new Date().toISOString()}: ${message}`).catch(() => {});
+  const record = { at: new Date(), code: failure.code, message: failure.message };
+  await replaceFile(join(dir, FAILURE_FILE), `${JSON.stringify(record)}\n`).catch(() => {});
+}
+
+function readFailure(dataDir: string): (Failure & { readonly at: string }) | undefined {
+  try {
+    return JSON.parse(tryReadFile(join(dataDir, 'worker', FAILURE_FILE)) ?? '');
+  } catch {
+    return undefined;
+  }
 }
 
 /** Asks the worker that last started in `dataDir` for its health. Rejects only if `signal` is aborted. */
@@ -55,13 +72,16 @@ export async function readLocalWorker(
       ...workerAdvice(reason, 'Check whether its process is suspended, or the host is out of memory.'),
     };
   }
-  const failure = tryReadFile(join(dataDir, 'worker', FAILURE_FILE));
-  const advice = workerAdvice(
-    failure
-      ? `The worker in ${dataDir} stopped at ${failure}`
-      : `The worker in ${dataDir} is not running, or is still starting, joining or waiting for a place.`,
-    `${failure ? 'Correct that' : 'Read its log'}. Start its service, or run this command with your usual options:`,
-    `zkraft worker --data-dir ${/^[\w./-]+$/.test(dataDir) ? dataDir : JSON.stringify(dataDir)}`,
-  );
-  return { state: 'stopped', ...advice };
+  const failure = readFailure(dataDir);
+  const reason = failure
+    ? `The worker in ${dataDir} stopped at ${failure.at}: ${failure.message}`
+    : `The worker in ${dataDir} is not running, or is still starting, joining or waiting for a place.`;
+  const start = `zkraft worker --data-dir ${/^[\w./-]+$/.test(dataDir) ? dataDir : JSON.stringify(dataDir)}`;
+  if (failure && JOIN_AGAIN.includes(failure.code)) {
+    const remedy =
+      'It must join again. Get a new token from zkraft admin workers invite, and give it to its service, or run this command with your usual options:';
+    return { state: 'stopped', ...workerAdvice(reason, remedy, `${start} --join TOKEN`) };
+  }
+  const remedy = `${failure ? 'Correct that' : 'Read its log'}. Start its service, or run this command with your usual options:`;
+  return { state: 'stopped', ...workerAdvice(reason, remedy, start) };
 }

@@ -52,6 +52,14 @@ export const bannerLines = ({ worker_id, version, threads, memory_bytes, backend
     Offers: `${plural(threads, 'thread')} and ${formatBytes(memory_bytes)} of memory, with the ${backend} backend`,
   });
 
+/** Formats the lines with which a worker ends on a terminal. The rate covers the whole run, without its idle time. */
+export function closingLines(health: WorkerHealth): string[] {
+  const { proofs_completed: proofs, busy_seconds: seconds } = health;
+  const rate = seconds > 0 ? Number(((60 * proofs) / seconds).toPrecision(3)) : 0;
+  const { Proofs, Rate, Uptime } = describeFigures({ ...health, proofs_per_minute: rate }, health.memory_bytes);
+  return factLines({ Proofs, Shares: describeShares(health), Rate: rate > 0 ? `${Rate} while working` : null, Uptime });
+}
+
 /** Formats a change of state that happened at `time`. */
 export const newsLines = ({ state, reason, remedy, command }: WorkerHealth, time: Date): string[] => [
   ...fact(time.toLocaleTimeString('en-GB'), reason === null ? state : `${state}: ${reason}`),

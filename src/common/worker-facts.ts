@@ -36,6 +36,8 @@ export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
   readonly slots: number;
   readonly memory_bytes: number;
   readonly reports_pending: number;
+  /** The part of the uptime in which the worker was running a task, including the loading of its key. */
+  readonly busy_seconds: number;
   /** The part of `proofs_completed` that the GPU proved. Present only with the experimental `webgpu` backend. */
   readonly proofs_on_gpu?: number;
   /** Why the threads prove without the GPU. Present only while they do. */

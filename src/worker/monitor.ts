@@ -56,12 +56,21 @@ export class Monitor {
   }
 
   summarize(health: WorkerHealth): void {
-    const { state, reason, threads, busy_threads, memory_used_bytes, uptime_seconds } = health;
+    const { state, reason, threads, busy_threads, memory_used_bytes, uptime_seconds, busy_seconds } = health;
     const { proofs_completed, proofs_on_gpu, proofs_failed, proofs_per_minute } = health;
     const shares = describeShares(health);
     const proofs = { proofs_completed, ...(shares && { proofs_on_gpu, shares }), proofs_failed, proofs_per_minute };
     this.#logger.info(
-      { state, ...(reason && { reason }), threads, busy_threads, ...proofs, memory_used_bytes, uptime_seconds },
+      {
+        state,
+        ...(reason && { reason }),
+        threads,
+        busy_threads,
+        ...proofs,
+        memory_used_bytes,
+        uptime_seconds,
+        busy_seconds,
+      },
       'worker summary',
     );
   }

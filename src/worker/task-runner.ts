@@ -118,6 +118,8 @@ export class TaskRunner {
   /** The tasks whose failures are withheld, by lease key. */
   readonly #withheld = new Map<string, { readonly lease: Lease; readonly end: (result: TaskResult) => void }>();
   #running = 0;
+  /** The total of the finished periods in which a slot was in use, and the start of the latest period. */
+  readonly #busy = { totalMs: 0, sinceMs: 0 };
   #draining = false;
   #idleWaiters: (() => void)[] = [];
 
@@ -128,6 +130,11 @@ export class TaskRunner {
   /** Slots in use. */
   get running(): number {
     return this.#running;
+  }
+
+  /** Time for which at least one slot has been in use. */
+  get busyMs(): number {
+    return this.#busy.totalMs + (this.#running > 0 ? this.#options.clock.nowMs() - this.#busy.sinceMs : 0);
   }
 
   get queued(): number {
@@ -234,8 +241,10 @@ export class TaskRunner {
       if (this.#running >= this.#options.concurrency()) return;
       if (chunk.running) continue;
       chunk.running = true;
+      if (this.#running === 0) this.#busy.sinceMs = this.#options.clock.nowMs();
       this.#running += 1;
       void this.#run(chunk).then((result) => {
+        if (this.#running === 1) this.#busy.totalMs = this.busyMs;
         this.#running -= 1;
         for (const key of [...chunk.unfinished.keys()]) this.#finish(chunk, key, result);
         this.startQueued();

@@ -376,6 +376,7 @@ class RunningWorker implements Worker {
       proofs_failed: this.#reporter.totals.failed,
       proofs_per_minute: this.#monitor.proofsPerMinute,
       uptime_seconds: Math.floor((this.#clock.nowMs() - this.#startedMs) / 1_000),
+      busy_seconds: Math.round(this.#tasks.busyMs) / 1_000,
       reports_pending: this.#reporter.outbox.size,
     };
   }

@@ -9,7 +9,7 @@ import type { AddressInfo } from 'node:net';
 import os from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
-import { recordBackendFailure } from '../../src/cli/local-worker.ts';
+import { recordFailure } from '../../src/cli/local-worker.ts';
 import { findGateway, findWorker } from '../../src/cli/network.ts';
 import { saveLogin } from '../../src/cli/saved-login.ts';
 import { loadConfig } from '../../src/config/index.ts';
@@ -323,7 +323,7 @@ describe('with a saved login', () => {
     const { cwd } = await project(t);
     process.chdir(join(cwd, 'a'));
     const dataDir = join(process.cwd(), '.zkraft');
-    await recordBackendFailure(dataDir, 'the test proof failed');
+    await recordFailure(dataDir, { code: 'backend_unavailable', message: 'the test proof failed' });
     const find = (flags: Parameters<typeof findWorker>[0]) => findWorker(flags, t.signal);
     assert.deepEqual(
       [await find({}), await find({ worker: true }), await find({ dir: '.' })],

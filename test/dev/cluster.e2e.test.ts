@@ -138,6 +138,8 @@ describe('zkraft cluster', () => {
       await workers('revoke', workerId);
       assert.equal((await exited)[0], 2, log);
       assert.match(log, /"level":"fatal".*"code":"worker_revoked"/);
+      const status = (await zkraft(['status', '--dir', join(cluster.dir, 'joined'), '--json'])).json();
+      assert.match(`${status.reason} ${status.command}`, /was revoked.* zkraft worker --data-dir \S+ --join TOKEN$/);
     } finally {
       worker.kill('SIGKILL');
       await setOwner('--no-dedicated-workers');

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { healthLines } from '../../src/cli/worker-view.ts';
+import { closingLines, healthLines } from '../../src/cli/worker-view.ts';
 import { toBytesBE, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import type { Lease } from '../../src/common/rpc/index.ts';
@@ -176,6 +176,20 @@ describe('assignments', () => {
       leader.assign({ ...assignmentFor('w1', circuit), ownerTag });
     await leader.until(() => worker.state().proofs_completed === 4, 'the proofs are accepted');
     assert.match(healthLines(worker.state()).join('\n'), /^Shares +GPU 75%, threads 25%$/m);
+  });
+
+  it("a worker's closing rate covers all of its proofs, and no idle time", async () => {
+    const clock = new FakeClock();
+    const { leader, prover, worker } = await setUp({ clock });
+    prover.onProve = () => clock.advance(250);
+    assert.doesNotMatch(closingLines(worker.state()).join('\n'), /Rate/);
+    for (const proofs of [1, 2]) {
+      leader.assign(assignmentFor('w1', circuit));
+      await leader.until(() => leader.completions.length === proofs, 'the proof is reported');
+      await clock.advance(500);
+    }
+    await leader.until(() => worker.state().proofs_completed === 2, 'the proofs are accepted');
+    assert.match(closingLines(worker.state()).join('\n'), /^Rate +240 proofs\/min while working$/m);
   });
 
   it('an invalid assignment is reported as a failure and does not affect the next one', async () => {

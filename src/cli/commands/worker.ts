@@ -1,21 +1,13 @@
 /** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
 import { readFileSync } from 'node:fs';
-import {
-  describeFigures,
-  describeShares,
-  messageOf,
-  parseJoinToken,
-  THREADS_MAX,
-  type WorkerHealth,
-  ZkraftError,
-} from '../../common/index.ts';
+import { messageOf, parseJoinToken, THREADS_MAX, type WorkerHealth, ZkraftError } from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
 import { parseThreads } from '../inputs.ts';
-import { recordBackendFailure, recordWorker } from '../local-worker.ts';
+import { isWorkerDirectory, recordFailure, recordWorker } from '../local-worker.ts';
 import { stringOption, usageError } from '../options.ts';
 import { extendShutdown } from '../run.ts';
 import { serviceCommand } from '../service-command.ts';
-import { bannerLines, factLines, newsLines, statusLineParts } from '../worker-view.ts';
+import { bannerLines, closingLines, newsLines, statusLineParts } from '../worker-view.ts';
 
 export const worker = serviceCommand({
   name: 'worker',
@@ -71,17 +63,22 @@ export const worker = serviceCommand({
     const { createWorkerProver, launchWorker, openJoinedIdentity, whileStarting } = await import(
       '../../launch/worker.ts'
     );
-    const recordFailure = async (thrown: unknown): Promise<never> => {
-      const { code, message } = ZkraftError.from(thrown);
-      if (code === 'backend_unavailable') await recordBackendFailure(config.get('data.dir'), message);
+    const recordAndThrow = async (thrown: unknown): Promise<never> => {
+      const error = ZkraftError.from(thrown);
+      const dataDir = config.get('data.dir');
+      // A mistyped setting does not make this a worker's directory, and with `already_running` it is another worker's.
+      const isOurs = isWorkerDirectory(dataDir)
+        ? error.code !== 'already_running'
+        : error.code === 'backend_unavailable';
+      if (isOurs && !signal.aborted) await recordFailure(dataDir, error);
       throw thrown;
     };
     const { joined, prover } = await whileStarting(config, async () => {
       // A worker that cannot prove must not use its invitation.
-      const prover = await createWorkerProver(config, logger, signal).catch(recordFailure);
+      const prover = await createWorkerProver(config, logger, signal).catch(recordAndThrow);
       group.addClosable('prover', () => prover.close());
-      await recordBackendFailure(config.get('data.dir'), undefined);
-      const joined = await openJoinedIdentity(config, logger, signal);
+      await recordFailure(config.get('data.dir'), undefined);
+      const joined = await openJoinedIdentity(config, logger, signal).catch(recordAndThrow);
       if (joined !== undefined) group.addClosable('identity', () => joined.close());
       return { joined, prover };
     });
@@ -97,16 +94,14 @@ export const worker = serviceCommand({
       terminal.note(bannerLines(service.health()).join('\n'));
       group.addClosable('status line', async () => {
         line.stop();
-        const health = service.health();
-        const { Proofs, Rate, Uptime } = describeFigures(health, health.memory_bytes);
-        terminal.note(factLines({ Proofs, Shares: describeShares(health), Rate, Uptime }).join('\n'));
+        terminal.note(closingLines(service.health()).join('\n'));
       });
     }
     await recordWorker(config.get('data.dir'), service.health().worker_id, service.addresses.http ?? '').catch(
       (error) =>
         logger.warn(`zkraft status will not find this worker, because data.dir is not writable: ${messageOf(error)}`),
     );
-    return { ...service, done: service.done.catch(recordFailure) };
+    return { ...service, done: service.done.catch(recordAndThrow) };
   },
 });
 
