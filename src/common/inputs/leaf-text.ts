@@ -276,11 +276,16 @@ function elementReader(
       const field = part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`;
       const [column, summary] = table.columns.length > 1 ? [`column ${selector} of `, `; ${table.summary}`] : ['', ''];
       const remedy = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
-      const message = `${column}${field} (${table.locate(row)})${diagnose(value) ?? (error as Error).message}${summary}${remedy}`;
+      const message = `${column}${field} (${table.locate(row)})${diagnose(value) ?? `${(error as Error).message}${textAdvice(value)}`}${summary}${remedy}`;
       throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', message, { field });
     }
   };
 }
+
+const textAdvice = (value: unknown): string =>
+  typeof value === 'string' && /\p{L}/u.test(value) && !/^\s*0x/i.test(value)
+    ? '; text must first be hashed to a number (docs/guides/trees.md#use-text-in-a-leaf)'
+    : '';
 
 function diagnose(value: unknown): string | undefined {
   if (value === undefined || value === null || value === '') return ' is empty';

@@ -114,6 +114,7 @@ describe('the columns of a LeafFile', () => {
       ['address,amount\n987,987', {}, /CSV with the columns address, amount; select the leaves with --column/],
       ['address,amount\n987,987', { column: 'address,amount' }, /use --hash-columns address,amount; f looks like/],
       ['a,b\n1,9.87E+18', { hashColumns: ['a', 'b'] }, /column b of leaves\[0\] \(f, line 2\) is in scientific/],
+      ['email,amount\nann987@example.org,1', { hashColumns: ['email', 'amount'] }, /trees\.md#use-text-in-a-leaf/],
       ['[1, 987e+21]', {}, /element 1\) is in scientific/],
       ['a;b\n1;987,5', { column: 'b' }, /has a decimal point/],
       ['{"a":1}\n{"b":987}', { column: 'a' }, /line 2\) is empty/],
