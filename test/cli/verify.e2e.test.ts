@@ -32,7 +32,7 @@ function verifyArgs(changes: object = {}): string[] {
 /** Writes a directory of JSON files, or of JSON Lines for such a name, and verifies `path` in it. */
 function verifyDirectory(name: string, files: Record<string, unknown>, path = '', ...flags: string[]) {
   for (const [file, value] of Object.entries({ 'verification_key.json': key, ...files })) {
-    const lines = /\.(jsonl|ndjson)$/.test(file) ? (value as unknown[]) : [value];
+    const lines = /\.(jsonl|ndjson)$/.test(file) ? [value].flat() : [value];
     mkdirSync(dirname(join(dir, name, file)), { recursive: true });
     writeFileSync(join(dir, name, file), lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
   }

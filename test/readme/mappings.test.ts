@@ -66,7 +66,7 @@ describe("Zeto's events", () => {
     const { f } = createContract([parseAbiItem(`function f(${plain})`)] as never) as Record<string, Coder>;
     const topic = hex(keccak_256(`${name}(${types.replaceAll('*', '')})`));
     const topics = [topic, ...(indexed ?? []).map(() => hex(new Uint8Array(32)))];
-    return { topics, data: hex((f as Coder).encodeInput(values).subarray(4)) } as Log;
+    return { topics, data: hex((f as Coder).encodeInput(values).subarray(4)) } as unknown as Log;
   }
   const submitted = (name: string, types: string, ...values: unknown[]) =>
     logOf(name, `${types},address*,bytes`, ...values, BYTES);
