@@ -1,5 +1,5 @@
 /**
- * Variable-base scalar multiplication in G1 and G2, for blinding proofs.
+ * Variable-base scalar multiplication in G1 and G2, for blinding proofs and for verifying contributions.
  *
  * The addition formulas give Z = 0 for equal or opposite operands. In that case, the BigInt reference implementation
  * computes the result.
@@ -74,6 +74,17 @@ export function multiplyPoint(kernels: Kernels, point: G1Point, scalar: bigint, 
 
 /** A point of G2 and the canonical Fr element by which to multiply the point. */
 export type G2Term = readonly [point: G2Point, scalar: bigint];
+
+/** Returns scalar * point for any point of the twisted curve and any scalar from 0 up. `at` is as in `multiplyPoint`. */
+export const multiplyOnTwist = (kernels: Kernels, point: G2Point, scalar: bigint, at: number): G2Point =>
+  combineG2(
+    kernels,
+    [
+      [point, scalar],
+      [null, 0n],
+    ],
+    at,
+  );
 
 /**
  * Returns the sum of two terms in G2, sharing the doublings between the terms (Straus's method). `at` is the address of

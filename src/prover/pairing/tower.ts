@@ -49,6 +49,15 @@ export class Fq12Lanes {
     this.memory.copy(z, x, 6);
   }
 
+  /** Returns whether the Fq12 elements at addresses `x` and `y` are equal. Overwrites `x`. */
+  isEqual(x: number, y: number): boolean {
+    return SIX.every((i) => {
+      const c = x + i * this.#bytes;
+      this.memory.exports.f2_sub(c, c, y + i * this.#bytes);
+      return this.memory.isZero(c);
+    });
+  }
+
   /** Writes the product of the Fq12 elements at addresses `x` and `y` to address `z`, which must differ from both. */
   mul(z: number, x: number, y: number): void {
     this.memory.exports.f12_mul(z, x, y, this.#work);

@@ -230,13 +230,7 @@ export class Workspace {
    * Fq12 element at address `expected`.
    */
   isPairingProduct(expected: number): boolean {
-    const { memory } = this;
-    const value = this.#g;
-    this.#final.compute(value, this.#f);
-    return [0, 1, 2, 3, 4, 5].every((i) => {
-      const c = value + i * memory.packBytes;
-      memory.exports.f2_sub(c, c, expected + i * memory.packBytes);
-      return memory.isZero(c);
-    });
+    this.#final.compute(this.#g, this.#f);
+    return this.tower.isEqual(this.#g, expected);
   }
 }

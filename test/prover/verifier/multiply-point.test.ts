@@ -2,9 +2,16 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Q, R } from '../../../src/common/index.ts';
 import { G1, type G1Point, G2 } from '../../../src/prover/bn254/index.ts';
-import { combineG2, multiplyPoint, multiplyPointBytes } from '../../../src/prover/pairing/multiply-point.ts';
+import {
+  combineG2,
+  multiplyOnTwist,
+  multiplyPoint,
+  multiplyPointBytes,
+} from '../../../src/prover/pairing/multiply-point.ts';
 import { KERNEL_NAMES, TestMemory, testKernels } from '../../support/kernels.ts';
+import { COFACTOR, pointOfOrder, SMALL_ORDERS } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
+import { twistPointOutsideG2 } from '../../support/twist-point.ts';
 
 const GENERATOR: G1Point = { x: 1n, y: 2n };
 const random = new SeededRandom(97);
@@ -23,6 +30,17 @@ for (const name of KERNEL_NAMES) {
         }
       }
       assert.equal(multiplyPoint(kernels, null, 5n, at), null);
+    });
+
+    it('multiplyOnTwist matches the reference outside G2, even if the sum passes through the point at infinity', async () => {
+      const kernels = await testKernels(name, 1 << 17);
+      const at = new TestMemory(kernels).allocate(multiplyPointBytes(kernels));
+      const [order] = SMALL_ORDERS;
+      for (const point of [twistPointOutsideG2(), pointOfOrder(order)]) {
+        for (const scalar of [COFACTOR, order, 8n * order + 1n, 8n * (order + 2n) + 1n]) {
+          assert.deepEqual(multiplyOnTwist(kernels, point, scalar, at), G2.multiply(point, scalar));
+        }
+      }
     });
 
     it('combineG2 matches the reference, including for equal points, opposite points and the point at infinity', async () => {

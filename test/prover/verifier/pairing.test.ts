@@ -31,6 +31,7 @@ import {
   writeFixedLines,
   writeTwistConstants,
 } from '../../../src/prover/pairing/miller-loop.ts';
+import { isProductOne } from '../../../src/prover/pairing/product.ts';
 import { putVariablePoint } from '../../../src/prover/pairing/proof-input.ts';
 import { nonAdjacentForm, windowForm } from '../../../src/prover/pairing/signed-digits.ts';
 import {
@@ -281,6 +282,20 @@ describe('the G2 subgroup check in the Miller loop', () => {
       assert.ok(!inSubgroup(point));
       assert.ok(!inSubgroup(G2.add(point, G2.multiply(G2.generator, scalar()))));
     }
+  });
+});
+
+describe('pairing equations', () => {
+  it('isProductOne is true exactly if the exponents cancel, and ignores pairs with a point at infinity', () => {
+    const [a, b, c] = [scalar(), scalar(), scalar()];
+    const pair = (p: bigint, q: bigint) => [G1.multiply(G1.generator, p), G2.multiply(G2.generator, q)] as const;
+    const [first, second, last] = [pair(a, b), pair(c, 1n), pair(1n, Fr.neg(Fr.create(a * b + c)))];
+    const isOne = (...factors: (readonly [G1Point, G2Point])[]) => isProductOne(kernels, factors, allocator.end);
+    assert.deepEqual(
+      [isOne(), isOne(first, second, last), isOne(pair(0n, a), first, pair(a, 0n), second, last)],
+      [true, true, true],
+    );
+    assert.deepEqual([isOne(first), isOne(first, last), isOne(first, second, second, last)], [false, false, false]);
   });
 });
 
