@@ -112,8 +112,21 @@ const circuit = Type.Object(
       {
         power: Type.Integer({ description: 'the circuit needs at least 2^power powers of tau' }),
         name: Type.String(),
-        url: Type.String(),
+        url: Type.String({ description: 'one address of the file; any copy with the same hash is as good' }),
         blake2b: Type.String({ description: 'BLAKE2b-512 of the file, in hexadecimal' }),
+        alternative: Type.Optional(
+          Type.Object(
+            {
+              name: Type.String(),
+              url: Type.String(),
+              sha256: Type.String({ description: 'SHA-256 of the file, in hexadecimal' }),
+            },
+            {
+              description:
+                'a ppot_0080 file from another host, from which a ceremony can start instead; absent above the power 24',
+            },
+          ),
+        ),
       },
       { description: 'the smallest public Hermez file from which a ceremony for this circuit can start' },
     ),

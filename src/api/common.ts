@@ -95,7 +95,7 @@ export const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
 export const ptauFile = Type.Optional(
   Type.String({
     description:
-      "the key's powers-of-tau file: the name of a public Hermez file, or unrecognized for any other file, whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key",
+      "the key's powers-of-tau file: the name of a public Hermez or ppot_0080 file that zkraft recognizes, or unrecognized for any other file, whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key",
   }),
 );
 

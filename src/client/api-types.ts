@@ -74,8 +74,9 @@ export interface Circuit {
    */
   trusted_setup: TrustedSetup;
   /**
-   * The key's powers-of-tau file: the name of a public Hermez file, or unrecognized for any other file,
-   * whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key.
+   * The key's powers-of-tau file: the name of a public Hermez or ppot_0080 file that zkraft recognizes, or
+   * unrecognized for any other file, whose creator may be able to forge proofs; absent if zkraft has seen no
+   * such file for the key.
    */
   ptau_file?: string;
   /** SHA-256 of the verification key. */
@@ -97,9 +98,17 @@ export interface Circuit {
     /** The circuit needs at least 2^power powers of tau. */
     power: number;
     name: string;
+    /** One address of the file; any copy with the same hash is as good. */
     url: string;
     /** BLAKE2b-512 of the file, in hexadecimal. */
     blake2b: string;
+    /** A ppot_0080 file from another host, from which a ceremony can start instead; absent above the power 24. */
+    alternative?: {
+      name: string;
+      url: string;
+      /** SHA-256 of the file, in hexadecimal. */
+      sha256: string;
+    };
   };
   /** The signals of a complete input; absent for a built-in circuit, and if they are unknown. */
   inputs?: {
@@ -183,8 +192,9 @@ export interface CircuitVersion {
    */
   trusted_setup: TrustedSetup;
   /**
-   * The key's powers-of-tau file: the name of a public Hermez file, or unrecognized for any other file,
-   * whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key.
+   * The key's powers-of-tau file: the name of a public Hermez or ppot_0080 file that zkraft recognizes, or
+   * unrecognized for any other file, whose creator may be able to forge proofs; absent if zkraft has seen no
+   * such file for the key.
    */
   ptau_file?: string;
   /** SHA-256 of the verification key. */
@@ -1350,8 +1360,9 @@ export interface TaskOrBatchFields {
    */
   trusted_setup?: TrustedSetup;
   /**
-   * The key's powers-of-tau file: the name of a public Hermez file, or unrecognized for any other file,
-   * whose creator may be able to forge proofs; absent if zkraft has seen no such file for the key.
+   * The key's powers-of-tau file: the name of a public Hermez or ppot_0080 file that zkraft recognizes, or
+   * unrecognized for any other file, whose creator may be able to forge proofs; absent if zkraft has seen no
+   * such file for the key.
    */
   ptau_file?: string;
   /** SHA-256 of the verification key for this proof. */

@@ -9,18 +9,24 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { PACKAGE_ROOT, sha256Hex, toHex } from '../../src/common/index.ts';
 import { openZkey, readContainer, writeContainer } from '../../src/prover/formats/index.ts';
-import { contributeToKey, hermezFileFor, initCeremony, verifyCeremony } from '../../src/prover/internal.ts';
+import {
+  applyBeacon,
+  contributeToKey,
+  initCeremony,
+  publicPtauFor,
+  verifyCeremony,
+} from '../../src/prover/internal.ts';
 import { describeSetup } from '../../src/prover/validation/key-origin.ts';
+import { validateHere } from '../prover/validation/requests.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { MAIN, start, zkraft } from '../support/cli.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
 import { closeSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const LARGE_PTAU = join(
-  PACKAGE_ROOT,
-  'node_modules/circom_tester/node_modules/snarkjs/test/plonk_circuit/powersOfTau15_final.ptau',
-);
+/** snarkjs 0.5.0. */
+const OLD_SNARKJS = join(PACKAGE_ROOT, 'node_modules/circom_tester/node_modules/snarkjs');
+const LARGE_PTAU = join(OLD_SNARKJS, 'test/plonk_circuit/powersOfTau15_final.ptau');
 const ORIGIN = '--r1cs c.r1cs --ptau pot.ptau';
 const dir = temporaryDirectory('ceremony');
 const at = (name: string): string => join(dir, name);
@@ -36,17 +42,17 @@ write('other.r1cs', chainCircuit(7).r1cs);
 after(closeSnarkjs);
 
 describe('a ceremony', () => {
-  it('init writes the initial key, and names the public file that replaces an unrecognized ptau file', async () => {
+  it('init writes the initial key, and names two public files that can replace an unrecognized ptau file', async () => {
     const { code, stdout, stderr } = await run(`ceremony init ${ORIGIN} --out 0.zkey --threads 1`);
     assert.equal(code, 0, stderr);
     const { circuitHash } = await initCeremony({ r1cs: at('c.r1cs'), ptau, out: at('expected.zkey') }, { threads: 0 });
     assert.deepEqual(read('0.zkey'), read('expected.zkey'));
     assert.match(stdout, /Circuit hash:\n( ( [\da-f]{8}){4}\n){4}$/);
     assert.ok(stdout.replace(/\s/g, '').endsWith(toHex(circuitHash)));
-    assert.match(
-      stderr,
-      /Warning: The powers-of-tau file is not one of the public .* powersOfTau28_hez_final_08\.ptau/,
-    );
+    assert.match(stderr, /Warning: The powers-of-tau file is not one of the public .* It may still be public/);
+    const { url, blake2b, alternative = assert.fail() } = publicPtauFor(8);
+    for (const text of [sha256Hex(ptau), url, blake2b, alternative.url, alternative.sha256])
+      assert.ok(stderr.includes(text), text);
   });
 
   it('verify lists the hashes that contribute and beacon printed, and warns of fewer than two secrets', async () => {
@@ -68,8 +74,11 @@ describe('a ceremony', () => {
     assert.match(one.stdout, /^Contribution 2, named "Eve\uFFFD\[2J\uFFFD{3}Contribution":$/m);
     assert.match(one.stderr, /only one secret contribution/);
     assert.doesNotMatch(two.stderr, /secret contribution/);
-    const { valid, folded, ptau_file, contributions } = two.json();
-    assert.deepEqual([valid, folded, ptau_file, contributions], [true, false, 'unrecognized', added]);
+    const { valid, folded, legacy_hash, ptau_file, contributions } = two.json();
+    assert.deepEqual(
+      [valid, folded, legacy_hash, ptau_file, contributions],
+      [true, false, false, 'unrecognized', added],
+    );
   });
 
   it('setup --fold prints an estimate, and verify checks the folded points and names a public ptau file', async () => {
@@ -79,7 +88,7 @@ describe('a ceremony', () => {
       /^Folding takes about \d+ seconds?, and should make proofs \d.* times as fast\nNTT 1 of 3\n/,
     );
     // No public file is available offline, so this script gives the test's file the digest of one.
-    const { name, blake2b } = hermezFileFor(2 ** 10);
+    const { name, blake2b } = publicPtauFor(2 ** 10);
     write(
       'public-digest.cjs',
       `const { prototype } = require('node:crypto').Hash;
@@ -107,6 +116,29 @@ describe('a ceremony', () => {
       assert.equal(code, 0, stderr);
     }
     assert.deepEqual([read('gz-1.zkey'), read('gz-folded.zkey')], [read('1.zkey'), read('folded.zkey')]);
+  });
+
+  it('a ceremony that began with snarkjs before 0.7 can be finished, and that snarkjs, verify and the validator accept it', async () => {
+    // Two versions of snarkjs in one process would share their curve.
+    const old = (name: string): number | null => {
+      const script = `require(process.argv[1]).zKey.${name}('c.r1cs', 'pot.ptau', 'old.zkey').then((ok) => process.exit(ok ? 0 : 1))`;
+      return spawnSync(process.execPath, ['-e', script, OLD_SNARKJS], { cwd: dir }).status;
+    };
+    assert.equal(old('newZKey'), 0);
+    const step = { zkey: at('old.zkey'), out: { replace: at('old.zkey') } };
+    await contributeToKey(step, { threads: 0 });
+    await contributeToKey(step, { threads: 0 });
+    await applyBeacon({ ...step, hash: Uint8Array.of(1), iterationsExp: 10 }, { threads: 0 });
+    assert.equal(old('verifyFromR1cs'), 0);
+
+    const { code, stdout } = await run(`ceremony verify old.zkey ${ORIGIN} --threads 0`);
+    assert.match(
+      stdout,
+      /2 secret contributions and 1 beacon\.\nThis ceremony began with snarkjs before 0\.7, and only/,
+    );
+    assert.equal(code, 0);
+    const { manifest } = await validateHere({ zkey: read('old.zkey'), r1cs: read('c.r1cs'), ptau });
+    assert.deepEqual([manifest.trustedSetup, manifest.setupCheck], ['ceremony', 'verified']);
   });
 
   it("verify exits with 3 for another circuit's key", async () => {
@@ -170,7 +202,10 @@ describe('a ceremony', () => {
     const cases = {
       'ceremony init --r1cs c.r1cs --ptau short.ptau --out x': /: short\.ptau: .*truncated.*download/,
       'ceremony init --r1cs c.r1cs --ptau raw.ptau --out x': /: raw\.ptau: .*not prepared.*prepare phase2/,
-      'ceremony init --r1cs large.r1cs --ptau pot.ptau --out x': /: pot\.ptau: .*hez_final_09\.ptau/,
+      'ceremony init --r1cs large.r1cs --ptau pot.ptau --out x':
+        /: pot\.ptau: .*hez_final_09\.ptau.* or ppot_0080_10\.ptau/,
+      'ceremony init --circuit age --ptau pot.ptau --out x':
+        /not a built-in circuit.*merkle-DEPTH.*circuits export.*--r1cs/,
       [`ceremony init ${ORIGIN} --out missing/x`]: /missing\/x cannot be written.*create the directory/,
       [`ceremony verify short.zkey ${ORIGIN}`]: /: short\.zkey: .*truncated.*\[zkey_invalid\]/,
       'ceremony contribute 2.zkey --out 3.zkey': /3\.zkey already exists.*\[file_exists\]/,

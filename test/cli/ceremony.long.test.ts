@@ -27,13 +27,13 @@ let client: Client;
 
 /**
  * Runs shell code of the guide and returns its output. In place of a download, `curl` records the URL and copies a file
- * that the test made. The shell variable NEW carries over to the next block.
+ * that the test made, but fails for the first address. The shell variable NEW carries over to the next block.
  */
 async function runBlock(block: string, variables: NodeJS.ProcessEnv = {}): Promise<string> {
   const script = `
     zkraft() { node "$ROOT/dist/src/cli/main.js" "$@"; }
     snarkjs() { node "$ROOT/node_modules/.bin/snarkjs" "$@"; }
-    curl() { cp download "$3"; echo "$4" > url; }
+    curl() { echo "$4" >> url; [[ $4 == *ppot_0080* ]] && cp download "$3"; }
     [ ! -e variables ] || . ./variables
     ${block}
     echo "NEW=$NEW" > variables`;
@@ -81,7 +81,7 @@ describe('the production keys guide', () => {
     await runBlock(publish, variables);
     await assert.rejects(runBlock(submit, variables), /single_party_key/);
     const output = await runBlock([...ceremony, submit, fold].join(''), variables);
-    assert.match(read('url'), /\/powersOfTau28_hez_final_08\.ptau$/m);
+    assert.match(read('url'), /\/powersOfTau28_hez_final_08\.ptau\n.*\/ppot_0080_08\.ptau$/m);
     assert.match(output, /ZKey Ok!/);
     const [task] = readdirSync(join(dir, 'proofs'));
     const [signals, proof] = ['public', 'proof'].map((name) => readJson(`proofs/${task}/${name}.json`));

@@ -409,8 +409,13 @@ describe('registered circuits', () => {
       assert.match(text, /ceremony with unrecognized ptau/);
       assert.doesNotMatch(text, /ceremony(?! with unrecognized ptau)/);
     }
-    for (const text of [exported.stderr, job.stderr, verifier]) assert.match(text, /not one of the public Hermez/);
+    for (const text of [exported.stderr, job.stderr, verifier])
+      assert.match(text, /not one of the public .*can forge proofs/);
     assert.match(show.stdout, /2\^\d powers of tau, as in (powersOfTau28_hez_final_08\.ptau)\n.*https:\S+\1\n/);
+    assert.match(
+      show.stdout,
+      /BLAKE2b-512 +d6a8fb3a\w{120}\n.*https:\S+ppot_0080_08\.ptau\n.*SHA-256 +5c411c13\w{56}\n/,
+    );
 
     const { task_id: id } = await client.prove({ circuit_id: 'own', input: BENIGN_INPUT });
     const saved = ['own/circuit.json', 'own-job/results.jsonl'].map(readJson);

@@ -5,7 +5,9 @@ import { after, test } from 'node:test';
 import solc from 'solc';
 import { createClient } from '../../src/client/index.ts';
 import { sha256Hex, type VerificationKey } from '../../src/common/index.ts';
-import { renderVerifier, solidityVerifier } from '../../src/gateway/circuits/solidity-verifier.ts';
+import { setupHeaders } from '../../src/gateway/circuits/onchain-routes.ts';
+import { renderVerifier, solidityVerifier, withVersionHeader } from '../../src/gateway/circuits/solidity-verifier.ts';
+import { publicPtauFor } from '../../src/prover/internal.ts';
 import { Anvil } from '../support/anvil.ts';
 import { zkraft } from '../support/cli.ts';
 import { FULL_SIZE } from '../support/scale.ts';
@@ -94,4 +96,15 @@ test('HTTP, the SDK and circuits verifier fail, and circuits export warns and wr
     'circuit.zkey',
     'verification_key.json',
   ]);
+});
+
+test('a ptau file that was recognized after the key was added changes the status, but not the source of the verifier', async () => {
+  const [circuit = assert.fail()] = await memoryArtifacts([8]).circuits.listDefaults('', undefined, 1);
+  const ptauDigest = publicPtauFor(2 ** 13).alternative?.sha256;
+  Object.assign(circuit.manifest, { trustedSetup: 'ceremony', ptauFile: 'unrecognized', ptauDigest });
+  assert.deepEqual(setupHeaders(circuit), { 'x-trusted-setup': 'ceremony', 'x-ptau-file': 'ppot_0080_13.ptau' });
+  assert.match(
+    withVersionHeader('\n', circuit),
+    /ceremony with unrecognized ptau\n.*\n.*not one of the public Hermez files\..*\n.*\n.*file: unrecognized\n/,
+  );
 });

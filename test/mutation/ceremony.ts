@@ -57,7 +57,7 @@ export const CEREMONY_MUTANTS: readonly Mutant[] = [
     'delta is that of the last contribution',
     never(VERIFY, '!G1.equals(deltaAfter(transcript) ?? null, header.delta1)'),
   ),
-  unchecked('proof-in-g2', "a contribution's point is in G2", never(CALLS, '!isInG2(rd)')),
+  unchecked('proof-in-g2', "a contribution's point is in G2", never(CALLS, '!isInG2(rd, multiply)')),
   unchecked('proof-in-g1', "a contribution's points are on the curve", [CALLS, 'G1.isOnCurve(point)', 'point']),
   unchecked('proof-at-infinity', "a contribution's points are finite", never(CALLS, '!s || !sd'), ALLOW_INFINITY),
   unchecked(
@@ -65,12 +65,8 @@ export const CEREMONY_MUTANTS: readonly Mutant[] = [
     "a contribution's challenge is the hash of its history",
     never(TRANSCRIPT, 'Buffer.compare(history.challengeFor(record), record.challenge) !== 0'),
   ),
-  unchecked('knowledge', 'a contributor knew the secret', never(CALLS, '!haveSameRatio([s, sd], [r, rd])')),
-  unchecked(
-    'delta-chain',
-    'a contribution multiplies the previous delta',
-    never(CALLS, '!haveSameRatio([before, delta], [r, rd])'),
-  ),
+  unchecked('knowledge', 'a contributor knew the secret', never(CALLS, '!hasFactor(s, sd)')),
+  unchecked('delta-chain', 'a contribution multiplies the previous delta', never(CALLS, '!hasFactor(before, delta)')),
   unchecked('beacon-factor', 'a beacon determines the factor', [
     TRANSCRIPT,
     BEACON_POINTS,
@@ -87,7 +83,7 @@ export const CEREMONY_MUTANTS: readonly Mutant[] = [
   unchecked(
     'circuit-hash',
     'the contributions were made for this circuit',
-    never(VERIFY, 'Buffer.compare(transcript.circuitHash, initial.circuitHash()) !== 0'),
+    never(VERIFY, '!hasLegacyHash && !isRecorded(initial.circuitHash())'),
   ),
   unchecked('sections', 'the other sections equal those of the initial key', [
     VERIFY,

@@ -6,12 +6,19 @@ import {
   fromHex,
   ITERATIONS_EXP_MAX,
   ITERATIONS_EXP_MIN,
+  PPOT_POWERS,
   plural,
   toHex,
   UNRECOGNIZED_PTAU,
   ZkraftError,
 } from '../../common/index.ts';
-import type { CeremonyOptions, Contribution, ContributionResult, Transcript } from '../../prover/internal.ts';
+import type {
+  CeremonyOptions,
+  Contribution,
+  ContributionResult,
+  PtauIdentity,
+  Transcript,
+} from '../../prover/internal.ts';
 import { warnOfPtau } from '../circom-build.ts';
 import { commandGroup, defineCommand } from '../command.ts';
 import { parseThreads } from '../inputs.ts';
@@ -55,14 +62,14 @@ const init = defineCommand(
     const { out, ptau } = argv;
     await checkNewKey(out);
     const { initCeremony } = await loadProver();
-    const { result, ptauName } = await withOrigin(argv, context, (r1cs, options) =>
+    const { result, identity } = await withOrigin(argv, context, (r1cs, options) =>
       initCeremony({ r1cs, ptau, out }, options),
     );
     context.terminal.result(
-      { success: true, out, circuit_hash: toHex(result.circuitHash), ptau_file: ptauName ?? UNRECOGNIZED_PTAU },
-      [`Wrote ${out}`, ...originLines(result, ptauName)],
+      { success: true, out, circuit_hash: toHex(result.circuitHash), ptau_file: identity.ptauFile },
+      [`Wrote ${out}`, ...originLines(result, identity)],
     );
-    warnOfPtau(context.terminal, { ptau_file: ptauName ?? UNRECOGNIZED_PTAU }, await ptauRemedy(out));
+    warnOfPtau(context.terminal, { ptau_file: identity.ptauFile }, await ptauRemedy(out, identity));
     context.terminal.note(
       `Anyone can forge proofs for this key until it has a contribution. Run zkraft ceremony contribute ${out} --out FILE --name NAME`,
     );
@@ -132,7 +139,7 @@ const verify = defineCommand(
   async (argv, context) => {
     const { key: zkey, ptau } = argv;
     const { terminal } = context;
-    const { verifyCeremony } = await loadProver();
+    const { LEGACY_HASH_NOTE, verifyCeremony } = await loadProver();
     const plain = await plainPath(zkey, 'zkey', context);
     const outcome = await withOrigin(argv, context, (r1cs, options) =>
       verifyCeremony({ zkey: plain, r1cs, ptau }, options),
@@ -145,26 +152,28 @@ const verify = defineCommand(
       ]);
       return 3;
     }
-    const { result, ptauName } = outcome;
-    const { circuitHash, contributions, isFolded } = result;
+    const { result, identity } = outcome;
+    const { circuitHash, contributions, isFolded, hasLegacyHash } = result;
     const secrets = contributions.filter((contribution) => contribution.beacon === undefined).length;
     terminal.result(
       {
         success: true,
         valid: true,
         circuit_hash: toHex(circuitHash),
-        ptau_file: ptauName ?? UNRECOGNIZED_PTAU,
+        legacy_hash: hasLegacyHash,
+        ptau_file: identity.ptauFile,
         folded: isFolded,
         contributions: contributions.map(contributionJson),
       },
       [
-        ...originLines(result, ptauName),
+        ...originLines(result, identity),
         ...contributions.flatMap(contributionLines),
         isFolded ? 'Folded points: checked against the rest of the key' : 'Folded points: none',
         `The key verifies, with ${plural(secrets, 'secret contribution')} and ${plural(contributions.length - secrets, 'beacon')}.`,
+        ...(hasLegacyHash ? [LEGACY_HASH_NOTE] : []),
       ],
     );
-    warnOfPtau(terminal, { ptau_file: ptauName ?? UNRECOGNIZED_PTAU }, await ptauRemedy(plain));
+    warnOfPtau(terminal, { ptau_file: identity.ptauFile }, await ptauRemedy(plain, identity));
     if (secrets < 2) {
       const risk =
         secrets === 0
@@ -193,16 +202,18 @@ interface OriginArgs {
   readonly threads: number | undefined;
 }
 
-/** Runs `operation` on the circuit that the flags name, and meanwhile finds the public name of the ptau file. */
+/** Runs `operation` on the circuit that the flags name, and meanwhile identifies the ptau file. */
 async function withOrigin<T>(
   { key: zkey, r1cs, circuit, ptau, threads: threadsFlag }: OriginArgs,
   { terminal, signal }: CommandContext,
   operation: (r1cs: string | Uint8Array, options: CeremonyOptions) => Promise<T>,
-): Promise<{ result: T; ptauName: string | undefined }> {
+): Promise<{ result: T; identity: PtauIdentity }> {
   const threads = parseThreads(threadsFlag);
   const { builtInSource, compileCircuit, openFile, recognizePtau, requireBuiltInCircuit } = await loadProver();
   const compile = async (id: string): Promise<Uint8Array> => {
-    const source = builtInSource(requireBuiltInCircuit(id, 'circuit').circuitId);
+    const otherwise =
+      'for a registered circuit, run zkraft circuits export ID --out circuit, and replace --circuit with --r1cs circuit/circuit.r1cs';
+    const source = builtInSource(requireBuiltInCircuit(id, 'circuit', otherwise).circuitId);
     terminal.note(`Compiling ${id}`);
     return (await compileCircuit(source, { signal })).r1cs;
   };
@@ -224,16 +235,23 @@ async function withOrigin<T>(
     const files = { zkey, r1cs: r1cs ?? circuit, ptau };
     const result = await runOnKey(files, { terminal, signal, threads }, (options) => operation(source, options));
     progress = terminal.progress('');
-    return { result, ptauName: await recognition };
+    return { result, identity: await recognition };
   } finally {
     finished.abort();
   }
 }
 
-async function ptauRemedy(zkey: string): Promise<string> {
-  const { hermezFileFor, openFile, openZkey } = await loadProver();
-  const { name, url } = hermezFileFor(openZkey(openFile(zkey, 'zkey')).header.domainSize);
-  return `Unless you trust its origin, start the ceremony from ${name} (${url})`;
+async function ptauRemedy(zkey: string, { ptauDigest }: PtauIdentity): Promise<string> {
+  const { openFile, openZkey, publicPtauFor } = await loadProver();
+  const { name, url, blake2b, alternative } = publicPtauFor(openZkey(openFile(zkey, 'zkey')).header.domainSize);
+  return [
+    `It may still be public: zkraft knows the Hermez files, but ppot_0080 only for the powers ${PPOT_POWERS}.`,
+    `Compare its SHA-256 with a source that you trust: ${ptauDigest}`,
+    'If you cannot confirm its origin, use one of these files, from any mirror:',
+    `  ${name} (${url})`,
+    `    BLAKE2b-512 ${blake2b}`,
+    ...(alternative ? [`  ${alternative.name} (${alternative.url})`, `    SHA-256 ${alternative.sha256}`] : []),
+  ].join('\n');
 }
 
 /** Runs a step that adds a contribution to a key, and prints that contribution. */
@@ -260,8 +278,10 @@ async function runStep(
 
 const hashLines = (hash: Uint8Array): string[] => formatHashRows(hash).map((row) => `  ${row}`);
 
-const originLines = ({ circuitHash }: Transcript, ptauName?: string): string[] => [
-  ...(ptauName === undefined ? [] : [`Powers of tau: the public Hermez file ${ptauName}`]),
+const originLines = ({ circuitHash }: Transcript, identity?: PtauIdentity): string[] => [
+  ...(identity && identity.ptauFile !== UNRECOGNIZED_PTAU
+    ? [`Powers of tau: the public file ${identity.ptauFile}`]
+    : []),
   'Circuit hash:',
   ...hashLines(circuitHash),
 ];

@@ -13,6 +13,7 @@ export * from './file-formats.ts';
 export * from './limits.ts';
 export * from './plural.ts';
 export * from './poseidon.ts';
+export * from './ppot-files.ts';
 export * from './setup-status.ts';
 export type * from './snarkjs-json.ts';
 export * from './witness-limit.ts';

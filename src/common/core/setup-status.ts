@@ -1,10 +1,11 @@
 /** A key's setup status as the API and the CLI report it. The status never appears without its powers-of-tau file. */
+import { ppotNameOf } from './ppot-files.ts';
 
-/** The value of `ptau_file` for a powers-of-tau file that is not one of the public Hermez files. */
+/** The value of `ptau_file` for a powers-of-tau file whose hash is not that of a public file that zkraft knows. */
 export const UNRECOGNIZED_PTAU = 'unrecognized';
 
 export const UNRECOGNIZED_PTAU_RISK =
-  'The powers-of-tau file is not one of the public Hermez files. If one party made that file, that party can forge proofs.';
+  'The powers-of-tau file is not one of the public files that zkraft recognizes. If one party made that file, that party can forge proofs.';
 
 export interface SetupStatus<Status = string> {
   readonly trusted_setup: Status;
@@ -12,14 +13,19 @@ export interface SetupStatus<Status = string> {
   readonly ptau_file?: string;
 }
 
-/** Returns the setup status that a manifest records. */
-export const setupStatusOf = <Status>(manifest: {
+/**
+ * Returns the setup status that a manifest records. A manifest cannot change, so a file that was unrecognized when the key
+ * was added is looked up again by its SHA-256 digest.
+ */
+export function setupStatusOf<Status>(manifest: {
   readonly trustedSetup: Status;
   readonly ptauFile?: string | undefined;
-}): SetupStatus<Status> => ({
-  trusted_setup: manifest.trustedSetup,
-  ...(manifest.ptauFile !== undefined && { ptau_file: manifest.ptauFile }),
-});
+  readonly ptauDigest?: string | undefined;
+}): SetupStatus<Status> {
+  const { trustedSetup, ptauFile, ptauDigest } = manifest;
+  const name = ptauFile === UNRECOGNIZED_PTAU ? (ppotNameOf(ptauDigest) ?? ptauFile) : ptauFile;
+  return { trusted_setup: trustedSetup, ...(name !== undefined && { ptau_file: name }) };
+}
 
 /** Copies the setup status from a larger object. */
 export const pickSetupStatus = <Status>({ trusted_setup, ptau_file }: SetupStatus<Status>): SetupStatus<Status> =>

@@ -4,7 +4,7 @@ import { circuitParams, verifierResponse, versionQuery } from '../../api/circuit
 import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { calldataToJson, formatCalldata, invariant, toCalldata, ZkraftError } from '../../common/index.ts';
+import { calldataToJson, formatCalldata, invariant, setupStatusOf, toCalldata, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/internal.ts';
 import type { BatchStore, TaskStore } from '../../store/index.ts';
 import { resultOf, taskNotFound } from '../tasks/response.ts';
@@ -12,10 +12,10 @@ import type { Circuits } from './cache.ts';
 import { solidityVerifier, withVersionHeader } from './solidity-verifier.ts';
 
 /** Returns the headers that give the setup status of a verifier or a verification key. */
-export const setupHeaders = ({ manifest: { trustedSetup, ptauFile } }: PinnedCircuit) => ({
-  'x-trusted-setup': trustedSetup,
-  ...(ptauFile !== undefined && { 'x-ptau-file': ptauFile }),
-});
+export function setupHeaders({ manifest }: PinnedCircuit) {
+  const { trusted_setup, ptau_file } = setupStatusOf(manifest);
+  return { 'x-trusted-setup': trusted_setup, ...(ptau_file !== undefined && { 'x-ptau-file': ptau_file }) };
+}
 
 export function addOnChainRoutes(
   api: HttpServer,

@@ -7,7 +7,7 @@ import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, setupStatusOf, ZkraftError } from '../../common/index.ts';
-import { domainSizeOf, hermezFileFor, publicInputPositions } from '../../prover/internal.ts';
+import { domainSizeOf, publicInputPositions, publicPtauFor } from '../../prover/internal.ts';
 import type { AuditContext, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
 import { listInputs } from '../../tasks/index.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
@@ -335,7 +335,7 @@ function describeCircuit(circuit: CircuitVersion, versions: readonly VersionSumm
     setup_check: manifest.setupCheck,
     ...(manifest.contributions !== undefined && { contributions: manifest.contributions }),
     ...(manifest.ptauDigest !== undefined && { ptau_digest: manifest.ptauDigest }),
-    ceremony_ptau: { power: Math.log2(domainSize), ...hermezFileFor(domainSize) },
+    ceremony_ptau: { power: Math.log2(domainSize), ...publicPtauFor(domainSize) },
     ...(inputs && { inputs }),
     public_signals: [...manifest.publicSignals],
     signals: manifest.publicSignals.map((name, position) => ({

@@ -9,14 +9,7 @@
 import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import {
-  setupLabel,
-  setupStatusOf,
-  UNRECOGNIZED_PTAU,
-  UNRECOGNIZED_PTAU_RISK,
-  type VerificationKey,
-  ZkraftError,
-} from '../../common/index.ts';
+import { setupLabel, setupStatusOf, UNRECOGNIZED_PTAU, type VerificationKey, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { findSnarkjs } from '../../prover/backends/snarkjs/locate.ts';
 
@@ -60,18 +53,21 @@ const SETUP_NOTES: Readonly<Record<PinnedCircuit['manifest']['trustedSetup'], st
   unknown: 'WARNING: zkraft has not verified that the key comes from a ceremony.',
   ceremony: 'zkraft verified the contributions to the key, but not who made them.',
 };
+const PTAU_NOTE =
+  'WARNING: The powers-of-tau file is not one of the public Hermez files. If one party made that file, that party can forge proofs.';
 
 /**
  * Inserts a comment that identifies the key after the first line of a verifier, which is the licence identifier. The
- * comment depends only on the version, because solc puts a hash of the source into the bytecode.
+ * comment depends only on the version, because solc puts a hash of the source into the bytecode. For the same
+ * reason, it names the ptau file as the manifest does, even if a later release recognizes that file.
  */
 export function withVersionHeader(source: string, { circuitId, digest, manifest }: PinnedCircuit): string {
   const lines = [
     `Circuit: ${circuitId}`,
     `Version: ${digest}`,
-    `Setup status: ${setupLabel(setupStatusOf(manifest))}`,
+    `Setup status: ${setupLabel(setupStatusOf({ ...manifest, ptauDigest: undefined }))}`,
     SETUP_NOTES[manifest.trustedSetup],
-    ...(manifest.ptauFile === UNRECOGNIZED_PTAU ? [`WARNING: ${UNRECOGNIZED_PTAU_RISK}`] : []),
+    ...(manifest.ptauFile === UNRECOGNIZED_PTAU ? [PTAU_NOTE] : []),
     `Verification key SHA-256: ${manifest.files.vkey.digest}`,
     ...(manifest.ptauFile === undefined ? [] : [`Powers-of-tau file: ${manifest.ptauFile}`]),
     ...(manifest.ptauDigest === undefined ? [] : [`Powers-of-tau SHA-256: ${manifest.ptauDigest}`]),

@@ -69,7 +69,7 @@ export interface CircuitManifest {
   readonly ptauDigest?: string;
   /**
    * The powers-of-tau file from which the key was generated or against which it was verified: the published name of a
-   * Hermez file, or `unrecognized`.
+   * recognized public file, or `unrecognized`.
    */
   readonly ptauFile?: string;
   /** The public inputs of a registered circuit. All other public signals are outputs. */

@@ -44,8 +44,11 @@ export function reservingFamily(circuitId: string): string | undefined {
   return builtInCircuit(id)?.type ?? FAMILIES.find(({ type }) => id.startsWith(`${type}-`))?.type;
 }
 
-/** Describes a circuit as `builtInCircuit` does, but throws `invalid_request`, naming `field`, for any other ID. */
-export function requireBuiltInCircuit(circuitId: string, field: string): BuiltInCircuit {
+/**
+ * Describes a circuit as `builtInCircuit` does, but throws `invalid_request`, naming `field`, for any other ID.
+ * `otherwise` adds the remedy for a circuit that is not built in.
+ */
+export function requireBuiltInCircuit(circuitId: string, field: string, otherwise?: string): BuiltInCircuit {
   const circuit = builtInCircuit(circuitId);
   if (circuit !== undefined) return circuit;
   const forms = FAMILIES.map(
@@ -53,5 +56,8 @@ export function requireBuiltInCircuit(circuitId: string, field: string): BuiltIn
       `${[type, ...parameters.map((name) => name.toUpperCase())].join('-')} (${limits})`,
   );
   const message = `${field}: "${String(circuitId).slice(0, 80)}" is not a built-in circuit`;
-  throw new ZkraftError('invalid_request', message, { field, remedy: `use ${forms.join(' or ')}` });
+  throw new ZkraftError('invalid_request', message, {
+    field,
+    remedy: `use ${forms.join(' or ')}${otherwise ? `; ${otherwise}` : ''}`,
+  });
 }

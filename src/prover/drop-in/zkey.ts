@@ -14,6 +14,7 @@ import {
   contributeToKey,
   initCeremony,
   type KeyOutput,
+  LEGACY_HASH_NOTE,
   type Transcript,
   type VerificationRequest,
   verifyCeremony,
@@ -146,7 +147,7 @@ export const beacon = withFallback(
 /** Returns whether a key verifies. Logs its contributions, newest first, or the reason for its rejection. */
 async function verify(files: VerificationRequest, logger?: Logger | null): Promise<boolean> {
   try {
-    const { circuitHash, contributions } = await verifyCeremony(files, optionsFor(logger));
+    const { circuitHash, contributions, hasLegacyHash } = await verifyCeremony(files, optionsFor(logger));
     const separator = '-'.repeat(25);
     // snarkjs logs this when it recomputes the initial key.
     if ('r1cs' in files) logHash(logger, 'Circuit hash: ', circuitHash);
@@ -159,6 +160,7 @@ async function verify(files: VerificationRequest, logger?: Logger | null): Promi
       logger?.info?.(`Beacon iterations Exp: ${beacon.iterationsExp}`);
     }
     logger?.info?.(separator);
+    if (hasLegacyHash) logger?.info?.(LEGACY_HASH_NOTE);
     logger?.info?.('ZKey Ok!');
     return true;
   } catch (error) {

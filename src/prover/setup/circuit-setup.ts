@@ -7,7 +7,7 @@
  */
 
 import { basename, dirname, join } from 'node:path';
-import { UNRECOGNIZED_PTAU, ZkraftError } from '../../common/core/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { PACKAGE_ROOT, sha256Hex } from '../../common/node/index.ts';
 import {
   type ArtifactStore,
@@ -27,8 +27,8 @@ import { selectKernels } from '../node/index.ts';
 import { runInChild } from '../threads/child.ts';
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import { type CircomSource, compileCircuit, mainFileText } from './compile.ts';
-import { recognizePtau } from './hermez.ts';
 import { phase2Setup } from './phase2.ts';
+import { recognizePtau } from './public-ptau.ts';
 import { singlePartySetup } from './single-party.ts';
 
 export type SetUpStage = 'compile' | 'key' | 'check' | 'store' | 'done';
@@ -153,7 +153,7 @@ export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> 
     // operator who runs this setup could keep the secret delta and forge proofs.
     trustedSetup: 'single-party',
     setupCheck: 'made-here',
-    ...(options.ptauPath && { ptauFile: (await recognizePtau(options.ptauPath, { signal })) ?? UNRECOGNIZED_PTAU }),
+    ...(options.ptauPath && { ptauFile: (await recognizePtau(options.ptauPath, { signal })).ptauFile }),
     publicSignals: compiled.publicSignals(key.publics),
     constraints: key.constraints,
     wires: key.wires,

@@ -10,8 +10,8 @@ export {
   setUpCircuit,
 } from './circuit-setup.ts';
 export { type CircomSource, type CompiledCircuit, compileCircuit } from './compile.ts';
-export { hermezFileFor, recognizePtau } from './hermez.ts';
 export { phase2Setup } from './phase2.ts';
+export { type PtauIdentity, publicPtauFor, recognizePtau } from './public-ptau.ts';
 export { domainSizeOf } from './qap.ts';
 export {
   type SetupProgress,

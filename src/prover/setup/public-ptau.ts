@@ -1,14 +1,17 @@
 /**
- * The public powers-of-tau files of the Hermez ceremony for BN254, which has 54 contributions and a beacon. There is
- * one file for each domain size from 2^8 to 2^28, and all are prepared for phase 2.
+ * The public powers-of-tau files for BN254 that zkraft recognizes: those of the Hermez ceremony, which has 54 contributions
+ * and a beacon, and the `ppot_0080` files in common/core/ppot-files.ts. There is one Hermez file for each domain size
+ * from 2^8 to 2^28. All files are prepared for phase 2.
+ *
+ * A file's hash identifies it. Its address is only a hint, because two hosts of the Hermez files have already closed.
  */
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
-import { ZkraftError } from '../../common/core/index.ts';
+import { findPpotFile, type PpotFile, ppotNameOf, UNRECOGNIZED_PTAU, ZkraftError } from '../../common/core/index.ts';
 import { type FileSource, readChunks } from '../formats/binary-file.ts';
 import { openFile } from '../node/index.ts';
 
-export interface HermezFile {
+interface HermezFile {
   /** The published file name, such as `powersOfTau28_hez_final_13.ptau`. */
   readonly name: string;
   readonly url: string;
@@ -48,42 +51,55 @@ const DIGESTS = [
 const FILES = DIGESTS.map((blake2b, i): HermezFile => {
   const power = POWER_MIN + i;
   const name = `powersOfTau28_hez_final${power === POWER_MAX ? '' : `_${String(power).padStart(2, '0')}`}.ptau`;
-  return { name, url: `https://storage.googleapis.com/zkevm/ptau/${name}`, blake2b };
+  return { name, url: `https://circom.info/${name}`, blake2b };
 });
 
-/** Returns the smallest Hermez file for a domain of `domainSize` rows. Throws `circuit_too_large` above 2^28. */
-export function hermezFileFor(domainSize: number): HermezFile {
+/**
+ * Returns the smallest Hermez file for a domain of `domainSize` rows, and as `alternative` the smallest recognized
+ * `ppot_0080` file, which has another host. There is no alternative above 2^24. Throws `circuit_too_large` above 2^28.
+ */
+export function publicPtauFor(domainSize: number): HermezFile & { readonly alternative?: PpotFile } {
   const file = FILES.find((_, i) => 2 ** (POWER_MIN + i) >= domainSize);
-  if (file) return file;
+  const alternative = findPpotFile((power) => 2 ** power >= domainSize);
+  if (file) return { ...file, ...(alternative && { alternative }) };
   const message = `the circuit needs ${domainSize} rows, and BN254 allows 2^${POWER_MAX}`;
   throw new ZkraftError('circuit_too_large', message, { remedy: 'split the circuit' });
 }
 
+export interface PtauIdentity {
+  /** The published name of the file, or `unrecognized`. */
+  readonly ptauFile: string;
+  /** SHA-256 digest of the file in lower-case hex. */
+  readonly ptauDigest: string;
+}
+
 interface RecognizeOptions {
   readonly signal?: AbortSignal | undefined;
-  /** Receives the fraction of the file that has been read, and the latest bytes, which are valid only during the call. */
-  readonly onProgress?: (fraction: number, chunk: Uint8Array) => void;
+  /** Receives the fraction of the file that has been read. */
+  readonly onProgress?: (fraction: number) => void;
 }
 
 /**
- * Hashes all of a .ptau file and returns its published name if it is a Hermez file, whatever its name on disk.
+ * Hashes all of a .ptau file and identifies it, whatever its name on disk.
  * Rejects with `file_not_found`, `file_invalid` or `cancelled`.
  */
 export async function recognizePtau(
   source: FileSource,
   { signal, onProgress }: RecognizeOptions = {},
-): Promise<string | undefined> {
+): Promise<PtauIdentity> {
   const file = openFile(source, 'ptau');
-  const hash = createHash('blake2b512');
+  const [blake2b, sha256] = [createHash('blake2b512'), createHash('sha256')];
   let done = 0;
   for (const chunk of readChunks(file, { offset: 0, length: file.length }, CHUNK_BYTES)) {
     if (signal?.aborted) throw new ZkraftError('cancelled', 'the hashing of the .ptau file was cancelled');
-    hash.update(chunk);
+    blake2b.update(chunk);
+    sha256.update(chunk);
     done += chunk.length;
-    onProgress?.(done / file.length, chunk);
+    onProgress?.(done / file.length);
     // Yield to the event loop after each chunk, which takes a few milliseconds.
     await setImmediate();
   }
-  const digest = hash.digest('hex');
-  return FILES.find(({ blake2b }) => blake2b === digest)?.name;
+  const [digest, ptauDigest] = [blake2b.digest('hex'), sha256.digest('hex')];
+  const name = FILES.find((hermez) => hermez.blake2b === digest)?.name ?? ppotNameOf(ptauDigest);
+  return { ptauFile: name ?? UNRECOGNIZED_PTAU, ptauDigest };
 }

@@ -1,10 +1,9 @@
 /** Determines how a proving key was generated. */
-import { createHash } from 'node:crypto';
-import { UNRECOGNIZED_PTAU, ZkraftError } from '../../common/core/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import type { CircuitManifest } from '../artifacts/types.ts';
 import { G2 } from '../bn254/index.ts';
 import { readContributions, type ZkeyFile } from '../formats/index.ts';
-import { recognizePtau } from '../setup/hermez.ts';
+import { recognizePtau } from '../setup/public-ptau.ts';
 
 /**
  * Counts the recorded phase 2 contributions. Random beacons are excluded, because their randomness is public. Throws
@@ -38,18 +37,12 @@ export async function describeSetup(
   if (ptau === undefined) {
     return { trustedSetup: isSingleParty ? 'single-party' : 'unknown', setupCheck: 'unverified', contributions };
   }
-  const sha256 = createHash('sha256');
-  const name = await recognizePtau(ptau, {
-    onProgress(fraction, chunk) {
-      sha256.update(chunk);
-      report(fraction);
-    },
-  });
+  const { ptauDigest, ptauFile } = await recognizePtau(ptau, { onProgress: report });
   return {
     trustedSetup: contributions > 1 ? 'ceremony' : 'single-party',
     setupCheck: 'verified',
     contributions,
-    ptauDigest: sha256.digest('hex'),
-    ptauFile: name ?? UNRECOGNIZED_PTAU,
+    ptauDigest,
+    ptauFile,
   };
 }

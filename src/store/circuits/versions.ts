@@ -48,6 +48,7 @@ export interface VersionSummary
   extends Pick<CircuitVersion, 'owner' | 'circuitId' | 'digest' | 'status' | 'isDefault' | 'createdAt'> {
   readonly trustedSetup: PinnedCircuit['manifest']['trustedSetup'];
   readonly ptauFile?: string;
+  readonly ptauDigest?: string;
   readonly verificationKeyId: string;
 }
 
@@ -173,7 +174,7 @@ export class CircuitStore implements CircuitRegistry {
     const rows = await this.#database.query(
       'listing circuit versions',
       `SELECT ${STATE_COLUMNS}, manifest ->> 'trustedSetup' AS setup, manifest ->> 'ptauFile' AS ptau,
-         manifest #>> '{files,vkey,digest}' AS vkey
+         manifest ->> 'ptauDigest' AS ptau_digest, manifest #>> '{files,vkey,digest}' AS vkey
        FROM circuit_versions WHERE (owner, circuit_id) IN (SELECT * FROM unnest($1::text[], $2::text[]))
        ORDER BY created_at DESC, digest`,
       [circuits.map(({ owner }) => owner ?? BUILT_IN), circuits.map(({ circuitId }) => circuitId)],
@@ -182,6 +183,7 @@ export class CircuitStore implements CircuitRegistry {
       ...stateOf(row),
       trustedSetup: row.setup,
       ...(row.ptau !== null && { ptauFile: row.ptau }),
+      ...(row.ptau_digest !== null && { ptauDigest: row.ptau_digest }),
       verificationKeyId: row.vkey,
     }));
   }

@@ -12,7 +12,7 @@ import { BEACON, type CeremonyInputs, ours, snarkjs, withPtau } from '../../supp
 import { chainCircuit, writeR1cs } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { withFolded } from '../../support/folded-points.ts';
-import { FULL_SIZE } from '../../support/scale.ts';
+import { FULL_SIZE, scaled } from '../../support/scale.ts';
 import { closeSnarkjs } from '../../support/snarkjs-oracle.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
 import {
@@ -162,6 +162,33 @@ it('a contribution that discards the earlier secrets is refused [mutant:ceremony
     }),
     /contribution 2 did not multiply the previous delta/,
   ));
+
+it('a long ceremony verifies, and the error for a damaged contribution names it and not its successor', async () => {
+  const count = scaled(5, 300);
+  const long = altered(initial, (draft) => {
+    for (let i = 0; i < count; i++) contribute(draft, { secret: BigInt(i + 2) });
+  });
+  assert.equal((await ours.verify(long, inputs)).length, count + 1);
+  for (const number of [1, Math.ceil(count / 2), count]) {
+    for (const [change, problem] of [
+      [{ deltaAfter: G1.generator }, 'did not multiply the previous delta'],
+      [{ spx: G2.generator }, 'does not prove that its contributor knew'],
+      [{ spx: TORSION }, 'has a point that is not in G2'],
+      [{ sx: G1.generator }, 'was not made for this circuit'],
+    ] as const) {
+      const zkey = altered(long, ({ records }) => Object.assign(records[number - 1] ?? assert.fail(), change));
+      await assert.rejects(
+        ours.verify(zkey, inputs),
+        isCodedError('key_refused', new RegExp(`contribution ${number} ${problem}`)),
+      );
+    }
+  }
+});
+
+it('a key from a ptau file that its domain fills verifies against a larger file of the same powers', async () => {
+  const smaller = await ours.init(await withPtau(inputs.r1cs));
+  assert.equal((await ours.verify(altered(smaller, contribute), inputs)).length, 2);
+});
 
 it('a beacon with a chosen factor is refused [mutant:ceremony-beacon-factor]', () =>
   assertRefused(withContribution({ ...beacon, secret: 5n }), /contribution 1 does not result from its beacon/));

@@ -5,10 +5,12 @@
 
 import { hash } from 'node:crypto';
 import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts';
-import { Fr, G1, type G1Point, type G2Point, isInG2, pairingProductIsOne } from '../../bn254/index.ts';
+import { Fr, G1, type G1Point, type G2Point, isInG2 } from '../../bn254/index.ts';
 import { G1_BYTES, type RowBlock, readRange, SCALAR_BYTES, visitTerms } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
 import { GROUPS, type PointSource } from '../../msm/index.ts';
+import { multiplyOnTwist, multiplyPointBytes } from '../../pairing/multiply-point.ts';
+import { isProductOne, productWorkBytes } from '../../pairing/product.ts';
 import {
   addSparseProduct,
   areInG2,
@@ -31,13 +33,23 @@ export type WithScratch = {
 };
 type OnPoints = WithScratch & { readonly source: PointSource };
 
+/** Returns the size in bytes of the scratch space of the calls `same-ratio` and `check-contribution`. */
+export const ratioWorkBytes = (kernels: Kernels): number =>
+  Math.max(productWorkBytes(kernels, 2), multiplyPointBytes(kernels));
+
+export type Ratios = { readonly g1: readonly [G1Point, G1Point]; readonly g2: readonly [G2Point, G2Point] };
+
 /** Returns whether the two G1 points differ by the same factor as the two G2 points. No point may be at infinity. */
-function haveSameRatio([a, ax]: readonly [G1Point, G1Point], [b, bx]: readonly [G2Point, G2Point]): boolean {
+function haveSameRatio(kernels: Kernels, { g1: [a, ax], g2: [b, bx] }: Ratios, workAt: number): boolean {
   if (!a || !ax || !b || !bx) return false;
-  return pairingProductIsOne([
-    [a, bx],
-    [G1.neg(ax), b],
-  ]);
+  return isProductOne(
+    kernels,
+    [
+      [a, bx],
+      [G1.neg(ax), b],
+    ],
+    workAt,
+  );
 }
 
 /** Encodes `count` scalars. `next` is called for each index in turn. */
@@ -145,23 +157,25 @@ export const ceremonyCalls = (kernels: Kernels) => ({
     }
   },
 
-  'same-ratio': ({ g1, g2 }: { readonly g1: readonly [G1Point, G1Point]; readonly g2: readonly [G2Point, G2Point] }) =>
-    haveSameRatio(g1, g2),
+  'same-ratio': (call: WithScratch & Ratios) => haveSameRatio(kernels, call, call.workAt),
 
   /** Checks the points of a contribution (see `ContributionRecord`), and returns the problem if there is one. */
   'check-contribution'(
-    call: Readonly<Record<'before' | 'delta' | 's' | 'sd', G1Point | undefined>> & {
-      readonly rd: G2Point | undefined;
-      readonly challenge: Uint8Array;
-    },
+    call: WithScratch &
+      Readonly<Record<'before' | 'delta' | 's' | 'sd', G1Point | undefined>> & {
+        readonly rd: G2Point | undefined;
+        readonly challenge: Uint8Array;
+      },
   ): string | undefined {
-    const { before = null, delta, s, sd, rd } = call;
+    const { before = null, delta, s, sd, rd, workAt } = call;
+    const multiply = (point: G2Point, scalar: bigint) => multiplyOnTwist(kernels, point, scalar, workAt);
     if (!delta || !s || !sd || ![delta, s, sd].every((point) => G1.isOnCurve(point)))
       return 'has a point that is not in G1';
-    if (!rd || !isInG2(rd)) return 'has a point that is not in G2';
-    const r = new Sampler(call.challenge).g2();
-    if (!haveSameRatio([s, sd], [r, rd])) return 'does not prove that its contributor knew the secret';
-    if (!haveSameRatio([before, delta], [r, rd])) return 'did not multiply the previous delta by its secret';
+    if (!rd || !isInG2(rd, multiply)) return 'has a point that is not in G2';
+    const g2 = [new Sampler(call.challenge).g2(multiply), rd] as const;
+    const hasFactor = (from: G1Point, to: G1Point) => haveSameRatio(kernels, { g1: [from, to], g2 }, workAt);
+    if (!hasFactor(s, sd)) return 'does not prove that its contributor knew the secret';
+    if (!hasFactor(before, delta)) return 'did not multiply the previous delta by its secret';
     return undefined;
   },
 

@@ -95,12 +95,13 @@ export class Sampler {
     }
   }
 
-  g2(): G2Point {
+  /** `multiply` must be correct for every point of the twisted curve. */
+  g2(multiply = G2.multiply): G2Point {
     for (;;) {
       const [x, isUpper] = [{ c0: this.#element(Fq), c1: this.#element(Fq) }, this.#bit()];
       const y = squareRoot2(Fq2.add(Fq2.mul(Fq2.square(x), x), G2.b));
       // The multiplication by the cofactor maps the point into the subgroup.
-      if (y) return G2.multiply({ x, y: (y.c1 || y.c0) > Q / 2n === isUpper ? y : Fq2.neg(y) }, 2n * Q - R);
+      if (y) return multiply({ x, y: (y.c1 || y.c0) > Q / 2n === isUpper ? y : Fq2.neg(y) }, 2n * Q - R);
     }
   }
 

@@ -28,9 +28,9 @@ import {
 } from '../../formats/index.ts';
 import type { PointSource } from '../../msm/index.ts';
 import { openFile } from '../../node/index.ts';
-import { hermezFileFor } from '../hermez.ts';
 import { partsOf } from '../math/index.ts';
 import type { SetupPool, SetupPoolOptions } from '../pool.ts';
+import { publicPtauFor } from '../public-ptau.ts';
 import { domainSizeOf } from '../qap.ts';
 
 export interface CeremonyOptions extends SetupPoolOptions {
@@ -76,8 +76,9 @@ export function openKey(source: FileSource, field = 'zkey'): ZkeyFile {
 }
 
 export function openPowers(source: FileSource, domainSize: number): PtauFile {
-  const { name, url } = hermezFileFor(domainSize);
-  return openPtau(openShared(source, 'ptau'), domainSize, `${name} (${url})`);
+  const hermez = publicPtauFor(domainSize);
+  const suitable = [hermez, hermez.alternative].flatMap((file) => (file ? `${file.name} (${file.url})` : []));
+  return openPtau(openShared(source, 'ptau'), domainSize, suitable.join(' or '));
 }
 
 /** Describes `count` points of a ptau file's array, from index `from` on. */

@@ -4,4 +4,4 @@ export type { CeremonyOptions, KeyOutput } from './files.ts';
 export { checkFoldedPoints, estimateFolding, type FoldingEstimate, foldKey } from './fold.ts';
 export { initCeremony } from './initial-key.ts';
 export type { Contribution, Transcript } from './transcript.ts';
-export { type VerificationRequest, verifyCeremony } from './verify.ts';
+export { LEGACY_HASH_NOTE, type VerificationRequest, verifyCeremony } from './verify.ts';

@@ -3,6 +3,9 @@
  *
  * The circuit hash identifies that key. It is the BLAKE2b-512 hash of the header's points and of the arrays IC, H, C, A,
  * B1 and B2, each preceded by its length. H is hashed in the monomial basis, as the differences tau^(n + k) - tau^k.
+ *
+ * The point at infinity is hashed as zeros. Before 0.7.0, snarkjs set its first byte to 0x40, which gives the legacy hash.
+ * No coordinate starts with that byte, so neither encoding can stand for a different point in the other.
  */
 import type { Hash } from 'node:crypto';
 import { G1, G2 } from '../../bn254/index.ts';
@@ -84,6 +87,16 @@ export async function addProducts(
 /** The largest domain for which snarkjs hashes n - 1 points of H. For larger domains it hashes n. */
 const EXACT_H_MAX = 2 ** 14;
 
+/** Changes each point at infinity from the hash encoding to that of the legacy hash. Returns `bytes`. */
+function markInfinity(bytes: Uint8Array, pointBytes: number): Uint8Array {
+  for (let at = 0; at < bytes.length; at += pointBytes) {
+    let zeros = 0;
+    while (zeros < pointBytes && bytes[at + zeros] === 0) zeros++;
+    if (zeros === pointBytes) bytes[at] = 0x40;
+  }
+  return bytes;
+}
+
 /** Computes the sections of an initial key while they are consumed. Only one array of points is in memory at a time. */
 export class InitialKey {
   readonly header: ZkeyHeader;
@@ -93,9 +106,10 @@ export class InitialKey {
   readonly #ptau: PtauFile;
   readonly #blocks: readonly RowBlock[];
   readonly #hash: Hash;
+  readonly #legacyHash: Hash | undefined;
   readonly #sums: Uint8Array;
 
-  constructor(pool: SetupPool, circuit: Circuit, ptau: PtauFile, report: Report) {
+  constructor(pool: SetupPool, circuit: Circuit, ptau: PtauFile, report: Report, { withLegacyHash = false } = {}) {
     const { wires, publics, domainSize, terms } = circuit;
     const { alpha1, beta1, beta2 } = ptau;
     const [gamma2, delta1, delta2] = [G2.generator, G1.generator, G2.generator];
@@ -107,6 +121,7 @@ export class InitialKey {
     const g1 = [alpha1, beta1].map((point) => g1ToMontgomery([point]));
     const g2 = [beta2, gamma2].map((point) => g2ToMontgomery([point]));
     this.#hash = hashPoints(createBlake2b(), ...g1, ...g2, g1ToMontgomery([delta1]), g2ToMontgomery([delta2]));
+    this.#legacyHash = withLegacyHash ? this.#hash.copy() : undefined;
 
     const [a, b, c] = terms.map((count) => count + usedRows(circuit)) as [number, number, number];
     const stages = stagesOf(report, {
@@ -147,6 +162,12 @@ export class InitialKey {
   /** Returns the circuit hash, once the sections of points have been consumed. */
   circuitHash(): Uint8Array {
     return this.#hash.copy().digest();
+  }
+
+  /** Like `circuitHash`. Returns undefined without `withLegacyHash`, or if the two hashes are equal. */
+  legacyHash(): Uint8Array | undefined {
+    const digest = this.#legacyHash?.copy().digest();
+    return digest?.equals(this.circuitHash()) ? undefined : digest;
   }
 
   async *#coefficients(circuit: Circuit, report: Report): AsyncGenerator<Uint8Array> {
@@ -190,16 +211,20 @@ export class InitialKey {
       bytes.set(readRange(ptau.file, { offset, length: Math.min(G1_BYTES, ptau.file.length - offset) }));
       return bytes;
     };
-    hashPoints(this.#hash, strayDifference(power(2 * n - 1), power(n - 1)));
+    const stray = strayDifference(power(2 * n - 1), power(n - 1));
+    for (const hash of [this.#hash, this.#legacyHash]) if (hash) hashPoints(hash, stray);
   }
 
   async #hashArray(length: number, source: PointSource, minus?: PointSource): Promise<void> {
-    this.#hash.update(length.toString(16).padStart(8, '0'), 'hex');
+    for (const hash of [this.#hash, this.#legacyHash]) hash?.update(length.toString(16).padStart(8, '0'), 'hex');
     const calls = differencesOf(source, minus, PART_POINTS).map(
       (terms) => ({ kind: 'hash-encoding', ...terms }) as const,
     );
     const workBytes = pointWorkBytes(this.#pool.kernels, source.group, PART_POINTS);
-    for await (const bytes of this.#pool.stream(calls, workBytes)) this.#hash.update(bytes);
+    for await (const bytes of this.#pool.stream(calls, workBytes)) {
+      this.#hash.update(bytes);
+      this.#legacyHash?.update(markInfinity(bytes, GROUPS[source.group].fileBytes));
+    }
   }
 
   *#contributions(): Generator<Uint8Array> {

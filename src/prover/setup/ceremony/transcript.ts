@@ -3,12 +3,14 @@ import { viewOf, ZkraftError } from '../../../common/core/index.ts';
 import { G1, type G1Point } from '../../bn254/index.ts';
 import {
   type Beacon,
+  type ContributionRecord,
   type ContributionsSection,
   g1ToMontgomery,
   readG1Montgomery,
   readG2Montgomery,
 } from '../../formats/index.ts';
 import type { SetupPool } from '../pool.ts';
+import { ratioWorkBytes } from './calls.ts';
 import { contributionHash, History, Sampler } from './challenge.ts';
 import { type Report, stagesOf } from './files.ts';
 
@@ -85,10 +87,6 @@ export async function checkTranscript(pool: SetupPool, section: ContributionsSec
     refuse(`contribution ${index + 1} ${problem}`, 'continue the ceremony from the last key that verifies');
   const history = new History({ circuitHash, records: [] });
   const calls = records.map((record, i) => {
-    if (Buffer.compare(history.challengeFor(record), record.challenge) !== 0) {
-      reject(i, 'was not made for this circuit and these earlier contributions');
-    }
-    history.add(record);
     const [s, sd] = [record.s, record.sd].map((point) => readG1Montgomery(viewOf(point), 0));
     const [before, delta, rd] = [
       deltaAfter(section, i),
@@ -99,7 +97,13 @@ export async function checkTranscript(pool: SetupPool, section: ContributionsSec
   });
   const stages = stagesOf(report, { contributions: 1, beacon: 1 });
   let checked = 0;
-  for await (const problem of pool.stream(calls, 0, stages.contributions)) {
+  // Finish each contribution before the next, because damage to one also breaks the challenges of all later ones.
+  for await (const problem of pool.stream(calls, ratioWorkBytes(pool.kernels), stages.contributions)) {
+    const record = records[checked] as ContributionRecord;
+    if (Buffer.compare(history.challengeFor(record), record.challenge) !== 0) {
+      reject(checked, 'was not made for this circuit and these earlier contributions');
+    }
+    history.add(record);
     if (problem !== undefined) reject(checked, problem);
     checked++;
   }

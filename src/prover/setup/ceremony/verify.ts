@@ -16,6 +16,7 @@ import {
 } from '../../formats/index.ts';
 import { partsOf, pointsIn, pointWorkBytes } from '../math/index.ts';
 import { SetupPool } from '../pool.ts';
+import { type Ratios, ratioWorkBytes } from './calls.ts';
 import { combine, combineMonomials, MSM_POINTS_MAX, randomWeights } from './combinations.ts';
 import {
   type CeremonyOptions,
@@ -43,7 +44,11 @@ export type VerificationRequest = { readonly zkey: FileSource; readonly ptau: Fi
     }
 );
 
-type Reference = Pick<InitialKey, 'header' | 'sections' | 'circuitHash'>;
+type Reference = Pick<InitialKey, 'header' | 'sections' | 'circuitHash' | 'legacyHash'>;
+
+/** What to tell the user about a key with `hasLegacyHash`. */
+export const LEGACY_HASH_NOTE =
+  'This ceremony began with snarkjs before 0.7, and only those versions of snarkjs, such as 0.6.11, can confirm it. Later versions compute another circuit hash.';
 
 const OTHER_CIRCUIT =
   'use the r1cs file of the ceremony, compiled with the same circom version and the same one of --O0, --O1 and --O2';
@@ -52,6 +57,9 @@ const OTHER_PTAU = 'use the ptau file from which the ceremony started';
 /**
  * Makes every check of `snarkjs zkey verify`. With an r1cs file, also checks that every point is on its curve and in its subgroup, and that
  * folded points match the rest of the key. Resolves with the key's contributions, and with whether it checked folded points.
+ *
+ * A ceremony that began with snarkjs before 0.7 verifies too, although later versions of snarkjs reject it: its circuit hash
+ * encodes the point at infinity differently. `hasLegacyHash` is then true. It is always false with `initial`, whose hash is trusted.
  *
  * A key without a secret contribution verifies, although anyone can forge proofs for it. The function does not verify
  * the ptau file.
@@ -67,7 +75,7 @@ const OTHER_PTAU = 'use the ptau file from which the ceremony started';
 export async function verifyCeremony(
   request: VerificationRequest,
   options: CeremonyOptions = {},
-): Promise<Transcript & { readonly isFolded: boolean }> {
+): Promise<Transcript & { readonly isFolded: boolean; readonly hasLegacyHash: boolean }> {
   if (!('r1cs' in request || 'initial' in request)) {
     throw new ZkraftError('file_invalid', 'r1cs is missing', { field: 'r1cs', remedy: "pass the circuit's r1cs file" });
   }
@@ -91,7 +99,10 @@ export async function verifyCeremony(
   if (isFolded && !key.isFolded)
     refuse('its folded points belong to another delta', 'verify the key from before it was folded');
   const ptau = openPowers(request.ptau, header.domainSize);
-  const initial = 'header' in origin ? storedKey(origin) : new InitialKey(pool, origin, ptau, stages.sections);
+  const initial =
+    'header' in origin
+      ? storedKey(origin)
+      : new InitialKey(pool, origin, ptau, stages.sections, { withLegacyHash: true });
 
   checkHeaderPoints(header, 'key_refused');
   for (const name of ['alpha1', 'beta1', 'beta2', 'gamma2'] as const) {
@@ -109,12 +120,15 @@ export async function verifyCeremony(
     ['delta', header.delta1, header.delta2],
     ['beta', header.beta1, header.beta2],
   ] as const) {
-    const call = { kind: 'same-ratio', g1: [G1.generator, g1], g2: [G2.generator, g2] } as const;
-    if (!(await pool.run(call))) refuse(`its point ${name}2 does not match ${name}1`);
+    if (!(await haveSameRatio(pool, { g1: [G1.generator, g1], g2: [G2.generator, g2] })))
+      refuse(`its point ${name}2 does not match ${name}1`);
   }
 
   for (const section of initial.sections) await checkSection(pool, key, section, initial);
-  if (Buffer.compare(transcript.circuitHash, initial.circuitHash()) !== 0) {
+  const isRecorded = (hash?: Uint8Array): boolean =>
+    hash !== undefined && Buffer.compare(transcript.circuitHash, hash) === 0;
+  const hasLegacyHash = isRecorded(initial.legacyHash());
+  if (!hasLegacyHash && !isRecorded(initial.circuitHash())) {
     refuse(
       'its circuit hash differs from that of these files',
       `${OTHER_PTAU}; another size of the same powers can give another hash`,
@@ -124,14 +138,22 @@ export async function verifyCeremony(
   await checkH(pool, key, initial, ptau, stages['H points']);
   await checkSubgroup(pool, key, stages['G2 subgroup']);
   if (isFolded && !('header' in origin)) await checkFolded(pool, key, origin, stages['folded points']);
-  return { ...describeTranscript(transcript), isFolded };
+  return { ...describeTranscript(transcript), isFolded, hasLegacyHash };
 }
 
 function storedKey(key: ZkeyFile): Reference {
   const copied = (['coefficients', 'ic', 'a', 'b1', 'b2'] as const).map((name) => copiedSection(key, name));
   const sections = [...copied, sectionOf('c', sharedCopy(readRange(key.file, key.ranges.c)))];
-  return { header: key.header, sections, circuitHash: () => readContributions(key).circuitHash };
+  return {
+    header: key.header,
+    sections,
+    circuitHash: () => readContributions(key).circuitHash,
+    legacyHash: () => undefined,
+  };
 }
+
+const haveSameRatio = (pool: SetupPool, ratios: Ratios): Promise<boolean> =>
+  pool.run({ kind: 'same-ratio', ...ratios }, ratioWorkBytes(pool.kernels));
 
 /** Returns whether `divided` is `original` divided by the product of the contributions' factors. */
 const isDivided = (
@@ -140,8 +162,7 @@ const isDivided = (
   initial: Reference,
   original: G1Point,
   divided: G1Point,
-): Promise<boolean> =>
-  pool.run({ kind: 'same-ratio', g1: [divided, original], g2: [initial.header.delta2, key.header.delta2] });
+): Promise<boolean> => haveSameRatio(pool, { g1: [divided, original], g2: [initial.header.delta2, key.header.delta2] });
 
 /** Consumes a section of the initial key, and compares the key's section with it unless a separate check covers that. */
 async function checkSection(
