@@ -46,7 +46,8 @@ function fail(failure: string): never {
 }
 
 const pglite = await PGlite.create(data, {
-  initDbStartParams: ['--locale=C'],
+  // initdb writes a whole log segment and clears the buffers several times, so small ones save a fifth of its time.
+  initDbStartParams: ['--locale=C', '--no-sync', '--wal-segsize=1', '--set=shared_buffers=4MB'],
   startParams: [...PGlite.defaultStartParams, ...SETTINGS.flatMap((setting) => ['-c', setting])],
   // A fatal error ends PGlite's only session, after which PGlite can loop forever.
   onStderr: (line) => {

@@ -4,6 +4,7 @@
  */
 import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setFlagsFromString } from 'node:v8';
 import { Worker } from 'node:worker_threads';
 import { ClassicLevel } from 'classic-level';
 import { lockDir, systemCodeOf, tryReadFile, ZkraftError } from '../../common/index.ts';
@@ -65,7 +66,7 @@ export async function startEmbeddedPostgres(options: EmbeddedPostgresOptions): P
       // The rename makes creation atomic, and the end of the first thread releases the memory of initdb.
       const fresh = `${data}.new`;
       rmSync(fresh, { recursive: true, force: true });
-      await (await startThread({ data: fresh, ...common }, signal)).stop();
+      await withoutOptimizing(async () => (await startThread({ data: fresh, ...common }, signal)).stop());
       renameSync(fresh, data);
     }
     // PGlite would write a new database over files that it does not recognize.
@@ -93,6 +94,20 @@ async function lockInKernel(home: string): Promise<() => Promise<void>> {
     throw new ZkraftError('already_running', message, { field: LOCK.field });
   });
   return () => lock.close();
+}
+
+/**
+ * Keeps V8 from optimizing the WebAssembly modules that any thread compiles during `work`. initdb ends too soon to profit,
+ * and the optimizing compiler would take a third of the CPU time of a first start.
+ */
+async function withoutOptimizing(work: () => Promise<void>): Promise<void> {
+  const flags = ['wasm-dynamic-tiering', 'wasm-tier-up'];
+  for (const flag of flags) setFlagsFromString(`--no-${flag}`);
+  try {
+    await work();
+  } finally {
+    for (const flag of flags) setFlagsFromString(`--${flag}`);
+  }
 }
 
 /** Resolves when the thread accepts connections. If it rejects, the thread has exited. */
