@@ -17,6 +17,8 @@ export interface DatabaseOptions {
   readonly database?: DatabaseChoice;
   /** Merkle tree depths for which keys are published. */
   readonly depths: readonly number[];
+  /** An artifact directory, which need not exist, whose keys are copied instead of being generated again. */
+  readonly reusedKeysDir?: string;
   readonly store?: Pick<StoreOptions, 'maxConnections' | 's3'>;
   readonly logger: Logger;
   readonly signal?: AbortSignal | undefined;
@@ -98,11 +100,17 @@ export async function openStoreWithKeyFile(dir: string, options: StoreOptions): 
 /** Generates any Merkle circuit keys that are missing from `dir`, and publishes the circuits to the database. */
 export async function publishKeys(
   store: Store,
-  { dir, depths, onProgress, signal }: Omit<DatabaseOptions, 'logger'>,
+  { dir, depths, reusedKeysDir, onProgress, signal }: Omit<DatabaseOptions, 'logger'>,
 ): Promise<void> {
   const local = await openDirectoryArtifacts(join(dir, 'artifacts'));
   const share = 1 / depths.length;
   for (const [i, depth] of depths.entries()) {
+    if (reusedKeysDir !== undefined && existsSync(reusedKeysDir)) {
+      // Keys that are missing or damaged there are generated.
+      await openDirectoryArtifacts(reusedKeysDir)
+        .then((reused) => publishCircuit(reused, local, merkleCircuitId(depth)))
+        .catch(() => {});
+    }
     const circuit = await setUpCircuit({
       circuitId: merkleCircuitId(depth),
       artifacts: local,

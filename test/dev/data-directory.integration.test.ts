@@ -1,12 +1,14 @@
-/** Tests the master key file of `zkraft dev` and `zkraft cluster up`. */
+/** Tests the master key file and the circuit keys of `zkraft dev` and `zkraft cluster up`. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
-import { openStoreWithKeyFile } from '../../src/dev/data-directory.ts';
+import { openStoreWithKeyFile, publishKeys } from '../../src/dev/data-directory.ts';
 import { encryptionKeyFile } from '../../src/dev/local-network.ts';
+import { openDirectoryArtifacts } from '../../src/prover/internal.ts';
 import { generateMasterKey } from '../../src/store/index.ts';
 import { HOUR_MS } from '../store/support.ts';
 import { startTestPostgres } from '../support/postgres.ts';
+import { putMerkleKeys } from '../support/shared-keys.ts';
 import { sampleTask } from '../support/store-samples.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -36,4 +38,18 @@ it('a new data directory gets an owner-only master key file, and a lost, wrong o
   );
   writeFileSync(file, `${generateMasterKey()}\r\n${key}`);
   assert.equal(await insert(), id);
+});
+
+it('keys that another directory has are published instead of new ones', async (t) => {
+  const [dir, reusedKeysDir] = [temporaryDirectory('cluster'), temporaryDirectory('reused')];
+  await putMerkleKeys(reusedKeysDir, [4]);
+  const postgres = await startTestPostgres();
+  t.after(() => postgres.stop());
+  const connectionString = await postgres.createDatabase();
+  const store = await openStoreWithKeyFile(dir, { connectionString, statementTimeoutMs: HOUR_MS });
+  const published = await publishKeys(store, { dir, reusedKeysDir, depths: [4], onProgress: () => {} })
+    .then(() => store.artifacts.circuits.find('merkle-4'))
+    .finally(() => store.close());
+  const original = await (await openDirectoryArtifacts(reusedKeysDir)).circuits.find('merkle-4');
+  assert.equal(published?.digest, original?.digest ?? 'missing');
 });

@@ -222,6 +222,7 @@ const up = defineCommand(
       ports: portsFrom(argv['first-port']),
       raftTimeout: argv['raft-timeout'],
       depths,
+      reusedKeysDir: join(DEFAULT_SETTINGS['data.dir'], 'artifacts'),
       main: cliCommand(),
       logger,
       signal,

@@ -31,6 +31,8 @@ import { SupervisedProcess, setNiceness } from './supervisor.ts';
 export interface ClusterOptions extends ClusterTopology {
   /** Merkle tree depths for which keys are published during startup. */
   readonly depths: readonly number[];
+  /** An artifact directory whose keys are copied instead of being generated again. */
+  readonly reusedKeysDir?: string;
   /** Additional settings by process kind. Each top-level section is merged into the one that `planCluster` generates. */
   readonly settings?: Partial<Readonly<Record<ProcessKind, PlannedProcess['settings']>>>;
   /** Command that runs the zkraft CLI: the Node executable and the entry module. */
