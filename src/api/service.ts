@@ -61,6 +61,11 @@ export const healthResponse = Type.Object(
   {
     ...checksResponse.properties,
     can_prove: flag('whether the network can prove tasks; false if any problem is an error'),
+    generates_keys: Type.Optional(
+      flag(
+        'true if the network generates the keys of any tree depth on first use, as zkraft dev does without --depths',
+      ),
+    ),
     problems: Type.Array(problem, {
       description:
         'the diagnosis, errors first; without the admin scope, only errors and no_worker, with details only for the database',

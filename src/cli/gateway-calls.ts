@@ -6,6 +6,7 @@ import { type CommandBody, defineCommand } from './command.ts';
 import { findGateway, type GatewayAddress, hasDatabaseSettings, type NetworkArgs, networkFlags } from './network.ts';
 import { JSON_OPTION, usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
+import { ERASE_LINE } from './terminal.ts';
 
 export interface GatewayArgs extends NetworkArgs {
   readonly json: boolean;
@@ -23,6 +24,16 @@ export const gatewayFlags = <T>(yargs: Argv<T>) =>
 /** Creates a client for the gateway that `findGateway` selects. */
 export const connect = (argv: NetworkArgs): Promise<Client> => clientOf(findGateway(argv));
 
+/** Returns a function that prints why a request waits, whenever the network reports progress. */
+function showPreparing(): (progress: string) => void {
+  let last = '';
+  return (progress) => {
+    if (progress !== last)
+      process.stderr.write(`${process.stderr.isTTY ? ERASE_LINE : ''}Waiting: the network is ${progress}\n`);
+    last = progress;
+  };
+}
+
 export async function clientOf(
   { urls, apiKey, ca }: Omit<GatewayAddress, 'isLocal'>,
   timeoutMs?: number,
@@ -30,7 +41,13 @@ export async function clientOf(
   const { createClient } = await import('../client/node.ts');
   const { proxiedFetch, proxyForUrl } = await import('../common/proxy.ts');
   const fetch = proxiedFetch(ca, { abortsConnecting: urls.length > 1 });
-  const client = createClient({ url: urls, apiKey: apiKey || undefined, timeoutMs, fetch });
+  const client = createClient({
+    url: urls,
+    apiKey: apiKey || undefined,
+    timeoutMs,
+    fetch,
+    onPreparing: showPreparing(),
+  });
   // Report a malformed proxy variable now. The client would take it for an outage.
   for (const url of urls) proxyForUrl(new URL(url));
   return client;

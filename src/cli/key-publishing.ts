@@ -29,11 +29,15 @@ export async function gatewayKeys(client: Client, local: ArtifactStore, signal: 
     const remedy = 'ask the operator of the network';
     throw new ZkraftError('forbidden', message, { field: 'publish', remedy });
   }
-  const find = (circuitId: string, version?: string): Promise<string | undefined> =>
-    client.getCircuit(circuitId, version, { signal }).then(
+  const find = async (circuitId: string, version?: string): Promise<string | undefined> => {
+    // A request for the default version would make `zkraft dev` generate keys.
+    if (version === undefined)
+      return (await client.circuits({ signal })).find((circuit) => circuit.circuit_id === circuitId)?.circuit_version;
+    return await client.getCircuit(circuitId, version, { signal }).then(
       (circuit) => circuit.circuit_version,
       (error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)),
     );
+  };
   return {
     has: async (circuitId, version) => (await find(circuitId, version)) !== undefined,
     async download(circuitId) {

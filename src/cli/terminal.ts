@@ -19,7 +19,7 @@ export interface Progress {
 type Streams = Pick<NodeJS.Process, 'stdout' | 'stderr'>;
 
 /** Moves the cursor to the start of the line and erases the line. */
-const ERASE_LINE = '\r\u001b[K';
+export const ERASE_LINE = '\r\u001b[K';
 const BAR_COLUMNS = 16;
 /** A speed that was measured over a shorter time is too erratic to show. */
 const MEASURE_MS_MIN = 1_000;

@@ -985,6 +985,11 @@ export interface Health {
   /** Whether the network can prove tasks; false if any problem is an error. */
   can_prove: boolean;
   /**
+   * True if the network generates the keys of any tree depth on first use, as zkraft dev does without
+   * --depths.
+   */
+  generates_keys?: boolean;
+  /**
    * The diagnosis, errors first; without the admin scope, only errors and no_worker, with details only for
    * the database.
    */
@@ -1052,6 +1057,11 @@ export interface Unavailable {
   checks?: CheckResults;
   /** Whether the network can prove tasks; false if any problem is an error. */
   can_prove?: boolean;
+  /**
+   * True if the network generates the keys of any tree depth on first use, as zkraft dev does without
+   * --depths.
+   */
+  generates_keys?: boolean;
   /**
    * The diagnosis, errors first; without the admin scope, only errors and no_worker, with details only for
    * the database.

@@ -260,7 +260,10 @@ export class Transport {
       } finally {
         lane.leave();
       }
-      await this.#backOff(failure, retries++, retriesMax, signal);
+      if (retriesMax > 0 && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
+        this.#options.onPreparing?.(failure.error.problem);
+        await pause(failure.afterMs, eitherSignal(signal, new AbortController().signal));
+      } else await this.#backOff(failure, retries++, retriesMax, signal);
     }
   }
 
@@ -449,6 +452,7 @@ export class Transport {
           accept: isText || isStream ? '*/*' : 'application/json',
           ...(encoded && { 'content-type': encoded.type }),
           ...(apiKey === undefined ? {} : { authorization: `Bearer ${apiKey}` }),
+          ...(this.#options.onPreparing && { prefer: 'wait=1' }),
           ...headers,
         },
         ...(encoded && { body: encoded.content }),

@@ -462,6 +462,11 @@ export interface ClientOptions {
   readonly retry?: RetryOptions;
   /** Maximum size of a response body, in bytes. Default 8 MiB. */
   readonly responseBytesMax?: number;
+  /**
+   * Called about every two seconds while a call waits for `zkraft dev` to generate the keys of a built-in circuit, with
+   * a description of the progress. Such a wait does not count as a retry, unless `retriesMax` is 0.
+   */
+  readonly onPreparing?: ((progress: string) => void) | undefined;
 }
 
 /**

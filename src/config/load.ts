@@ -46,6 +46,8 @@ export interface Config {
    * variable, reads the file again. Falls back to the startup value if the file is now unreadable or invalid.
    */
   latest<K extends SettingKey>(key: K): SettingValue<K>;
+  /** Returns a copy in which `key` has this value. */
+  with<K extends SettingKey>(key: K, value: SettingValue<K>): Config;
   /** Returns a copy in which `keys` have their default values. */
   without(keys: readonly SettingKey[]): Config;
   /** Returns the source of a setting's value: `flag --NAME`, `environment NAME`, `file PATH` or `default`. */
@@ -265,6 +267,7 @@ function makeConfig(
     settings: Object.fromEntries(settings) as Settings,
     get: <K extends SettingKey>(key: K) => values.get(key) as SettingValue<K>,
     latest: <K extends SettingKey>(key: K) => latest(key) as SettingValue<K>,
+    with: (key, value) => makeConfig(new Map(values).set(key, value), origins, latest),
     without: (keys) =>
       makeConfig(
         new Map([...values, ...keys.map((key) => [key, SETTINGS[key].default] as const)]),

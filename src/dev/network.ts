@@ -6,8 +6,9 @@
  */
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { isPortFree, type Logger, lockHolder, replaceFile, sha256Hex, ZkraftError } from '../common/index.ts';
-import { type Config, flagOf } from '../config/index.ts';
+import { type Config, flagOf, type SettingKey } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
 import { ServiceGroup, waitForWorkers } from '../launch/lifecycle.ts';
@@ -15,6 +16,7 @@ import { createLightProver } from '../launch/light-prover.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
+import type { Store } from '../store/index.ts';
 import { createDataDirectory, startDatabase } from './data-directory.ts';
 import type { DatabaseChoice, LocalDatabase } from './database.ts';
 import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
@@ -27,12 +29,14 @@ import { LOCK_FILE } from './postgres/layout.ts';
  */
 const CLOSE_LIMITS = { 'worker.drain_timeout': 1_000, flushMs: 1_000 };
 
+const CAPACITY_MS_MAX = 10_000;
+
 export interface DevOptions {
   readonly config: Config;
   readonly logger: Logger;
   readonly database: DatabaseChoice;
-  /** Merkle tree depths for which keys are published during startup. */
-  readonly depths: readonly number[];
+  /** The only Merkle tree depths that get keys, during startup. If undefined, any depth gets them on first use. */
+  readonly depths: readonly number[] | undefined;
   readonly signal?: AbortSignal;
   readonly onProgress?: (fraction: number, stage: string) => void;
 }
@@ -54,28 +58,46 @@ export interface DevNetwork {
 const PORT_KEYS = ['server.port', 'coordinator.grpc_port', 'coordinator.http_port', 'metrics.port'] as const;
 
 /**
- * Checks the directory and the ports before any slow step. Returns flags that select a free port for each internal
- * listener whose default port is in use. Rejects with `already_running`, or with `port_in_use` for the gateway's port or
- * a port that the user chose.
+ * Checks the directory, the gateway's port and the ports that the user chose, so that the usual mistakes are reported
+ * before any slow step. Rejects with `already_running` or `port_in_use`.
  */
-export async function choosePorts(config: Config): Promise<Record<string, number>> {
+export async function checkAvailable(config: Config): Promise<void> {
   const dir = resolve(config.get('data.dir'));
   const holder = lockHolder(postgresDir(dir), LOCK_FILE);
   if (holder !== undefined) {
     const message = `${dir} is in use by process ${holder}: stop that process, or choose another directory with --data-dir`;
     throw new ZkraftError('already_running', message, { field: 'data.dir' });
   }
-  const flags: Record<string, number> = {};
   for (const key of PORT_KEYS) {
-    if (await isPortFree(config.get(key))) continue;
-    if (key === 'server.port' || config.sourceOf(key) !== 'default') {
-      const message = `port ${config.get(key)} is in use`;
-      const remedy = `free it, or choose another port with --${flagOf(key)}`;
-      throw new ZkraftError('port_in_use', message, { field: key, remedy });
-    }
-    flags[flagOf(key)] = 0;
+    if (mayMove(config, key) || (await isPortFree(config.get(key)))) continue;
+    const remedy = `free it, or choose another port with --${flagOf(key)}`;
+    throw new ZkraftError('port_in_use', `port ${config.get(key)} is in use`, { field: key, remedy });
   }
-  return flags;
+}
+
+/** Returns whether a listener takes any free port if its own is in use. */
+const mayMove = (config: Config, key: SettingKey): boolean =>
+  key !== 'server.port' && config.sourceOf(key) === 'default';
+
+/** Launches a service again, with port 0 for each listener that may move and could not bind its port. */
+async function withFreePorts<T>(config: Config, launch: (config: Config) => Promise<T>): Promise<T> {
+  try {
+    return await launch(config);
+  } catch (thrown) {
+    const { code, field } = ZkraftError.from(thrown);
+    const key = PORT_KEYS.find((name) => name === field);
+    if (code !== 'port_in_use' || key === undefined || !mayMove(config, key) || config.get(key) === 0) throw thrown;
+    return await withFreePorts(config.with(key, 0), launch);
+  }
+}
+
+/** Waits until the gateway's diagnosis knows of the worker. The wait is short, because a drained worker has no capacity. */
+async function untilCapacityIsPublished(store: Store, signal: AbortSignal | undefined): Promise<void> {
+  const deadlineMs = performance.now() + CAPACITY_MS_MAX;
+  while (performance.now() < deadlineMs && !signal?.aborted) {
+    if ((await store.monitoring.healthFacts(false, true)).capacity.length > 0) return;
+    await sleep(100);
+  }
 }
 
 export async function launchDev(options: DevOptions): Promise<DevNetwork> {
@@ -86,11 +108,13 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     signal?.throwIfAborted();
     options.onProgress?.(fraction, stage);
   };
+  await checkAvailable(config);
   try {
     await createDataDirectory(dataDir, 'data.dir');
     const { postgres, store, failed } = await startDatabase(group, {
       ...options,
       dir: dataDir,
+      depths: options.depths ?? [],
       store: { maxConnections: config.get('database.max_open_conns'), s3: s3OptionsOf(config) },
       onProgress: (fraction, stage) => step(0.85 * fraction, stage),
     });
@@ -104,17 +128,16 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
 
     // The gateway blocks the event loop while it compiles its schemas, which would time out the coordinator's queries.
     step(0.9, 'starting the gateway');
-    const onDemandKeys = new OnDemandKeys(join(dataDir, 'artifacts'), store, logger);
-    group.addClosable('on-demand keys', () => onDemandKeys.close());
-    const gateway = group.add(await launchGateway(config, { store, logger, provideKeys: onDemandKeys.provide }));
+    const hasAllDepths = options.depths === undefined;
+    const keyProvider = new OnDemandKeys({ dir: join(dataDir, 'artifacts'), store, logger, hasAllDepths });
+    const gateway = group.add(await launchGateway(config, { store, logger, keyProvider }));
+    // This closes before the gateway, which would otherwise wait for the requests that wait for keys.
+    group.addClosable('on-demand keys', () => keyProvider.close());
     step(0.94, 'starting the coordinator');
     const coordinator = group.add(
-      await launchCoordinator(devClusterConfig(config), {
-        store,
-        verifier: light,
-        logger,
-        log: { dir: devRaftDir(dataDir), raftPort: 0 },
-      }),
+      await withFreePorts(devClusterConfig(config), (settings) =>
+        launchCoordinator(settings, { store, verifier: light, logger, log: { dir: devRaftDir(dataDir), raftPort: 0 } }),
+      ),
     );
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
@@ -130,6 +153,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     );
     step(0.98, 'loading the proving keys');
     await waitForWorkers(Promise.race([worker.ready, worker.done]), logger, signal);
+    await untilCapacityIsPublished(store, signal);
     const gatewayUrl = gateway.addresses.http as string;
     const databaseUrl = postgres.kind === 'external' ? undefined : postgres.connectionString;
     const record: NetworkRecord = {

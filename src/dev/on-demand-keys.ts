@@ -1,33 +1,52 @@
-/** Generates the keys of transition and sparse tree circuits for `zkraft dev` when a tree first needs them. */
-import type { Logger } from '../common/index.ts';
-import { openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/internal.ts';
+/** Generates the keys of built-in circuits for `zkraft dev` when a request first needs them. */
+import { type Logger, ZkraftError } from '../common/index.ts';
+import type { KeyProvider } from '../launch/gateway.ts';
+import {
+  builtInCircuit,
+  merkleCircuitDepth,
+  openDirectoryArtifacts,
+  publishCircuit,
+  setUpCircuit,
+  transitionCircuit,
+} from '../prover/internal.ts';
 import type { Store } from '../store/index.ts';
 
-export class OnDemandKeys {
+/** A transition circuit for more leaves takes minutes, during which every other setup would wait. */
+const TRANSITION_LEAVES_MAX = 16;
+/** Time for which a failure is kept, so that a client that polls receives it and does not repeat the setup forever. */
+const FAILURE_KEPT_MS = 10_000;
+
+export class OnDemandKeys implements KeyProvider {
+  readonly hasAllDepths: boolean;
   readonly #dir: string;
   readonly #store: Store;
   readonly #logger: Logger;
   readonly #closing = new AbortController();
-  /** Queued and running setups by circuit ID. There are at most three for each depth. */
+  /** Queued, running and recently failed setups by circuit ID. The number of IDs that are offered is bounded. */
   readonly #setups = new Map<string, Promise<void>>();
+  #progress: string | undefined;
 
   /** `dir` is the artifact directory, which keeps the keys for later starts. */
-  constructor(dir: string, store: Store, logger: Logger) {
-    this.#dir = dir;
-    this.#store = store;
-    this.#logger = logger;
+  constructor(options: { dir: string; store: Store; logger: Logger; hasAllDepths: boolean }) {
+    this.hasAllDepths = options.hasAllDepths;
+    this.#dir = options.dir;
+    this.#store = options.store;
+    this.#logger = options.logger;
   }
 
-  /** Generates and publishes the keys of one circuit. Setups run one at a time, and concurrent callers share one. */
-  readonly provide = (circuitId: string): Promise<void> => {
-    const setup =
-      this.#setups.get(circuitId) ??
-      Promise.allSettled(this.#setups.values())
-        .then(() => this.#setUp(circuitId))
-        .finally(() => this.#setups.delete(circuitId));
+  /** Setups run one at a time, and concurrent callers share one. */
+  provide(circuitId: string): Promise<void> | undefined {
+    if (this.#setups.has(circuitId) || !this.#offers(circuitId)) return this.#setups.get(circuitId);
+    const setup = Promise.allSettled(this.#setups.values()).then(() => this.#setUp(circuitId));
+    const forget = (): void => void this.#setups.delete(circuitId);
+    setup.then(forget, () => setTimeout(forget, FAILURE_KEPT_MS).unref());
     this.#setups.set(circuitId, setup);
     return setup;
-  };
+  }
+
+  describe(): string | undefined {
+    return this.#progress;
+  }
 
   /** Cancels the setups and waits for them to stop. */
   async close(): Promise<void> {
@@ -35,11 +54,33 @@ export class OnDemandKeys {
     await Promise.allSettled(this.#setups.values());
   }
 
+  #offers(circuitId: string): boolean {
+    if (builtInCircuit(circuitId) === undefined) return false;
+    if (merkleCircuitDepth(circuitId) !== undefined) return this.hasAllDepths;
+    return (transitionCircuit(circuitId)?.capacity ?? 0) <= TRANSITION_LEAVES_MAX;
+  }
+
   async #setUp(circuitId: string): Promise<void> {
-    // This is a warning because `zkraft dev` shows no lower level by default, and the message explains a slow request.
-    this.#logger.warn({ circuit_id: circuitId }, 'preparing development keys on first use; this can take a minute');
-    const artifacts = await openDirectoryArtifacts(this.#dir);
-    await setUpCircuit({ circuitId, artifacts, signal: this.#closing.signal });
-    await publishCircuit(artifacts, this.#store.artifacts, circuitId);
+    const { signal } = this.#closing;
+    const onProgress = (_stage: string, fraction: number): void => {
+      this.#progress = `generating the development keys of ${circuitId} for their first use (${Math.floor(100 * fraction)}%)`;
+    };
+    try {
+      signal.throwIfAborted();
+      onProgress('', 0);
+      // This is a warning because `zkraft dev` shows no lower level by default, and the message explains a slow request.
+      this.#logger.warn({ circuit_id: circuitId }, 'preparing development keys on first use; this can take a minute');
+      const artifacts = await openDirectoryArtifacts(this.#dir);
+      await setUpCircuit({ circuitId, artifacts, signal, onProgress });
+      await publishCircuit(artifacts, this.#store.artifacts, circuitId);
+    } catch (cause) {
+      if (signal.aborted) throw new ZkraftError('shutting_down', 'the network is stopping');
+      const error = ZkraftError.from(cause);
+      this.#logger.error({ circuit_id: circuitId, err: cause }, 'failed to prepare development keys');
+      const message = `the development keys of ${circuitId} could not be generated: ${error.message}`;
+      throw new ZkraftError('circuit_unavailable', message, { cause, remedy: 'see the output of zkraft dev' });
+    } finally {
+      this.#progress = undefined;
+    }
   }
 }

@@ -16,6 +16,7 @@ import type {
   Symptoms,
   WorkerStatus,
 } from '../store/index.ts';
+import type { KeyProvider } from './circuits/key-provider.ts';
 
 export type Problem = Static<typeof problem>;
 
@@ -23,8 +24,7 @@ export type Problem = Static<typeof problem>;
 export interface GatewayFacts {
   readonly nowMs: number;
   readonly allowsSingleParty: boolean;
-  /** Whether the gateway generates the keys of sparse trees on demand. */
-  readonly providesKeys: boolean;
+  readonly keyProvider: Omit<KeyProvider, 'provide'> | undefined;
   readonly keyError: ZkraftError | undefined;
 }
 
@@ -450,8 +450,20 @@ function circuitProblems({ hasCircuit, circuits, treeShapes }: HealthFacts, gate
       command: `zkraft circuits resume ${suspended[0].id}`,
     });
   }
+  const { keyProvider } = gateway;
+  const work = keyProvider?.describe();
+  if (work !== undefined) {
+    problems.push({
+      ...base,
+      severity: 'warning',
+      summary: 'A circuit has no keys yet',
+      detail: `The network is ${work}.`,
+      remedy: 'Wait. Requests for the circuit continue when it has keys.',
+    });
+  }
+  if (keyProvider?.hasAllDepths) return problems;
   const missing = treeShapes
-    .filter(({ isSparse }) => !(isSparse && gateway.providesKeys))
+    .filter(({ isSparse }) => !(isSparse && keyProvider))
     .map(({ depth, isSparse }) => (isSparse ? sparseCircuitId : merkleCircuitId)(depth))
     .filter((circuitId) => !circuits.some(({ id, owner }) => owner === '' && id === circuitId));
   if (missing.length > 0 || (!hasCircuit && problems.length === 0)) {

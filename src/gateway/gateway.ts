@@ -4,6 +4,7 @@
  * The gateway commits a task to the database before it responds with 202, and keeps no durable state itself. Any number
  * of gateways can run, and any of them can crash without losing an accepted task.
  */
+
 import { hostname } from 'node:os';
 import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
@@ -20,6 +21,7 @@ import { addWorkerRoutes } from './admin/worker-routes.ts';
 import { addAdmission, createResources, isConnectionInUse } from './admission.ts';
 import { createAuthenticator } from './authentication.ts';
 import { Circuits } from './circuits/cache.ts';
+import { addKeyWaiting } from './circuits/key-provider.ts';
 import { addOnChainRoutes } from './circuits/onchain-routes.ts';
 import { addPublishRoute } from './circuits/publish-route.ts';
 import { addRegistrationRoutes } from './circuits/registration-routes.ts';
@@ -94,7 +96,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   const metrics: GatewayMetrics = createGatewayMetrics(registry, resources, () => checks.health(true));
   const isLocal = isPlainLoopback(host) && trustProxy.length === 0;
   const allowsSingleParty = isLocal || options['circuits.allow_single_party_keys'];
-  const circuits = new Circuits(options.artifacts, { provideKeys: options.provideKeys, allowsSingleParty });
+  const circuits = new Circuits(options.artifacts, { keyProvider: options.keyProvider, allowsSingleParty });
   const checks = new HealthChecks(options, circuits, allowsSingleParty);
   const validators = new Validators({ ...options, metrics });
   const { notifications, notificationLimits } = options;
@@ -122,6 +124,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     async (scope) => {
       const api = scope as HttpServer;
       addAccessControl(api, access);
+      if (options.keyProvider) addKeyWaiting(api, options.keyProvider);
       const { owners } = options;
       const quotas = createQuotas({
         max: options['server.pending_tasks_max'],

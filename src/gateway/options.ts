@@ -1,4 +1,5 @@
 /** Gateway options, the limits that are not settings, and the bind address check. */
+
 import type { TlsIdentity } from '../common/http/index.ts';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
@@ -20,6 +21,7 @@ import type {
   WorkerRequestStore,
 } from '../store/index.ts';
 import type { AuthenticationOptions } from './authentication.ts';
+import type { KeyProvider } from './circuits/key-provider.ts';
 
 /** The gateway's dependencies and settings. The limits have defaults, which only tests override. */
 export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS> {
@@ -33,11 +35,8 @@ export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS
   readonly circuitLimits?: Partial<CircuitLimits>;
   /** Replacement for `validateCircuit`, for tests. */
   readonly validate?: typeof validateCircuit;
-  /**
-   * A function that generates and publishes the keys of a built-in circuit. The gateway calls it when a tree needs
-   * a transition or sparse tree circuit that has no keys at its depth. Only `zkraft dev` sets this option.
-   */
-  readonly provideKeys?: ((circuitId: string) => Promise<void>) | undefined;
+  /** The source of keys for built-in circuits that have none. Only `zkraft dev` sets this option. */
+  readonly keyProvider?: KeyProvider | undefined;
   readonly trees: TreeStore;
   /** Hasher for stored trees and submitted leaves. The caller must close the hasher. */
   readonly hasher: TreeHasher;

@@ -147,21 +147,21 @@ export class HealthChecks {
   readonly #checkKey: Check<void>;
   readonly #checkCircuits: Check<void>;
   readonly #readFacts: Readonly<Record<'brief' | 'detailed', Check<HealthFacts>>>;
-  readonly #policy: { readonly allowsSingleParty: boolean; readonly providesKeys: boolean };
+  readonly #policy: { readonly allowsSingleParty: boolean; readonly keyProvider: GatewayOptions['keyProvider'] };
   #failedSubmission: { readonly message: string; readonly atMs: number } | undefined;
 
-  constructor({ health, monitoring, provideKeys }: GatewayOptions, circuits: Circuits, allowsSingleParty: boolean) {
+  constructor({ health, monitoring, keyProvider }: GatewayOptions, circuits: Circuits, allowsSingleParty: boolean) {
     this.#checkDatabase = cachedCheck(() => health.ping());
     this.#checkKey = cachedCheck(() => health.checkEncryptionKey());
     this.#checkCircuits = cachedCheck(async () => {
-      if (await circuits.hasAny()) return;
+      if (keyProvider?.hasAllDepths || (await circuits.hasAny())) return;
       throw new ZkraftError('circuit_unavailable', 'no circuit has published keys', {
         remedy: 'run zkraft setup with --publish',
       });
     });
     const read = (withDetail: boolean) => cachedCheck(() => monitoring.healthFacts(withDetail, allowsSingleParty));
     this.#readFacts = { brief: read(false), detailed: read(true) };
-    this.#policy = { allowsSingleParty, providesKeys: provideKeys !== undefined };
+    this.#policy = { allowsSingleParty, keyProvider };
   }
 
   /** Records that a submission has failed, or without `error`, that it was stored. */
@@ -182,7 +182,9 @@ export class HealthChecks {
     return performance.now() - atMs < SUBMISSION_ERROR_MS ? message : undefined;
   }
 
-  async health(isAdmin: boolean): Promise<CheckResult & { can_prove: boolean; problems: Problem[] }> {
+  async health(
+    isAdmin: boolean,
+  ): Promise<CheckResult & { can_prove: boolean; problems: Problem[]; generates_keys?: true }> {
     const [error, key, read] = await Promise.all([
       this.#checkDatabase(),
       this.#checkKey(),
@@ -195,7 +197,8 @@ export class HealthChecks {
         ? [databaseProblem(facts)]
         : diagnose(facts, { ...this.#policy, keyError, nowMs: Date.now() }, isAdmin);
     const canProve = problems.every(({ severity }) => severity !== 'error');
-    return { checks: { database: error?.code ?? 'ok' }, error, can_prove: canProve, problems };
+    const keys = this.#policy.keyProvider?.hasAllDepths && { generates_keys: true as const };
+    return { checks: { database: error?.code ?? 'ok' }, error, can_prove: canProve, problems, ...keys };
   }
 
   async ready(): Promise<CheckResult> {

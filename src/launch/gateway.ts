@@ -10,12 +10,14 @@ import { ANONYMOUS_OWNER } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
 import { readTlsIdentity } from './tls.ts';
 
+export type { KeyProvider } from '../gateway/index.ts';
+
 /** Threads with which a gateway hashes trees. The bound leaves CPUs for requests on a large machine. */
 const HASH_THREADS_MAX = 4;
 
 export async function launchGateway(
   config: Config,
-  dependencies: { store: Store; logger: Logger } & Pick<GatewayOptions, 'provideKeys'>,
+  dependencies: { store: Store; logger: Logger } & Pick<GatewayOptions, 'keyProvider'>,
 ): Promise<RunningService> {
   const tls = readTlsIdentity(config);
   // The hasher starts threads on demand, so a failed start leaves nothing to close.
@@ -33,7 +35,7 @@ export async function launchGateway(
     keys: dependencies.store.keys,
     workerRequests: dependencies.store.workerRequests,
     artifacts: dependencies.store.artifacts,
-    provideKeys: dependencies.provideKeys,
+    keyProvider: dependencies.keyProvider,
     trees: dependencies.store.trees,
     owners: dependencies.store.owners,
     hasher,

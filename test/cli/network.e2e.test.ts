@@ -13,7 +13,7 @@ import { recordFailure } from '../../src/cli/local-worker.ts';
 import { findGateway, findWorker } from '../../src/cli/network.ts';
 import { saveLogin } from '../../src/cli/saved-login.ts';
 import { loadConfig } from '../../src/config/index.ts';
-import { choosePorts } from '../../src/dev/network.ts';
+import { checkAvailable } from '../../src/dev/network.ts';
 import { startDev, startService, zkraft } from '../support/cli.ts';
 import { freePorts } from '../support/free-port.ts';
 import { initRepository, skipWithoutGit } from '../support/git.ts';
@@ -364,17 +364,17 @@ describe('the start-up checks of zkraft dev', () => {
     mkdirSync(join(dir, 'postgres'), { recursive: true });
     writeFileSync(join(dir, 'postgres', 'postgres.json'), '{}');
     chownSync(dir, 12_345, 0);
-    await assert.doesNotReject(choosePorts(loadConfig({ flags: { 'data-dir': dir, 'server-port': 0 } })));
+    await assert.doesNotReject(checkAvailable(loadConfig({ flags: { 'data-dir': dir, 'server-port': 0 } })));
   });
 
-  it('a default internal port that is in use is replaced, and a chosen port that is in use is an error', async (t) => {
+  it('a chosen port that is in use is an error before any slow step, and a default internal port is not', async (t) => {
     // If this listener fails, another program has the port, which serves the test equally well.
     const occupant = createServer().listen(9090, '127.0.0.1');
     t.after(() => occupant.close());
     await once(occupant, 'listening').catch(() => {});
     const flags = { 'data-dir': join(root, 'ports'), 'server-port': 0 };
-    assert.equal((await choosePorts(loadConfig({ flags })))['coordinator-grpc-port'], 0);
-    const { stdout, stderr } = await zkraft(['dev', '--data-dir', flags['data-dir'], '--server-port', '9090']);
+    await assert.doesNotReject(checkAvailable(loadConfig({ flags })));
+    const { stdout, stderr } = await zkraft(['dev', '--data-dir', flags['data-dir'], '--port', '9090']);
     assert.deepEqual([stdout, /^zkraft: port 9090 is in use.*--server-port/.test(stderr)], ['', true]);
   });
 });

@@ -511,9 +511,9 @@ describe('stored trees', () => {
     });
   }
 
-  it('the default tree depth is one of the default depths of zkraft dev', async () => {
+  it('the default tree depth is one of the default depths of zkraft cluster up', async () => {
     const { depth } = await client.createTree();
-    assert.match((await start('dev --help')).stdout, new RegExp(`default: "(\\d+,)+${depth}[,"]`));
+    assert.match((await start('cluster up --help')).stdout, new RegExp(`default: "(\\d+,)+${depth}[,"]`));
   });
 
   it('trees create warns about a depth without keys, and trees root agrees for a stored tree and a file', async () => {

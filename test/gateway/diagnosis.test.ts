@@ -26,7 +26,7 @@ function problemsOf(
 ) {
   const active = { state: 'active', liveness: 'active', drained: false, unschedulable_reason: null } as const;
   const all = {
-    ...{ nowMs: 0, allowsSingleParty: true, providesKeys: false, keyError: undefined },
+    ...{ nowMs: 0, allowsSingleParty: true, keyProvider: undefined, keyError: undefined },
     ...{ awaitsStandby: false },
     ...{ hasLeader: true, capacity: ['merkle'], hasCircuit: true, circuits: [MERKLE], treeShapes: [] },
     services: [...NAMES, 'g'].map((name) => ({
@@ -83,7 +83,7 @@ const HEALTHY: Readonly<Record<string, Changes>> = {
     reports: { a: { skewMs: 59_000 }, b: { ...fast, ...silent } },
   },
   'keys for a tree exist or come on demand': {
-    providesKeys: true,
+    keyProvider: { hasAllDepths: false, describe: () => undefined },
     treeShapes: [8, 9].map((depth) => ({ depth, isSparse: depth === 9 })),
   },
 };

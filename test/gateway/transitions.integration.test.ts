@@ -472,14 +472,31 @@ describe('transition chains', () => {
     assert.equal(insert.mock.callCount(), 0);
   });
 
+  test('the SDK waits for development keys beyond its retries, and reports the progress', async (t) => {
+    const reports: string[] = [];
+    let finish = (): void => {};
+    const published = new Promise<void>((resolve) => {
+      finish = resolve;
+    }).then(() => publish('merkle-append-7-2'));
+    const provide = () => published.then(() => {});
+    const development = await startGateway({ keyProvider: { provide, hasAllDepths: true, describe: () => 'working' } });
+    t.after(development.close);
+    const onPreparing = (progress: string) => void (reports.push(progress) === 2 && finish());
+    const client = createClient({ url: development.url, retry: { retriesMax: 1 }, onPreparing });
+    assert.equal((await client.getCircuit('merkle-append-7-2')).depth, 7);
+    assert.deepEqual(reports.slice(0, 2), ['working', 'working']);
+  });
+
   test('a change waits for development keys without locking its tree', async (t) => {
     const provided: string[] = [];
-    const provideKeys = async (circuitId: string): Promise<void> => {
+    const provide = async (circuitId: string): Promise<void> => {
       await sql('SELECT FROM trees WHERE depth = 3 FOR UPDATE NOWAIT');
       await publish(circuitId.replace(/\d+$/, '2'));
       provided.push(circuitId);
     };
-    const development = await startGateway({ provideKeys });
+    const development = await startGateway({
+      keyProvider: { provide, hasAllDepths: false, describe: () => undefined },
+    });
     t.after(development.close);
     const anonymous = clientOf(development);
     const { tree_id: treeId } = await anonymous.createTree({ depth: 3, prove_transitions: true });

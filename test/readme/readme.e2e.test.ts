@@ -47,7 +47,7 @@ describe('the README', () => {
     chmodSync(app.directory, 0o755);
     if (!FULL_SIZE) await putMerkleKeys(app.path('.zkraft/artifacts'), [8]);
     if (!FULL_SIZE) await putEmbeddedDatabase(app.path('.zkraft/postgres'));
-    network = await start(dev, `--database embedded ${FREE_PORTS.join(' ')} ${FULL_SIZE ? '' : '--depths 8'}`);
+    network = await start(dev, `--database embedded ${FREE_PORTS.join(' ')}`);
   });
   after(async () => {
     for (const child of started) await child.stop();

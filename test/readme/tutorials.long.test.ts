@@ -13,7 +13,6 @@ import { Application } from '../package/application.ts';
 import { Anvil } from '../support/anvil.ts';
 import { FREE_PORTS } from '../support/cli.ts';
 import { TestProcess } from '../support/network/process.ts';
-import { putMerkleKeys } from '../support/shared-keys.ts';
 import { blocksOf } from './blocks.ts';
 
 const read = (path: string): string => readFileSync(join(PACKAGE_ROOT, path), 'utf8');
@@ -38,16 +37,7 @@ describe('the tutorials', () => {
     const packages = [...installs].flatMap(([, names = '']) => names.split(' '));
     await app.install(packages);
     await shell(preparation.replaceAll(/^npm install .*$/gm, ''));
-    await putMerkleKeys(app.path('.zkraft/artifacts'), [4]);
-    const dev = [
-      app.path('node_modules/.bin/zkraft'),
-      'dev',
-      '--database=embedded',
-      '--depths',
-      '4',
-      '--json',
-      ...FREE_PORTS,
-    ];
+    const dev = [app.path('node_modules/.bin/zkraft'), 'dev', '--database=embedded', '--json', ...FREE_PORTS];
     network = await new TestProcess('zkraft dev', dev, { cwd: app.directory }).untilReady();
   });
   after(async () => {

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
 import { defineCommand } from '../command.ts';
-import { parseDepths } from '../inputs.ts';
+import { parseDepths, parseThreads } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { stopped } from '../run.ts';
@@ -36,7 +36,12 @@ export const dev = defineCommand(
   'dev',
   'Run a gateway, coordinator, worker and PostgreSQL locally',
   (yargs) =>
-    printConfigFlag(settingsFlags(yargs, SECTIONS, ['data.dir', 'server.port', 'worker.concurrency', 'zkp.backend']))
+    printConfigFlag(settingsFlags(yargs, SECTIONS, ['data.dir', 'server.port', 'zkp.backend']))
+      .option('port', { ...stringOption('Short for --server-port'), conflicts: 'server-port' })
+      .option('threads', {
+        ...stringOption('Number of threads that prove; sets worker.concurrency [default: one for each CPU]'),
+        conflicts: 'worker-concurrency',
+      })
       .option('database', {
         choices: ['auto', 'embedded', 'server'] as const,
         requiresArg: true,
@@ -50,8 +55,8 @@ export const dev = defineCommand(
       })
       .option('depths', {
         type: 'string',
-        default: '8,16,20',
-        describe: 'Comma-separated Merkle tree depths whose circuit keys are prepared at startup',
+        describe: 'Prepare Merkle keys at startup, and only for these comma-separated depths, or none',
+        defaultDescription: 'any depth, on first use',
       })
       .option('json', {
         type: 'boolean',
@@ -59,20 +64,24 @@ export const dev = defineCommand(
         describe: 'Report startup steps, readiness and shutdown as JSON lines',
       })
       .example('$0 dev', 'Serve on 127.0.0.1:8080 with data in ./.zkraft')
-      .example('$0 dev --depths 8,20 --server-port 9000', 'Use port 9000 and tree depths 8 and 20')
+      .example('$0 dev --port 0 --json', 'Use a free port, and print it in the gateway_url of the ready event')
       .epilogue(ROOT_DATABASE_NOTE),
   async (argv, { terminal, signal }) => {
-    const given = settingsOf(argv);
-    if (argv['print-config'] === true) return await printConfig('dev', given, terminal);
+    const config = settingsOf({
+      ...argv,
+      ...(argv.port !== undefined && { 'server-port': argv.port }),
+      ...(argv.threads !== undefined && { 'worker-concurrency': parseThreads(argv.threads) }),
+    });
+    const depths = depthsOf(argv.depths);
+    if (argv['print-config'] === true) return await printConfig('dev', config, terminal);
     const url = argv['database-url'];
-    if (url === undefined && given.get('database.url') !== '') {
+    if (url === undefined && config.get('database.url') !== '') {
       terminal.warn(
-        `Ignoring the database URL from ${given.sourceOf('database.url')}, which may belong to your application. To use that database, pass --database-url.`,
+        `Ignoring the database URL from ${config.sourceOf('database.url')}, which may belong to your application. To use that database, pass --database-url.`,
       );
     }
     const database = url === undefined ? (argv.database ?? 'auto') : { url };
-    const { choosePorts, launchDev } = await import('../../dev/network.ts');
-    const config = settingsOf({ ...argv, ...(await choosePorts(given)) });
+    const { launchDev } = await import('../../dev/network.ts');
     const { createLogger } = await import('../../common/logging/index.ts');
     const logger = createLogger({
       level: config.sourceOf('logging.level') === 'default' ? 'warn' : config.get('logging.level'),
@@ -80,7 +89,6 @@ export const dev = defineCommand(
       output: config.get('logging.output'),
     });
     const { update: onProgress, stop } = terminal.stages('Starting');
-    const depths = parseDepths(argv.depths, 'depths');
     const network = await launchDev({ config, logger, database, depths, signal, onProgress }).finally(stop);
     terminal.event(
       {
@@ -93,7 +101,7 @@ export const dev = defineCommand(
         database_url: network.databaseUrl ?? null,
         database: network.database.kind,
       },
-      banner(network, depths.includes(config.get('zkp.merkle_tree_depth')) ? undefined : Math.max(...depths)),
+      banner(network, depths, config.get('zkp.merkle_tree_depth')),
     );
     try {
       await Promise.race([stopped(signal), network.done]);
@@ -106,8 +114,22 @@ export const dev = defineCommand(
   },
 );
 
-/** `depth` is the depth that the example must request, if the default depth has no keys. */
-function banner(network: DevNetwork, depth: number | undefined): string[] {
+function depthsOf(flag: string | undefined): number[] | undefined {
+  if (flag === undefined) return undefined;
+  return flag === '' || flag === 'none' ? [] : parseDepths(flag, 'depths');
+}
+
+function banner(network: DevNetwork, depths: readonly number[] | undefined, defaultDepth: number): string[] {
+  const depth = depths === undefined || depths.includes(defaultDepth) ? undefined : Math.max(...depths);
+  const example = [
+    'Prove that the secret leaf at index 1 is in a tree:',
+    '',
+    `  curl -s ${network.gatewayUrl}/api/v1/tasks/merkle -H 'content-type: application/json' \\`,
+    `    -d '${JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth })}'`,
+    '',
+    `  curl -s '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
+    '',
+  ];
   return [
     '',
     'zkraft is ready.',
@@ -120,13 +142,8 @@ function banner(network: DevNetwork, depth: number | undefined): string[] {
     ...(network.databaseUrl ? [`                psql '${network.databaseUrl}'`] : []),
     ...outsideDataNote(network.dataDir, network.database.serverDir),
     '',
-    'Prove that the secret leaf at index 1 is in a tree:',
-    '',
-    `  curl -s ${network.gatewayUrl}/api/v1/tasks/merkle -H 'content-type: application/json' \\`,
-    `    -d '${JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth })}'`,
-    '',
-    `  curl -s '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
-    '',
+    ...(depths?.length === 0 ? [] : example),
+    ...(depths === undefined ? ['The first task for each tree depth waits while its keys are generated.'] : []),
     `To see the network's status, run:  zkraft status${network.dataDir === resolve(SETTINGS['data.dir'].default) ? '' : ` --dir ${network.dataDir}`}`,
     'Generated circuit keys are single-party keys, and are not for production. Press Ctrl-C to stop.',
     '',

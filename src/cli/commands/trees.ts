@@ -741,6 +741,7 @@ async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, sign
     // A shallower sparse tree might not separate the keys.
     .filter((other) => kind !== 'sparse' || other >= depth);
   if (depths === undefined || depths.includes(depth)) return;
+  if ((await client.health({ signal, retriesMax: 0 }).catch(() => undefined))?.generates_keys) return;
   const others =
     depths.length === 0
       ? ''

@@ -21,7 +21,8 @@ component main = Cost();' > cost.circom`,
 export function FirstRun() {
   const { can, health } = useAccess();
   const circuits = useCircuits().data;
-  const [depth] = (circuits ?? [])
+  // A network that generates keys on first use has the default depth, although it lists no circuit yet.
+  const [depth = health?.generates_keys ? 8 : undefined] = (circuits ?? [])
     .flatMap(({ circuit_type: type, status, depth }) => (type === 'merkle' && status === 'ready' && depth) || [])
     .sort((a, b) => a - b);
   const lacks = (code: string) => health?.problems.some((found) => found.code === code && found.severity === 'error');
@@ -41,7 +42,9 @@ export function FirstRun() {
             'Coordinator majority': state(lacks('no_majority')),
             // Only a leader knows the workers.
             Worker: state(lacks('no_majority') ? undefined : lacks('no_worker')),
-            'Circuit with keys': state(circuits && (circuits.length === 0 || lacks('no_circuit_key'))),
+            'Circuit with keys': state(
+              circuits && ((circuits.length === 0 && depth === undefined) || lacks('no_circuit_key')),
+            ),
           }}
         />
         {health?.can_prove === false && <p>The top of the page says how to add what is missing.</p>}

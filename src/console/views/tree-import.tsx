@@ -5,7 +5,7 @@
 import { useState } from 'react';
 import { type ImportOptions, type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
 import { SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX } from '../../common/inputs/core.ts';
-import { type ActionContext, useCircuits } from '../api.ts';
+import { type ActionContext, useAccess, useCircuits } from '../api.ts';
 import { Notice } from '../components.tsx';
 import { contentsOf, formatCount } from '../format.ts';
 import { Field, type FieldValue, Form, Select } from '../forms.tsx';
@@ -84,7 +84,9 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const depths = circuits
     .flatMap(({ circuit_type: type, depth }) => (type === circuitType && depth ? [depth] : []))
     .sort((a, b) => a - b);
-  const usualDepth = depths.includes(usual) ? usual : (depths.at(-1) ?? usual);
+  const generatesKeys = useAccess().health?.generates_keys;
+  const available = generatesKeys ? 'any depth' : depths.length > 0 ? `depth ${depths.join(', ')}` : 'no depth';
+  const usualDepth = generatesKeys || depths.includes(usual) ? usual : (depths.at(-1) ?? usual);
   const depth = depthText ?? String(exported.depth ?? usualDepth);
 
   async function create(context: ActionContext, field: FieldValue): Promise<string> {
@@ -147,7 +149,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
               required
               value={depth}
               onChange={(event) => setDepthText(event.target.value)}
-              hint={`${note}This network has ${circuitType} circuits for ${depths.length > 0 ? `depth ${depths.join(', ')}` : 'no depth'}.`}
+              hint={`${note}This network has ${circuitType} circuits for ${available}.`}
             />
           )}
         </>

@@ -4,7 +4,6 @@
  * Submissions use a cache, so a gateway can accept tasks for a version for up to `CACHE_TTL_MS` after another process
  * replaces, suspends or retires the version. Rejections are never cached.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { FairCache, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { merkleCircuitId, reservingFamily, sparseCircuitId } from '../../prover/internal.ts';
@@ -16,14 +15,13 @@ import {
   type TaskRow,
 } from '../../store/index.ts';
 import type { GatewayOptions } from '../options.ts';
+import { requestKeys } from './key-provider.ts';
 
 const CACHE_TTL_MS = 1_000;
 const VERSIONS_MAX = 512;
 const KEYS_MAX = 64;
 /** Limit on the signals that the manifests in one cache list. A signal takes up to about 300 bytes. */
 const SIGNALS_MAX = 2 ** 17;
-/** Maximum time that a request waits for `provideKeys`. The limit is below the SDK's default request timeout. */
-const KEYS_WAIT_MS = 20_000;
 
 const sizeOf = ({ manifest: { publicSignals, publicInputs = [], privateInputs = [] } }: PinnedCircuit): number =>
   publicSignals.length + publicInputs.length + privateInputs.length;
@@ -31,7 +29,7 @@ const sizeOf = ({ manifest: { publicSignals, publicInputs = [], privateInputs = 
 export class Circuits {
   readonly #artifacts: NetworkArtifacts;
   readonly #allowsSingleParty: boolean;
-  readonly #provideKeys: GatewayOptions['provideKeys'];
+  readonly #keyProvider: GatewayOptions['keyProvider'];
   /** Versions that accept tasks, by circuit ID, requested version and owner. */
   readonly #usable = new FairCache<PinnedCircuit>({ max: VERSIONS_MAX, sizeMax: SIGNALS_MAX, ttlMs: CACHE_TTL_MS });
   /**
@@ -45,11 +43,11 @@ export class Circuits {
 
   constructor(
     artifacts: NetworkArtifacts,
-    options: { allowsSingleParty: boolean } & Pick<GatewayOptions, 'provideKeys'>,
+    options: { allowsSingleParty: boolean } & Pick<GatewayOptions, 'keyProvider'>,
   ) {
     this.#artifacts = artifacts;
     this.#allowsSingleParty = options.allowsSingleParty;
-    this.#provideKeys = options.provideKeys;
+    this.#keyProvider = options.keyProvider;
   }
 
   /**
@@ -90,8 +88,7 @@ export class Circuits {
 
   /**
    * Calls `forTask` for the built-in circuit that proves paths of this kind of tree. Rejects with `circuit_unavailable`
-   * if `version` is omitted and no keys are published for that depth, or with `circuit_preparing` while `provideKeys`
-   * generates those of a sparse tree.
+   * if `version` is omitted and no keys are published for that depth.
    */
   async merkle(depth: number, version?: string, kind: 'fixed' | 'sparse' = 'fixed'): Promise<PinnedCircuit> {
     const circuitId = (kind === 'sparse' ? sparseCircuitId : merkleCircuitId)(depth);
@@ -99,10 +96,6 @@ export class Circuits {
       return await this.forTask(undefined, circuitId, version);
     } catch (error) {
       if (version !== undefined || ZkraftError.from(error).code !== 'circuit_not_found') throw error;
-    }
-    if (kind === 'sparse' && this.#provideKeys !== undefined) {
-      await waitForKeys(this.#provideKeys(circuitId));
-      return await this.forTask(undefined, circuitId);
     }
     const remedy =
       kind === 'sparse'
@@ -121,7 +114,7 @@ export class Circuits {
 
   /**
    * Reads a circuit version of any status from the database. If `version` is omitted, reads the default version.
-   * Rejects with `circuit_not_found` if the version does not exist.
+   * Rejects with `circuit_not_found` if the version does not exist, unless `requestKeys` can provide it.
    */
   async get(owner: string | undefined, circuitId: string, version?: string): Promise<CircuitVersion> {
     const circuit = await this.#artifacts.circuits.findVersion(owner, circuitId, version);
@@ -129,6 +122,7 @@ export class Circuits {
       this.#manifests.set(circuit.digest, circuit, circuit.owner, sizeOf(circuit));
       return circuit;
     }
+    if (version === undefined) requestKeys(this.#keyProvider, circuitId);
     // The message is the same whether or not another owner has such a circuit.
     const ownership =
       owner === undefined || owner === ANONYMOUS_OWNER || reservingFamily(circuitId) !== undefined
@@ -188,11 +182,3 @@ export async function requireArtifacts<T>(read: Promise<T>): Promise<T> {
 /** Returns the URL of a verification key. The URL names the circuit version, so a key rotation does not affect it. */
 export const verificationKeyUrl = ({ circuitId, digest }: PinnedCircuit): string =>
   `/api/v1/circuits/${circuitId}/verification-key?version=${digest}`;
-
-/** Waits a limited time for keys. Their generation continues after a rejection, so a retry finds them. */
-export async function waitForKeys(published: Promise<void>): Promise<void> {
-  if (await Promise.race([published.then(() => true), sleep(KEYS_WAIT_MS, false, { ref: false })])) return;
-  throw new ZkraftError('circuit_preparing', 'the keys for this tree depth are still being generated', {
-    remedy: 'retry shortly',
-  });
-}

@@ -36,7 +36,7 @@ export function addOnChainRoutes(
         querystring: versionQuery,
         response: {
           200: verifierResponse,
-          ...apiErrorResponses('circuit_not_found', 'verifier_unavailable'),
+          ...apiErrorResponses('circuit_not_found', 'circuit_preparing', 'verifier_unavailable'),
         },
       },
     },

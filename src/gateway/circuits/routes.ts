@@ -19,7 +19,7 @@ export interface CircuitRouteDependencies {
 }
 
 const tags = ['circuits'];
-const errors = (...codes: ErrorCode[]) => apiErrorResponses('circuit_not_found', ...codes);
+const errors = (...codes: ErrorCode[]) => apiErrorResponses('circuit_not_found', 'circuit_preparing', ...codes);
 export const REQUIRED_SCOPE = 'Requires the circuits scope, or the admin scope for a built-in circuit.';
 
 export function addCircuitRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {

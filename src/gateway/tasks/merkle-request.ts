@@ -46,7 +46,6 @@ export const MERKLE_ERRORS: readonly ErrorCode[] = [
   'invalid_entry',
   'wrong_path',
   'wrong_tree_kind',
-  'circuit_preparing',
   'tree_not_found',
   'tree_version_not_found',
   'tree_syncing',

@@ -65,6 +65,7 @@ const SUBMIT_ERRORS: readonly ErrorCode[] = [
   'idempotency_conflict',
   ...CIRCUIT_TASK_ERRORS,
   'circuit_unavailable',
+  'circuit_preparing',
   'backlog_full',
   'proof_quota_exceeded',
   'storage_quota_exceeded',
@@ -192,6 +193,7 @@ const submitHooks = (deps: TaskRouteDependencies) => ({
   preValidation: async (request: FastifyRequest) => checkIdempotencyKey(request),
   onError: async (_request: FastifyRequest, _reply: FastifyReply, error: Error) => deps.checks.recordSubmission(error),
   onResponse: async (request: FastifyRequest, reply: FastifyReply) => {
+    if (request.errorCode === 'circuit_preparing') return;
     if (reply.statusCode === 202) deps.checks.recordSubmission();
     if (reply.statusCode === 202) deps.metrics.submissions.inc({ outcome: 'created' });
     else if (reply.statusCode === 200) deps.metrics.submissions.inc({ outcome: 'repeated' });

@@ -29,7 +29,8 @@ import {
 } from '../../store/index.ts';
 import { transitionTask } from '../../tasks/index.ts';
 import type { RequestAdmission } from '../admission.ts';
-import { type Circuits, waitForKeys } from '../circuits/cache.ts';
+import type { Circuits } from '../circuits/cache.ts';
+import { requestKeys } from '../circuits/key-provider.ts';
 import type { GatewayOptions } from '../options.ts';
 import {
   type ChainOutline,
@@ -58,12 +59,11 @@ export const TRANSITION_ERRORS: readonly ErrorCode[] = [
   'tree_version_not_found',
   'wrong_tree_kind',
   'chain_too_long',
-  'circuit_preparing',
   'prover_crashed',
   'out_of_memory',
 ];
 
-export interface TransitionDependencies extends Pick<GatewayOptions, 'trees' | 'artifacts' | 'hasher' | 'provideKeys'> {
+export interface TransitionDependencies extends Pick<GatewayOptions, 'trees' | 'artifacts' | 'hasher' | 'keyProvider'> {
   readonly circuits: Circuits;
 }
 
@@ -235,15 +235,15 @@ export class Transitions {
     return { circuit: first, group: tree.id, trees: [{ id: tree.id, version: toVersion }], content };
   }
 
-  /** Waits for `provideKeys`, if that option is set and the tree's depth has no keys for this type of change. */
+  /** Calls `requestKeys` if the tree's depth has no keys for this type of change. */
   async #ensureKeys(tree: NewTree, type: ChangeType): Promise<void> {
-    const { artifacts, provideKeys } = this.#deps;
-    if (provideKeys === undefined || tree.circuitVersions !== null) return;
+    const { artifacts, keyProvider } = this.#deps;
+    if (keyProvider === undefined || tree.circuitVersions !== null) return;
     const depth = provableDepth(tree, 'tree_id');
     if ((await artifacts.circuits.list()).some((circuit) => fits(circuit, type, depth))) return;
     // The sizes are small, because the request waits while the keys are generated.
     const size = type === 'update' ? 2 : Math.min(16, 2 ** Math.ceil(depth / 2));
-    await waitForKeys(provideKeys(transitionCircuitId(type, depth, size)));
+    requestKeys(keyProvider, transitionCircuitId(type, depth, size));
   }
 
   /** Returns the version of each circuit that a chain may use, by circuit ID. */
