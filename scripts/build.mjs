@@ -29,7 +29,7 @@ const CONFIGURATION = [
 ];
 
 /** The subsystems whose type declarations the libraries use. */
-const DECLARED_SUBSYSTEMS = ['src/client/', 'src/common/', 'src/prover/'];
+const DECLARED_SUBSYSTEMS = ['src/client/', 'src/common/', 'src/prover/', 'src/testing/'];
 
 /** Returns the SHA-256 of the names and contents of the files in `paths`. */
 export function digestFiles(paths) {

@@ -16,6 +16,7 @@ const INSTALLED_BUNDLES = {
   'setup-thread': 'src/prover/setup/setup-thread.js',
   snarkjs: 'src/prover/drop-in/index.js',
   'snarkjs-command': 'src/prover/drop-in/command.js',
+  testing: 'src/testing/index.js',
   verifier: 'src/prover/verifier/node.js',
 };
 

@@ -53,6 +53,11 @@ const ENTRY_POINTS: readonly EntryPoint[] = [
     summary:
       'A replacement for snarkjs. It implements `groth16` and the ceremony functions of `zKey`, and forwards everything else. The default export is an object with the same members. Also packed as `@zkraft/snarkjs`.',
   },
+  {
+    name: 'zkraft/testing',
+    file: 'src/testing/index.ts',
+    summary: 'Starts a development network for the tests of an application, in Node.js.',
+  },
 ];
 
 /** The interfaces whose methods get their own headings, as those of a class do. */

@@ -67,13 +67,17 @@ test('a Merkle tree can be built', async () => {
 });
 test('the Node.js client reports a missing item file', () =>
   expect(require('zkraft/client/node').readItems('absent.csv')).rejects.toMatchObject({ code: 'file_not_found' }));
+test('a test network reports why it cannot start', () =>
+  expect(require('zkraft/testing').startNetwork({ depths: [99] })).rejects.toMatchObject({ code: 'invalid_depth' }));
 test('the client validates its URL', () => expect(() => createClient({ url: 'x' })).toThrow(/url/));`;
 
 const TYPED_PROGRAM = `
 import { createClient } from 'zkraft/client';
 import { createProver } from 'zkraft/prover';
 import { type Groth16Proof, groth16 } from 'zkraft/snarkjs';
+import { startNetwork } from 'zkraft/testing';
 import { createVerifier } from 'zkraft/verifier';
+export const disposed: Promise<void> = startNetwork({ depths: [4] }).then((network) => network[Symbol.asyncDispose]());
 export const result: Promise<{ proof: Groth16Proof; publicSignals: string[] }> =
   groth16.fullProve({ a: [1n, '2'] }, 'a.wasm', { type: 'mem', data: new Uint8Array() }, console);
 // @ts-expect-error
@@ -220,7 +224,7 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
   it('every zkraft library entry point can be used under Jest in CommonJS mode', async () => {
     app.write('libraries.test.js', JEST_TESTS);
     const flags = ['--runInBand', '--json', '--transform={}', '--testTimeout=300000', '--cacheDirectory=jest-cache'];
-    assert.equal(JSON.parse(await app.node('node_modules/jest/bin/jest.js', ...flags)).numPassedTests, 7);
+    assert.equal(JSON.parse(await app.node('node_modules/jest/bin/jest.js', ...flags)).numPassedTests, 8);
   });
 
   it('TypeScript finds valid declarations for every zkraft library entry point, from an ES module and from CommonJS', async () => {

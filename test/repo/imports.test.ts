@@ -23,6 +23,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   kubernetes: ['backup', 'deploy', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
   bench: ['dev', 'deploy', 'launch', 'client', 'worker', 'store', 'prover', 'config', 'common'],
   cli: ['backup', 'dev', 'deploy', 'launch', 'client', 'store', 'tasks', 'prover', 'config', 'common', 'bench'],
+  testing: ['cli', 'client', 'common'],
 };
 
 /**
@@ -60,6 +61,7 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
 
 /** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
 const ENTRY_POINTS = new Set([
+  'src/cli/test-network.js',
   'src/client/node.ts',
   'src/client/job-files.ts',
   'src/common/logging/index.ts',

@@ -860,7 +860,7 @@ export const ERROR_TABLE = {
     'The embedded database or local PostgreSQL server that zkraft manages could not be set up or started, or exited unexpectedly.',
   ),
   cluster_failed: failure(
-    'A process of the local cluster failed to start or could not be stopped, or the coordinators did not form a cluster.',
+    'A process of a local cluster or a test network failed to start or could not be stopped, or the coordinators did not form a cluster.',
     'see the logs in the cluster directory',
   ),
   network_not_found: row(
