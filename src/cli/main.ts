@@ -7,7 +7,7 @@ process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true';
 
 // npm and npx pass SIGTERM only to the shell in which they run a command, and dash then exits without passing it on.
 // A script that contains `&` may have put the command in the background on purpose.
-if (/^zkraft( [^&]*)?$/.test(process.env.npm_lifecycle_script?.replaceAll('"', '') ?? '')) {
+if (/^zkraft( [^&]*)?$/.test(process.env.npm_lifecycle_script?.replaceAll(/['"]/g, '') ?? '')) {
   const shell = process.ppid;
   const timer = setInterval(() => {
     if (process.ppid === shell) return;

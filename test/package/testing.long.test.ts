@@ -90,7 +90,7 @@ for (const [signal, whom] of [
 
 it('networks with the default internal ports start together, and SIGTERM to npx stops each', async (t) => {
   const command = (name: string) =>
-    `npx zkraft dev --json --database embedded --port 0 --threads 1 --data-dir tmp/${name}`;
+    `npx zkraft dev --json --database embedded --port 0 --threads 1 --data-dir ${env.TMPDIR}/${name}`;
   const started = ['a', 'b'].map((name) => start(command(name)));
   t.after(() => Promise.all(started.map((child) => child.stop())));
   await Promise.all(started.map((child) => child.untilReady()));
