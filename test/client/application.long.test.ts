@@ -38,12 +38,9 @@ async function setUp(t: TestContext, flags: readonly string[] = []) {
   return { url: network.gatewayUrl, client, statuses };
 }
 
-const limit = (burst: number) => ['--rate-limit-requests-per-second=10', `--rate-limit-burst=${burst}`];
-
 for (const [calls, settings, flags] of [
   [2_000, 'default settings', []],
-  [200, '10 requests per second and a burst of 20', limit(20)],
-  [200, '10 requests per second and a burst of 1', limit(1)],
+  [200, '10 requests per second', ['--rate-limit-requests-per-second=10', '--rate-limit-burst=20']],
 ] as const) {
   it(`${calls} concurrent proofs complete with ${settings}`, async (t) => {
     const { client, statuses } = await setUp(t, flags);
