@@ -252,8 +252,7 @@ export class Transport {
           const delayMs = Math.max(backoff, afterMs);
           if (delayMs > leftMs()) throw noTurn(lane, startMs);
           // The request keeps its place meanwhile, which slows the lane even if the rejection names no rate.
-          // A derived signal spares a shared one the warning about its number of listeners.
-          await pause(delayMs, eitherSignal(signal, new AbortController().signal));
+          await pauseShared(delayMs, signal);
           rejections += 1;
           continue;
         }
@@ -262,7 +261,7 @@ export class Transport {
       }
       if (retriesMax > 0 && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
         this.#options.onPreparing?.(failure.error.problem);
-        await pause(failure.afterMs, eitherSignal(signal, new AbortController().signal));
+        await pauseShared(Math.max(failure.afterMs, this.#retry.initialMs), signal);
       } else await this.#backOff(failure, retries++, retriesMax, signal);
     }
   }
@@ -452,7 +451,8 @@ export class Transport {
           accept: isText || isStream ? '*/*' : 'application/json',
           ...(encoded && { 'content-type': encoded.type }),
           ...(apiKey === undefined ? {} : { authorization: `Bearer ${apiKey}` }),
-          ...(this.#options.onPreparing && { prefer: 'wait=1' }),
+          // In a web page, this header would need its own CORS permission.
+          ...(this.#options.onPreparing && pageOrigin() === undefined && { prefer: 'wait=1' }),
           ...headers,
         },
         ...(encoded && { body: encoded.content }),
@@ -547,6 +547,10 @@ export function pause(ms: number, signal: AbortSignal | undefined): Promise<void
     signal?.addEventListener('abort', stop, { once: true });
   });
 }
+
+/** Like `pause`, but adds no listener to `signal`, about whose number Node.js would warn if many calls share it. */
+const pauseShared = (ms: number, signal: AbortSignal | undefined): Promise<void> =>
+  pause(ms, eitherSignal(signal, new AbortController().signal));
 
 /** Formats the system or TLS code of a connection failure as a message suffix, such as ` (CERT_HAS_EXPIRED)`. */
 function reasonOf(thrown: unknown): string {
