@@ -142,7 +142,8 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
   const [cells, next] = format === 'csv' ? start.map((row) => row.value as string[]) : [];
   const header = cells && isHeader(cells, next) ? cells : undefined;
   const keys = isRecord(value) ? Object.keys(value) : [];
-  if (keys.some((key) => HEXADECIMAL.test(key)) && shape !== 'map') {
+  // Integers can name the columns of several rows, but one such object may be a map.
+  if (shape !== 'map' && (start.length === 1 ? isMap(value) : keys.some((key) => HEXADECIMAL.test(key)))) {
     const problem = `looks like ${description} of maps, whose keys are data instead of the names of columns`;
     throw invalid(file, problem, convertMap(format === 'json' ? '.. | arrays[] | objects | ' : ''));
   }
@@ -281,11 +282,13 @@ function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, f
   if (typeof document.next_uri === 'string') {
     throw invalid(file, 'looks like one page of a longer result (it has a next_uri)', 'export all rows to one file');
   }
-  const isRow = (value: unknown) => typeof value === 'object' || (!hasColumns && looksLikeNumber(String(value)));
   const maps = named.filter(({ value }) => isMap(value));
-  const filled = [...arrays.filter(({ value }) => isRow(value[0])), ...maps];
-  const rest = hasColumns ? arrays.filter(({ value }) => value.length === 0) : arrays;
-  const [found, ...others] = filled.length > 0 ? filled : rest;
+  // If the caller selects columns, an array of numbers is a column of a single row, unless it stands beside a map.
+  const isRow = (value: unknown) => typeof value === 'object' || (!hasColumns && looksLikeNumber(String(value)));
+  const lists = arrays.filter(
+    ({ name, value }) => name !== 'errors' && (value.length === 0 || maps.length > 0 || isRow(value[0])),
+  );
+  const [found, ...others] = lists.length + maps.length > 0 || hasColumns ? [...lists, ...maps] : arrays;
   if (found === undefined) return { description: 'one JSON object', values: [document], shape: 'object' };
   const names = listNames([found, ...others].map(({ name }) => name));
   if (others.length > 0) {
