@@ -2,7 +2,8 @@
 import { existsSync } from 'node:fs';
 import { open, readdir } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
-import { ZkraftError } from '../common/index.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { calldataToJson, toCalldata, ZkraftError } from '../common/index.ts';
 import type { IntegerLike, ProofLike } from '../prover/internal.ts';
 import { readJson } from './inputs.ts';
 
@@ -36,20 +37,24 @@ export async function findSavedProofs(directory: string): Promise<AsyncIterable<
     throw new ZkraftError('file_not_found', message, { field: 'directory', remedy });
   });
   const files = names.filter((name) => /^(proof\.json|proofs\.(nd)?json|results\.jsonl)$/.test(name));
-  if (files.length > 1) {
-    const message = `${directory} holds ${files.join(' and ')}, which can have different keys`;
+  const positions = names.filter((name) => POSITION.test(name)).sort((a, b) => Number(a) - Number(b));
+  const kinds = [...files, ...(positions.length > 0 ? ['numbered directories'] : [])];
+  if (kinds.length > 1) {
+    const message = `${directory} holds ${kinds.join(' and ')}, which can have different keys`;
     throw new ZkraftError('file_invalid', message, { field: 'directory', remedy: 'move all but one of them away' });
   }
   const [file] = files;
   if (file === 'proof.json') return undefined;
   if (file !== undefined) return (file === 'proofs.json' ? inBundle : inLines)(join(directory, file));
-  const positions = names.filter((name) => POSITION.test(name)).sort((a, b) => Number(a) - Number(b));
   if (positions.length > 0) return inDirectories(positions.map((position) => join(directory, position)));
   throw new ZkraftError('file_not_found', `${directory} holds no proof`, { field: 'directory', remedy });
 }
 
 function savedProof(result: unknown, place: string, fraction: number): SavedProof {
-  const { proof, public_signals: publicSignals, error } = Object(result);
+  const { proof, public_signals: publicSignals, calldata, error } = Object(result);
+  if (calldata !== undefined && !isDeepStrictEqual(calldata, calldataToJson(toCalldata(proof, publicSignals)))) {
+    throw new ZkraftError('file_invalid', `the calldata in ${place} differs from its proof`, { field: 'directory' });
+  }
   if ((proof ?? error) !== undefined) return { proof, publicSignals, place, fraction };
   throw new ZkraftError('file_invalid', `${place} is not a JSON object with a proof or an error`, {
     field: 'directory',

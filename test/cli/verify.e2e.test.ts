@@ -61,9 +61,11 @@ describe('zkraft verify DIRECTORY', () => {
     const failed = { error: 'no such leaf' };
     for (const [i, [files, code, output]] of (
       [
-        [{ 'results.jsonl': [failed, ...Array(70).fill(good)] }, 0, /Verified 70 proofs.*1 result without a proof/s],
+        [{ 'results.jsonl': [failed, ...Array(70).fill(good)] }, 1, /Verified 70 proofs.*1 result without a proof/s],
         [{ 'proofs.ndjson': [good, bad, ...Array(70).fill(good)] }, 3, /line 2 of .* does NOT/],
         [{ 'proofs.json': { proofs: [good, bad] } }, 3, /proofs\[1\] of .* does NOT/],
+        [{ 'results.jsonl': [{ ...good, calldata: [] }] }, 2, /calldata in line 1 .* differs/],
+        [{ 'proof.json': proof, '2/proof.json': bad?.proof }, 2, /proof.json and numbered directories/],
         [{ 'results.jsonl': [failed] }, 2, /no result in .* has a proof/],
         [{ 'task/proof.json': proof }, 2, /holds no proof.*one task/s],
       ] as const

@@ -72,8 +72,10 @@ export const verify = defineCommand(
       invalid ??= await firstInvalid();
       if (invalid !== undefined) return report(false, `The proof in ${invalid} does NOT verify.`, { invalid });
       if (counts.proofs === 0) throw malformed(`no result in ${directory} has a proof`);
-      if (counts.unproved > 0) terminal.warn(`${plural(counts.unproved, 'result')} without a proof in ${directory}`);
-      return report(true, `Verified ${plural(counts.proofs, 'proof')}.`, counts);
+      const missing =
+        counts.unproved === 0 ? '' : `, but ${directory} has ${plural(counts.unproved, 'result')} without a proof`;
+      report(true, `Verified ${plural(counts.proofs, 'proof')}${missing}.`, counts);
+      return counts.unproved === 0 ? 0 : 1;
     } finally {
       verifier.close();
     }
