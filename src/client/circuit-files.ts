@@ -101,7 +101,7 @@ interface ExportDescription
  * written files. `warnings` says if the circuit has no usable verifier, and names other files in `out` that could be
  * mistaken for part of the export.
  *
- * After all downloads have succeeded, it replaces or removes the unchanged files of an earlier export, if the network
+ * After all downloads have succeeded, it replaces or removes the unchanged files of an earlier export of this circuit, if the network
  * still has that version and has not retired it. Rejects with `file_exists`, before it downloads the key, if it would change
  * any other file, and with `artifact_corrupt` if a download does not match its digest.
  */
@@ -151,7 +151,7 @@ export async function exportCircuit(
   const files = [...downloads.map(([, file]) => file), ...Object.keys(texts), DESCRIPTION];
   texts[DESCRIPTION] = jsonText(describeExport(circuit, files));
 
-  const earlier = await earlierVersion(client, out, options);
+  const earlier = await earlierVersion(client, circuit_id, out, options);
   const versions = earlier === undefined ? [circuit] : [circuit, earlier];
   const replaceable: Record<string, Replaceable> = {
     ...versionFileTests(client, versions, options),
@@ -188,11 +188,11 @@ export async function exportCircuit(
   }
 }
 
-/** Returns the version that an earlier export wrote to `directory`, if it can be exported again. */
-async function earlierVersion(client: CircuitClient, directory: string, options: CallOptions) {
+/** Returns the version of the circuit that an earlier export wrote to `directory`, if it can be exported again. */
+async function earlierVersion(client: CircuitClient, circuitId: string, directory: string, options: CallOptions) {
   const described = await readDescription(directory).catch(() => undefined);
-  if (!described?.circuit_version) return undefined;
-  const version = await client.getCircuit(described.circuit_id, described.circuit_version, options).catch(ifRefused);
+  if (!described?.circuit_version || described.circuit_id !== circuitId) return undefined;
+  const version = await client.getCircuit(circuitId, described.circuit_version, options).catch(ifRefused);
   return version?.status === 'retired' ? undefined : version;
 }
 

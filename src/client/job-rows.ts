@@ -87,7 +87,10 @@ export class TreeUse {
   /** Returns a warning if the rows do not select exactly as many leaves or keys as that version of the tree has. */
   compare(name: string, { kind, size }: Pick<Tree, 'kind' | 'size'>): string | undefined {
     const count = this.#selected.size;
-    const has = `tree ${name} has ${kind === 'sparse' ? plural(size, 'key') : plural(size, 'leaf', 'leaves')}`;
+    const has =
+      kind === 'sparse'
+        ? `ignore this if the job proves that keys are absent: tree ${name} has ${plural(size, 'key')}`
+        : `tree ${name} has ${plural(size, 'leaf', 'leaves')}`;
     if (count > size || this.#indexMax >= size) {
       return `${has}, but the job's rows select ${count > size ? count : 'a later one'}. If its import is unfinished, finish it`;
     }
