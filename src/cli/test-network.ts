@@ -8,6 +8,8 @@ import { dev } from './commands/dev.ts';
 import { createParser } from './parser.ts';
 
 const [temporaryDir, ...flags] = process.argv.slice(2);
+const databaseUrl = process.env.ZKRAFT_TESTING_DATABASE_URL;
+if (databaseUrl !== undefined) flags.push(`--database-url=${databaseUrl}`);
 
 // These variables configure the user's other networks.
 const variables = new Set([...settingVariables(), 'AUTH_MODE']);

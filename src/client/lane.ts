@@ -15,7 +15,7 @@ const DOUBLING_MS = 30_000;
 const CATCH_UP_MS = 50;
 
 export class Lane {
-  /** The last rejection by a limit of the gateway, and its time on the `performance.now()` clock. */
+  /** The last rejection after which a request had to wait, and its time on the `performance.now()` clock. */
   rejection: { readonly error: ZkraftError; readonly atMs: number } | undefined;
   readonly #width: number;
   #active = 0;
@@ -34,6 +34,10 @@ export class Lane {
   /** The fraction of the lane's requests that can be in progress at once, at most 1. */
   get coverage(): number {
     return Math.min(1, this.#width / (this.#active + this.#waiting));
+  }
+
+  get isFull(): boolean {
+    return this.#active + this.#waiting >= this.#width;
   }
 
   get #waiting(): number {

@@ -175,9 +175,11 @@ export function createTaskClient(transport: Transport): TaskClient {
     try {
       for (;;) {
         const requestedMs = performance.now();
-        // The first poll returns at once for `onUpdate`, and otherwise early enough for a timeout to name the status.
+        // The first poll returns at once for `onUpdate`, or if it would queue behind other long polls. Otherwise, it
+        // returns early enough for a timeout to name the status.
         const leftMs = Math.max(1, endMs - requestedMs);
-        const waitMs = Math.min(POLL_MS, last !== undefined ? leftMs : onUpdate ? 0 : leftMs / 2);
+        const firstMs = onUpdate || transport.arePollsBusy ? 0 : leftMs / 2;
+        const waitMs = Math.min(POLL_MS, last === undefined ? firstMs : leftMs);
         const task: T = await poll(taskId, waitMs, { signal: combinedSignal, retriesMax: Number.POSITIVE_INFINITY });
         const changed =
           last?.status !== task.status || last.attempt !== task.attempt || last.waiting_reason !== task.waiting_reason;

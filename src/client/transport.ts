@@ -260,6 +260,7 @@ export class Transport {
         lane.leave();
       }
       if (retriesMax > 0 && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
+        lane.slowDown(failure.error, 0);
         this.#options.onPreparing?.(failure.error.problem);
         await pauseShared(Math.max(failure.afterMs, this.#retry.initialMs), signal);
       } else await this.#backOff(failure, retries++, retriesMax, signal);
@@ -277,6 +278,11 @@ export class Transport {
     const lane = this.#lanes.get(key) ?? new Lane(isPoll ? pollsMax : REQUESTS_MAX);
     this.#lanes.set(key, lane);
     return lane;
+  }
+
+  /** Whether a new long poll would have to wait for its turn. */
+  get arePollsBusy(): boolean {
+    return this.#laneOf({ method: 'GET', path: '', waitMs: 1 }).isFull;
   }
 
   /** Returns the last rejection that has delayed the submissions of tasks since `sinceMs` (`performance.now()`), if any. */
@@ -451,8 +457,8 @@ export class Transport {
           accept: isText || isStream ? '*/*' : 'application/json',
           ...(encoded && { 'content-type': encoded.type }),
           ...(apiKey === undefined ? {} : { authorization: `Bearer ${apiKey}` }),
-          // In a web page, this header would need its own CORS permission.
-          ...(this.#options.onPreparing && pageOrigin() === undefined && { prefer: 'wait=1' }),
+          // Learn early that keys are being generated. In a web page, this header would need its own CORS permission.
+          ...(pageOrigin() === undefined && { prefer: 'wait=1' }),
           ...headers,
         },
         ...(encoded && { body: encoded.content }),
@@ -496,7 +502,7 @@ const rejectionSince = ({ rejection }: Lane, sinceMs: number): ZkraftError | und
 function noTurn(lane: Lane, startMs: number): ZkraftError {
   const waited = `the request waited ${Math.round((performance.now() - startMs) / 1_000)} s for its turn`;
   const limit = rejectionSince(lane, startMs);
-  if (limit !== undefined) return new ZkraftError('rate_limited', `${waited}: ${limit.message}`, { quotes: limit });
+  if (limit !== undefined) return new ZkraftError(limit.code, `${waited}: ${limit.message}`, { quotes: limit });
   return new ZkraftError('request_timeout', `${waited} behind this client's other requests`, {
     remedy: 'check the gateway, send fewer requests at once, or raise the client option timeoutMs',
   });

@@ -386,7 +386,7 @@ export const SETTINGS = {
   ),
   'cors.allowed_headers': setting(
     list(),
-    ['Content-Type', 'Authorization', 'Idempotency-Key', 'Last-Event-ID', 'Prefer', 'X-Request-ID'],
+    ['Content-Type', 'Authorization', 'Idempotency-Key', 'Last-Event-ID', 'X-Request-ID'],
     'Headers allowed in cross-origin requests.',
   ),
 

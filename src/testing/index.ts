@@ -74,7 +74,9 @@ export async function startNetwork(options: NetworkOptions = {}): Promise<TestNe
   const temporaryDir = dataDir === undefined ? join(tmpdir(), `zkraft-test-${randomBytes(8).toString('hex')}`) : '';
   const program = fileURLToPath(new URL('../cli/test-network.js', import.meta.url));
   const flags = flagsOf(options, resolve(dataDir ?? temporaryDir));
-  const child = spawn(process.execPath, [program, temporaryDir, ...flags], { detached: true });
+  // Other users can read a command line, and the URL can contain a password.
+  const env = { ...process.env, ZKRAFT_TESTING_DATABASE_URL: options.databaseUrl };
+  const child = spawn(process.execPath, [program, temporaryDir, ...flags], { detached: true, env });
 
   let log = '';
   let failure: ZkraftError | undefined;
@@ -137,7 +139,7 @@ function flagsOf({ databaseUrl, depths, settings }: NetworkOptions, dataDir: str
     ...FREE_PORTS,
     ...settings,
     'data.dir': dataDir,
-    ...(databaseUrl === undefined ? { database: 'embedded' } : { 'database.url': databaseUrl }),
+    ...(databaseUrl === undefined && { database: 'embedded' }),
     ...(depths && { depths: depths.join() || 'none' }),
   }).flatMap(([key, values]) => [values].flat().map((value) => `--${key.replaceAll(/[._]/g, '-')}=${value}`));
 }

@@ -44,7 +44,7 @@ function setUp(t: TestContext, limit = { requestsPerSecond: 10, burst: 20 }) {
     await sleep(LATENCY_MS, signal);
     if (isLimited) return rejection('rate_limited', gateway.namesRate ? { rate: limit.requestsPerSecond } : {});
     const isFinished = gateway.isFinished(url.pathname.split('/')[4] ?? '');
-    if (method === 'GET' && !isFinished) {
+    if (url.searchParams.has('wait') && !isFinished) {
       gateway.pollsMax = Math.max(gateway.pollsMax, ++gateway.polls);
       await sleep(Number.parseInt(url.searchParams.get('wait') ?? '0', 10), signal).finally(() => gateway.polls--);
     }
@@ -159,11 +159,13 @@ for (const [where, waits, pollsMax] of [
     gateway.isFinished = (id) => id !== 'slow';
     const abort = new AbortController();
     const slow = Promise.allSettled(times(waits, () => client.waitForTask('slow', { signal: abort.signal })));
-    await sleep(1_000);
-    await Promise.all([client.submitMerkleTask(REQUEST), client.getTask('t')]);
-    assert.ok(Date.now() < 1_100, `${Date.now()} simulated ms`);
-    await client.waitForTask('t');
-    assert.ok(Date.now() < 45_000, `${Date.now()} simulated ms`);
+    await sleep(10_000);
+    const startMs = Date.now();
+    await Promise.all([client.submitMerkleTask(REQUEST), client.waitForTask('t')]);
+    assert.ok(Date.now() < startMs + 100, `${Date.now()} simulated ms`);
+    gateway.isFinished = (id) => id === 'later' && Date.now() > startMs + 1_000;
+    await client.waitForTask('later');
+    assert.ok(Date.now() < startMs + 45_000, `${Date.now()} simulated ms`);
     assert.equal(gateway.pollsMax, pollsMax);
     abort.abort();
     assert.match(String(Object((await slow)[0]).reason), /task slow .* continues/);

@@ -48,6 +48,7 @@ describe('a test network', () => {
     assert.equal((await client.verificationKey('merkle-8')).protocol, 'groth16');
     for (const id of ['merkle-99', 'merkle-append-20-256', 'range'])
       await assert.rejects(client.getCircuit(id), { code: 'circuit_not_found' });
+    await assert.rejects(client.deleteCircuit('merkle-3'), { code: 'circuit_not_found' });
     assert.deepEqual(
       (await client.circuits()).map(({ circuit_id }) => circuit_id),
       ['merkle-4', 'merkle-8'],
@@ -61,6 +62,18 @@ describe('a test network', () => {
     await submit.kill();
     assert.match(submit.stderr, /^Waiting: the network is generating the development keys of merkle-32 .*\d%/);
     assert.match((await network.client.health()).problems[0]?.detail ?? '', /keys of merkle-32/);
+    // These requests outnumber the owner's slots, which they must not hold while they wait.
+    const body = JSON.stringify({ leaves: ['1'], leaf_index: 0, depth: 31 });
+    const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body };
+    let hasEnded = false;
+    for (let i = 0; i < 30; i++)
+      void Promise.allSettled([fetch(`${network.url}/api/v1/tasks/merkle`, init)]).then(() => (hasEnded = true));
+    await assert.rejects(network.client.prove({ leaves: [1n], leaf_index: 0, depth: 30 }, { timeoutMs: 4_000 }), {
+      code: 'request_timeout',
+      message: /generating the development keys/,
+    });
+    await network.client.tasks();
+    assert.equal(hasEnded, false);
     await network[Symbol.asyncDispose]();
     assert.deepEqual(findProcesses(dataDir), []);
     assert.ok(readdirSync(dataDir).includes('artifacts'));

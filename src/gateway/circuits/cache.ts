@@ -114,15 +114,20 @@ export class Circuits {
 
   /**
    * Reads a circuit version of any status from the database. If `version` is omitted, reads the default version.
-   * Rejects with `circuit_not_found` if the version does not exist, unless `requestKeys` can provide it.
+   * Rejects with `circuit_not_found` if the version does not exist, unless `mayGenerate` is true and `requestKeys` can provide it.
    */
-  async get(owner: string | undefined, circuitId: string, version?: string): Promise<CircuitVersion> {
+  async get(
+    owner: string | undefined,
+    circuitId: string,
+    version?: string,
+    mayGenerate = true,
+  ): Promise<CircuitVersion> {
     const circuit = await this.#artifacts.circuits.findVersion(owner, circuitId, version);
     if (circuit) {
       this.#manifests.set(circuit.digest, circuit, circuit.owner, sizeOf(circuit));
       return circuit;
     }
-    if (version === undefined) requestKeys(this.#keyProvider, circuitId);
+    if (version === undefined && mayGenerate) requestKeys(this.#keyProvider, circuitId);
     // The message is the same whether or not another owner has such a circuit.
     const ownership =
       owner === undefined || owner === ANONYMOUS_OWNER || reservingFamily(circuitId) !== undefined

@@ -58,7 +58,9 @@ export function addKeyWaiting(api: HttpServer, provider: KeyProvider): void {
         } catch (error) {
           if (!(error instanceof KeysPending)) throw error;
           if (performance.now() >= deadlineMs) throw preparing();
+          request.admission.leaveSlot();
           await withTimeout(error.published, deadlineMs - performance.now(), preparing);
+          await request.admission.enterSlot();
         }
       }
     };

@@ -4,7 +4,14 @@ import { circuitParams, verifierResponse, versionQuery } from '../../api/circuit
 import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { calldataToJson, formatCalldata, invariant, setupStatusOf, toCalldata, ZkraftError } from '../../common/index.ts';
+import {
+  calldataToJson,
+  formatCalldata,
+  invariant,
+  setupStatusOf,
+  toCalldata,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/internal.ts';
 import type { BatchStore, TaskStore } from '../../store/index.ts';
 import { resultOf, taskNotFound } from '../tasks/response.ts';

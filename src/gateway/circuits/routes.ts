@@ -167,7 +167,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
     digest: string | undefined,
     apply: (version: CircuitVersion, by: AuditContext) => Promise<void>,
   ) => {
-    const version = await circuits.get(request.owner, request.params.id, digest);
+    const version = await circuits.get(request.owner, request.params.id, digest, false);
     checkMayChange(request, version);
     await apply(version, actorOf(request));
     circuits.invalidate(version.circuitId);
