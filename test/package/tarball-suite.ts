@@ -230,7 +230,9 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
   it('TypeScript finds valid declarations for every zkraft library entry point, from an ES module and from CommonJS', async () => {
     const files = ['typed.mts', 'typed.cts'].map((name) => app.write(name, TYPED_PROGRAM));
     const flags = ['--noEmit', '--strict', '--module', 'node16', '--target', 'es2022', '--types', 'node'];
-    assert.equal(await app.node(join(PACKAGE_ROOT, 'node_modules/typescript/bin/tsc'), ...flags, ...files), '');
+    const tsc = join(PACKAGE_ROOT, 'node_modules/typescript/bin/tsc');
+    // Those declarations need the types of WebGPU, which TypeScript 5 lacks.
+    assert.doesNotMatch(await app.node(tsc, '--listFiles', ...flags, ...files), /error TS|webgpu\/device/);
   });
 
   for (const format of ['cjs', 'esm'] as const) {

@@ -7,15 +7,17 @@ import { type ErrorCode, messageOf, ZkraftError } from '../../common/core/index.
 import type { BackendModule, ProverSettings } from './backend.ts';
 import type { ThreadCalls } from './thread-calls.ts';
 
-const BACKENDS = {
+/** The name of a backend. `webgpu` is experimental. */
+export type BackendName = 'wasm' | 'webgpu' | 'snarkjs' | 'command';
+
+// The explicit type keeps the backends' declarations, which need the types of WebGPU, out of those of the package.
+const BACKENDS: Record<BackendName, () => Promise<BackendModule<ThreadCalls>>> = {
   wasm: () => import('./wasm/backend.ts'),
   webgpu: () => import('./webgpu/backend.ts'),
   snarkjs: () => import('./snarkjs/backend.ts'),
   command: () => import('./command/backend.ts'),
-} satisfies Record<string, () => Promise<BackendModule<ThreadCalls>>>;
+};
 
-/** The name of a backend. `webgpu` is experimental. */
-export type BackendName = keyof typeof BACKENDS;
 /** The name of a backend, or `auto`, which means `wasm`. */
 export type BackendChoice = 'auto' | BackendName;
 
