@@ -273,7 +273,12 @@ describe('imports', () => {
     assert.deepEqual(
       readers.filter((path) => !/^src\/(cli|dev|kubernetes|prover\/drop-in)\//.test(path)),
       // The first reads the proxy variables, and the others only pass variables to a program or a driver.
-      ['src/common/proxy.ts', 'src/prover/backends/command/backend.ts', 'src/prover/backends/webgpu/device/adapter.ts'],
+      [
+        'src/common/proxy.ts',
+        'src/prover/backends/command/backend.ts',
+        'src/prover/backends/webgpu/device/adapter.ts',
+        'src/testing/index.ts',
+      ],
     );
   });
 });
