@@ -35,17 +35,12 @@ const asAlice = (method: string, path: string, body?: unknown) =>
   request(gateway.port, method, path, [auth(alice)], body, HONEST_ADDRESS);
 
 before(async () => {
-  const rateLimit = {
-    'rate_limit.enabled': true,
-    'rate_limit.requests_per_second': 1_000,
-    'rate_limit.burst': 1_000,
-    'rate_limit.whitelist': [],
-  };
   const cors = { 'cors.enabled': true, 'cors.allowed_origins': ['https://app.example'] };
   gateway = await startGatewayFixture({
     'server.body_limit_bytes': LIMIT_BYTES,
     longPollMaxMs: 3_600_000,
-    ...rateLimit,
+    // These tests send more invalid keys than an address may. hostile-client-floods.long.test.ts tests the limits.
+    'rate_limit.enabled': false,
     ...cors,
   });
   alice = await gateway.key('alice');
