@@ -133,8 +133,8 @@ describe('ceremonies of both tools', () => {
         { zkey: initial, out: { replace: out }, entropy: 'the same' },
         { threads: 0 },
       );
-      const { isFolded: _, ...transcript } = await verifyCeremony({ zkey: out, ...inputs }, { threads: 0 });
-      assert.deepEqual(result, { ...transcript, isFromCeremony: true });
+      const transcript = await verifyCeremony({ zkey: out, ...inputs }, { threads: 0 });
+      assert.deepEqual({ ...result, isFolded: false, hasLegacyHash: false }, { ...transcript, isFromCeremony: true });
       deltas.add(parseZkey(readFileSync(out)).header.delta1?.x);
     }
     assert.equal(deltas.size, 2);
