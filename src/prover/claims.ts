@@ -1,4 +1,4 @@
-/** Input and result types of proof verification, shared by the prover and the browser verifier. */
+/** Input and result types of proving and verification, shared by the entry points for Node and for browsers. */
 import type { Groth16Proof, ZkraftError } from '../common/core/index.ts';
 
 /**
@@ -6,6 +6,14 @@ import type { Groth16Proof, ZkraftError } from '../common/core/index.ts';
  * delay other calls and divide less evenly among threads.
  */
 export const BATCH_SLICE = 64;
+
+/**
+ * The value of an input signal: anything that `BigInt()` converts (including number objects such as BN), an array or
+ * typed array of values, or an object with the fields of a bus. A negative value v means r + v, where r is the scalar
+ * field modulus. The prover rejects a `number` that is not a safe integer, and any value whose magnitude is r or more.
+ */
+export type SignalValue = string | number | bigint | boolean | object;
+export type CircuitInput = Readonly<Record<string, SignalValue>>;
 
 /** A proof and its public signals, in snarkjs JSON format. */
 export interface ProofClaim {

@@ -141,4 +141,4 @@ export { readCircuitLog } from './validation/circuit-log.ts';
 export * from './validation/index.ts';
 export { describeCallers, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
-export { requireDeadlines } from './witness/limits.ts';
+export { requireDeadlines } from './witness/node-host.ts';

@@ -38,7 +38,8 @@ import { admitVerificationKey } from './formats/verification-key.ts';
 import { MerkleTree } from './merkle-tree.ts';
 import { openFile, selectKernels } from './node/index.ts';
 import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
-import { allowManyListeners, InlineExecutor, throwIfAborted } from './threads/executor.ts';
+import { throwIfAborted } from './threads/errors.ts';
+import { allowManyListeners, InlineExecutor } from './threads/executor.ts';
 import { allowedThreads, checkThreads } from './threads/thread-count.ts';
 import { ThreadPool } from './threads/thread-pool.ts';
 import type {

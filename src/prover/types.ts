@@ -3,15 +3,25 @@
  * backends/backend.ts) does the arithmetic.
  */
 import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/core/index.ts';
-import type { BadProof, ClaimLike, IntegerLike, KeyPolicy, ProofLike, VerificationKeyLike } from './claims.ts';
+import type {
+  BadProof,
+  CircuitInput,
+  ClaimLike,
+  IntegerLike,
+  KeyPolicy,
+  ProofLike,
+  VerificationKeyLike,
+} from './claims.ts';
 
 export type {
   BadProof,
+  CircuitInput,
   ClaimLike,
   IntegerLike,
   KeyPolicy,
   ProofClaim,
   ProofLike,
+  SignalValue,
   UncheckedClaim,
   VerificationKeyLike,
 } from './claims.ts';
@@ -22,14 +32,6 @@ export type {
 export const DEFAULT_DEPTH = 8;
 /** Default number of cached circuits: enough for the four standard Merkle depths and a few custom circuits. */
 export const DEFAULT_CIRCUITS_MAX = 8;
-
-/**
- * The value of an input signal: anything that `BigInt()` converts (including number objects such as BN), an array or
- * typed array of values, or an object with the fields of a bus. A negative value v means r + v, where r is the scalar
- * field modulus. The prover rejects a `number` that is not a safe integer, and any value whose magnitude is r or more.
- */
-export type SignalValue = string | number | bigint | boolean | object;
-export type CircuitInput = Readonly<Record<string, SignalValue>>;
 
 /**
  * The mapping from wires of a built-in circuit to values of its built-in witness generator. Callers must treat the

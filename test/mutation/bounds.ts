@@ -876,7 +876,7 @@ const WORKER: readonly Mutant[] = [
     description: 'Finished calculator instances stay in memory until V8 collects them.',
     edits: [
       {
-        file: 'src/prover/witness/index.ts',
+        file: 'src/prover/witness/calculator.ts',
         find: 'if (release() > SPARE_BYTES_MAX) collectGarbage();',
         replace: 'if (release() < 0) collectGarbage();',
       },

@@ -625,7 +625,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'The prover prints the log output of a circuit, which can contain private inputs.',
     edits: [
       {
-        file: 'src/prover/witness/index.ts',
+        file: 'src/prover/witness/calculator.ts',
         find: 'this.#onLog = options.onLog;',
         replace: 'this.#onLog = options.onLog ?? console.log;',
       },

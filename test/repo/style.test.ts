@@ -19,7 +19,7 @@ const MESSAGE_READERS = {
   'src/gateway/notifications/webhook-request.ts': 'request-filtering-agent',
   'src/prover/setup/compiler-warnings.ts': 'circom',
   'src/prover/witness/call-chain.ts': 'a witness calculator',
-  'src/prover/witness/index.ts': 'V8',
+  'src/prover/witness/calculator.ts': 'V8',
   'src/raft/storage/verify-log.ts': 'Node.js and LevelDB',
   'src/raft/transport/transport.ts': 'gRPC',
   'src/store/pg-errors.ts': 'pg',

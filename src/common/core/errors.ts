@@ -189,16 +189,18 @@ export class ZkraftError extends Error {
   }
 }
 
-/** V8's messages for a failure to create or grow a WebAssembly memory, or to create an ArrayBuffer. */
+/** The messages of V8, SpiderMonkey and JavaScriptCore for a failure to create or grow a memory or an ArrayBuffer. */
 const ALLOCATION_FAILURE =
-  /^WebAssembly\.[\w.]+\(\): (could not allocate memory|Out of memory|Unable to grow)|^Array buffer allocation failed/;
+  /^WebAssembly\.[\w.]+\(\): (could not allocate memory|Out of memory|Unable to grow)|^Array buffer allocation failed|^[Oo]ut of memory$|^failed to grow memory$/;
 
 /** Returns an `out_of_memory` error if `thrown` reports a failed memory allocation, and otherwise undefined. */
 export function allocationError(thrown: unknown): ZkraftError | undefined {
-  if (!(thrown instanceof Error && ALLOCATION_FAILURE.test(thrown.message))) return undefined;
+  // SpiderMonkey throws a string.
+  const message = thrown instanceof Error ? thrown.message : thrown;
+  if (typeof message !== 'string' || !ALLOCATION_FAILURE.test(message)) return undefined;
   return new ZkraftError(
     'out_of_memory',
-    `the process could not allocate memory (${thrown.message}). Node reserves up to 10 GiB of address space for each ` +
+    `the process could not allocate memory (${message}). Node reserves up to 10 GiB of address space for each ` +
       'WebAssembly memory; under an address-space limit (ulimit -v), raise the limit or set ' +
       'NODE_OPTIONS=--disable-wasm-trap-handler. Otherwise, free memory or use fewer threads',
     { cause: thrown },

@@ -120,7 +120,7 @@ export const signalMismatch = (position: number, names?: readonly string[]): Zkr
   );
 
 /** Parses a copy of a .wtns file. If the file is rejected, wipes the copy. */
-function readWitness(wtns: BinaryFile, { key: { header } }: SharedCircuit): Witness {
+export function readWitness(wtns: BinaryFile, { key: { header } }: Pick<SharedCircuit, 'key'>): Witness {
   const bytes = isOnDisk(wtns) ? readRange(wtns) : wtns.slice();
   try {
     const witness = parseWtns(bytes);

@@ -7,16 +7,10 @@
  * way of a job, the scheduler therefore lets the running jobs end, and then replaces the memories and the threads.
  */
 import { timerMs, ZkraftError } from '../../common/core/index.ts';
-import {
-  abortedError,
-  allowManyListeners,
-  closedError,
-  type Executor,
-  queueFullError,
-  throwIfAborted,
-  timeoutError,
-} from '../threads/executor.ts';
-import { collectGarbage, estimateWitnessBytes, isLargeCalculator, withCodeBytes } from '../witness/limits.ts';
+import { abortedError, closedError, queueFullError, throwIfAborted, timeoutError } from '../threads/errors.ts';
+import { allowManyListeners, type Executor } from '../threads/executor.ts';
+import { estimateWitnessBytes, isLargeCalculator, withCodeBytes } from '../witness/limits.ts';
+import { collectGarbage } from '../witness/node-host.ts';
 import { type Arrival, divideThreads, eligible, type Room } from './policy.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
 

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describeJsonError, ZkraftError } from '../../common/core/index.ts';
 import { findSnarkjs } from '../backends/snarkjs/locate.ts';
-import { looksLikeContents } from '../node/index.ts';
+import { looksLikeContents } from '../formats/binary-file.ts';
 import { fflonk, groth16, plonk, zKey } from './index.ts';
 
 const args = process.argv.slice(2);

@@ -9,6 +9,12 @@ const ARRAY_BYTES_MAX = 2 ** 31 - 1;
 
 export const isOnDisk = (file: BinaryFile): file is DiskFile => !ArrayBuffer.isView(file);
 
+const PATH_CHARS_MAX = 4096;
+
+/** Returns whether a path seems to be the contents of a file, which may be private, so that no error may quote it. */
+export const looksLikeContents = (path: string): boolean =>
+  /^\s*[[{]\s*"|[\0\n]/.test(path) || path.length > PATH_CHARS_MAX;
+
 /** Copies bytes to shared memory, which all threads can read. */
 export function sharedCopy(bytes: Uint8Array): Uint8Array {
   const copy = new Uint8Array(new SharedArrayBuffer(bytes.length));

@@ -28,6 +28,8 @@ function fail(field: string, reason: string, remedy?: string): never {
 export interface KeyCheckOptions extends KeyPolicy {
   /** The verification key that the proving key must contain. */
   readonly verificationKey?: VerificationKey | undefined;
+  /** @internal Omits `vk_alphabeta_12` from the result, which saves time. */
+  readonly omitsAlphaBeta?: boolean;
 }
 
 /**
@@ -35,7 +37,8 @@ export interface KeyCheckOptions extends KeyPolicy {
  * number of constraints. Throws `zkey_invalid` if an IC point is invalid and `key_refused` if the key is unsafe.
  */
 export function checkKeyHeader({ file, header, ranges }: ZkeyFile, options: KeyCheckOptions = {}): VerificationKey {
-  const contained = verificationKeyOf({ header, sections: { ic: readRange(file, ranges.ic) } }, 'key_refused');
+  const sections = { ic: readRange(file, ranges.ic) };
+  const contained = verificationKeyOf({ header, sections }, 'key_refused', options.omitsAlphaBeta);
   if (options.allowInsecureKey !== true) checkVerificationKey(contained);
   if (options.verificationKey !== undefined) requireEqual(contained, options.verificationKey);
   return contained;

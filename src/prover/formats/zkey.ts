@@ -502,11 +502,12 @@ function startsWithDelta(folded: Uint8Array, { delta1 }: ZkeyHeader): boolean {
 
 /**
  * Extracts the verification key from the header and IC section of a parsed zkey. Throws `headerCode` if a point of the
- * header is invalid, and otherwise `zkey_invalid`.
+ * header is invalid, and otherwise `zkey_invalid`. `vk_alphabeta_12` takes a pairing in BigInt, and no verifier needs it.
  */
 export function verificationKeyOf(
   { header, sections }: { header: ZkeyHeader; sections: Pick<ZkeySections, 'ic'> },
   headerCode: ErrorCode = 'zkey_invalid',
+  omitsAlphaBeta = false,
 ): VerificationKey {
   checkHeaderPoints(header, headerCode);
   checkG1Points('ic', sections.ic, 'zkey_invalid');
@@ -526,6 +527,7 @@ export function verificationKeyOf(
       vk_delta_2: g2Of(header.delta2, 'delta2'),
       IC: ic,
     });
+    if (omitsAlphaBeta) return key;
     const { IC, ...rest } = key;
     // Use snarkjs's field order, so that both tools serialize the key identically.
     return { ...rest, vk_alphabeta_12: pairingValueToJson(pairing(header.alpha1, header.beta2)), IC };

@@ -4,18 +4,19 @@ import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { isAnyArrayBuffer } from 'node:util/types';
 import { ZkraftError } from '../../common/core/index.ts';
-import { type BinaryFile, type DiskFile, type FileSource, fileChanged, setDiskReader } from '../formats/binary-file.ts';
+import {
+  type BinaryFile,
+  type DiskFile,
+  type FileSource,
+  fileChanged,
+  looksLikeContents,
+  setDiskReader,
+} from '../formats/binary-file.ts';
 
 /** Maximum number of bytes per `read` system call. Node rejects lengths of 2 GiB or more. */
 const READ_BYTES_MAX = 2 ** 30;
 
-const PATH_CHARS_MAX = 4096;
-
 setDiskReader(readFromDisk);
-
-/** Returns whether a path seems to be the contents of a file, which may be private, so that no error may quote it. */
-export const looksLikeContents = (path: string): boolean =>
-  /^\s*[[{]\s*"|[\0\n]/.test(path) || path.length > PATH_CHARS_MAX;
 
 /**
  * Resolves `source` without reading or copying its contents. `field` names the source in error messages. Throws

@@ -1,5 +1,5 @@
 /** What the formats and the kernels need from Node.js: files on disk, and the kernel modules with their V8 flag. */
-export { looksLikeContents, openFile } from './disk-files.ts';
+export { openFile } from './disk-files.ts';
 export {
   KERNEL_CHOICES,
   type KernelChoice,

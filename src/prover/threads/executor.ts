@@ -3,6 +3,7 @@
 import { setMaxListeners } from 'node:events';
 import { untilAborted, ZkraftError } from '../../common/core/index.ts';
 import { type Call, type CallResult, handleCall } from './calls.ts';
+import { abortedError, closedError, queueFullError } from './errors.ts';
 import { packError, unpackError } from './stacks.ts';
 
 export interface CallOptions<Event = never> {
@@ -151,17 +152,6 @@ export async function runUntilReleased<Calls, Event, C extends Call<Calls>>(
   let onReleased = (): void => {};
   const released = new Promise<void>((resolve) => (onReleased = resolve));
   return await executor.run(call, { ...options, onReleased }).finally(() => released);
-}
-
-export const abortedError = (): ZkraftError => new ZkraftError('prover_aborted', 'proving was cancelled');
-export const closedError = (): ZkraftError => new ZkraftError('shutting_down', 'the prover was closed');
-export const timeoutError = (timeoutMs: number): ZkraftError =>
-  new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`);
-export const queueFullError = (waiting: number): ZkraftError =>
-  new ZkraftError('overloaded', `the prover queue is full (${waiting} calls waiting)`, { remedy: 'retry later' });
-
-export function throwIfAborted(signal: AbortSignal | undefined): void {
-  if (signal?.aborted) throw abortedError();
 }
 
 /** Disables Node's listener leak warning. Many calls may share one signal, and each call removes its own listener. */

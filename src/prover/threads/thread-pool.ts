@@ -13,15 +13,8 @@ import type { Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
 import { messageOf, timerMs, ZkraftError } from '../../common/core/index.ts';
 import type { Call, CallEvent, CallRequest, CallResponse, CallResult } from './calls.ts';
-import {
-  abortedError,
-  allowManyListeners,
-  type CallOptions,
-  closedError,
-  type Executor,
-  queueFullError,
-  timeoutError,
-} from './executor.ts';
+import { abortedError, closedError, queueFullError, timeoutError } from './errors.ts';
+import { allowManyListeners, type CallOptions, type Executor } from './executor.ts';
 import { sourceMapFlags, unpackError } from './stacks.ts';
 
 /**

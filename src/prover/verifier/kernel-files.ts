@@ -11,7 +11,7 @@ const DEFAULT_URLS = {
   fma2: () => new URL('../kernels/binaries/fma2.wasm', import.meta.url),
   int2: () => new URL('../kernels/binaries/int2.wasm', import.meta.url),
 } as const;
-export type KernelFile = keyof typeof DEFAULT_URLS;
+type KernelFile = keyof typeof DEFAULT_URLS;
 
 /** Download size limit. The largest module is 0.7 MB. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
@@ -20,11 +20,17 @@ const FETCH_TIMEOUT_MS = 30_000;
 /** Returns a loader for kernel modules. Throws `config_invalid` if `kernelUrl` is not a valid URL. */
 export function kernelFiles({ load, kernelUrl }: VerifierOptions): (file: KernelFile) => Promise<Uint8Array> {
   if (load !== undefined) return async (file) => toBytes(await load(`${file}.wasm`), file);
-  const directory = kernelUrl === undefined ? undefined : directoryUrl(kernelUrl);
-  return (file) => fetchFile(directory === undefined ? DEFAULT_URLS[file]() : new URL(`${file}.wasm`, directory));
+  const directory = kernelUrl === undefined ? undefined : directoryUrl(kernelUrl, 'kernelUrl');
+  return (file) =>
+    fetchKernel(directory === undefined ? DEFAULT_URLS[file]() : new URL(`${file}.wasm`, directory), {
+      field: 'kernelUrl',
+      remedy:
+        "serve the package's dist/src/prover/kernels/binaries directory over HTTP, and set kernelUrl to the URL of that directory",
+    });
 }
 
-function directoryUrl(value: string | URL): URL {
+/** Resolves the option `field`, the URL of a directory. Throws `config_invalid`. */
+export function directoryUrl(value: string | URL, field: string): URL {
   const text = String(value);
   // In web pages and Web Workers, a relative URL is resolved against `location`. Other environments need an absolute
   // URL.
@@ -32,8 +38,8 @@ function directoryUrl(value: string | URL): URL {
   try {
     return new URL(text.endsWith('/') ? text : `${text}/`, location?.href);
   } catch (cause) {
-    throw new ZkraftError('config_invalid', `kernelUrl must be a valid directory URL, got ${JSON.stringify(text)}`, {
-      field: 'kernelUrl',
+    throw new ZkraftError('config_invalid', `${field} must be a valid directory URL, got ${JSON.stringify(text)}`, {
+      field,
       cause,
     });
   }
@@ -52,13 +58,12 @@ function toBytes(value: unknown, file: string): Uint8Array {
   );
 }
 
-async function fetchFile(url: URL): Promise<Uint8Array> {
+/** Downloads a kernel module. Rejects with `backend_unavailable`, with the field and the remedy of `advice`. */
+export async function fetchKernel(url: URL, advice: { field: string; remedy: string }): Promise<Uint8Array> {
   const failed = (reason: string, cause?: unknown): ZkraftError =>
     new ZkraftError('backend_unavailable', `failed to fetch kernel module ${url.href}: ${reason}`, {
-      field: 'kernelUrl',
+      ...advice,
       cause,
-      remedy:
-        "serve the package's dist/src/prover/kernels/binaries directory over HTTP, and set kernelUrl to the URL of that directory",
     });
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });

@@ -29,7 +29,8 @@ export function cloneableInput(input: CircuitInput): CircuitInput {
     try {
       if (Array.isArray(value)) return value.map(copy);
       // The calculators of circom 2.0 and 2.1 read a Buffer as the text of one number, not as an array of bytes.
-      if (Buffer.isBuffer(value)) return value.toString();
+      if ((value.constructor as { isBuffer?(value: object): boolean } | undefined)?.isBuffer?.(value))
+        return value.toString();
       if (ArrayBuffer.isView(value)) return Array.from(value as Uint8Array);
       const primitive = ancestors.length > 1 ? numericPrimitive(value) : undefined;
       return primitive ?? Object.fromEntries(Object.entries(value).map(([name, field]) => [name, copy(field)]));

@@ -1,11 +1,9 @@
 /**
- * Enforces `WitnessLimits` on a witness calculator that is not trusted.
+ * Enforces the memory limit of `WitnessLimits` on a witness calculator that is not trusted.
  *
  * A calculator defines its own memory, so the host can limit that memory only by rewriting the module.
  */
-import { setFlagsFromString } from 'node:v8';
-import { type Context, createContext, runInNewContext, Script } from 'node:vm';
-import { systemCodeOf, timerMs, ZkraftError } from '../../common/core/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 import { leb128, ModuleReader, PAGE_BYTES, SECTION, type Sections } from './module.ts';
 
 const PAGES_MAX = 65_536;
@@ -85,47 +83,3 @@ function checkTypes(section: ModuleReader): void {
 }
 
 const unsupported = (feature: string): Error => new Error(`it has ${feature}, which circom never generates`);
-
-/** Throws `backend_unavailable` if this runtime cannot interrupt WebAssembly. */
-export function requireDeadlines(): void {
-  if (process.versions.bun === undefined) return;
-  const message = 'Bun cannot stop a witness calculator at its time limit';
-  const remedy = 'run workers, and proofs with witnessLimits, on Node';
-  throw new ZkraftError('backend_unavailable', message, { field: 'witnessLimits', remedy });
-}
-
-let caller: { readonly script: Script; readonly context: Context } | undefined;
-
-/**
- * Calls a synchronous function, and throws `witness_timeout` if it has not returned after `timeoutMs`. The timeout of
- * `node:vm` interrupts WebAssembly with an exception that the module cannot catch, and leaves the thread usable.
- */
-export function withDeadline<T>(timeoutMs: number, run: () => T): T {
-  requireDeadlines();
-  caller ??= { script: new Script('run()'), context: createContext() };
-  const { script, context } = caller;
-  context.run = run;
-  try {
-    return script.runInContext(context, { timeout: Math.max(1, Math.ceil(timerMs(timeoutMs))), displayErrors: false });
-  } catch (error) {
-    if (systemCodeOf(error) !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
-    const message = `the witness calculator did not finish within ${timeoutMs} ms`;
-    const remedy = 'check the circuit for an endless loop, or raise its timeout';
-    throw new ZkraftError('witness_timeout', message, { field: 'wasm', remedy });
-  } finally {
-    context.run = undefined;
-  }
-}
-
-let collect: (() => void) | undefined;
-
-/** Frees this thread's unreachable WebAssembly memories and modules, which have no method to release them. */
-export function collectGarbage(): void {
-  if (collect === undefined) {
-    setFlagsFromString('--expose-gc');
-    collect = runInNewContext('gc') as () => void;
-  }
-  collect();
-  // V8 frees buffers in the background. A second collection waits until the first has freed them.
-  collect();
-}

@@ -2,6 +2,7 @@
  * Reads and writes the sections of a WebAssembly module, as defined in chapter 5 of the WebAssembly Core Specification.
  * Malformed data causes a plain `Error`.
  */
+import { concatBytes } from '../../common/core/index.ts';
 
 const PREAMBLE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
 
@@ -32,7 +33,7 @@ export type Sections = Map<number, Uint8Array>;
 /** Returns views of the sections, without the custom sections, which hold only debugging data. */
 export function readSections(wasm: Uint8Array): Sections {
   const module = new ModuleReader(wasm);
-  if (Buffer.compare(module.take(PREAMBLE.length), PREAMBLE) !== 0) throw new Error('it has an unknown version');
+  if (module.take(PREAMBLE.length).join() !== PREAMBLE.join()) throw new Error('it has an unknown version');
   const sections: Sections = new Map();
   while (!module.isAtEnd) {
     const [id, payload] = [module.byte(), module.sized()];
@@ -43,13 +44,13 @@ export function readSections(wasm: Uint8Array): Sections {
 }
 
 export const writeSections = (sections: Sections): Uint8Array =>
-  Buffer.concat([PREAMBLE, ...[...sections].flatMap(([id, payload]) => [Uint8Array.of(id), ...sized(payload)])]);
+  concatBytes([PREAMBLE, ...[...sections].flatMap(([id, payload]) => [Uint8Array.of(id), ...sized(payload)])]);
 
 /** Adds encoded items to a section, and returns the index of the first. */
 export function appendItems(sections: Sections, id: number, items: readonly Uint8Array[]): number {
   const section = new ModuleReader(sections.get(id));
   const count = section.integer();
-  sections.set(id, Buffer.concat([leb128(count + items.length), section.take(), ...items]));
+  sections.set(id, concatBytes([leb128(count + items.length), section.take(), ...items]));
   return count;
 }
 
@@ -76,8 +77,10 @@ export function parseModule(wasm: Uint8Array, bodiesMax = ITEMS_MAX): ParsedModu
     const [, , kind] = [entry.sized(), entry.sized(), entry.byte(), entry.integer()];
     if (kind !== FUNCTION_KIND) throw new Error('it imports something other than a function');
   }).length;
+  // `TextDecoder` cannot read a view of shared memory in every runtime, so it gets a copy of each name.
+  const names = new TextDecoder();
   const exports = section(SECTION.export).vector((entry) => {
-    const [name, kind, index] = [Buffer.from(entry.sized()).toString(), entry.byte(), entry.integer()];
+    const [name, kind, index] = [names.decode(entry.sized().slice()), entry.byte(), entry.integer()];
     return [name, kind === FUNCTION_KIND ? index : -1] as const;
   });
   const signatures = section(SECTION.function).vector((entry) => types[entry.integer()] ?? Uint8Array.of());

@@ -9,7 +9,8 @@ import type { Witness, ZkeyFile } from '../formats/index.ts';
 import type { CircuitInput, WireMap, WitnessLimits } from '../types.ts';
 import type { BuiltInWitnesses, GeneratorSupport, WitnessGenerator } from './generator.ts';
 import { requireSameCircuit, WitnessCalculator } from './index.ts';
-import { CALCULATOR_CACHE_BYTES, collectGarbage, withCodeBytes } from './limits.ts';
+import { CALCULATOR_CACHE_BYTES, withCodeBytes } from './limits.ts';
+import { collectGarbage } from './node-host.ts';
 
 /** Maximum number of witness calculators that one thread caches. */
 const CALCULATORS_MAX = 8;

@@ -5,7 +5,7 @@
  * the start of its memory. A calculator is rewritten only if all of that is unchanged. Its other code is not touched,
  * and the result is an ordinary module that runs under the same limits.
  */
-import { createHash } from 'node:crypto';
+import { concatBytes } from '../../common/core/index.ts';
 import { FIELD_ROUTINES } from './field-routines.ts';
 import {
   appendItems,
@@ -19,7 +19,7 @@ import {
 } from './module.ts';
 
 /**
- * The `libraryDigest` of circom's library for BN254, by the number of the calculator's imports. That number shifts the
+ * The SHA-256 of circom's library for BN254 (see `libraryOf`), by the number of the calculator's imports. That number shifts the
  * indices with which the routines call each other.
  */
 const LIBRARY_DIGESTS: Readonly<Record<number, string>> = {
@@ -38,18 +38,20 @@ export const WIRE_BUFFER = { at: 1024, wires: 28 };
 const READER_SIGNATURE = Uint8Array.of(0x60, 1, 0x7f, 0);
 const [END, I32_CONST] = [0x0b, 0x41];
 
+export type Sha256Hex = (bytes: Uint8Array) => string;
+
 /**
  * Returns the calculator's sections with zkraft's field routines, or undefined if its own are not recognized. Its
  * functions keep their indices and types. The module also exports `readWires(wire, end, sharedMemoryAt)`.
  */
-export function rewriteCalculator(wasm: Uint8Array): Sections | undefined {
+export function rewriteCalculator(wasm: Uint8Array, sha256Hex: Sha256Hex): Sections | undefined {
   try {
     const calculator = parseModule(wasm, LIBRARY_FUNCTIONS);
     const { sections, exports, signatures, imports } = calculator;
     const getWitness = exports.get('getWitness') ?? -1;
     const isRecognized =
-      libraryDigest(calculator) === LIBRARY_DIGESTS[imports] &&
-      Buffer.compare(signatures[getWitness - imports] ?? Uint8Array.of(), READER_SIGNATURE) === 0 &&
+      sha256Hex(libraryOf(calculator)) === LIBRARY_DIGESTS[imports] &&
+      signatures[getWitness - imports]?.join() === READER_SIGNATURE.join() &&
       !sections.has(SECTION.start) &&
       !exports.has('readWires');
     return isRecognized ? link(calculator, getWitness) : undefined;
@@ -59,10 +61,9 @@ export function rewriteCalculator(wasm: Uint8Array): Sections | undefined {
   }
 }
 
-/** Returns the SHA-256 of the library's signatures, code and initial memory. Names do not count. */
-function libraryDigest({ sections, signatures, bodies }: ParsedModule): string {
-  const hash = createHash('sha256');
-  for (const [i, body] of bodies.entries()) hash.update(signatures[i] as Uint8Array).update(body);
+/** Returns the library's signatures, code and initial memory. Names do not count. */
+function libraryOf({ sections, signatures, bodies }: ParsedModule): Uint8Array {
+  const functions = bodies.flatMap((body, i) => [signatures[i] as Uint8Array, body]);
   const memory = new Uint8Array(LIBRARY_MEMORY.to);
   new ModuleReader(sections.get(SECTION.data)).vector((data) => {
     const [flags, opcode, at, end] = [data.byte(), data.byte(), data.integer(), data.byte()];
@@ -70,7 +71,14 @@ function libraryDigest({ sections, signatures, bodies }: ParsedModule): string {
     const bytes = data.sized();
     if (at < memory.length) memory.set(bytes.subarray(0, memory.length - at), at);
   });
-  return hash.update(memory.subarray(LIBRARY_MEMORY.from)).digest('hex');
+  return concatBytes([...functions, memory.subarray(LIBRARY_MEMORY.from)]);
+}
+
+function fromBase64(text: string): Uint8Array {
+  const characters = atob(text);
+  const bytes = new Uint8Array(characters.length);
+  for (let i = 0; i < bytes.length; i++) bytes[i] = characters.charCodeAt(i);
+  return bytes;
 }
 
 /**
@@ -81,7 +89,7 @@ function link({ sections, imports, signatures, bodies, otherCode }: ParsedModule
   const appendedAt = (routine: number): number => imports + signatures.length + routine;
   const library = [...bodies];
   const appended = FIELD_ROUTINES.map(({ replaces, code, calls }, self) => {
-    const body = Buffer.from(code, 'base64');
+    const body = fromBase64(code);
     for (const [at, callee] of calls) {
       const position = FIELD_ROUTINES[callee]?.replaces;
       const own = position === undefined || callee === self ? appendedAt(callee) : imports + position;
@@ -90,13 +98,17 @@ function link({ sections, imports, signatures, bodies, otherCode }: ParsedModule
     }
     return replaces === undefined ? body : (library.splice(replaces, 1, body)[0] as Uint8Array);
   });
-  const types = FIELD_ROUTINES.map(({ signature }) => Buffer.from(signature, 'base64'));
+  const types = FIELD_ROUTINES.map(({ signature }) => fromBase64(signature));
   const firstType = appendItems(sections, SECTION.type, types);
   const functions = types.map((_, i) => leb128(firstType + i));
   appendItems(sections, SECTION.function, functions);
-  const readWires = [...sized(Buffer.from('readWires')), Uint8Array.of(0), leb128(appendedAt(types.length - 1))];
-  appendItems(sections, SECTION.export, [Buffer.concat(readWires)]);
+  const readWires = [
+    ...sized(new TextEncoder().encode('readWires')),
+    Uint8Array.of(0),
+    leb128(appendedAt(types.length - 1)),
+  ];
+  appendItems(sections, SECTION.export, [concatBytes(readWires)]);
   const count = leb128(signatures.length + appended.length);
-  sections.set(SECTION.code, Buffer.concat([count, ...library, otherCode, ...appended]));
+  sections.set(SECTION.code, concatBytes([count, ...library, otherCode, ...appended]));
   return sections;
 }

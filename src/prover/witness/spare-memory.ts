@@ -5,6 +5,7 @@
  * Nothing passes from one run to the next: the instance is new, the memory is zeroed, and a memory that has grown is
  * not kept.
  */
+import { concatBytes } from '../../common/core/index.ts';
 import { appendItems, ModuleReader, PAGE_BYTES, SECTION, type Sections, sized } from './module.ts';
 
 /** A larger memory is not kept, but freed as soon as its run ends. */
@@ -24,8 +25,8 @@ export function importMemory(sections: Sections): MemoryPages | undefined {
   const section = new ModuleReader(type);
   const [count, flags, initial] = [section.byte(), section.byte(), section.integer()];
   if (count !== 1 || flags > 1 || initial * PAGE_BYTES > SPARE_BYTES_MAX) return undefined;
-  const names = ['runtime', 'memory'].flatMap((name) => sized(Buffer.from(name)));
-  appendItems(sections, SECTION.import, [Buffer.concat([...names, Uint8Array.of(MEMORY_KIND), type.subarray(1)])]);
+  const names = ['runtime', 'memory'].flatMap((name) => sized(new TextEncoder().encode(name)));
+  appendItems(sections, SECTION.import, [concatBytes([...names, Uint8Array.of(MEMORY_KIND), type.subarray(1)])]);
   sections.delete(SECTION.memory);
   return flags === 1 ? { initial, maximum: section.integer() } : { initial };
 }
@@ -40,9 +41,10 @@ export function takeMemory(pages: MemoryPages): WebAssembly.Memory {
   return fits ? kept.memory : new WebAssembly.Memory(pages);
 }
 
-/** Keeps the memory of an instance that will not be called again. */
-export function keepMemory(memory: WebAssembly.Memory, pages: MemoryPages): void {
-  if (memory.buffer.byteLength !== pages.initial * PAGE_BYTES) return;
+/** Keeps the memory of an instance that will not be called again, unless it has grown. Returns whether it did. */
+export function keepMemory(memory: WebAssembly.Memory, pages: MemoryPages): boolean {
+  if (memory.buffer.byteLength !== pages.initial * PAGE_BYTES) return false;
   new Uint8Array(memory.buffer).fill(0);
   spare = { memory, pages };
+  return true;
 }

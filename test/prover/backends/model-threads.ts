@@ -30,7 +30,8 @@ import { RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 import type { Region } from '../../../src/prover/kernels/memory-regions.ts';
 import { type PointTable, precomputeWorkBytes, readWorkBytes, tableBytes } from '../../../src/prover/msm/index.ts';
 import { selectKernels } from '../../../src/prover/node/index.ts';
-import { abortedError, allowManyListeners } from '../../../src/prover/threads/executor.ts';
+import { abortedError } from '../../../src/prover/threads/errors.ts';
+import { allowManyListeners } from '../../../src/prover/threads/executor.ts';
 import type { Call, CallOptions } from '../../../src/prover/threads/index.ts';
 
 export const selected = await selectKernels('auto');

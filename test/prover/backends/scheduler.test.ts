@@ -5,7 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { BATCH_WINDOW } from '../../../src/prover/backends/backend.ts';
 import { Scheduler } from '../../../src/prover/backends/scheduler.ts';
 import type { SharedCircuit } from '../../../src/prover/backends/shared-circuits.ts';
-import { collectGarbage, withCodeBytes } from '../../../src/prover/witness/limits.ts';
+import { withCodeBytes } from '../../../src/prover/witness/limits.ts';
+import { collectGarbage } from '../../../src/prover/witness/node-host.ts';
 import { inputOf, ModelThreads, modelCircuit, needsOf } from './model-threads.ts';
 
 const MIB = 2 ** 20;

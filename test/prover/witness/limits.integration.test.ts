@@ -5,7 +5,7 @@ import binaryen from 'binaryen';
 import { R, toBytesBE, type ZkraftError } from '../../../src/common/index.ts';
 import { witnessValue } from '../../../src/prover/formats/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
-import { withDeadline } from '../../../src/prover/witness/limits.ts';
+import { withDeadline } from '../../../src/prover/witness/node-host.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile } from '../../support/compiled-circuits.ts';
 

@@ -10,6 +10,7 @@ import { randomInt } from 'node:crypto';
 import { before, describe, it } from 'node:test';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { R } from '../../../src/common/index.ts';
+import { sha256Hex } from '../../../src/common/node/index.ts';
 import { writeSections } from '../../../src/prover/witness/module.ts';
 import { rewriteCalculator } from '../../../src/prover/witness/rewrite.ts';
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
@@ -151,7 +152,7 @@ for (const [release, compiler] of Object.entries(COMPILERS)) {
     before(async () => {
       const { wasm } = await compile(compiler, 'template T() { signal input a; } component main = T();');
       const routines = new Map([...functionIndexes(wasm)].filter(([name]) => name.startsWith('Fr_')));
-      const rewritten = rewriteCalculator(wasm) ?? assert.fail('the calculator is not recognized');
+      const rewritten = rewriteCalculator(wasm, sha256Hex) ?? assert.fail('the calculator is not recognized');
       instances = [wasm, writeSections(rewritten)].map((module) => instantiateWith(module, routines));
       for (const { memory } of instances) memory.fill(noise, CIRCUIT_AT);
     });

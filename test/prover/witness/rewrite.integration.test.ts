@@ -101,19 +101,25 @@ component main = T();`;
         const [at, bit] = [random.below(part.length), 1 << random.below(8)];
         part.writeUInt8(part.readUInt8(at) ^ bit, at);
         assert.ok(
-          rewriteCalculator(copy) === undefined,
+          rewriteCalculator(copy, sha256Hex) === undefined,
           `bit ${bit} of byte ${part.byteOffset - copy.byteOffset + at}`,
         );
         part.writeUInt8(part.readUInt8(at) ^ bit, at);
       }
     }
-    assert.ok(rewriteCalculator(copy));
+    assert.ok(rewriteCalculator(copy, sha256Hex));
   });
 
   it('is not hashed once per routine if the routines share a huge type', (t) => {
     const update = t.mock.method(Hash.prototype, 'update');
     const type = Buffer.concat([Buffer.of(0x60, 0x80, 0x80, 1), Buffer.alloc(2 ** 14, 0x7f), Buffer.of(0)]);
-    assert.equal(rewriteCalculator(withSection(wasm, 1, () => appending([type])(Buffer.of(0)))), undefined);
+    assert.equal(
+      rewriteCalculator(
+        withSection(wasm, 1, () => appending([type])(Buffer.of(0))),
+        sha256Hex,
+      ),
+      undefined,
+    );
     assert.equal(update.mock.callCount(), 0);
   });
 });

@@ -17,14 +17,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { systemCodeOf, ZkraftError } from '../../../common/core/index.ts';
 import { diskFailure, lockDir, lockHolder, tryReadFile } from '../../../common/node/index.ts';
 import { parseProof, parsePublicSignals } from '../../formats/index.ts';
-import {
-  abortedError,
-  closedError,
-  runUntilReleased,
-  throwIfAborted,
-  timeoutError,
-  unlessAborted,
-} from '../../threads/executor.ts';
+import { abortedError, closedError, throwIfAborted, timeoutError } from '../../threads/errors.ts';
+import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveOptions, ProveResult, ProveStage, WarmOptions } from '../../types.ts';
 import {
   type Backend,

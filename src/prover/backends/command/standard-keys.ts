@@ -31,7 +31,8 @@ import {
   ZKEY_SECTION_IDS,
   type ZkeyFile,
 } from '../../formats/index.ts';
-import { throwIfAborted, unlessAborted } from '../../threads/executor.ts';
+import { throwIfAborted } from '../../threads/errors.ts';
+import { unlessAborted } from '../../threads/executor.ts';
 import type { WarmOptions } from '../../types.ts';
 import type { BackendContext } from '../backend.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';

@@ -10,7 +10,8 @@
  * its thread crashes, the items of that slice are retried individually.
  */
 import { invariant, ZkraftError } from '../../../common/core/index.ts';
-import { abortedError, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
+import { abortedError } from '../../threads/errors.ts';
+import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import { packError, unpackError } from '../../threads/stacks.ts';
 import type { BatchItem, BatchOptions } from '../../types.ts';
 import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS } from '../backend.ts';

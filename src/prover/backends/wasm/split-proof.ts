@@ -9,7 +9,8 @@
 import { ZkraftError } from '../../../common/core/index.ts';
 import { MemoryRegions, type Region } from '../../kernels/memory-regions.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
-import { allowManyListeners, runUntilReleased, timeoutError, unlessAborted } from '../../threads/executor.ts';
+import { timeoutError } from '../../threads/errors.ts';
+import { allowManyListeners, runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { ProveResult } from '../../types.ts';
 import type { ProvingThreads, TimedProveOptions } from '../backend.ts';
 import type { CommonCalls } from '../common-calls.ts';

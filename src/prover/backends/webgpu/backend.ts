@@ -5,7 +5,8 @@
  * They prove as the `wasm` backend, which also validates the proving keys.
  */
 import { invariant, messageOf, ZkraftError } from '../../../common/core/index.ts';
-import { timeoutError, unlessAborted } from '../../threads/executor.ts';
+import { timeoutError } from '../../threads/errors.ts';
+import { unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, ProveStage, WarmOptions } from '../../types.ts';
 import {
   type Backend,

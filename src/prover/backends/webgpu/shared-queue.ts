@@ -9,7 +9,8 @@
 import { setImmediate } from 'node:timers';
 import { LRUCache } from 'lru-cache';
 import { SLOTS_MAX, ZkraftError } from '../../../common/core/index.ts';
-import { abortedError, closedError, queueFullError, throwIfAborted, unlessAborted } from '../../threads/executor.ts';
+import { abortedError, closedError, queueFullError, throwIfAborted } from '../../threads/errors.ts';
+import { unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult } from '../../types.ts';
 import {
   BATCH_WINDOW,

@@ -14,7 +14,7 @@ import { QUOTIENT_STAGES } from '../../../../src/prover/backends/wasm/quotient.t
 import { MSM_RESULT_BYTES } from '../../../../src/prover/backends/webgpu/assist-calls.ts';
 import { WebGpuBackend } from '../../../../src/prover/backends/webgpu/backend.ts';
 import type { MsmDevice } from '../../../../src/prover/backends/webgpu/gpu-proving.ts';
-import { abortedError } from '../../../../src/prover/threads/executor.ts';
+import { abortedError } from '../../../../src/prover/threads/errors.ts';
 import type { Call, CallOptions } from '../../../../src/prover/threads/index.ts';
 import type { BatchItem, ProveOptions, ProveResult } from '../../../../src/prover/types.ts';
 import { effectOf, inputOf, modelCircuit, selected } from '../model-threads.ts';

@@ -43,7 +43,10 @@ export interface MsmPart {
   readonly to: number;
 }
 
-export const entireTable = ({ tables }: PreparedCircuit, name: MsmName): MsmPart => ({
+/** What an MSM needs of a loaded key. */
+export type MsmTables = Pick<PreparedCircuit, 'key' | 'tables' | 'isStreamed' | 'partPoints' | 'usage'>;
+
+export const entireTable = ({ tables }: MsmTables, name: MsmName): MsmPart => ({
   name,
   from: 0,
   to: tables[name].points,
@@ -60,7 +63,11 @@ export function publicSignalsOf({ publics }: Pick<KeyPlan, 'publics'>, witness: 
 }
 
 /** Computes the H scalars from the witness, within the proof area at address `at`. */
-export function computeQuotient(kernels: Kernels, { proof, quotient }: PreparedCircuit, at: number): void {
+export function computeQuotient(
+  kernels: Kernels,
+  { proof, quotient }: Pick<PreparedCircuit, 'proof' | 'quotient'>,
+  at: number,
+): void {
   computeHScalars(kernels, quotient, at, at + proof.quotient, at + proof.work);
 }
 
@@ -71,7 +78,7 @@ export function computeQuotient(kernels: Kernels, { proof, quotient }: PreparedC
  */
 export function computeMsm(
   kernels: Kernels,
-  circuit: PreparedCircuit,
+  circuit: MsmTables,
   { name, from, to }: MsmPart,
   scalarsAt: number,
   workAt: number,

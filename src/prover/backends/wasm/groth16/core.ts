@@ -1,0 +1,6 @@
+/** The part of this directory that also runs in browsers. */
+
+export { planWorkBytes, type QuotientPlan } from '../quotient.ts';
+export * from './circuit.ts';
+export * from './key-checks.ts';
+export * from './prove.ts';
