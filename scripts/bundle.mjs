@@ -171,6 +171,41 @@ async function bundleEdge(root) {
   return { inputs: [...inputs, converter, kernel], outputs: [...outputs, unshared] };
 }
 
+/** Writes `zkraft/prover/browser`: a module for pages, the script of its workers, and the kernels, in one directory. */
+async function bundleBrowserProver(root) {
+  const outdir = 'dist/bundles/browser';
+  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const shared = {
+    minify: true,
+    sourcemap: false,
+    target: 'es2023',
+    define: { ZKRAFT_VERSION: JSON.stringify(version) },
+    legalComments: 'none',
+    banner: { js: `/*! zkraft ${version} (MIT). Includes @noble/hashes (MIT, Copyright (c) 2022 Paul Miller). */` },
+  };
+  const results = [
+    await build(root, {
+      ...shared,
+      entryPoints: ['src/prover/browser/index.ts'],
+      outfile: `${outdir}/prover.js`,
+      format: 'esm',
+    }),
+    // A script without imports works as a classic worker, and as an asset that a bundler copies.
+    await build(root, {
+      ...shared,
+      entryPoints: ['src/prover/browser/worker.ts'],
+      outfile: `${outdir}/prover-worker.js`,
+      format: 'iife',
+    }),
+    ...['fma2.wasm', 'int2.wasm'].map((name) => {
+      const [input, output] = [`src/prover/kernels/binaries/${name}`, `${outdir}/${name}`];
+      writeFileSync(join(root, output), readFileSync(join(root, input)));
+      return { inputs: [input], outputs: [output] };
+    }),
+  ];
+  return { inputs: results.flatMap(({ inputs }) => inputs), outputs: results.flatMap(({ outputs }) => outputs) };
+}
+
 /**
  * Brings `dist/bundles` up to date. `step(name, run)` calls `run` unless the `inputs` that it last returned are
  * unchanged, and its `outputs` exist. The build deletes the files that no step lists as outputs.
@@ -211,5 +246,6 @@ export async function bundle(root, step) {
     await forNode(name, entry, { loader: { '.wasm': 'binary' }, define: { 'import.meta.url': 'undefined' } });
   }
   await step('verifier-edge', () => bundleEdge(root));
+  await step('browser-prover', () => bundleBrowserProver(root));
   await step('web', () => bundleWeb(root));
 }

@@ -59,7 +59,9 @@ const PACKAGES = {
   prover: {
     subpaths: {
       '.': { types: './dist/bundles/types/prover/standalone.d.ts', default: './dist/bundles/prover-standalone.cjs' },
+      './browser': './prover/browser',
     },
+    copies: { 'dist/bundles/browser': 'dist/bundles/browser' },
     modules: [
       ...PROVER_MODULES,
       'dist/src/prover/artifacts/check.js',

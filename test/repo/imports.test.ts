@@ -33,6 +33,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
 const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
   'src/prover/': [
     ['drop-in'],
+    ['browser'],
     ['index.ts', 'internal.ts', 'verifier'],
     ['standalone.ts', 'validation'],
     ['prover.ts', 'setup'],
@@ -206,11 +207,12 @@ describe('imports', () => {
     assert.deepEqual(offenders, []);
   });
 
-  it('code outside src/prover/backends imports only backend.ts of the wasm backend', () => {
+  it('code outside src/prover/backends imports only backend.ts of the wasm backend, and the Groth16 core for browsers', () => {
     const offenders = files
       .filter(({ path }) => path.startsWith('src/') && !path.startsWith('src/prover/backends/'))
       .flatMap(({ path, imports }) => imports.map(({ target }) => `${path} -> ${target}`))
-      .filter((edge) => /-> src\/prover\/backends\/wasm\/(?!backend\.ts)/.test(edge));
+      .filter((edge) => /-> src\/prover\/backends\/wasm\/(?!backend\.ts)/.test(edge))
+      .filter((edge) => !/^src\/prover\/browser\/.* -> .*\/groth16\/core\.ts$/.test(edge));
     assert.deepEqual(offenders, []);
   });
 

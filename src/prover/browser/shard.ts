@@ -1,0 +1,114 @@
+/** The calls of a shard: a worker that holds a part of each key's points, and computes their part of each MSM. */
+import { invariant } from '../../common/core/index.ts';
+import {
+  computeMsm,
+  entireTable,
+  LOAD_SLICE_POINTS,
+  loadWork,
+  MSM_NAMES,
+  type MsmName,
+  type MsmTables,
+  type PartResult,
+  partWorkBytes,
+  pointSource,
+  requireSubgroup,
+  type SectionName,
+} from '../backends/wasm/groth16/core.ts';
+import type { DiskFile, ZkeyFile } from '../formats/index.ts';
+import type { Kernels } from '../kernels/core.ts';
+import { aligned, type MemoryRegions } from '../kernels/memory-regions.ts';
+import {
+  countFinitePoints,
+  GROUPS,
+  type PointTable,
+  plainShape,
+  readPoints,
+  sliceTable,
+  tableBytes,
+} from '../msm/index.ts';
+import type { Verifier } from '../pairing/verifier.ts';
+import { readBlob } from './blob-files.ts';
+import type { Share } from './protocol.ts';
+import { stripesOf } from './stripes.ts';
+
+/** The arithmetic of one worker. The verifier has a memory of its own. */
+export interface WorkerKernels {
+  readonly kernels: Kernels;
+  readonly regions: MemoryRegions;
+  readonly verifier: Verifier;
+}
+
+interface LoadSection {
+  readonly id: string;
+  readonly key: ZkeyFile;
+  readonly name: SectionName;
+  readonly shard: number;
+  readonly shards: number;
+}
+
+/** Maximum number of points that an MSM processes at a time, which bounds its scratch space. */
+const PART_POINTS = 2 ** 18;
+
+export function shardCalls(arithmetic: WorkerKernels) {
+  const { kernels, regions } = arithmetic;
+  const keys = new Map<string, MsmTables & { readonly tables: Record<MsmName, PointTable> }>();
+  return {
+    /** Validates the shard's stripes of one section, and keeps them if a proof needs them. Throws `key_refused`. */
+    'load-section'(call: LoadSection): void {
+      const { id, key, name } = call;
+      const table = loadSection(arithmetic, call);
+      const usage = new BigUint64Array(MSM_NAMES.length);
+      const tables = {} as Record<MsmName, PointTable>;
+      const loaded = keys.get(id) ?? { key, tables, isStreamed: false, partPoints: PART_POINTS, usage };
+      keys.set(id, loaded);
+      if (name !== 'b1') loaded.tables[name] = table;
+    },
+
+    /** Returns the shard's part of an MSM, and wipes the scalars. */
+    msm({ id, name, scalars }: Share & { readonly id: string }): PartResult {
+      let work: ReturnType<MemoryRegions['allocate']> | undefined;
+      try {
+        const loaded = keys.get(id);
+        invariant(loaded?.tables[name], 'a shard must load a section before its MSM');
+        work = regions.allocate(aligned(scalars.length) + partWorkBytes(kernels, loaded, loaded.tables[name]));
+        new Uint8Array(kernels.memory.buffer).set(scalars, work.at);
+        const workAt = work.at + aligned(scalars.length);
+        return { name, point: computeMsm(kernels, loaded, entireTable(loaded, name), work.at, workAt).point };
+      } finally {
+        scalars.fill(0);
+        if (work) regions.free(work, { wipe: true });
+      }
+    },
+  };
+}
+
+function loadSection({ kernels, regions, verifier }: WorkerKernels, { key, name, shard, shards }: LoadSection) {
+  const whole = pointSource(key, name);
+  const { stripes, total } = stripesOf(whole.to, shard, shards);
+  const [shape, { fileBytes }] = [plainShape(whole.group), GROUPS[whole.group]];
+  // Points at infinity need no entry, but their number is known only afterwards.
+  const capacity = name === 'b1' ? (stripes[0]?.to ?? 0) - (stripes[0]?.from ?? 0) : total;
+  const stored = regions.allocate(aligned(4 * capacity) + tableBytes(kernels, shape, capacity));
+  const table = { ...shape, points: 0, indicesAt: stored.at, at: stored.at + aligned(4 * capacity) };
+  const work = regions.allocate(loadWork(kernels, false, name, Math.min(total, LOAD_SLICE_POINTS)).checkBytes);
+  for (const { from, to, at } of stripes) {
+    const range = { offset: whole.offset + from * fileBytes, length: (to - from) * fileBytes };
+    // With this offset, the points keep their indices in the key, which an error then names.
+    const source = { ...whole, file: readBlob(key.file as DiskFile, range), offset: -from * fileBytes, from, to };
+    const slice = sliceTable(kernels, table, table.points, table.points + countFinitePoints(source));
+    readPoints(kernels, source, slice, work.at);
+    if (name === 'b1') continue;
+    // The shard receives only the scalars of its own stripes.
+    const indices = new Uint32Array(kernels.memory.buffer, slice.indicesAt, slice.points);
+    for (let i = 0; i < indices.length; i++) indices[i] = (indices[i] as number) - from + at;
+    table.points += slice.points;
+  }
+  for (let from = 0; name === 'b2' && from < table.points; from += LOAD_SLICE_POINTS) {
+    const slice = sliceTable(kernels, table, from, Math.min(table.points, from + LOAD_SLICE_POINTS));
+    requireSubgroup(kernels, verifier, slice, work.at);
+  }
+  regions.free(work, { wipe: false });
+  if (name === 'b1') regions.free(stored, { wipe: false });
+  else regions.shrink(stored, table.at - stored.at + tableBytes(kernels, shape, table.points));
+  return table;
+}
