@@ -877,8 +877,8 @@ const WORKER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/prover/witness/calculator.ts',
-        find: 'if (release() > SPARE_BYTES_MAX) collectGarbage();',
-        replace: 'if (release() < 0) collectGarbage();',
+        find: 'if (release() > SPARE_BYTES_MAX) this.#collectGarbage?.();',
+        replace: 'if (release() < 0) this.#collectGarbage?.();',
       },
     ],
   },

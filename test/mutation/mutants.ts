@@ -910,13 +910,25 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/gateway/tasks/references.ts', find: 'randomInt(2) === 1', replace: 'randomInt(2) === 2' }],
   },
   {
+    id: 'browser-skips-subgroup-check',
+    description: 'The browser prover accepts B2 points outside the subgroup, which can leak a witness.',
+    edits: [
+      { file: 'src/prover/browser/shard.ts', find: "name === 'b2' && from <", replace: "name === 'h' && from < 0 *" },
+    ],
+  },
+  {
+    id: 'browser-keeps-scalars',
+    description: "A shard of the browser prover leaves the witness's values in its memory.",
+    edits: [{ file: 'src/prover/browser/shard.ts', find: '{ wipe: true }', replace: '{ wipe: false }' }],
+  },
+  {
     id: 'rewrite-ignores-digest',
     description: "A calculator is rewritten although its field routines differ from circom's.",
     edits: [
       {
         file: 'src/prover/witness/rewrite.ts',
-        find: 'libraryDigest(calculator) === LIBRARY_DIGESTS[imports]',
-        replace: 'libraryDigest(calculator) !== LIBRARY_DIGESTS[0]',
+        find: 'sha256Hex(libraryOf(calculator)) === LIBRARY_DIGESTS[imports]',
+        replace: 'sha256Hex(libraryOf(calculator)) !== LIBRARY_DIGESTS[0]',
       },
     ],
   },

@@ -80,9 +80,21 @@ describe('browser verifier import graph', () => {
   });
 });
 
+it('the files of the browser prover import nothing and use no Node global', () => {
+  for (const name of ['prover.js', 'prover-worker.js']) {
+    const text = read(`dist/bundles/browser/${name}`);
+    assert.doesNotMatch(
+      text,
+      /\bimport ?[({"*]|(?<![.\w])(Buffer\.|process\.\w|setImmediate\(|require\(|new SharedArrayBuffer)/,
+      name,
+    );
+  }
+  assert.deepEqual(walk('dist/src/prover/browser/index.d.ts', () => true).outside, []);
+});
+
 it('the arithmetic, the file formats and all that they import use no Node API and no package', () => {
   const portable =
-    /^src\/(common\/(core\/|inputs\/core)|prover\/(bn254|kernels|formats|msm|pairing|polynomials|setup\/math|backends\/wasm\/groth16\/prove)\b)/;
+    /^src\/(common\/(core\/|inputs\/core)|prover\/(bn254|kernels|formats|msm|pairing|polynomials|setup\/math|witness\/calculator|backends\/wasm\/groth16\/core)\b)/;
   const entries = sourceFiles()
     .map(({ path }) => path)
     .filter((path) => portable.test(path));

@@ -158,6 +158,6 @@ export async function selfCheck(
 export const selfCheckError = (circuitId: string): ZkraftError =>
   new ZkraftError(
     'self_check_failed',
-    `the generated proof for ${circuitId} failed verification and was discarded; the zkey is probably corrupt or does not match ` +
-      'the wasm file, so run the circuit setup again',
+    `the generated proof for ${circuitId} failed verification and was discarded; the zkey is probably corrupt or does not match the wasm file`,
+    { remedy: 'get both files again, or run the circuit setup again' },
   );

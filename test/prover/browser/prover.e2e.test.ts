@@ -1,0 +1,426 @@
+/** Runs the built `zkraft/prover/browser` in Chromium, without a bundler. snarkjs verifies the proofs. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it, type TestContext } from 'node:test';
+import type { Browser, Page } from 'playwright-core';
+import { PACKAGE_ROOT } from '../../../src/common/index.ts';
+import { G1, G2 } from '../../../src/prover/bn254/index.ts';
+import type * as Library from '../../../src/prover/browser/index.ts';
+import type { BrowserProverOptions, ProofClaim } from '../../../src/prover/browser/index.ts';
+import {
+  encodeWtns,
+  g1ToMontgomery,
+  g2ToMontgomery,
+  parseZkey,
+  type VerificationKey,
+  writeZkey,
+  type Zkey,
+} from '../../../src/prover/formats/index.ts';
+import { circuitFromFiles, createProver, singlePartySetup } from '../../../src/prover/internal.ts';
+import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
+import { launchBrowser, skipWithoutBrowser } from '../../support/chromium.ts';
+import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
+import { withoutFolded } from '../../support/folded-points.ts';
+import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT } from '../../support/hostile-calculators.ts';
+import { until } from '../../support/polling.ts';
+import { loadSnarkjs } from '../../support/snarkjs-oracle.ts';
+import { twistPointOutsideG2 } from '../../support/twist-point.ts';
+import { builtFile, type Failure, openSite, type Resource, serveSite } from './site.ts';
+
+// The globals of the page. `failureOf` returns the error of a call as plain data, or the code `none`.
+declare const zkraft: typeof Library;
+declare const prover: Library.BrowserProver;
+declare function failureOf(call: Promise<unknown>): Promise<Failure>;
+declare function bytesAt(url: string): Promise<Uint8Array>;
+
+const SOURCE = `pragma circom 2.1.6;
+template Main() { signal input a; signal input b; signal output out; signal y[200];
+  assert(b != 0); y[0] <== a * b; for (var i = 1; i < 200; i++) { y[i] <== (y[i-1] + i) * (y[i-1] + a); } out <== y[199]; }
+component main {public [b]} = Main();`;
+const SECRET = 0x1234_5678_9abc_def0_1122_3344_5566_7788_99aa_bbcc_ddee_ff01_0203_0405_0607_0809n;
+const INPUT = { a: `${SECRET}`, b: '7' };
+const CIRCUIT = { zkey: 'circuit.zkey', wasm: 'circuit.wasm' };
+const WORKER = '/zkraft/prover-worker.js';
+
+describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
+  let browser: Browser;
+  let files: { r1cs: Uint8Array; wasm: Uint8Array; folded: Uint8Array; zkey: Uint8Array };
+  let key: VerificationKey;
+
+  before(async () => {
+    const { r1cs, wasm } = await cachedCompile({ text: SOURCE });
+    const setup = await cachedSetup(r1cs);
+    files = { r1cs, wasm, folded: setup.zkey, zkey: withoutFolded(setup.zkey) };
+    key = setup.verificationKey;
+    browser = await launchBrowser();
+  });
+  after(async () => {
+    await browser?.close();
+    await (globalThis as { curve_bn128?: { terminate(): Promise<void> } }).curve_bn128?.terminate();
+  });
+
+  /** Opens a page. Unless `options` is null, creates its prover. */
+  async function open(t: TestContext, more: Record<string, Resource> = {}, options: BrowserProverOptions | null = {}) {
+    const site = await serveSite({ '/circuit.zkey': files.zkey, '/circuit.wasm': files.wasm, ...more });
+    const page = await openSite(browser, site.url);
+    const uncaught: string[] = [];
+    page.on('pageerror', (error) => uncaught.push(error.message));
+    t.after(async () => {
+      await page.close();
+      site.close();
+      assert.deepEqual(uncaught, []);
+    });
+    if (options) await start(page, { threads: 2, ...options });
+    return { site, page };
+  }
+
+  const start = (page: Page, options: BrowserProverOptions) =>
+    page.evaluate(
+      async (given) => void Object.assign(globalThis, { prover: await zkraft.createProver(given) }),
+      options,
+    );
+  const prove = (page: Page, circuit = CIRCUIT, input: Record<string, string> = INPUT) =>
+    page.evaluate(([c, i]) => prover.prove(c, i), [circuit, input] as const);
+  const fail = (page: Page, circuit: object, input: Record<string, string> = INPUT) =>
+    page.evaluate(([c, i]) => failureOf(prover.prove({ zkey: 'circuit.zkey', wasm: 'circuit.wasm', ...c }, i)), [
+      circuit,
+      input,
+    ] as const);
+  /** Proves, and returns the proof with the phases that the call reported. */
+  const phasesOf = (page: Page, circuit = CIRCUIT) =>
+    page.evaluate(
+      async ([c, i]) => {
+        const phases = new Set<string>();
+        const claim = await prover.prove(c, i, { onProgress: (phase) => phases.add(phase) });
+        return { claim, phases: [...phases].join() };
+      },
+      [circuit, INPUT] as const,
+    );
+
+  async function assertValid({ proof, publicSignals }: ProofClaim, verificationKey = key): Promise<void> {
+    assert.equal(await (await loadSnarkjs()).groth16.verify(verificationKey, [...publicSignals], proof), true);
+  }
+
+  function assertFailure(failure: Failure, code: string, message: RegExp): void {
+    assert.equal(failure.code, code, failure.message);
+    assert.match(failure.message, message);
+    assert.ok(failure.remedy, `${failure.message} has no remedy`);
+    assert.doesNotMatch(failure.message, new RegExp(`${SECRET}|zkp\\.|NODE_OPTIONS`));
+  }
+
+  const changed = (change: (zkey: Zkey) => Partial<Zkey> | undefined, from = files.zkey): Uint8Array => {
+    const zkey = parseZkey(from.slice(), { level: 'header' });
+    return writeZkey({ ...zkey, ...change(zkey) });
+  };
+
+  it('importing starts nothing, and creating a prover downloads the worker and one kernel', async (t) => {
+    const { site, page } = await open(t, {}, null);
+    assert.deepEqual([site.requests, page.workers()], [['/index.html', '/page.js', '/zkraft/prover.js'], []]);
+    await start(page, {});
+    const tier = await page.evaluate('prover.tier');
+    assert.deepEqual([...new Set(site.requests.slice(3))].sort(), [`/zkraft/${tier}.wasm`, WORKER]);
+    assert.equal(await page.evaluate('crossOriginIsolated'), false);
+  });
+
+  it('the page in the guide proves', async (t) => {
+    const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/browser.md'), 'utf8');
+    const script = /^```js\n(.*?)^```$/ms.exec(guide)?.[1] ?? assert.fail('the guide has no script');
+    const { page } = await open(t, { '/guide.js': `${script}\nexport default { proof, publicSignals };` }, null);
+    await assertValid(await page.evaluate("import('./guide.js').then((module) => module.default)"));
+  });
+
+  it('proves with any number of shards, both kernels, and standard and folded keys, and blinds each proof anew', async (t) => {
+    const { site, page } = await open(t, { '/folded.zkey': files.folded }, null);
+    const proofs = new Set<string>();
+    for (const threads of [1, 3]) {
+      if (threads === 3) site.files['/zkraft/fma2.wasm'] = undefined;
+      await start(page, { threads });
+      for (const zkey of ['circuit.zkey', 'folded.zkey', 'circuit.zkey']) {
+        const claim = await prove(page, { ...CIRCUIT, zkey });
+        await assertValid(claim);
+        assert.deepEqual([Object.keys(claim), claim.publicSignals[1]], [['proof', 'publicSignals'], '7']);
+        proofs.add(claim.proof.pi_a.join());
+      }
+    }
+    assert.deepEqual([proofs.size, await page.evaluate('prover.tier')], [6, 'int2']);
+  });
+
+  it('accepts a Blob, bytes and a witness, recognizes a loaded key in each form, and verifies', async (t) => {
+    const wtns = encodeWtns(new WitnessCalculator(files.wasm).run(INPUT));
+    const { page } = await open(t, { '/witness.wtns': wtns });
+    const { claims, loads, verdicts } = await page.evaluate(
+      async ([input, verificationKey]) => {
+        let loads = 0;
+        const options = { onProgress: (phase: string, done: number) => (loads += Number(phase === 'load' && !done)) };
+        const [zkey, wasm] = [await bytesAt('circuit.zkey'), await bytesAt('circuit.wasm')];
+        const witness = await bytesAt('witness.wtns');
+        const unaligned = Uint8Array.from([0, ...zkey]).subarray(1);
+        const calls = [
+          prover.prove({ zkey: new Blob([zkey]), wasm: new Blob([wasm]) }, input, options),
+          prover.prove({ zkey: unaligned, wasm: wasm.buffer }, input, options),
+          prover.proveWitness({ zkey }, witness, options),
+          prover.proveWitness({ zkey: zkey.slice() }, 'witness.wtns', options),
+        ];
+        witness.fill(0);
+        Object.assign(input, { b: '0' });
+        const claims = await Promise.all(calls);
+        const [{ proof, publicSignals }] = claims as [ProofClaim];
+        const verdicts = [
+          await prover.verify(verificationKey, proof, publicSignals),
+          await prover.verify(verificationKey, proof, ['1', '7']),
+          (await failureOf(prover.verify(verificationKey, proof, ['1']))).code,
+        ];
+        return { claims, loads, verdicts };
+      },
+      [INPUT, key] as const,
+    );
+    for (const claim of claims) await assertValid(claim);
+    assert.deepEqual([loads, verdicts], [1, [true, false, 'public_signals_malformed']]);
+  });
+
+  it('reports each phase in order from 0 to 1, and after warm only the proof', async (t) => {
+    const tagged: Resource = (response) => response.setHeader('etag', '"1"').end(files.folded);
+    const { page } = await open(t, { '/tagged.zkey': tagged });
+    const events = await page.evaluate(
+      async ([circuit, input]) => {
+        const seen: [string, number][] = [];
+        await prover.prove(circuit, input, { onProgress: (...event) => seen.push(event) });
+        await prover.warm({ ...circuit, zkey: 'tagged.zkey' });
+        return seen;
+      },
+      [CIRCUIT, INPUT] as const,
+    );
+    const positions = events.map(([phase, done]) => 2 * ['download', 'load', 'prove'].indexOf(phase) + done);
+    assert.deepEqual(positions, positions.toSorted());
+    for (const position of [1, 2, 3, 4, 5]) assert.ok(positions.includes(position), `${position}`);
+    const { claim, phases } = await phasesOf(page, { ...CIRCUIT, zkey: 'tagged.zkey' });
+    await assertValid(claim);
+    assert.equal(phases, 'prove');
+  });
+
+  it('notices that the key at a URL has changed, and proves with a loaded key without a connection', async (t) => {
+    const other = await singlePartySetup(files.r1cs, { threads: 0 });
+    const { site, page } = await open(t);
+    for (const hasTag of [false, true]) {
+      for (const [i, { zkey, verificationKey }] of [{ zkey: files.folded, verificationKey: key }, other].entries()) {
+        site.files['/circuit.zkey'] = (response) =>
+          (hasTag ? response.setHeader('etag', `"${i}"`) : response).end(zkey);
+        await assertValid(await prove(page), verificationKey);
+      }
+    }
+    site.close();
+    await assertValid(await prove(page), other.verificationKey);
+  });
+
+  it('keeps eight keys loaded, and frees them for the ninth', async (t) => {
+    const versions = Array.from({ length: 9 }, (_, i) => {
+      return [
+        `/${i}.zkey`,
+        changed(({ sections }) => ({ sections: { ...sections, contributions: Uint8Array.of(i) } })),
+      ];
+    });
+    const { page } = await open(t, Object.fromEntries(versions));
+    const loads: number[] = [];
+    for (const i of [0, 1, 2, 3, 4, 5, 6, 7, 0, 8, 8, 1]) {
+      if ((await phasesOf(page, { ...CIRCUIT, zkey: `${i}.zkey` })).phases.split(',').includes('load')) loads.push(i);
+    }
+    assert.deepEqual(loads, [0, 1, 2, 3, 4, 5, 6, 7, 8, 1]);
+    await until(() => page.workers().length === 3, 'the earlier workers to end');
+  });
+
+  it('a wrong file or input gives a coded error, and the next proof works', async (t) => {
+    const square = await cachedCompile(SQUARE_CIRCUIT);
+    const cut: Resource = (response) => {
+      response
+        .setHeader('content-length', files.zkey.length)
+        .write(files.zkey.subarray(0, 999), () => response.destroy());
+    };
+    const { site, page } = await open(t, {
+      '/short.zkey': files.zkey.subarray(0, -1000),
+      '/cut.zkey': cut,
+      '/square.wasm': square.wasm,
+      '/wrong.zkey': changed(({ sections }) => void sections.c.set(g1ToMontgomery([G1.generator]), 64 * 5)),
+    });
+    const cases: [circuit: object, code: string, message: RegExp, input?: Record<string, string>][] = [
+      [{ zkey: 'none.zkey?token=secret' }, 'file_not_found', /^zkey cannot .* http:\S+\/none\.zkey: HTTP status 404/],
+      [{ wasm: 'none.wasm' }, 'file_not_found', /^wasm cannot be downloaded/],
+      [{ zkey: 'cut.zkey' }, 'file_not_found', /^zkey cannot be downloaded/],
+      [{ zkey: 'index.html' }, 'zkey_invalid', /HTML/],
+      [{ wasm: 'index.html' }, 'circuit_wasm_invalid', /not a WebAssembly module/],
+      [{ zkey: 'short.zkey' }, 'zkey_invalid', /truncated/],
+      [{ zkey: 'wrong.zkey' }, 'self_check_failed', /failed verification/],
+      [{ wasm: 'square.wasm' }, 'circuit_wasm_invalid', /different circuits/],
+      [{ wasm: undefined }, 'file_invalid', /^wasm must be a URL/],
+      [{ zkey: JSON.stringify(INPUT) }, 'file_invalid', /^zkey must be a URL/],
+      [{}, 'invalid_input', /a signal is missing/, { a: INPUT.a }],
+      [{}, 'unsatisfied_constraint', /template Main/, { ...INPUT, b: '0' }],
+    ];
+    for (const [circuit, code, message, input] of cases) {
+      assertFailure(await fail(page, circuit, input), code, message);
+      const { claim, phases } = await phasesOf(page);
+      await assertValid(claim);
+      if (input) assert.equal(phases, 'download,prove', 'a wrong input must not unload the key');
+    }
+    assert.ok(!site.requests.join().includes(INPUT.a));
+  });
+
+  it('refuses the keys that Node refuses, with the same error [mutant:browser-skips-subgroup-check]', async (t) => {
+    const flip = (name: 'a' | 'b1' | 'b2' | 'c' | 'h', point: number) =>
+      changed(({ sections }) => void sections[name].fill(1, point * (name === 'b2' ? 128 : 64)));
+    const folded = parseZkey(files.folded).sections.folded as Uint8Array;
+    const keys = [
+      ...(['a', 'b1', 'b2', 'c'] as const).map((name) => flip(name, parseZkey(files.zkey).header.wires - 4)),
+      changed(({ sections }) => void sections.h.fill(0, 64 * 150, 64 * 151)),
+      changed(({ sections }) => void sections.b2.set(g2ToMontgomery([twistPointOutsideG2()]), 128 * 150)),
+      changed(({ sections }) => void sections.coefficients.fill(9, 4, 8)),
+      changed(({ sections }) => ({ sections: { ...sections, folded: folded.subarray(0, -64 * 50) } }), files.folded),
+      changed(({ header }) => ({ header: { ...header, delta1: G1.generator } })),
+      changed(({ header }) => ({ header: { ...header, beta2: twistPointOutsideG2() } })),
+      changed(({ header }) => ({
+        header: { ...header, delta1: G1.generator, delta2: G2.generator, gamma2: G2.generator },
+      })),
+    ];
+    const { site, page } = await open(t);
+    await using inNode = await createProver({ threads: 0 });
+    for (const [i, zkey] of keys.entries()) {
+      const expected = await circuitFromFiles({ zkey, wasm: files.wasm })
+        .then((circuit) => inNode.prove(circuit, INPUT))
+        .then(
+          () => assert.fail(`Node accepts key ${i}`),
+          (error: Failure) => error,
+        );
+      site.files['/bad.zkey'] = zkey;
+      const call = i % 2 ? 'warm' : 'prove';
+      const { code, field } = await page.evaluate<Failure>(
+        `failureOf(prover.${call}({ zkey: 'bad.zkey', wasm: 'circuit.wasm' }, ${JSON.stringify(INPUT)}))`,
+      );
+      // Shards find their faults in any order, so only the section is compared unless one point is damaged.
+      const place = (name = '') => (i < 4 ? name.replace(/\[.*/, '') : name);
+      assert.deepEqual([code, place(field)], [expected.code, place(expected.field)], `key ${i}`);
+    }
+    // With this option, the last key passes the checks. Its altered points then spoil the proof.
+    assert.equal((await fail(page, { zkey: 'bad.zkey', allowInsecureKey: true })).code, 'self_check_failed');
+    await assertValid(await prove(page));
+  });
+
+  it('a signal stops an endless calculator, a download and a waiting call, and close stops everything', async (t) => {
+    const { wasm, zkey, verificationKey } = await hostileCircuit('loop');
+    const { page } = await open(t, { '/loop.wasm': wasm, '/loop.zkey': zkey, '/silent.zkey': () => {} });
+    const { codes, claim } = await page.evaluate(
+      async ([endless, benign]) => {
+        const loop = { zkey: 'loop.zkey', wasm: 'loop.wasm' };
+        const [running, waiting, downloading] = [new AbortController(), new AbortController(), new AbortController()];
+        await prover.warm(loop);
+        const first = new Promise<Failure>((resolve) => {
+          const onProgress = (phase: string) => phase === 'prove' && setTimeout(() => running.abort(), 100);
+          failureOf(prover.prove(loop, endless, { signal: running.signal, onProgress })).then(resolve);
+        });
+        const second = failureOf(prover.prove(loop, endless, { signal: waiting.signal }));
+        const third = prover.prove(loop, benign);
+        waiting.abort();
+        const failures = [await second, await first];
+        const claim = await third;
+        setTimeout(() => downloading.abort(), 100);
+        failures.push(await failureOf(prover.warm({ zkey: 'silent.zkey' }, { signal: downloading.signal })));
+        const onProgress = () => JSON.parse('');
+        failures.push(await failureOf(prover.prove(loop, benign, { onProgress })));
+        const unfinished = [prover.prove(loop, endless), prover.prove(loop, benign)].map(failureOf);
+        await prover.close();
+        failures.push(...(await Promise.all(unfinished)), await failureOf(prover.warm(loop)));
+        return { codes: failures.map(({ code }) => code), claim };
+      },
+      [TRIGGER_INPUT, BENIGN_INPUT] as const,
+    );
+    assert.deepEqual(codes, [...Array(3).fill('prover_aborted'), 'internal', ...Array(3).fill('shutting_down')]);
+    await assertValid(claim, verificationKey);
+    await until(() => page.workers().length === 0, 'the workers to end');
+  });
+
+  it('a worker that crashes, ends silently or lacks memory fails the call, and the next proof works', async (t) => {
+    const onMsm = (action: string) =>
+      `addEventListener('message', (event) => { if (event.data.kind === 'msm') { event.stopImmediatePropagation(); ${action}; } });`;
+    const smallMemory = `WebAssembly.Memory = new Proxy(WebAssembly.Memory, { construct: (Memory, [size]) => new Memory(size.maximum === 16384 ? { initial: 6, maximum: 6 } : size) });`;
+    const cases = [
+      [onMsm('throw new Error("broken")'), 'prover_crashed', /crashed .*broken/],
+      [onMsm('close()'), 'prover_crashed', /was terminated/],
+      [smallMemory, 'out_of_memory', /close other tabs/],
+    ] as const;
+    const { site, page } = await open(t, {}, null);
+    for (const [fault, code, message] of cases) {
+      site.files[WORKER] = `${fault}\n${builtFile('prover-worker.js')}`;
+      await start(page, { threads: 1 });
+      assertFailure(await fail(page, {}), code, message);
+      site.files[WORKER] = builtFile('prover-worker.js');
+      await assertValid(await prove(page));
+      await page.evaluate('prover.close()');
+    }
+  });
+
+  it('a prover that cannot start rejects with backend_unavailable, at the latest at its deadline', async (t) => {
+    const create = (page: Page, options = {}) => page.evaluate((o) => failureOf(zkraft.createProver(o)), options);
+    const { site, page } = await open(t, {}, null);
+    const workers: [Resource | undefined, RegExp][] = [
+      [undefined, /prover-worker\.js is missing or blocked/],
+      ['<!doctype html>', /missing or blocked/],
+      ['postMessage({ version: "0.1.0" })', /is not the worker of zkraft/],
+    ];
+    for (const [worker, message] of workers) {
+      site.files[WORKER] = worker;
+      assertFailure(await create(page), 'backend_unavailable', message);
+    }
+    assertFailure(await create(page, { assetsUrl: 'nowhere' }), 'backend_unavailable', /\/nowhere\/.*assetsUrl/);
+    assertFailure(await create(page, { threads: 0 }), 'config_invalid', /^threads is 0/);
+    for (const policy of ["worker-src 'none'", "script-src 'self'"]) {
+      const strict = await serveSite({}, policy);
+      t.after(strict.close);
+      await page.goto(`${strict.url}/index.html`);
+      assertFailure(await create(page), 'backend_unavailable', /wasm-unsafe-eval/);
+    }
+    site.files[WORKER] = '// This worker never answers.';
+    await page.clock.install();
+    await page.goto(`${site.url}/index.html`);
+    await page.evaluate('void (globalThis.starting = failureOf(zkraft.createProver()))');
+    await page.clock.fastForward(20_000);
+    assertFailure(await page.evaluate('starting'), 'backend_unavailable', /within 20 s/);
+    await until(() => page.workers().length === 0, 'the workers to end');
+  });
+
+  it('proves with its files on another origin', async (t) => {
+    const [cdn, site] = [
+      await serveSite({}),
+      await serveSite({ '/circuit.zkey': files.zkey, '/circuit.wasm': files.wasm }, ''),
+    ];
+    t.after(() => [cdn.close(), site.close()]);
+    const page = await openSite(browser, site.url);
+    t.after(() => page.close());
+    await page.evaluate(`import('${cdn.url}/zkraft/prover.js').then((module) => void (globalThis.zkraft = module))`);
+    await start(page, {});
+    await assertValid(await prove(page));
+    assert.deepEqual([cdn.requests.includes(WORKER), site.requests.includes(WORKER)], [true, false]);
+  });
+
+  it('no memory of a worker holds the secret after a proof or a failed one [mutant:browser-keeps-scalars]', async (t) => {
+    // Keep every memory and every buffer that a worker receives.
+    const spy = `globalThis.kept = [];
+      WebAssembly.Memory = new Proxy(WebAssembly.Memory, { construct: (Memory, args) => kept[kept.push(new Memory(...args)) - 1] });
+      addEventListener('message', ({ data }) => kept.push(...Object.values(data).filter(ArrayBuffer.isView)));`;
+    const wtns = encodeWtns(new WitnessCalculator(files.wasm).run(INPUT));
+    const { page } = await open(t, { [WORKER]: `${spy}\n${builtFile('prover-worker.js')}`, '/witness.wtns': wtns });
+    const needle = Buffer.from(SECRET.toString(16), 'hex').reverse();
+    assert.ok(Buffer.from(wtns).includes(needle));
+    const search = `kept.map(({ buffer }) => new TextDecoder('latin1').decode(buffer))
+      .map((text) => text.includes(new TextDecoder('latin1').decode(Uint8Array.of(${needle.join()}))))`;
+    const calls = [
+      () => prove(page),
+      () => fail(page, {}, { ...INPUT, b: '0' }),
+      () => page.evaluate(async (circuit) => prover.proveWitness(circuit, await bytesAt('witness.wtns')), CIRCUIT),
+    ];
+    for (const call of calls) {
+      await call();
+      const found = await Promise.all(page.workers().map((worker) => worker.evaluate<boolean[]>(search)));
+      assert.ok(found.length === 3 && found.every(({ length }) => length > 2));
+      assert.ok(!found.flat().includes(true));
+    }
+  });
+});
