@@ -17,7 +17,7 @@ import { type Api, EXPERIMENTAL, type Shape } from './shapes.ts';
 
 /** The types that are parameters, but whose objects only zkraft creates. */
 const SEALED =
-  /Client$|^(Failed|Cancelled)Task$|^Prover$|^ProofVerifier$|^CircuitArtifacts$|ArtifactStore$|^PinnedCircuit$|^WorkerActions$/;
+  /Client$|^(Failed|Cancelled)Task$|^(Browser)?Prover$|^ProofVerifier$|^CircuitArtifacts$|ArtifactStore$|^PinnedCircuit$|^WorkerActions$/;
 
 /** The types whose JSON one release writes and another reads, by their modules in `src`. */
 const STORED = {

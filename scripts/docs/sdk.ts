@@ -48,6 +48,11 @@ const ENTRY_POINTS: readonly EntryPoint[] = [
       'Proves, verifies, builds trees and runs ceremonies locally, in Node.js. Also packed as `@zkraft/prover`, without `setUpCircuit`.',
   },
   {
+    name: 'zkraft/prover/browser',
+    file: 'src/prover/browser/index.ts',
+    summary: 'Proves and verifies in the Web Workers of a page. Also packed as `@zkraft/prover/browser`.',
+  },
+  {
     name: 'zkraft/snarkjs',
     file: 'src/prover/drop-in/index.ts',
     summary:
@@ -61,7 +66,7 @@ const ENTRY_POINTS: readonly EntryPoint[] = [
 ];
 
 /** The interfaces whose methods get their own headings, as those of a class do. */
-const SERVICES = /Client$|^Prover$|^ProofVerifier$/;
+const SERVICES = /Client$|^(Browser)?Prover$|^ProofVerifier$/;
 
 const LITERALS_MAX = 16;
 
