@@ -4,6 +4,7 @@
  * A job reads its rows once to check them and again for each pass, so it holds only the rows of its current batches.
  * Rows are private and untrusted: errors quote no value, and no value can become a reference.
  */
+
 import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { describeJsonError, parseElement, plural, ZkraftError } from '../common/core/index.ts';
@@ -21,6 +22,7 @@ import {
 import { diskFailure } from '../common/node/index.ts';
 import type { BatchItem, PathSelector, Tree } from './api-types.ts';
 import { cancelled } from './transport.ts';
+import { fingerprintOf } from './tree-diff.ts';
 import type { ExpectedSignals, NamedPaths } from './types.ts';
 import { type CircuitInput, exactJson, NESTING_MAX, Reference } from './values.ts';
 
@@ -29,11 +31,6 @@ const ROWS_MAX = 2 ** 20;
 const TREES_MAX = 16;
 /** Maximum number of distinct leaves that are counted for one tree. */
 const SELECTED_MAX = 2 * ROWS_MAX;
-/** The largest prime below 2^53. Leaves and keys are counted by their remainders, which need less memory. */
-const REMAINDER_MODULUS = 2n ** 53n - 111n;
-const ROW = '$row.';
-const TEMPLATE_FIELDS = ['paths', 'input', 'expected_public_signals'];
-
 /** A request for one proof, in which `rowRef` may stand for any value or array, and for any field of a path. */
 export interface Template {
   readonly paths?: Readonly<Record<string, { [Field in keyof PathSelector]: PathSelector[Field] | Reference }>>;
@@ -81,7 +78,7 @@ export class TreeUse {
     this.version = (this.version ?? named) === named ? named : 'mixed';
     this.#indexMax = Math.max(this.#indexMax, index ?? -1);
     if (this.#selected.size === SELECTED_MAX) this.version = 'mixed';
-    else this.#selected.add(index ?? Number(BigInt(String(leaf ?? key ?? 0)) % REMAINDER_MODULUS));
+    else this.#selected.add(index ?? fingerprintOf(BigInt(String(leaf ?? key ?? 0))));
   }
 
   /** Returns a warning if the rows do not select exactly as many leaves or keys as that version of the tree has. */

@@ -271,7 +271,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     };
     if (started) {
       await checkVersions();
-      // The file may have been deleted.
+      // verification_key.json may have been deleted.
       await saveKey(client, job, started, call);
     }
     for (const [name, use] of kind.trees) {
