@@ -29,6 +29,18 @@ export function readBlob(
   }
 }
 
+let closedPort: InstanceType<typeof MessagePort> | undefined;
+
+/**
+ * Frees the whole buffer of `bytes` now, by moving it to a closed port. A worker creates so few objects that the garbage
+ * collector would keep a whole key's buffers. `ArrayBuffer.transfer` does not free a buffer that the browser created.
+ */
+export function discard({ buffer }: Uint8Array): void {
+  closedPort ??= new MessageChannel().port1;
+  closedPort.close();
+  closedPort.postMessage(null, [buffer as ArrayBuffer]);
+}
+
 export const unreadable = (field: string, cause: unknown): ZkraftError =>
   new ZkraftError(
     'file_invalid',

@@ -3,9 +3,9 @@
  * step occupies the page's thread for long.
  */
 import { sha256 } from '@noble/hashes/sha2';
-import { allocationError, concatBytes, messageOf, ZkraftError } from '../../common/core/index.ts';
+import { concatBytes, ZkraftError } from '../../common/core/index.ts';
 import { looksLikeContents } from '../formats/binary-file.ts';
-import { unreadable } from './blob-files.ts';
+import { discard, unreadable } from './blob-files.ts';
 import type { BrowserFile } from './types.ts';
 
 export interface StoredFile {
@@ -23,6 +23,24 @@ export interface FileContext {
   onBytes(received: number, length: number): void;
 }
 
+interface HttpRequest {
+  readonly readyState: number;
+  readonly status: number;
+  readonly response: Blob | null;
+  responseType: 'blob';
+  onreadystatechange: (() => void) | null;
+  onprogress: ((event: { readonly loaded: number; readonly total: number }) => void) | null;
+  onload(): void;
+  onerror(): void;
+  open(method: 'GET', url: string): void;
+  send(): void;
+  abort(): void;
+  getAllResponseHeaders(): string;
+}
+
+declare const XMLHttpRequest: new () => HttpRequest;
+
+const HEADERS_RECEIVED = 2;
 /** The workers could not hold a larger key. */
 const FILE_BYTES_MAX = 4 * 2 ** 30;
 /** A download fails if it receives nothing for this long. */
@@ -50,78 +68,93 @@ export function classify(source: BrowserFile | undefined, field: string): URL | 
   throw new ZkraftError('file_invalid', message, { field });
 }
 
-/** Rejects with `file_not_found` if a download fails, and with `file_invalid` or `out_of_memory`. */
+/** Rejects with `file_not_found` if a download fails, and with `file_invalid` if the browser cannot read or store the file. */
 export async function storeFile(
   file: URL | Blob | Uint8Array,
   field: string,
   context: FileContext,
 ): Promise<StoredFile> {
   try {
-    if (file instanceof URL) return await download(file, field, context);
     const { known, signal } = context;
+    if (file instanceof URL) {
+      const stored = await download(file, field, context);
+      return stored.id === '' ? { ...stored, id: await digestOf(stored.blob, signal) } : stored;
+    }
     const id = known.find(({ blob }) => blob === file)?.id ?? (await digestOf(file, signal));
     if (!(file instanceof Uint8Array)) return { id, blob: file };
     return known.find((stored) => stored.id === id) ?? { id, blob: await blobOf(file, signal) };
   } catch (error) {
-    throw error instanceof ZkraftError ? error : unreadable(field, allocationError(error) ?? error);
+    throw error instanceof ZkraftError ? error : unreadable(field, error);
   }
 }
 
-async function download(url: URL, field: string, { known, signal, onBytes }: FileContext): Promise<StoredFile> {
-  const stop = new AbortController();
-  const onAbort = (): void => stop.abort();
-  signal.addEventListener('abort', onAbort);
-  const stall = (): void => stop.abort(new Error(`nothing was received for ${STALL_TIMEOUT_MS / 1000} s`));
-  let timer = setTimeout(stall, STALL_TIMEOUT_MS);
-  let response: Response | undefined;
-  let stored: StoredFile;
-  try {
-    response = await fetch(url, { signal: stop.signal });
-    if (!response.ok || response.body === null) throw new Error(`HTTP status ${response.status}`);
-    const id = versionOf(response);
-    const same = known.find((file) => file.id === id);
-    if (same) {
-      response.body.cancel().catch(() => {});
-      return same;
-    }
-    const length = Number(response.headers.get('content-length'));
-    let received = 0;
-    const counter = new TransformStream<Uint8Array, Uint8Array>({
-      transform(chunk, controller) {
-        clearTimeout(timer);
-        timer = setTimeout(stall, STALL_TIMEOUT_MS);
-        received += chunk.length;
-        if (received > FILE_BYTES_MAX) stop.abort(new Error('it is larger than 4 GiB'));
-        onBytes(received, length);
-        controller.enqueue(chunk);
-      },
-    });
-    stored = { id, url: url.href, blob: await new Response(response.body.pipeThrough(counter)).blob() };
-  } catch (cause) {
-    // A device that has lost its connection can still prove with the file that it has.
-    const earlier = response === undefined && known.find((file) => file.url === url.href);
-    if (earlier) return earlier;
-    // The query of a URL can hold a credential.
-    const place = url.href.replace(/[?#,].*/s, '');
-    const reason = messageOf(stop.signal.aborted ? stop.signal.reason : cause);
-    throw new ZkraftError('file_not_found', `${field} cannot be downloaded from ${place}: ${reason}`, {
-      field,
-      cause,
-      remedy: 'check the URL and the connection; a server of another origin must send Access-Control-Allow-Origin',
-    });
-  } finally {
-    clearTimeout(timer);
-    signal.removeEventListener('abort', onAbort);
-  }
-  return stored.id === '' ? { ...stored, id: await digestOf(stored.blob, signal) } : stored;
+/** Uses `XMLHttpRequest`, because `fetch` can report progress only by copying the whole file through the page's heap. */
+function download(url: URL, field: string, { known, signal, onBytes }: FileContext): Promise<StoredFile> {
+  return new Promise((resolve, reject) => {
+    const request = new XMLHttpRequest();
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let id = '';
+    // A device that cannot reach the server can still prove with the file that it has.
+    let earlier = known.find((file) => file.url === url.href);
+    const end = (outcome: StoredFile | string): void => {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', cancel);
+      request.onreadystatechange = request.onprogress = null;
+      request.abort();
+      if (typeof outcome === 'string') reject(downloadError(url, field, outcome));
+      else resolve(outcome);
+    };
+    const cancel = (): void => end('the call was cancelled');
+    const restartTimer = (): void => {
+      clearTimeout(timer);
+      timer = setTimeout(() => end(`nothing was received for ${STALL_TIMEOUT_MS / 1000} s`), STALL_TIMEOUT_MS);
+    };
+    request.onreadystatechange = () => {
+      if (request.readyState !== HEADERS_RECEIVED) return;
+      earlier = undefined;
+      // The status is 0 for a file: URL.
+      if (request.status !== 200 && request.status !== 0) return end(`HTTP status ${request.status}`);
+      id = versionOf(url, request);
+      const same = known.find((file) => file.id === id);
+      if (same) end(same);
+    };
+    request.onprogress = ({ loaded, total }) => {
+      restartTimer();
+      if (loaded > FILE_BYTES_MAX) end('it is larger than 4 GiB');
+      else onBytes(loaded, total);
+    };
+    // Chromium gives no Blob if its storage is full.
+    request.onload = () =>
+      end(request.response ? { id, url: url.href, blob: request.response } : 'there is no room for it');
+    request.onerror = () => end(earlier ?? 'the request failed or was blocked');
+    request.open('GET', url.href);
+    request.responseType = 'blob';
+    request.send();
+    signal.addEventListener('abort', cancel);
+    restartTimer();
+  });
 }
+
+// The query of a URL can hold a credential, and what follows the comma of a data: URL is the file.
+const downloadError = (url: URL, field: string, reason: string): ZkraftError =>
+  new ZkraftError(
+    'file_not_found',
+    `${field} cannot be downloaded from ${url.href.replace(/[?#,].*/s, '')}: ${reason}`,
+    {
+      field,
+      remedy: 'check the URL and the connection; a server of another origin must send Access-Control-Allow-Origin',
+    },
+  );
 
 /** Returns a text that identifies the contents of a response, or an empty string if its headers do not. */
-function versionOf({ url, headers }: Response): string {
+function versionOf(url: URL, request: HttpRequest): string {
+  // Asking for a header that another origin does not expose would log an error.
+  const lines = request.getAllResponseHeaders().split('\r\n');
+  const header = (name: string) => lines.find((line) => line.startsWith(`${name}:`));
   // A response that the browser's cache repeats keeps its date.
-  const isCached = /\bmax-age=[1-9]/.test(headers.get('cache-control') ?? '');
-  const validator = headers.get('etag') ?? headers.get('last-modified') ?? (isCached ? headers.get('date') : null);
-  return validator === null ? '' : `${url} ${validator} ${headers.get('content-length')}`;
+  const isCached = /\bmax-age=[1-9]/.test(header('cache-control') ?? '');
+  const validator = header('etag') ?? header('last-modified') ?? (isCached && header('date'));
+  return validator ? `${url.href} ${validator} ${header('content-length')}` : '';
 }
 
 /** Returns a SHA-256 over the SHA-256 of each slice, because browsers cannot hash a stream. */
@@ -133,6 +166,7 @@ async function digestOf(file: Blob | Uint8Array, signal: AbortSignal): Promise<s
     // A page without HTTPS has no `crypto.subtle`.
     const digest = crypto.subtle?.digest('SHA-256', slice) ?? nextTask().then(() => sha256(new Uint8Array(slice)));
     digests.push(new Uint8Array(await digest));
+    if ('size' in file) discard(new Uint8Array(slice));
   }
   return sha256(concatBytes(digests)).join();
 }

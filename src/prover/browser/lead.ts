@@ -26,7 +26,7 @@ import { type DiskFile, openZkey, type VerificationKey, type Witness, type ZkeyF
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { checkVerificationKey } from '../formats/verification-key.ts';
 import { PortableCalculator, requireSameCircuit } from '../witness/calculator.ts';
-import { blobFile, readBlob } from './blob-files.ts';
+import { blobFile, discard, readBlob } from './blob-files.ts';
 import type { Share } from './protocol.ts';
 import type { WorkerKernels } from './shard.ts';
 import { stripesOf } from './stripes.ts';
@@ -107,7 +107,7 @@ export function leadCalls({ kernels, regions, verifier }: WorkerKernels) {
           shares: sharesOf(key, 'h', new Uint8Array(kernels.memory.buffer, area.at + scalarsOffset(plan, 'h'))),
         };
       } finally {
-        witness.values.fill(0);
+        discard(witness.values.fill(0));
         if (area) regions.free(area, { wipe: true });
       }
     },
@@ -150,6 +150,7 @@ export function leadCalls({ kernels, regions, verifier }: WorkerKernels) {
     const work = regions.allocate(planWorkBytes(kernels));
     const plan = builder.write(kernels, at, work.at);
     regions.free(work, { wipe: false });
+    discard(file);
     return plan;
   }
 }

@@ -27,7 +27,7 @@ import {
   tableBytes,
 } from '../msm/index.ts';
 import type { Verifier } from '../pairing/verifier.ts';
-import { readBlob } from './blob-files.ts';
+import { discard, readBlob } from './blob-files.ts';
 import type { Share } from './protocol.ts';
 import { stripesOf } from './stripes.ts';
 
@@ -75,7 +75,7 @@ export function shardCalls(arithmetic: WorkerKernels) {
         const workAt = work.at + aligned(scalars.length);
         return { name, point: computeMsm(kernels, loaded, entireTable(loaded, name), work.at, workAt).point };
       } finally {
-        scalars.fill(0);
+        discard(scalars.fill(0));
         if (work) regions.free(work, { wipe: true });
       }
     },
@@ -97,6 +97,7 @@ function loadSection({ kernels, regions, verifier }: WorkerKernels, { key, name,
     const source = { ...whole, file: readBlob(key.file as DiskFile, range), offset: -from * fileBytes, from, to };
     const slice = sliceTable(kernels, table, table.points, table.points + countFinitePoints(source));
     readPoints(kernels, source, slice, work.at);
+    discard(source.file);
     if (name === 'b1') continue;
     // The shard receives only the scalars of its own stripes.
     const indices = new Uint32Array(kernels.memory.buffer, slice.indicesAt, slice.points);

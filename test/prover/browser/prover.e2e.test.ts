@@ -209,6 +209,9 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
         await assertValid(await prove(page), verificationKey);
       }
     }
+    // The old key must not stand in for a new one whose download fails.
+    site.files['/circuit.zkey'] = (response) => response.writeHead(200).write(files.zkey, () => response.destroy());
+    assert.equal((await fail(page, {})).code, 'file_not_found');
     site.close();
     await assertValid(await prove(page), other.verificationKey);
   });
