@@ -58,6 +58,7 @@ if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + 
 function __files(name, use) {
   use(require('node:path').join(__dirname, 'proving-thread.cjs'));
   use(require('node:path').join(__dirname, 'setup-thread.cjs'));
+  use(require('node:path').join(__dirname, 'browser', name));
   use(require('node:path').join(__dirname, '../src/common', name));
   use(require('node:path').join(__dirname, '../src/prover', name));
 }

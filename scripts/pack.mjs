@@ -4,17 +4,7 @@
  * Each package is a subset of an up-to-date `dist/`, plus its files in `packages/`. See docs/design/build.md.
  */
 import { execFileSync } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 import { build } from 'esbuild';
@@ -27,6 +17,8 @@ const dependencies = (...names) => Object.fromEntries(names.map((name) => [name,
 
 /** The name of the original snarkjs in `@zkraft/snarkjs`, which an override of `snarkjs` would otherwise replace too. */
 const SNARKJS_ALIAS = 'snarkjs-original';
+
+const KERNELS = 'dist/src/prover/kernels/binaries';
 
 // Deno resolves package.json from the location of package.js only if that directory exists.
 const PROVER_MODULES = [
@@ -102,9 +94,9 @@ const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.value
 
 /**
  * Copies the modules or declarations in `paths`, and all that they import, to `stage`. `redirects` maps the specifier of
- * a package to the file in `stage` that replaces it.
+ * a package to the file in `stage` that replaces it. `kernels` is the directory from which Node reads the kernels.
  */
-function copyModules(paths, stage, redirects, hasSnarkjs) {
+function copyModules(paths, stage, { redirects, hasSnarkjs, kernels }) {
   const found = new Set(paths.map((path) => join(path)));
   for (const path of found) {
     let text = readFileSync(join(ROOT, path), 'utf8').replace(/^\/\/# sourceMappingURL=.*/m, '');
@@ -119,6 +111,7 @@ function copyModules(paths, stage, redirects, hasSnarkjs) {
     }
     // src/common/node/package.ts resolves this specifier from its own location, also when it is in a bundle.
     text = text.replaceAll('zkraft/package.json', '../../../../package.json');
+    text = text.replaceAll('`../kernels/binaries/', `\`${relative('dist/src/prover/node', kernels)}/`);
     if (hasSnarkjs) text = text.replace(SNARKJS_SPECIFIER, `'${SNARKJS_ALIAS}'`);
     mkdirSync(join(stage, dirname(path)), { recursive: true });
     writeFileSync(join(stage, path), text);
@@ -167,13 +160,16 @@ async function assemble(name, stage) {
   }
   if (included.length > 0) writeFileSync(join(stage, 'licences.txt'), `${licenceNotices(ROOT, included)}\n`);
   const hasSnarkjs = SNARKJS_ALIAS in manifest.dependencies;
-  copyModules([...targetsOf(exports).filter((path) => !path.includes('*')), ...modules], stage, redirects, hasSnarkjs);
+  // A package has one copy of the kernels, which are a fifth of its size.
+  const kernels = name === 'client' ? KERNELS : 'dist/bundles/browser';
+  const entries = [...targetsOf(exports).filter((path) => !path.includes('*')), ...modules];
+  copyModules(entries, stage, { redirects, hasSnarkjs, kernels });
   if (hasSnarkjs) {
     copyInstalled('snarkjs', stage);
     renameSync(join(stage, 'node_modules/snarkjs'), join(stage, 'node_modules', SNARKJS_ALIAS));
   }
-  const binaries = readdirSync(join(ROOT, 'dist/src'), { recursive: true }).filter((path) => path.endsWith('.wasm'));
-  for (const path of ['LICENSE', 'dist/bundles/types/package.json', ...binaries.map((path) => `dist/src/${path}`)]) {
+  const binaries = ['fma2.wasm', 'int2.wasm'].map((file) => `${kernels}/${file}`);
+  for (const path of ['LICENSE', 'dist/bundles/types/package.json', ...binaries]) {
     cpSync(join(ROOT, path), join(stage, path));
   }
   for (const [path, source] of Object.entries({ ...copies, '.': `packages/${name}` })) {

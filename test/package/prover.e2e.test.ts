@@ -132,6 +132,18 @@ it('TypeScript finds valid declarations, from an ES module and from CommonJS', a
   assert.equal(await app.node(join(PACKAGE_ROOT, 'node_modules/typescript/bin/tsc'), ...flags, ...files), '');
 });
 
+it('the browser entry has its files beside it, starts nothing in Node, and has declarations for a page', async () => {
+  const program = `import { createProver } from '${NAME}/browser';
+    createProver().catch((error: { code: string }) => console.log(error.code));`;
+  assert.equal(await app.node(app.write('page.mjs', program.replace(': { code: string }', ''))), 'backend_unavailable');
+  const names = readdirSync(app.path(`node_modules/${NAME}/dist/bundles/browser`));
+  assert.deepEqual(names, ['fma2.wasm', 'int2.wasm', 'prover-worker.js', 'prover.js']);
+  const typed = `${program}\ncreateProver().then((prover) => prover.prove({ zkey: new Blob(), wasm: 'a.wasm' }, { a: 1n }));`;
+  const flags = ['--noEmit', '--strict', '--module', 'preserve', '--lib', 'es2022,dom', '--types', ''];
+  const tsc = join(PACKAGE_ROOT, 'node_modules/typescript/bin/tsc');
+  assert.equal(await app.node(tsc, ...flags, app.write('page.ts', typed)), '');
+});
+
 if (FULL_SIZE) {
   it("it proves with Semaphore's published key, and snarkjs verifies the proof", async () => {
     const files = await semaphoreKeys();
