@@ -14,10 +14,13 @@ import {
   createProver,
   type Prover,
 } from '../../src/prover/index.ts';
+import type { ProofClaim } from '../../src/prover/types.ts';
+import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { FOREIGN_CIRCUITS } from '../support/foreign-circuits.ts';
 import { foreignPackage, RegistryUnavailable } from '../support/foreign-packages.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { openSite, serveSite } from './browser/site.ts';
 
 const CIRCUITS = FOREIGN_CIRCUITS.filter(({ name }) => FULL_SIZE || name === 'UniRep epochKeyLite');
 
@@ -91,6 +94,21 @@ describe('published third-party keys', () => {
       }
     });
   }
+
+  it('a browser proves with each key, and snarkjs accepts the proofs', { skip: skipWithoutBrowser }, async (t) => {
+    if (loaded.size === 0) return t.skip('could not be fetched');
+    const [browser, site] = [await launchBrowser(), await serveSite({})];
+    t.after(() => browser.close().finally(site.close));
+    const page = await openSite(browser, site.url);
+    await page.evaluate('zkraft.createProver().then((prover) => void Object.assign(globalThis, { prover }))');
+    for (const [name, { circuit, verificationKey, input }] of loaded) {
+      Object.assign(site.files, { '/circuit.zkey': circuit.zkey, '/circuit.wasm': circuit.wasm });
+      const json = JSON.stringify(input, (_, value) => (typeof value === 'bigint' ? String(value) : value));
+      const call = `prover.prove({ zkey: 'circuit.zkey', wasm: 'circuit.wasm' }, ${json})`;
+      const { proof, publicSignals } = await page.evaluate<ProofClaim>(call);
+      assert.equal(await snarkjsVerify(verificationKey, publicSignals, proof), true, name);
+    }
+  });
 
   describe('the wasm backend', () => {
     let prover: Prover;
