@@ -31,6 +31,9 @@ const ROWS_MAX = 2 ** 20;
 const TREES_MAX = 16;
 /** Maximum number of distinct leaves that are counted for one tree. */
 const SELECTED_MAX = 2 * ROWS_MAX;
+const ROW = '$row.';
+const TEMPLATE_FIELDS = ['paths', 'input', 'expected_public_signals'];
+
 /** A request for one proof, in which `rowRef` may stand for any value or array, and for any field of a path. */
 export interface Template {
   readonly paths?: Readonly<Record<string, { [Field in keyof PathSelector]: PathSelector[Field] | Reference }>>;
