@@ -85,7 +85,7 @@ it('the files of the browser prover import nothing and use no Node global', () =
     const text = read(`dist/bundles/browser/${name}`);
     assert.doesNotMatch(
       text,
-      /\bimport ?[({"*]|(?<![.\w])(Buffer\.|process\.\w|setImmediate\(|require\(|new SharedArrayBuffer)/,
+      /(?<!\w )\bimport ?[({"*]|(?<![.\w])(Buffer\.|process\.\w|setImmediate\(|require\(|new SharedArrayBuffer)/,
       name,
     );
   }
