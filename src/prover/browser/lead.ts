@@ -21,10 +21,10 @@ import {
   WORDS_BYTES,
   writeWitness,
 } from '../backends/wasm/groth16/core.ts';
-import type { CircuitInput, KeyPolicy, ProofClaim, UncheckedClaim } from '../claims.ts';
+import type { CircuitInput, KeyPolicy, ProofClaim } from '../claims.ts';
 import { type DiskFile, openZkey, type VerificationKey, type Witness, type ZkeyFile } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
-import { checkVerificationKey } from '../formats/verification-key.ts';
+import { admitVerificationKey, checkVerificationKey } from '../formats/verification-key.ts';
 import { PortableCalculator, requireSameCircuit } from '../witness/calculator.ts';
 import { blobFile, discard, readBlob } from './blob-files.ts';
 import type { Share } from './protocol.ts';
@@ -137,8 +137,9 @@ export function leadCalls({ kernels, regions, verifier }: WorkerKernels) {
       return claim;
     },
 
-    verify: ({ key, proof, publicSignals }: UncheckedClaim & { readonly key: VerificationKey }) =>
-      verifier.verify(key, proof, publicSignals),
+    verify({ claim, ...policy }: KeyPolicy & { readonly claim: Readonly<Record<string, unknown>> }): boolean {
+      return verifier.verify(admitVerificationKey(claim.verificationKey, policy), claim.proof, claim.publicSignals);
+    },
   };
 
   function loadQuotient(key: ZkeyFile): QuotientPlan {

@@ -2,7 +2,6 @@
 import { untilAborted, ZkraftError } from '../../common/core/index.ts';
 import type { PartResult } from '../backends/wasm/groth16/core.ts';
 import type { CircuitInput, IntegerLike, KeyPolicy, ProofClaim, ProofLike, VerificationKeyLike } from '../claims.ts';
-import { admitVerificationKey } from '../formats/verification-key.ts';
 import { abortedError, closedError, queueFullError, timeoutError } from '../threads/errors.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../types.ts';
 import { cloneableInput } from '../witness/input.ts';
@@ -31,9 +30,6 @@ const HARMLESS_CODES: readonly string[] = [
   'circuit_wasm_outdated',
   'wtns_invalid',
   'zkey_curve_unsupported',
-  'vkey_invalid',
-  'proof_malformed',
-  'public_signals_malformed',
 ];
 
 interface LoadedKey {
@@ -118,11 +114,13 @@ export class PageProver implements BrowserProver {
     publicSignals: readonly IntegerLike[],
     options?: KeyPolicy,
   ): Promise<boolean> {
-    const key = admitVerificationKey(verificationKey, options);
-    const claim = cloneableInput({ proof, publicSignals }) as { proof: unknown; publicSignals: unknown };
-    return await this.#enqueue({}, (job) =>
-      job.compute(() => this.#workers.call(LEAD, { kind: 'verify', key, ...claim })),
-    );
+    const allowInsecureKey = options?.allowInsecureKey === true;
+    const claim = cloneableInput({ verificationKey, proof, publicSignals });
+    const verify = () => this.#workers.call(LEAD, { kind: 'verify', claim, allowInsecureKey });
+    // A malformed claim is no reason to terminate the workers.
+    const result = await this.#enqueue({}, (job) => job.compute(() => verify().catch(ZkraftError.from)));
+    if (typeof result === 'boolean') return result;
+    throw result;
   }
 
   async close(): Promise<void> {

@@ -170,13 +170,16 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
           await prover.verify(verificationKey, proof, publicSignals),
           await prover.verify(verificationKey, proof, ['1', '7']),
           (await failureOf(prover.verify(verificationKey, proof, ['1']))).code,
+          (await failureOf(prover.verify({ ...verificationKey, vk_delta_2: verificationKey.vk_gamma_2 }, proof, [])))
+            .code,
         ];
+        await prover.warm({ zkey }, options);
         return { claims, loads, verdicts };
       },
       [INPUT, key] as const,
     );
     for (const claim of claims) await assertValid(claim);
-    assert.deepEqual([loads, verdicts], [1, [true, false, 'public_signals_malformed']]);
+    assert.deepEqual([loads, verdicts], [1, [true, false, 'public_signals_malformed', 'key_refused']]);
   });
 
   it('reports each phase in order from 0 to 1, and after warm only the proof', async (t) => {
